@@ -14,7 +14,7 @@
 
 enum { MAX_CLIENTS = 1024 };
 
-// Whether there may be more.
+// Returns whether the input may have more lines.
 static int serve(int in, int out) {
     static unsigned long long count;
     static unsigned token;

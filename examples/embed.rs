@@ -18,7 +18,7 @@ use synod_runtime::{Handle, Node, NodeConfig, Oneshot, start};
 use tokio::net::UdpSocket;
 use tokio::time::{sleep, timeout};
 
-/// The state, the same on every node: the last request of each client, and the ticket that it got.
+/// The replicated state: the last request of each client, and the ticket that it got.
 #[derive(Clone, Default)]
 struct Tickets {
     last: u64,
@@ -31,7 +31,7 @@ impl StateMachine for Tickets {
     type Answer = u64;
     type Frozen = Self;
 
-    /// A command is `CLIENT REQUEST`, two numbers. One that comes twice is answered twice and done once.
+    /// A command is `CLIENT REQUEST`, two numbers. A repeated command gets the same ticket again.
     fn apply(&mut self, _: Index, command: &[u8]) -> Option<u64> {
         let (client, request) = std::str::from_utf8(command).ok()?.split_once(' ')?;
         let (client, request) = (client.parse().ok()?, request.parse().ok()?);
@@ -47,7 +47,7 @@ impl StateMachine for Tickets {
         self.last
     }
 
-    /// Called between two commands, which wait: for a large state use maps that share what they have in common.
+    /// Commands wait during this call. A large state should use persistent maps, whose clones are cheap.
     fn freeze(&self) -> Self {
         self.clone()
     }
@@ -74,18 +74,18 @@ impl StateMachine for Tickets {
 
 type Service = Node<Tickets, Oneshot<Tickets>>;
 
-/// One node of the group, with its own directory.
-fn begin(
+/// Starts one node of the group, with its own directory.
+fn start_node(
     node: NodeId,
     peers: &BTreeMap<NodeId, SocketAddr>,
-    home: &str,
+    dir: &str,
 ) -> Result<Service, Box<dyn Error>> {
-    let config = NodeConfig::new(node, ClusterId(7), home, peers[&node], peers.clone());
+    let config = NodeConfig::new(node, ClusterId(7), dir, peers[&node], peers.clone());
     let raft = |_: &_| Config::new(node, peers.keys().copied());
     Ok(start::<Raft, _, _>(&config, raft, Tickets::default())?)
 }
 
-/// Takes requests at a node, and says how each ended.
+/// Receives requests at a node, and replies with the outcome of each.
 async fn serve(
     socket: Arc<UdpSocket>,
     tickets: Handle<Tickets, Oneshot<Tickets>>,
@@ -96,91 +96,93 @@ async fn serve(
         let (request, socket, tickets) =
             (request[..length].to_vec(), socket.clone(), tickets.clone());
         tokio::spawn(async move {
-            let said = match tickets.write(request.clone()).await {
+            let reply = match tickets.write(request.clone()).await {
                 Outcome::Done(Some(ticket)) => format!("ticket {ticket}"),
                 Outcome::Done(None) => "no request".into(),
                 Outcome::Refused(Refusal::NotLeader { leader: Some(leader) }) => {
                     format!("ask {}", leader.0)
                 }
-                // It did not take effect and never will; somewhere else, or later, it may.
+                // The command had no effect. A retry may succeed, here or at another node.
                 Outcome::Refused(_) => "later".into(),
-                // It may or may not take effect. Nobody knows yet, so nothing is said.
+                // The command may still take effect. Without a reply, the client retries.
                 Outcome::Unknown => return,
             };
-            let answer = [&request[..], b": ", said.as_bytes()].concat();
+            let answer = [&request[..], b": ", reply.as_bytes()].concat();
             socket.send_to(&answer, client).await.ok();
         });
     }
 }
 
-/// Asks for tickets, one at a time.
+/// A client that requests one ticket at a time.
 struct Client {
     id: u64,
     requests: u64,
     nodes: BTreeMap<NodeId, SocketAddr>,
-    asks: NodeId,
+    target: NodeId,
     socket: UdpSocket,
 }
 
 impl Client {
-    /// Asks until it is answered, every time under the same number, so that it gets one ticket whatever is lost.
+    /// Requests a ticket. Retries use the same number, so lost messages cannot cause a second ticket.
     async fn ticket(&mut self) -> io::Result<u64> {
         self.requests += 1;
         let request = format!("{} {}", self.id, self.requests);
         loop {
             match self.ask(&request).await?.split_once(' ') {
                 Some(("ticket", ticket)) => return ticket.parse().map_err(io::Error::other),
-                Some(("ask", node)) => self.asks = NodeId(node.parse().map_err(io::Error::other)?),
-                // Silent, or without a leader: another may know more.
-                _ => self.asks = self.next(),
+                Some(("ask", node)) => {
+                    self.target = NodeId(node.parse().map_err(io::Error::other)?);
+                }
+                // The node is silent or knows no leader. Try the next one.
+                _ => self.target = self.next(),
             }
             sleep(Duration::from_millis(10)).await;
         }
     }
 
-    /// What the node says to this request; nothing if it says nothing.
+    /// Sends the request once. Returns the reply, or an empty string after a timeout.
     async fn ask(&self, request: &str) -> io::Result<String> {
-        self.socket.send_to(request.as_bytes(), self.nodes[&self.asks]).await?;
+        self.socket.send_to(request.as_bytes(), self.nodes[&self.target]).await?;
         let mut answer = [0; 128];
-        let heard = timeout(Duration::from_millis(300), self.socket.recv(&mut answer)).await;
-        let Ok(length) = heard else { return Ok(String::new()) };
+        let received = timeout(Duration::from_millis(300), self.socket.recv(&mut answer)).await;
+        let Ok(length) = received else { return Ok(String::new()) };
         let answer = String::from_utf8_lossy(&answer[..length?]);
-        // It may be one to an earlier request.
-        let said = answer.strip_prefix(request).and_then(|rest| rest.strip_prefix(": "));
-        Ok(said.unwrap_or_default().to_owned())
+        // Ignore a late reply to an earlier request.
+        let reply = answer.strip_prefix(request).and_then(|rest| rest.strip_prefix(": "));
+        Ok(reply.unwrap_or_default().to_owned())
     }
 
     fn next(&self) -> NodeId {
-        let mut after = self.nodes.keys().filter(|node| **node > self.asks);
+        let mut after = self.nodes.keys().filter(|node| **node > self.target);
         *after.next().or(self.nodes.keys().next()).expect("there are nodes")
     }
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let home = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     let ids = [NodeId(1), NodeId(2), NodeId(3)];
     let ports = ids.map(|_| TcpListener::bind("127.0.0.1:0").expect("a port is free"));
     let peers =
         ids.into_iter().zip(ports.map(|port| port.local_addr().expect("it is bound"))).collect();
     let (mut running, mut nodes) = (BTreeMap::new(), BTreeMap::new());
     for id in ids {
-        let node = begin(id, &peers, &format!("{}/{id}", home.path().display()))?;
+        let node = start_node(id, &peers, &format!("{}/{id}", dir.path().display()))?;
         let socket = Arc::new(UdpSocket::bind("127.0.0.1:0").await?);
         nodes.insert(id, socket.local_addr()?);
         tokio::spawn(serve(socket, node.handle()));
         running.insert(id, node);
     }
     let socket = UdpSocket::bind("127.0.0.1:0").await?;
-    let mut client = Client { id: 1, requests: 0, nodes, asks: NodeId(1), socket };
+    let mut client = Client { id: 1, requests: 0, nodes, target: NodeId(1), socket };
     for ticket in 1..=3 {
         assert_eq!(client.ticket().await?, ticket);
     }
-    println!("three tickets from node {}, which stops now", client.asks);
-    running.remove(&client.asks).expect("it runs").shutdown().await;
+    println!("three tickets from node {}, which stops now", client.target);
+    running.remove(&client.target).expect("it runs").shutdown().await;
     for ticket in 4..=6 {
         assert_eq!(client.ticket().await?, ticket);
     }
-    println!("three more from node {}", client.asks);
+    println!("three more from node {}", client.target);
     Ok(())
 }

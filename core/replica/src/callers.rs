@@ -88,7 +88,7 @@ impl<S: StateMachine, C> Work<S, C> {
 }
 
 /// The action that an event of the log requires.
-pub enum Heard<S: StateMachine, C> {
+pub enum Action<S: StateMachine, C> {
     /// Do this work after all earlier work.
     Work(Work<S, C>),
     /// Answer this caller. The call ended without needing the state machine.
@@ -144,7 +144,7 @@ impl<S: StateMachine, C> Callers<S, C> {
         let (waiting, request) = match asked {
             Asked::Write(command) => (Waiting::Write(caller), Request::Propose(command)),
             Asked::Read(query) => (Waiting::Read(query, caller), Request::Read),
-            Asked::Change(wishes) => (Waiting::Change(caller), Request::Change(wishes)),
+            Asked::Change(changes) => (Waiting::Change(caller), Request::Change(changes)),
             Asked::Transfer(to) => (Waiting::Transfer(caller), Request::Transfer(to)),
         };
         (self.pending.insert(waiting), request)
@@ -171,11 +171,11 @@ impl<S: StateMachine, C> Callers<S, C> {
     ///
     /// # Errors
     /// The guarantee that the log broke. The affected caller is not answered.
-    pub fn hear(&mut self, event: Event) -> Result<Heard<S, C>, Violation> {
+    pub fn handle_event(&mut self, event: Event) -> Result<Action<S, C>, Violation> {
         Ok(match event {
             Event::Committed { batch, own } => {
                 let own = self.committed(&batch, own)?;
-                Heard::Work(Work::Commit { batch, own })
+                Action::Work(Work::Commit { batch, own })
             }
             Event::ReadReady { index, tokens } => {
                 let reads = tokens.into_iter().filter_map(|token| match self.ended(token) {
@@ -185,38 +185,38 @@ impl<S: StateMachine, C> Callers<S, C> {
                         None
                     }
                     Ok(None) => None,
-                    Ok(Some(_)) => Some(Err(mistaken("only a read ends ready", token))),
+                    Ok(Some(_)) => Some(Err(violation_of("only a read ends ready", token))),
                     Err(violation) => Some(Err(violation)),
                 });
-                Heard::Work(Work::Read { index, reads: reads.collect::<Result<_, _>>()? })
+                Action::Work(Work::Read { index, reads: reads.collect::<Result<_, _>>()? })
             }
-            Event::Install(snapshot) => Heard::Work(Work::Install(snapshot)),
+            Event::Install(snapshot) => Action::Work(Work::Install(snapshot)),
             Event::Refused { token, refusal } => match self.ended(token)? {
                 Some(Waiting::Confirm(round)) => {
                     self.confirmations.push(Confirmation { round, is_ready: false });
-                    Heard::Nothing
+                    Action::Nothing
                 }
                 Some(waiting) => waiting.refused(refusal),
-                None => Heard::Nothing,
+                None => Action::Nothing,
             },
             Event::Unknown { token } => match self.ended(token)? {
                 Some(Waiting::Read(..) | Waiting::Confirm(_) | Waiting::Transfer(_)) => {
                     let promise = "a read ends ready or refused, a transfer done or refused";
-                    return Err(mistaken(promise, token));
+                    return Err(violation_of(promise, token));
                 }
                 Some(waiting) => waiting.abandoned(),
-                None => Heard::Nothing,
+                None => Action::Nothing,
             },
             Event::Transferred { token } => match self.ended(token)? {
                 Some(Waiting::Transfer(caller)) => {
-                    Heard::Answer(caller, Answer::Operated(Outcome::Done(())))
+                    Action::Answer(caller, Answer::Operated(Outcome::Done(())))
                 }
-                Some(_) => return Err(mistaken("only a transfer ends transferred", token)),
-                None => Heard::Nothing,
+                Some(_) => return Err(violation_of("only a transfer ends transferred", token)),
+                None => Action::Nothing,
             },
-            Event::Members(members) => Heard::Members(members),
+            Event::Members(members) => Action::Members(members),
             Event::Leadership { role, leader, epoch } => {
-                Heard::Leadership(Leadership { role, leader, epoch })
+                Action::Leadership(Leadership { role, leader, epoch })
             }
         })
     }
@@ -225,8 +225,8 @@ impl<S: StateMachine, C> Callers<S, C> {
     /// unknown. Other requests changed nothing and are refused.
     pub fn abandon(&mut self) -> impl Iterator<Item = (C, Answer<S>)> + use<S, C> {
         self.pending.drain().filter_map(|waiting| match waiting.abandoned() {
-            Heard::Answer(caller, answer) => Some((caller, answer)),
-            Heard::Work(_) | Heard::Members(_) | Heard::Leadership(_) | Heard::Nothing => None,
+            Action::Answer(caller, answer) => Some((caller, answer)),
+            Action::Work(_) | Action::Members(_) | Action::Leadership(_) | Action::Nothing => None,
         })
     }
 
@@ -252,7 +252,7 @@ impl<S: StateMachine, C> Callers<S, C> {
                 }
                 (Ok(Some(Waiting::Duties)), Payload::Command(_)) | (Ok(None), _) => None,
                 (Ok(Some(_)), _) => {
-                    Some(Err(mistaken("a proposal is committed as what was proposed", token)))
+                    Some(Err(violation_of("a proposal is committed as what was proposed", token)))
                 }
                 (Err(violation), _) => Some(Err(violation)),
             }
@@ -264,31 +264,33 @@ impl<S: StateMachine, C> Callers<S, C> {
     fn ended(&mut self, token: Token) -> Result<Option<Waiting<S::Query, C>>, Violation> {
         match self.pending.remove(token) {
             None if token == NOBODY => Ok(None),
-            None => Err(mistaken("every request ends once", token)),
+            None => Err(violation_of("every request ends once", token)),
             waiting => Ok(waiting),
         }
     }
 }
 
 impl<Q, C> Waiting<Q, C> {
-    fn refused<S: StateMachine>(self, refusal: Refusal) -> Heard<S, C> {
+    fn refused<S: StateMachine>(self, refusal: Refusal) -> Action<S, C> {
         match self {
             Self::Write(caller) => {
-                Heard::Answer(caller, Answer::Written(Outcome::Refused(refusal)))
+                Action::Answer(caller, Answer::Written(Outcome::Refused(refusal)))
             }
-            Self::Read(_, caller) => Heard::Answer(caller, Answer::Read(Outcome::Refused(refusal))),
+            Self::Read(_, caller) => {
+                Action::Answer(caller, Answer::Read(Outcome::Refused(refusal)))
+            }
             Self::Change(caller) | Self::Transfer(caller) => {
-                Heard::Answer(caller, Answer::Operated(Outcome::Refused(refusal)))
+                Action::Answer(caller, Answer::Operated(Outcome::Refused(refusal)))
             }
-            Self::Duties | Self::Confirm(_) => Heard::Nothing,
+            Self::Duties | Self::Confirm(_) => Action::Nothing,
         }
     }
 
     /// The answer for a request whose outcome will never be reported.
-    fn abandoned<S: StateMachine>(self) -> Heard<S, C> {
+    fn abandoned<S: StateMachine>(self) -> Action<S, C> {
         match self {
-            Self::Write(caller) => Heard::Answer(caller, Answer::Written(Outcome::Unknown)),
-            Self::Change(caller) => Heard::Answer(caller, Answer::Operated(Outcome::Unknown)),
+            Self::Write(caller) => Action::Answer(caller, Answer::Written(Outcome::Unknown)),
+            Self::Change(caller) => Action::Answer(caller, Answer::Operated(Outcome::Unknown)),
             Self::Read(..) | Self::Transfer(_) | Self::Duties | Self::Confirm(_) => {
                 self.refused(Refusal::NotLeader { leader: None })
             }
@@ -296,6 +298,6 @@ impl<Q, C> Waiting<Q, C> {
     }
 }
 
-fn mistaken(invariant: &'static str, token: Token) -> Violation {
+fn violation_of(invariant: &'static str, token: Token) -> Violation {
     Violation { invariant, detail: token.to_string() }
 }

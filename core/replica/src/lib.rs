@@ -6,9 +6,9 @@
 //! threads.
 //!
 //! ```text
-//!   a call ──▶ Callers::ask ──▶ (token, request) ──▶ ┐
-//!                                                    │ replicated log
-//!   an answer at once ◀── Callers::hear ◀── event ◀─ ┘
+//!   a call ──▶ Callers::ask ──▶ (token, request) ──────────▶ ┐
+//!                                                            │ replicated log
+//!   an answer at once ◀── Callers::handle_event ◀── event ◀─ ┘
 //!                              │ Work, in the order of the log
 //!                              ▼
 //!   answers ◀── Replica::commit, read, install ──▶ Input::Applied, for the log
@@ -24,7 +24,7 @@
 //! 1. Committed entries come in order, without a gap ([`Replica::commit`]).
 //! 2. A read is ready after its index is applied ([`Replica::reaches`]).
 //! 3. A snapshot is never older than the applied state ([`Replica::install`]).
-//! 4. Every request ends once, with an event that matches its kind ([`Callers::hear`]).
+//! 4. Every request ends once, with an event that matches its kind ([`Callers::handle_event`]).
 //!
 //! Next: [`Duties`], for a service whose leader has work of its own; [`InteractiveDuties`], if that
 //! work exchanges messages with a server; [`Outbox`], with which a driver runs such duties.
@@ -34,22 +34,25 @@
 extern crate alloc;
 
 mod callers;
+mod deprecated;
 mod duties;
 mod interactive;
 mod leadership;
 mod orders;
 mod outbox;
 mod pending;
-mod reign;
 mod replica;
+mod runner;
 
-pub use callers::{Answer, Asked, Callers, Heard, NOBODY, Work};
+pub use callers::{Action, Answer, Asked, Callers, NOBODY, Work};
+#[allow(deprecated, reason = "released names")]
+pub use deprecated::Heard;
 pub use duties::Duties;
 pub use interactive::{InteractiveDuties, NotLeader};
 pub use leadership::Leadership;
 pub use orders::Orders;
 pub use outbox::{Confirmation, Effect, Outbox, Round};
-pub use reign::Run;
 pub use replica::Replica;
+pub use runner::Run;
 #[doc(no_inline)]
 pub use synod_engine::Violation;

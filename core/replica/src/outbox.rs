@@ -93,6 +93,7 @@ impl<O> Outbox<O> {
         now: Instant,
         mut perform: impl FnMut(Effect<O>),
     ) -> Option<Instant> {
+        const { assert!(D::MAX_INPUTS > 0 && D::MAX_OUTPUTS > 0, "the queues need room") };
         self.follow(replica.run(), &mut perform);
         let flush = |duties: &mut D, state: &S, orders: &mut _| {
             let mut outputs = Vec::new();

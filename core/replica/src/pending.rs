@@ -8,14 +8,14 @@ use synod_engine::Token;
 /// lookup needs no search. A number whose slot is still occupied is skipped.
 pub(crate) struct Pending<T> {
     /// The slots. Their count is a power of two, and at most half are occupied.
-    places: Vec<Option<(u64, T)>>,
+    slots: Vec<Option<(u64, T)>>,
     last: u64,
     waiting: usize,
 }
 
 impl<T> Default for Pending<T> {
     fn default() -> Self {
-        Self { places: Vec::new(), last: 0, waiting: 0 }
+        Self { slots: Vec::new(), last: 0, waiting: 0 }
     }
 }
 
@@ -28,46 +28,46 @@ impl<T> Pending<T> {
     /// Keeps `waiting` under a new token.
     pub(crate) fn insert(&mut self, waiting: T) -> Token {
         self.waiting += 1;
-        if self.waiting * 2 > self.places.len() {
+        if self.waiting * 2 > self.slots.len() {
             self.grow();
         }
         self.last += 1;
-        while self.places[self.place(self.last)].is_some() {
+        while self.slots[self.slot(self.last)].is_some() {
             self.last += 1;
         }
-        let place = self.place(self.last);
-        self.places[place] = Some((self.last, waiting));
+        let slot = self.slot(self.last);
+        self.slots[slot] = Some((self.last, waiting));
         Token(self.last)
     }
 
     /// Removes the request with this token.
     pub(crate) fn remove(&mut self, Token(token): Token) -> Option<T> {
-        let place = self.place(token);
-        let (_, waiting) = self.places.get_mut(place)?.take_if(|(number, _)| *number == token)?;
+        let slot = self.slot(token);
+        let (_, waiting) = self.slots.get_mut(slot)?.take_if(|(number, _)| *number == token)?;
         self.waiting -= 1;
         Some(waiting)
     }
 
     /// Removes all requests, in insertion order.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = T> + use<T> {
-        let mut waiting: Vec<_> = core::mem::take(&mut self.places).into_iter().flatten().collect();
+        let mut waiting: Vec<_> = core::mem::take(&mut self.slots).into_iter().flatten().collect();
         self.waiting = 0;
         waiting.sort_unstable_by_key(|(number, _)| *number);
         waiting.into_iter().map(|(_, waiting)| waiting)
     }
 
-    fn place(&self, number: u64) -> usize {
-        number as usize & self.places.len().wrapping_sub(1)
+    fn slot(&self, number: u64) -> usize {
+        number as usize & self.slots.len().wrapping_sub(1)
     }
 
     /// Doubles the table. Tokens cannot collide: they already differ in fewer low bits.
     fn grow(&mut self) {
-        let room = (self.places.len() * 2).max(8);
-        let before = core::mem::take(&mut self.places);
-        self.places.resize_with(room, || None);
+        let room = (self.slots.len() * 2).max(8);
+        let before = core::mem::take(&mut self.slots);
+        self.slots.resize_with(room, || None);
         for (number, waiting) in before.into_iter().flatten() {
-            let place = self.place(number);
-            self.places[place] = Some((number, waiting));
+            let slot = self.slot(number);
+            self.slots[slot] = Some((number, waiting));
         }
     }
 }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_finds_who_asked_once() {
+    fn a_token_is_removed_once_and_never_reused() {
         let mut pending = Pending::default();
         assert_eq!(pending.remove(Token(0)), None, "nobody has asked yet");
         let (a, b) = (pending.insert('a'), pending.insert('b'));
@@ -94,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_long_is_found_and_takes_no_more_room() {
+    fn slow_requests_do_not_grow_the_table() {
         let mut pending = Pending::default();
         let slow: Vec<_> = (0..100).map(|n| (pending.insert(n), n)).collect();
         for n in 0..100_000 {
             let token = pending.insert(n);
             assert_eq!(pending.remove(token), Some(n));
         }
-        assert_eq!(pending.places.len(), 256, "twice as many as ever waited, at least");
+        assert_eq!(pending.slots.len(), 256, "twice as many as ever waited, at least");
         for (token, n) in slow {
             assert_eq!(pending.remove(token), Some(n));
         }

@@ -7,20 +7,20 @@ use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Outcome, Payload, Snapshot, StateMachine};
 use synod_engine::{Instant, Violation};
 
-use crate::reign::Reign;
+use crate::runner::DutyRunner;
 use crate::{Answer, Duties, InteractiveDuties, NotLeader, Orders, Run};
 
 /// One node's copy of a replicated state machine, with the duties that it has while it leads.
 pub struct Replica<S: StateMachine, D: Duties<S> = ()> {
     state: S,
     applied: Index,
-    reign: Reign<S, D>,
+    runner: DutyRunner<S, D>,
 }
 
 impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     /// Creates a replica from a state that includes all entries up to `applied`.
     pub fn new(state: S, applied: Index) -> Self {
-        Self { state, applied, reign: Reign::new() }
+        Self { state, applied, runner: DutyRunner::new() }
     }
 
     /// The current state.
@@ -37,6 +37,9 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     ///
     /// # Errors
     /// The batch does not directly follow the last applied entry. Nothing changed.
+    ///
+    /// # Panics
+    /// If `own` is not in index order, or names an entry outside the batch.
     pub fn commit<C>(
         &mut self,
         batch: &Batch,
@@ -57,7 +60,7 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
                 Payload::Command(command) => {
                     let response = self.state.apply(index, command);
                     if D::EXIST {
-                        self.reign.applied(&response);
+                        self.runner.applied(&response);
                     }
                     Answer::Written(Outcome::Done(response))
                 }
@@ -66,9 +69,10 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
                 answer(caller, result);
             }
         }
+        assert!(own.next().is_none(), "callers wait for commands of this batch, in order");
         self.applied = batch.last();
         if D::EXIST {
-            self.reign.follow(&self.state);
+            self.runner.follow(&self.state);
         }
         Ok(())
     }
@@ -88,8 +92,8 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     /// Answers a read that the log reported ready. Unconfirmed reads must go directly to the
     /// [state](Self::state), because the duties must not see them.
     pub fn read(&mut self, query: &S::Query) -> S::Answer {
-        let told = if D::EXIST { self.reign.asked(&self.state, query) } else { None };
-        told.unwrap_or_else(|| self.state.read(query))
+        let from_duties = if D::EXIST { self.runner.asked(&self.state, query) } else { None };
+        from_duties.unwrap_or_else(|| self.state.read(query))
     }
 
     /// Replaces the state with that of a snapshot.
@@ -102,13 +106,13 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
             return Err(Violation { invariant: "a snapshot does not lead back", detail });
         }
         (self.state, self.applied) = (state, snapshot.index);
-        self.reign.restart(&self.state);
+        self.runner.restart(&self.state);
         Ok(())
     }
 
     /// Sets the epoch in which this node leads; `None` if it does not lead.
     pub fn lead(&mut self, epoch: Option<Epoch>) {
-        self.reign.lead(epoch, &self.state);
+        self.runner.lead(epoch, &self.state);
     }
 
     /// Signals that there is no more work for now: see [`StateMachine::settle`].
@@ -129,23 +133,23 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
         flush: impl FnOnce(&mut D, &S, &mut Orders<D::Timer>),
         propose: impl FnMut(Bytes),
     ) -> Option<Instant> {
-        self.reign.attend(now, &self.state, flush, propose)
+        self.runner.attend(now, &self.state, flush, propose)
     }
 
     /// Sets the time that the duties [see](Orders::now). Call this before a batch of work.
     pub fn set_time(&mut self, now: Instant) {
-        self.reign.set_time(now);
+        self.runner.set_time(now);
     }
 
     /// The current run of the duties, if they are running.
     pub fn run(&self) -> Option<Run> {
-        self.reign.run()
+        self.runner.run()
     }
 
     /// Ends `run` and starts the duties again. Does nothing if that run has already ended.
     pub fn restart_duties(&mut self, run: Run) {
         if self.run() == Some(run) {
-            self.reign.restart(&self.state);
+            self.runner.restart(&self.state);
         }
     }
 }
@@ -157,7 +161,7 @@ impl<S: StateMachine, D: InteractiveDuties<S>> Replica<S, D> {
     /// That run has ended. The input was dropped.
     pub fn receive(&mut self, run: Run, input: D::Input) -> Result<(), NotLeader> {
         let is_current = self.run() == Some(run);
-        let (duties, orders) = self.reign.running().filter(|_| is_current).ok_or(NotLeader)?;
+        let (duties, orders) = self.runner.running().filter(|_| is_current).ok_or(NotLeader)?;
         duties.receive(&self.state, input, orders);
         Ok(())
     }
@@ -250,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn duties_begin_in_the_log_and_end_when_others_do() {
+    fn duties_start_after_their_begin_command_and_end_after_a_later_one() {
         let mut replica = Replica::<Count, Clock>::new(Count::default(), Index::ZERO);
         assert_eq!(at(&mut replica, 0), (vec![], None), "nobody leads");
         replica.lead(Some(Epoch(3)));
@@ -266,14 +270,14 @@ mod tests {
     }
 
     #[test]
-    fn duties_are_made_anew_from_an_installed_snapshot() {
+    fn duties_restart_from_an_installed_snapshot() {
         let mut replica = Replica::<Count, Clock>::new(Count(3, 5), Index(5));
         replica.lead(Some(Epoch(3)));
         assert_eq!(at(&mut replica, 0), (vec![], Some(1)));
         let blob = Blob { id: 1, size_bytes: 0, checksum: 0 };
         let snapshot = |index| Snapshot { index: Index(index), epoch: Epoch(3), blob };
         replica.install(snapshot(9), Count(3, 9)).unwrap();
-        assert_eq!(at(&mut replica, 8), (vec![], Some(9)), "their clocks start anew");
+        assert_eq!(at(&mut replica, 8), (vec![], Some(9)), "their timers restart");
         assert_eq!(at(&mut replica, 9).0, [Bytes::from_static(&[0, 9])]);
         let violation = replica.install(snapshot(8), Count::default()).unwrap_err();
         assert_eq!(violation.invariant, "a snapshot does not lead back");

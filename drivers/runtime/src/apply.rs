@@ -10,10 +10,12 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+
+use synod_io::sync::{lock, wait};
 
 use crate::budget::Budget;
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::inbox::{Inbox, Stop};
 
 /// Maximum number of entries and reads of one group before another group runs.
@@ -40,7 +42,7 @@ pub(crate) trait Lane: Send + Sync {
 
 /// The queue of ready groups, and all lanes.
 pub(crate) struct Pool {
-    row: Mutex<Row>,
+    row: Mutex<Schedule>,
     changed: Condvar,
     lanes: Vec<Arc<dyn Lane>>,
     /// Number of pending entries and reads per group.
@@ -49,10 +51,10 @@ pub(crate) struct Pool {
     inbox: Arc<Inbox>,
 }
 
-struct Row {
+struct Schedule {
     lanes: Vec<State>,
     /// Groups that have work and no thread.
-    ready: VecDeque<Place>,
+    ready: VecDeque<GroupSlot>,
     closed: bool,
     lost: bool,
 }
@@ -72,7 +74,7 @@ impl Pool {
     pub(crate) fn new(lanes: Vec<Arc<dyn Lane>>, max_unapplied: usize, inbox: Arc<Inbox>) -> Self {
         let groups = lanes.len();
         let states = vec![State::Idle; groups];
-        let row = Row { lanes: states, ready: VecDeque::new(), closed: false, lost: false };
+        let row = Schedule { lanes: states, ready: VecDeque::new(), closed: false, lost: false };
         Self {
             row: Mutex::new(row),
             changed: Condvar::new(),
@@ -83,8 +85,8 @@ impl Pool {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Row> {
-        self.row.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Schedule> {
+        lock(&self.row)
     }
 
     /// Number of pending entries and reads of all groups.
@@ -93,19 +95,19 @@ impl Pool {
     }
 
     /// Whether a group may be given more.
-    pub(crate) fn has_room(&self, place: Place) -> bool {
-        self.budget.has_room(self.unapplied[place.0].load(Ordering::Relaxed), 1)
+    pub(crate) fn has_room(&self, slot: GroupSlot) -> bool {
+        self.budget.has_room(self.unapplied[slot.0].load(Ordering::Relaxed), 1)
     }
 
     /// Runs an idle group's work on this thread if `take` accepts it, which is cheaper than waking
     /// another thread. Returns whether the work ran.
-    pub(crate) fn serve_at_once(&self, place: Place, take: impl FnOnce() -> bool) -> bool {
+    pub(crate) fn serve_at_once(&self, slot: GroupSlot, take: impl FnOnce() -> bool) -> bool {
         let mut row = self.lock();
-        let is_taken = row.lanes[place.0] == State::Idle && !row.closed && take();
+        let is_taken = row.lanes[slot.0] == State::Idle && !row.closed && take();
         if is_taken {
-            row.lanes[place.0] = State::Served;
+            row.lanes[slot.0] = State::Served;
             drop(row);
-            self.serve(place, 0);
+            self.serve(slot, 0);
         }
         is_taken
     }
@@ -138,9 +140,9 @@ impl Pool {
 
     /// The main loop of an apply thread.
     pub(crate) fn run(&self) {
-        while let Some(place) = self.next() {
-            let counted = self.lanes[place.0].take(self.lanes.len() == 1);
-            if !self.serve(place, counted) {
+        while let Some(slot) = self.next() {
+            let counted = self.lanes[slot.0].take(self.lanes.len() == 1);
+            if !self.serve(slot, counted) {
                 return;
             }
         }
@@ -148,13 +150,13 @@ impl Pool {
 
     /// Runs the lane's taken work, of which `counted` items count as pending. Returns false and
     /// stops the node if the state machine panics or cannot continue.
-    fn serve(&self, place: Place, counted: usize) -> bool {
-        let lane = &self.lanes[place.0];
+    fn serve(&self, slot: GroupSlot, counted: usize) -> bool {
+        let lane = &self.lanes[slot.0];
         let served = lane.serve();
-        self.unapplied[place.0].fetch_sub(counted, Ordering::Relaxed);
+        self.unapplied[slot.0].fetch_sub(counted, Ordering::Relaxed);
         self.budget.give_back(counted);
         let Err(stop) = served else {
-            self.lock().let_go(place, lane.has_more());
+            self.lock().release(slot, lane.has_more());
             return true;
         };
         self.inbox.stop(stop);
@@ -165,22 +167,22 @@ impl Pool {
 
     /// Waits for a ready group and assigns it to the calling thread. `None` when the pool is closed
     /// and empty.
-    fn next(&self) -> Option<Place> {
+    fn next(&self) -> Option<GroupSlot> {
         let mut row = self.lock();
         loop {
-            if let Some(place) = row.ready.pop_front() {
-                row.lanes[place.0] = State::Served;
+            if let Some(slot) = row.ready.pop_front() {
+                row.lanes[slot.0] = State::Served;
                 let others_wait = !row.ready.is_empty();
                 drop(row);
                 if others_wait {
                     self.changed.notify_one();
                 }
-                return Some(place);
+                return Some(slot);
             }
             if row.closed {
                 return None;
             }
-            row = self.changed.wait(row).unwrap_or_else(PoisonError::into_inner);
+            row = wait(&self.changed, row);
         }
     }
 
@@ -190,13 +192,13 @@ impl Pool {
     }
 }
 
-impl Row {
+impl Schedule {
     /// Releases a group, and queues it again if it has more work.
-    fn let_go(&mut self, place: Place, has_more: bool) {
-        self.lanes[place.0] = State::Idle;
+    fn release(&mut self, slot: GroupSlot, has_more: bool) {
+        self.lanes[slot.0] = State::Idle;
         if has_more && !self.lost {
-            self.lanes[place.0] = State::Ready;
-            self.ready.push_back(place);
+            self.lanes[slot.0] = State::Ready;
+            self.ready.push_back(slot);
         }
     }
 }
@@ -204,21 +206,21 @@ impl Row {
 /// Adds work to lanes while holding the pool's lock.
 pub(crate) struct Filling<'a> {
     pool: &'a Pool,
-    row: MutexGuard<'a, Row>,
+    row: MutexGuard<'a, Schedule>,
 }
 
 impl Filling<'_> {
-    /// Calls `append` to add `size` entries and reads to the lane at `place`. Returns false if the
+    /// Calls `append` to add `size` entries and reads to the lane at `slot`. Returns false if the
     /// pool discards all work.
-    pub(crate) fn add(&mut self, place: Place, size: usize, append: impl FnOnce()) -> bool {
+    pub(crate) fn add(&mut self, slot: GroupSlot, size: usize, append: impl FnOnce()) -> bool {
         if self.row.lost {
             return false;
         }
-        self.pool.unapplied[place.0].fetch_add(size, Ordering::Relaxed);
+        self.pool.unapplied[slot.0].fetch_add(size, Ordering::Relaxed);
         self.pool.budget.take(size);
         append();
-        if self.row.lanes[place.0] == State::Idle {
-            self.row.let_go(place, true);
+        if self.row.lanes[slot.0] == State::Idle {
+            self.row.release(slot, true);
         }
         true
     }

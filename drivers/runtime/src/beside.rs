@@ -17,14 +17,14 @@ use synod_engine::{
 };
 
 use crate::apply::Lane;
-use crate::door::Bell;
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::host::{Host, Outlets};
 use crate::hosted::HostedWorker;
 use crate::inbox::Stop;
-use crate::log::{Decoder, GroupLog, LogInput, Replay, Replayed, take_in};
+use crate::log::{Decoder, GroupLog, LogInput, Replay, Replayed, replay_record};
 use crate::outlets::GroupOutlets;
-use crate::service::{Opened, Service, Surroundings};
+use crate::request_queue::RequestSignal;
+use crate::service::{NodeResources, Opened, Service};
 use crate::solo::mail::{Asked, Mail, Waiting};
 use crate::solo::{Busy, Sight, User};
 use crate::user::Taken;
@@ -47,13 +47,13 @@ impl AnySeed {
 /// Sends requests to an engine that is not a log. Clones refer to the same engine.
 pub struct EngineHandle<E: Engine> {
     mail: Arc<Mail<E>>,
-    bell: Arc<Bell>,
-    place: Place,
+    signal: Arc<RequestSignal>,
+    slot: GroupSlot,
 }
 
 impl<E: Engine> Clone for EngineHandle<E> {
     fn clone(&self) -> Self {
-        Self { mail: self.mail.clone(), bell: self.bell.clone(), place: self.place }
+        Self { mail: self.mail.clone(), signal: self.signal.clone(), slot: self.slot }
     }
 }
 
@@ -81,12 +81,12 @@ impl<E: Engine> EngineHandle<E> {
         E::Output: Send + 'static,
     {
         self.mail.put(|waiting| waiting.requests.push_back(Asked::Done(id, Box::new(|| output))));
-        self.bell.ring(self.place);
+        self.signal.ring(self.slot);
     }
 
     fn ask(&self, asked: Asked<E>) -> Result<(), Busy> {
         self.mail.ask(asked)?;
-        self.bell.ring(self.place);
+        self.signal.ring(self.slot);
         Ok(())
     }
 }
@@ -95,10 +95,15 @@ impl<E: Engine> EngineHandle<E> {
 struct Requests<E: Engine>(Arc<Mail<E>>);
 
 impl<E: HostedWorker> Service for Requests<E> {
-    fn open(self: Box<Self>, place: Place, _: Option<NodeStatus>, around: &Surroundings) -> Opened {
-        let handle = EngineHandle { mail: self.0, bell: around.bell.clone(), place };
+    fn open(
+        self: Box<Self>,
+        slot: GroupSlot,
+        _: Option<NodeStatus>,
+        around: &NodeResources,
+    ) -> Opened {
+        let handle = EngineHandle { mail: self.0, signal: around.signal.clone(), slot };
         let handle: Box<dyn Any + Send + Sync> = Box::new(handle);
-        Opened { user: Box::new(()), lane: Arc::new(Idle), face: None, handle }
+        Opened { user: Box::new(()), lane: Arc::new(Idle), published_state: None, handle }
     }
 }
 
@@ -129,7 +134,7 @@ pub(crate) struct Replaying<E: Engine, U> {
 
 impl<E: HostedWorker, U: User<E>> Replay for Replaying<E, U> {
     fn replay(&mut self, record: &[u8]) -> Result<Replayed, String> {
-        take_in(&mut self.engine, record)
+        replay_record(&mut self.engine, record)
     }
 
     fn decoder(&self) -> Decoder {
@@ -246,8 +251,10 @@ impl<E: HostedWorker, U: User<E>> Outlets<E> for Out<'_, '_, U> {
     }
 
     fn send(&mut self, to: NodeId, message: E::Message) {
-        let kind = (message.class(), message.attachment());
-        self.group.send_any(to, kind, &message, &mut |out| synod_codec::encode(&message, out));
+        let (class, attachment) = (message.class(), message.attachment());
+        self.group.send_any(to, class, attachment, &message, &mut |out| {
+            synod_codec::encode(&message, out);
+        });
         self.user.saw(Sight::Said { to, message: &message });
     }
 

@@ -196,7 +196,7 @@ impl Limits {
         ];
         match faults.into_iter().find(|(fault, _)| *fault) {
             Some((_, what)) => Err(format!(
-                "{what} must stay below log_segment_bytes ({}): what is let in must fit in the log",
+                "{what} must stay below log_segment_bytes ({}): an accepted request must fit in the log",
                 self.log_segment_bytes
             )),
             None => Ok(()),

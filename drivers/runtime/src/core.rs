@@ -20,15 +20,15 @@ use tokio::sync::Notify;
 use tokio::time::{Sleep, sleep_until, timeout};
 use tracing::warn;
 
-use crate::door::Bell;
 use crate::followers::Followers;
 use crate::group::Group;
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::inbox::{Arrivals, Arrived, Control, Inbox, Stop};
 use crate::links::Dial;
 use crate::log::LogInput;
 use crate::metrics::Metrics;
 use crate::outlets::{Session, Shared};
+use crate::request_queue::RequestSignal;
 use crate::stall::Stall;
 use crate::timers::Wheel;
 use crate::user::{Portion, Taken};
@@ -39,7 +39,7 @@ use crate::{Disk, Limits, StopReason};
 pub(crate) const PUBLISH_EVERY: Duration = Duration::from_millis(20);
 
 /// Timeout of a graceful stop for syncing the disk and sending the last messages.
-const FAREWELL: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time for which a failed node waits for another node to take over leadership.
 const HANDOVER: Duration = Duration::from_secs(2);
@@ -52,7 +52,7 @@ pub(crate) struct Core {
     pub(crate) groups: Vec<Group>,
     pub(crate) shared: Shared,
     pub(crate) inbox: Arc<Inbox>,
-    pub(crate) bell: Arc<Bell>,
+    pub(crate) signal: Arc<RequestSignal>,
     pub(crate) wake: Arc<Notify>,
     pub(crate) limits: Limits,
     pub(crate) metrics: Arc<Metrics>,
@@ -62,24 +62,24 @@ pub(crate) struct Core {
     pub(crate) clock: Clock,
     pub(crate) taken: Arrivals,
     /// Groups that may have queued requests. A group may appear twice.
-    pub(crate) calling: VecDeque<Place>,
+    pub(crate) calling: VecDeque<GroupSlot>,
     /// Groups that had input in this turn.
-    pub(crate) dirty: Vec<Place>,
+    pub(crate) dirty: Vec<GroupSlot>,
     /// Groups with output to deliver at the end of this turn.
-    pub(crate) with_output: Vec<Place>,
+    pub(crate) with_output: Vec<GroupSlot>,
     /// Requests on their way from callers to a log; empty between groups.
     pub(crate) asked: Vec<(Token, Request)>,
     pub(crate) wheel: Wheel,
     pub(crate) stall: Stall,
     /// Pending syncs: a position among the records of all groups, a group, and the matching
     /// position in its own records.
-    pub(crate) awaited: VecDeque<(Position, Place, Position)>,
+    pub(crate) awaited: VecDeque<(Position, GroupSlot, Position)>,
     /// The durable position among the records of all groups.
     pub(crate) durable: Position,
     /// Whether anything was being applied when the last turn began, or was applied in it.
     pub(crate) was_applying: bool,
     /// Groups whose publication is deferred, ordered by due time.
-    pub(crate) unpublished: VecDeque<(Instant, Place)>,
+    pub(crate) unpublished: VecDeque<(Instant, GroupSlot)>,
     /// Peers that left all groups, with the time at which their links close.
     pub(crate) departing: VecDeque<(Instant, NodeId)>,
     pub(crate) dial: Dial,
@@ -109,8 +109,8 @@ impl Core {
     pub(crate) async fn run(mut self) -> Stop {
         let mut sleep = std::pin::pin!(sleep_until(self.clock.at(self.clock.now())));
         let now = self.clock.now();
-        for place in (0..self.groups.len()).map(Place) {
-            self.input(place).log.take(now, LogInput::Start);
+        for slot in (0..self.groups.len()).map(GroupSlot) {
+            self.input(slot).log.take(now, LogInput::Start);
         }
         // Queue the state machines' initial work before any request.
         self.flush(now);
@@ -135,9 +135,9 @@ impl Core {
                 () = &mut sleep => {}
             }
         };
-        for place in (0..self.groups.len()).map(Place) {
-            self.groups[place.0].user.abandon();
-            self.note_output(place);
+        for slot in (0..self.groups.len()).map(GroupSlot) {
+            self.groups[slot.0].user.abandon();
+            self.note_output(slot);
         }
         self.deliver();
         stop
@@ -163,7 +163,7 @@ impl Core {
         let is_behind = self.is_behind();
         self.was_applying = self.shared.pool.unapplied() > 0;
         self.inbox.take(&mut self.taken);
-        self.bell.take(&mut self.calling);
+        self.signal.take(&mut self.calling);
         let now = self.clock.now();
         self.take_durable(now);
         self.watch_stall(now);
@@ -176,8 +176,8 @@ impl Core {
             self.take_messages(now);
         }
         self.take_calls(now);
-        for (place, index) in std::mem::take(&mut self.taken.applied) {
-            self.input(place).log.take(now, LogInput::Applied(index));
+        for (slot, index) in std::mem::take(&mut self.taken.applied) {
+            self.input(slot).log.take(now, LogInput::Applied(index));
         }
         self.flush(now);
         self.regroup(now);
@@ -195,49 +195,49 @@ impl Core {
             && self.calling.is_empty())
     }
 
-    /// The group at `place`, which is about to get input.
-    pub(crate) fn input(&mut self, place: Place) -> &mut Group {
-        let group = &mut self.groups[place.0];
+    /// The group at `slot`, which is about to get input.
+    pub(crate) fn input(&mut self, slot: GroupSlot) -> &mut Group {
+        let group = &mut self.groups[slot.0];
         if !std::mem::replace(&mut group.is_dirty, true) {
-            self.dirty.push(place);
+            self.dirty.push(slot);
         }
         group
     }
 
     fn take_durable(&mut self, now: Instant) {
         self.durable = self.durable.max(self.taken.durable);
-        while let Some((_, place, position)) =
+        while let Some((_, slot, position)) =
             self.awaited.pop_front_if(|(all, _, _)| *all <= self.durable)
         {
-            self.input(place);
-            self.groups[place.0].durable(now, position, &mut self.shared);
+            self.input(slot);
+            self.groups[slot.0].durable(now, position, &mut self.shared);
         }
     }
 
     /// Hands over what this node leads if its disk has stalled for too long.
     fn watch_stall(&mut self, now: Instant) {
-        if self.stall.look(now, self.shared.persisted, self.durable) {
+        if self.stall.update(now, self.shared.persisted, self.durable) {
             self.hand_over_leadership(now, "the disk stalls");
         }
     }
 
     /// Transfers leadership of all groups that this node leads, because its disk is unusable.
     fn hand_over_leadership(&mut self, now: Instant, why: &str) {
-        for place in (0..self.groups.len()).map(Place) {
-            let group = &self.groups[place.0];
+        for slot in (0..self.groups.len()).map(GroupSlot) {
+            let group = &self.groups[slot.0];
             if group.log.status().is_some_and(|status| status.role == Role::Leader) {
-                warn!(group = %group.own.group, "{why}: leadership is to be handed over");
+                warn!(group = %group.own.group, "{why}: transferring leadership");
                 self.metrics.stall_handovers.inc();
-                self.ask(now, place, Request::Transfer(None));
+                self.ask(now, slot, Request::Transfer(None));
             }
         }
     }
 
     /// Sends a request of the core's own to a group's log.
-    pub(crate) fn ask(&mut self, now: Instant, place: Place, request: Request) {
+    pub(crate) fn ask(&mut self, now: Instant, slot: GroupSlot, request: Request) {
         self.asked.push((NOBODY, request));
-        self.input(place);
-        self.groups[place.0].log.ask(now, &mut self.asked);
+        self.input(slot);
+        self.groups[slot.0].log.ask(now, &mut self.asked);
     }
 
     /// Handles changes of disk space. A low disk refuses proposals and transfers leadership only
@@ -256,8 +256,8 @@ impl Core {
         if self.disk == Disk::Low && was != Disk::Low {
             self.hand_over_leadership(now, "the disk is low");
         }
-        for place in (0..self.groups.len()).map(Place) {
-            self.input(place);
+        for slot in (0..self.groups.len()).map(GroupSlot) {
+            self.input(slot);
         }
         if free == Some(Disk::Low) {
             self.shared.journal.wants_room();
@@ -267,19 +267,19 @@ impl Core {
     /// Asks the groups that hold most of a log that is too long for snapshots, due or not.
     fn shorten_log(&mut self, now: Instant) {
         for group in std::mem::take(&mut self.taken.crowding) {
-            let Some(place) = self.shared.net.groups.place(group) else { continue };
-            self.ask(now, place, Request::Compact);
+            let Some(slot) = self.shared.net.groups.slot(group) else { continue };
+            self.ask(now, slot, Request::Compact);
         }
     }
 
     fn fire(&mut self, now: Instant) {
-        while let Some(place) = self.wheel.take_due(now) {
-            let deadline = self.groups[place.0].deadline();
+        while let Some(slot) = self.wheel.take_due(now) {
+            let deadline = self.groups[slot.0].deadline();
             if deadline.is_some_and(|deadline| deadline <= now) {
-                self.input(place);
-                self.groups[place.0].fire(now, &mut self.shared);
+                self.input(slot);
+                self.groups[slot.0].fire(now, &mut self.shared);
             } else {
-                self.wheel.arm(place, deadline);
+                self.wheel.arm(slot, deadline);
             }
         }
     }
@@ -289,33 +289,35 @@ impl Core {
             match self.taken.control.pop_front() {
                 None => return,
                 Some(Control::Message(arrived)) => self.take_message(now, arrived),
-                Some(Control::TaskDone { place, id, output, claim }) => {
+                Some(Control::TaskDone { slot, id, output, claim }) => {
                     if matches!(output, Output::Snapshot { .. } | Output::SnapshotFailed) {
                         let next = self.shared.snapshots.done();
                         next.into_iter().for_each(|(next, id)| self.input(next).user.snapshot(id));
                     }
-                    let group = self.input(place);
+                    let group = self.input(slot);
                     claim.into_iter().for_each(|claim| group.own.blobs.learned(claim));
                     group.log.take(now, LogInput::TaskDone { id, output });
                 }
-                Some(Control::Found { place, members }) => {
-                    self.input(place).log.found(now, members.into());
+                Some(Control::Found { slot, members }) => {
+                    self.input(slot).log.found(now, members.into());
                 }
-                Some(Control::Freeze { place, copier }) => self.input(place).freeze(now, copier),
-                Some(Control::Duties { place, mut requests, after }) => {
+                Some(Control::Freeze { slot, freeze_reply }) => {
+                    self.input(slot).freeze(now, freeze_reply);
+                }
+                Some(Control::Duties { slot, mut requests, after }) => {
                     if self.disk == Disk::Low && !requests.uses_disk_reserve {
                         requests.commands.clear();
                     }
-                    self.input(place);
-                    let group = &mut self.groups[place.0];
+                    self.input(slot);
+                    let group = &mut self.groups[slot.0];
                     group.attended(now, requests, after, &mut self.asked);
                 }
-                Some(Control::Attend { place }) => self.input(place).user.attend(),
-                Some(Control::Opened { peer, session, life }) => {
-                    self.link_opened(now, peer, Session { number: session, life });
+                Some(Control::Attend { slot }) => self.input(slot).user.attend(),
+                Some(Control::Opened { peer, session, incarnation }) => {
+                    self.link_opened(now, peer, Session { number: session, incarnation });
                 }
                 Some(Control::Closed { peer, session }) => self.link_closed(now, peer, session),
-                Some(Control::Told) => self.told_of_nodes(),
+                Some(Control::ContactsReceived) => self.contacts_received(),
             }
         }
     }
@@ -329,12 +331,12 @@ impl Core {
 
     /// Passes a message to its group. Drops it if its session has ended or there is no room.
     fn take_message(&mut self, now: Instant, arrived: Arrived) {
-        let Arrived { place, from, session, message, claim } = arrived;
+        let Arrived { slot, from, session, message, claim } = arrived;
         let current = self.shared.links.get(&from).and_then(|link| link.session);
         if session.is_some() && session != current.map(|current| current.number) {
             return;
         }
-        if message.counts && self.groups[place.0].own.strange.contains(&from) {
+        if message.counts && self.groups[slot.0].own.strange.contains(&from) {
             self.metrics.dropped.inc();
             return;
         }
@@ -344,7 +346,7 @@ impl Core {
             self.metrics.dropped.inc();
             return;
         }
-        let group = self.input(place);
+        let group = self.input(slot);
         group.own.blobs.offered(claim);
         group.log.take(now, LogInput::Message { from, message });
     }
@@ -358,17 +360,21 @@ impl Core {
         };
         let mut taken = Taken::default();
         for _ in 0..calling.min(self.limits.max_inputs_per_turn) {
-            let Some(place) = self.calling.pop_front() else { break };
-            let room = (&self.shared, &mut self.asked);
-            let Taken { proposals, reads, is_any, has_more } =
-                self.groups[place.0].take_calls(now, portion, self.disk, room);
+            let Some(slot) = self.calling.pop_front() else { break };
+            let Taken { proposals, reads, is_any, has_more } = self.groups[slot.0].take_calls(
+                now,
+                portion,
+                self.disk,
+                &self.shared,
+                &mut self.asked,
+            );
             if is_any {
-                self.input(place);
+                self.input(slot);
             }
             taken.proposals += proposals;
             taken.reads += reads;
             if has_more {
-                self.calling.push_back(place);
+                self.calling.push_back(slot);
             }
         }
         if taken.proposals > 0 {
@@ -382,24 +388,24 @@ impl Core {
     /// Ends the turn of every group that had input.
     pub(crate) fn flush(&mut self, now: Instant) {
         let mut dirty = std::mem::take(&mut self.dirty);
-        for place in dirty.drain(..) {
-            let group = &mut self.groups[place.0];
+        for slot in dirty.drain(..) {
+            let group = &mut self.groups[slot.0];
             if group.flush(now, &mut self.shared) {
-                self.awaited.push_back((self.shared.persisted, place, group.log.persisted()));
+                self.awaited.push_back((self.shared.persisted, slot, group.log.persisted()));
             }
-            self.wheel.arm(place, group.deadline());
-            self.note_output(place);
-            self.publish(now, place);
+            self.wheel.arm(slot, group.deadline());
+            self.note_output(slot);
+            self.publish(now, slot);
         }
         self.dirty = dirty;
     }
 
     /// Adds the group to `with_output` if it has output.
-    fn note_output(&mut self, place: Place) {
-        let group = &mut self.groups[place.0];
+    fn note_output(&mut self, slot: GroupSlot) {
+        let group = &mut self.groups[slot.0];
         if !group.has_output && group.user.has_output() {
             group.has_output = true;
-            self.with_output.push(place);
+            self.with_output.push(slot);
         }
     }
 
@@ -407,23 +413,23 @@ impl Core {
     /// ran on this thread.
     fn deliver(&mut self) -> bool {
         let Self { with_output, groups, shared, .. } = self;
-        with_output.retain(|place| {
-            let group = &mut groups[place.0];
+        with_output.retain(|slot| {
+            let group = &mut groups[slot.0];
             group.has_output = false;
             group.user.answer()
         });
         let is_done = match with_output[..] {
             [] => return false,
-            [place] => groups[place.0].user.serve_at_once(&shared.pool),
+            [slot] => groups[slot.0].user.serve_at_once(&shared.pool),
             _ => false,
         };
         if !is_done {
             shared.pool.append(|row| {
-                with_output.iter().for_each(|place| groups[place.0].user.append(row));
+                with_output.iter().for_each(|slot| groups[slot.0].user.append(row));
             });
             // Reply to work that the pool discarded, too.
-            for place in &*with_output {
-                groups[place.0].user.answer();
+            for slot in &*with_output {
+                groups[slot.0].user.answer();
             }
         }
         with_output.clear();
@@ -435,10 +441,10 @@ impl Core {
     async fn leave(&mut self, why: Stop) -> Stop {
         self.groups.iter().for_each(|group| group.user.close());
         self.shared.journal.refuse();
-        let (StopReason::Damaged(said) | StopReason::Fatal(said)) = why.clone().into() else {
+        let (StopReason::Damaged(reason) | StopReason::Fatal(reason)) = why.clone().into() else {
             return why;
         };
-        self.hand_over_leadership(self.clock.now(), &said);
+        self.hand_over_leadership(self.clock.now(), &reason);
         let is_missed = |group: &Group| {
             let Some(Status { node, leader, .. }) = group.log.status() else { return false };
             !group.log.others().is_empty() && leader.is_none_or(|leader| leader == node)
@@ -451,8 +457,8 @@ impl Core {
             }
         };
         drop(timeout(HANDOVER, leave).await);
-        for place in (0..self.groups.len()).map(Place) {
-            self.input(place).own.is_urgent = true;
+        for slot in (0..self.groups.len()).map(GroupSlot) {
+            self.input(slot).own.is_urgent = true;
         }
         self.flush(self.clock.now());
         why
@@ -478,6 +484,6 @@ impl Core {
                 drop(timeout(nap, self.wake.notified()).await);
             }
         };
-        timeout(FAREWELL, finish).await.unwrap_or(Stop::Gracefully)
+        timeout(STOP_TIMEOUT, finish).await.unwrap_or(Stop::Gracefully)
     }
 }

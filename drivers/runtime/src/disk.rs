@@ -124,7 +124,7 @@ impl fmt::Debug for LogDisk {
 }
 
 /// The state of the disk monitor.
-pub(crate) struct Watch {
+pub(crate) struct DiskMonitor {
     pub(crate) dir: PathBuf,
     pub(crate) home: Home,
     pub(crate) free: FreeSpace,
@@ -134,9 +134,9 @@ pub(crate) struct Watch {
     pub(crate) metrics: Arc<Metrics>,
 }
 
-impl Watch {
+impl DiskMonitor {
     /// Measures the disk. The threshold depends on the previous state.
-    pub(crate) fn look(&self, before: Disk) -> Disk {
+    pub(crate) fn measure_state(&self, before: Disk) -> Disk {
         let free = match self.free.measure(&self.dir) {
             Ok(free) => free,
             Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
@@ -166,7 +166,7 @@ impl Watch {
     /// ends it at once.
     pub(crate) fn run(self, mut marks: Marks, mut disk: Disk, stop: &Receiver<()>) {
         let pause = Duration::from_millis(self.limits.disk_watch_ms.max(1));
-        let mut told: Option<Instant> = None;
+        let mut reported_at: Option<Instant> = None;
         while let Err(waited) = stop.recv_timeout(pause) {
             if waited == RecvTimeoutError::Disconnected {
                 return;
@@ -177,9 +177,10 @@ impl Watch {
             }
             self.store.sweep(Instant::now(), disk == Disk::Low);
             marks.write(false);
-            let now = self.look(disk);
-            let was_told = told.is_some_and(|told| told.elapsed() < REMIND_EVERY);
-            if now == disk && (now == Disk::Ample || was_told) {
+            let now = self.measure_state(disk);
+            let was_reported =
+                reported_at.is_some_and(|reported_at| reported_at.elapsed() < REMIND_EVERY);
+            if now == disk && (now == Disk::Ample || was_reported) {
                 continue;
             }
             let reserve = self.limits.disk_reserve_bytes;
@@ -187,7 +188,7 @@ impl Watch {
                 Disk::Low => warn!("less than {reserve} bytes are free: proposals are refused"),
                 Disk::Ample => info!("the disk has room again: proposals are taken"),
             }
-            (disk, told) = (now, Some(Instant::now()));
+            (disk, reported_at) = (now, Some(Instant::now()));
             self.inbox.put(|arrivals| arrivals.disk = Some(now));
         }
         marks.write(true);

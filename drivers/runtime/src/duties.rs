@@ -5,15 +5,16 @@
 
 use std::any::Any;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use synod_consensus::Epoch;
+use synod_io::sync::lock;
 use synod_replica::{InteractiveDuties, NotLeader};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 
 use crate::duties_port::Channels;
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::inbox::{Control, Inbox};
 use crate::service::Empty;
 use crate::{AnySeed, HostedDuties, HostedState, Reply};
@@ -53,8 +54,7 @@ impl<I, O> DutiesHandle<I, O> {
     /// has stopped. Safe to cancel.
     pub async fn next_session(&mut self) -> Option<DutiesSession<I, O>> {
         loop {
-            let take =
-                |offer: &Offer<I, O>| offer.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let take = |offer: &Offer<I, O>| lock(offer).take();
             if let Some(session) = take(&self.offers.borrow_and_update()) {
                 return Some(session);
             }
@@ -159,19 +159,19 @@ pub enum InputRefused {
 
 /// Asks the core to schedule a group's duties. At most one request is pending.
 pub(crate) struct Waker {
-    place: Place,
+    slot: GroupSlot,
     inbox: Arc<Inbox>,
     is_pending: AtomicBool,
 }
 
 impl Waker {
-    pub(crate) fn new(place: Place, inbox: Arc<Inbox>) -> Self {
-        Self { place, inbox, is_pending: AtomicBool::new(false) }
+    pub(crate) fn new(slot: GroupSlot, inbox: Arc<Inbox>) -> Self {
+        Self { slot, inbox, is_pending: AtomicBool::new(false) }
     }
 
     pub(crate) fn wake(&self) {
         if !self.is_pending.swap(true, Ordering::AcqRel) {
-            let attend = Control::Attend { place: self.place };
+            let attend = Control::Attend { slot: self.slot };
             self.inbox.put(|arrivals| arrivals.control.push_back(attend));
         }
     }

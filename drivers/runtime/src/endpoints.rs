@@ -85,13 +85,13 @@ impl Endpoints {
         self
     }
 
-    /// Calls `hears` with the round-trip time whenever this node has dialled a peer.
+    /// Calls `callback` with the round-trip time whenever this node has dialled a peer.
     #[must_use]
     pub fn on_round_trip(
         mut self,
-        hears: impl Fn(NodeId, Duration) + Send + Sync + 'static,
+        callback: impl Fn(NodeId, Duration) + Send + Sync + 'static,
     ) -> Self {
-        self.round_trip = Some(Box::new(hears));
+        self.round_trip = Some(Box::new(callback));
         self
     }
 }
@@ -121,13 +121,13 @@ impl Resolver {
         Self(Arc::new(lookup))
     }
 
-    /// Returns the distinct addresses of `place`. May block.
+    /// Returns the distinct addresses of `name`. May block.
     ///
     /// # Errors
     /// If the lookup fails or finds no address.
-    pub fn find(&self, place: &str) -> io::Result<Vec<SocketAddr>> {
+    pub fn find(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
         let mut found = Vec::new();
-        for address in (self.0)(place)? {
+        for address in (self.0)(name)? {
             if !found.contains(&address) {
                 found.push(address);
             }
@@ -141,7 +141,7 @@ impl Resolver {
 
 impl Default for Resolver {
     fn default() -> Self {
-        Self::of(|place| Ok(synod_tls::address::resolvable(place).to_socket_addrs()?.collect()))
+        Self::of(|name| Ok(synod_tls::address::resolvable(name).to_socket_addrs()?.collect()))
     }
 }
 
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_taken_once_though_nobody_is_served_there_yet() {
+    fn a_reserved_address_cannot_be_bound_again() {
         let address = free();
         let reserved = Reserved::take(address).unwrap();
         assert_eq!(Reserved::take(address).unwrap_err().kind(), ErrorKind::AddrInUse);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_started_again_finds_its_address_free_though_it_hung_up_on_somebody() {
+    fn a_restarted_node_rebinds_its_address_after_closing_a_connection() {
         let address = free();
         for _ in 0..3 {
             let listener = Reserved::take(address).unwrap().listen().unwrap();

@@ -15,9 +15,9 @@ use synod_consensus::{Change, Request, Role, Status};
 use synod_engine::{Instant, NodeId};
 use tracing::info;
 
-use crate::admissions::Lives;
+use crate::admissions::Incarnations;
 use crate::core::Core;
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 
 /// Interval between checks while changes are pending.
 const SOON: Duration = Duration::from_millis(50);
@@ -28,20 +28,20 @@ const LATER: Duration = Duration::from_secs(1);
 /// The groups that follow others, and the time of their next check.
 pub(crate) struct Followers {
     /// Pairs of a following group and the group that it follows.
-    all: Vec<(Place, Place)>,
+    all: Vec<(GroupSlot, GroupSlot)>,
     look_at: Option<Instant>,
 }
 
 /// Tracks the reads which confirm that this node's copy of a followed membership is current.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Bearings {
+pub(crate) struct Freshness {
     /// Start time of the pending read, if any.
     pub(crate) asked: Option<Instant>,
     /// Start time of the last completed read. The local membership is at least that recent.
     as_of: Option<Instant>,
 }
 
-impl Bearings {
+impl Freshness {
     /// Records that the pending read completed.
     pub(crate) fn take(&mut self) {
         self.as_of = self.asked.take();
@@ -57,7 +57,7 @@ impl Bearings {
 }
 
 impl Followers {
-    pub(crate) fn new(all: Vec<(Place, Place)>) -> Self {
+    pub(crate) fn new(all: Vec<(GroupSlot, GroupSlot)>) -> Self {
         let look_at = (!all.is_empty()).then_some(Instant::START);
         Self { all, look_at }
     }
@@ -96,10 +96,10 @@ impl Core {
         for (group, cluster) in &followers.all {
             let members = groups[cluster.0].own.members.clone();
             let own = &mut groups[group.0].own;
-            if own.face.is_none() && !Arc::ptr_eq(&own.members, &members) {
-                own.lives = Lives::of(&members);
+            if own.published_state.is_none() && !Arc::ptr_eq(&own.members, &members) {
+                own.incarnations = Incarnations::of(&members);
                 own.members = members;
-                shared.net.admissions.learn(*group, own.lives.clone());
+                shared.net.admissions.learn(*group, own.incarnations.clone());
                 shared.regrouped.push(*group);
             }
         }
@@ -107,7 +107,7 @@ impl Core {
 
     /// Moves the membership of `group` towards that of `cluster`. Returns whether changes were
     /// pending.
-    fn follow(&mut self, now: Instant, group: Place, cluster: Place) -> bool {
+    fn follow(&mut self, now: Instant, group: GroupSlot, cluster: GroupSlot) -> bool {
         let changes = self.next_changes(group, cluster);
         if changes.is_empty() {
             return false;
@@ -116,9 +116,9 @@ impl Core {
         let Self { groups, .. } = self;
         let own = &mut groups[cluster.0].own;
         // A removed node gets no more answers, and already knows enough to leave.
-        if own.members.contains(me) && !own.bearings.are_fresh(now) {
-            if !own.bearings.are_awaited(now) {
-                own.bearings.asked = Some(now);
+        if own.members.contains(me) && !own.freshness.are_fresh(now) {
+            if !own.freshness.are_awaited(now) {
+                own.freshness.asked = Some(now);
                 self.ask(now, cluster, Request::Read);
             }
             return true;
@@ -130,7 +130,7 @@ impl Core {
     }
 
     /// The next membership changes for `group`. Empty unless this node leads it.
-    fn next_changes(&self, group: Place, cluster: Place) -> Vec<Change> {
+    fn next_changes(&self, group: GroupSlot, cluster: GroupSlot) -> Vec<Change> {
         let (Some(own), Some(cluster)) =
             (self.groups[group.0].log.status(), self.groups[cluster.0].log.status())
         else {
@@ -143,8 +143,8 @@ impl Core {
         if !cluster.members_settled || cluster.members.is_joint() || cluster.members.is_empty() {
             return Vec::new();
         }
-        let is_heard = |node| peers.iter().any(|peer| peer.node == node && peer.heard);
+        let is_responsive = |node| peers.iter().any(|peer| peer.node == node && peer.heard);
         let contact = |node: NodeId| self.shared.net.contacts.of(node);
-        members.follow(&cluster.members, contact, is_heard)
+        members.follow(&cluster.members, contact, is_responsive)
     }
 }

@@ -18,7 +18,7 @@ use crate::hosted::HostedLog;
 use crate::kinds::Kinds;
 use crate::log::{Replay, Replaying};
 use crate::recovery::Recovery;
-use crate::{Identity, IdentityError, Lock, NodeConfig, directory};
+use crate::{Identity, IdentityError, Lock, NodeConfig};
 
 /// An error from `force`.
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +89,7 @@ where
                 .map_err(|error| ForceError::Records(error.to_string()))?;
         }
     }
-    let cluster = directory::random_u64().map_err(failed(dir))?;
+    let cluster = synod_io::random::u64();
     let identity = identity.refounded(ClusterId(cluster));
     identity.write(dir).map_err(failed(&dir.join("identity.toml")))?;
     let synced = recovery.log.sync(&mut batch);

@@ -14,7 +14,7 @@ use synod_engine::{GroupId, Token};
 use synod_replica::NOBODY;
 use tokio::sync::oneshot;
 
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::inbox::{Control, Inbox};
 use crate::{AnyNode, HostedState};
 
@@ -56,19 +56,19 @@ impl Frozen {
 /// Takes copies of the state of one group.
 #[derive(Clone)]
 pub struct Freezer {
-    place: Place,
+    slot: GroupSlot,
     inbox: Arc<Inbox>,
 }
 
 /// The reply channel for a copy.
-pub(crate) type Copier = oneshot::Sender<Result<Option<Frozen>, Refusal>>;
+pub(crate) type FreezeReply = oneshot::Sender<Result<Option<Frozen>, Refusal>>;
 
 impl AnyNode {
     /// Takes copies of the state of `group`; `None` if this node does not host it.
     #[must_use]
     pub fn freezer(&self, group: GroupId) -> Option<Freezer> {
-        let place = Place(self.groups().position(|hosted| hosted == group)?);
-        Some(Freezer { place, inbox: self.inbox.clone() })
+        let slot = GroupSlot(self.groups().position(|hosted| hosted == group)?);
+        Some(Freezer { slot, inbox: self.inbox.clone() })
     }
 }
 
@@ -79,8 +79,9 @@ impl Freezer {
     /// # Errors
     /// The refusal of the read, usually because no leader is known.
     pub async fn freeze(&self) -> Result<Option<Frozen>, Refusal> {
-        let (place, (copier, copy)) = (self.place, oneshot::channel());
-        self.inbox.put(|arrivals| arrivals.control.push_back(Control::Freeze { place, copier }));
+        let (slot, (freeze_reply, copy)) = (self.slot, oneshot::channel());
+        self.inbox
+            .put(|arrivals| arrivals.control.push_back(Control::Freeze { slot, freeze_reply }));
         copy.await.unwrap_or(Err(Refusal::NotLeader { leader: None }))
     }
 }
@@ -89,41 +90,41 @@ impl Freezer {
 #[derive(Default)]
 pub(crate) struct Freezes {
     asked: u64,
-    waiting: Vec<(Token, Copier)>,
+    waiting: Vec<(Token, FreezeReply)>,
 }
 
 impl Freezes {
     /// Stores the reply channel and returns the read request for the log.
-    pub(crate) fn ask(&mut self, copier: Copier) -> (Token, Request) {
+    pub(crate) fn ask(&mut self, freeze_reply: FreezeReply) -> (Token, Request) {
         self.asked += 1;
         let token = Token(FIRST_TOKEN + self.asked);
-        self.waiting.push((token, copier));
+        self.waiting.push((token, freeze_reply));
         (token, Request::Read)
     }
 
     /// Returns the reply channels whose reads this event completes. Replaces their tokens in the
     /// event by [`NOBODY`], since no caller knows them.
-    pub(crate) fn hear(&mut self, event: &mut Event) -> Vec<Copier> {
+    pub(crate) fn handle_event(&mut self, event: &mut Event) -> Vec<FreezeReply> {
         if self.waiting.is_empty() {
             return Vec::new();
         }
         if let Event::Refused { token, refusal } = event
-            && let Some(copier) = self.take(token)
+            && let Some(freeze_reply) = self.take(token)
         {
-            answer(copier, Err(*refusal));
+            answer(freeze_reply, Err(*refusal));
         }
         let Event::ReadReady { tokens, .. } = event else { return Vec::new() };
         tokens.iter_mut().filter_map(|token| self.take(token)).collect()
     }
 
-    fn take(&mut self, token: &mut Token) -> Option<Copier> {
-        let place = self.waiting.iter().position(|(waiting, _)| waiting == token)?;
+    fn take(&mut self, token: &mut Token) -> Option<FreezeReply> {
+        let slot = self.waiting.iter().position(|(waiting, _)| waiting == token)?;
         *token = NOBODY;
-        Some(self.waiting.swap_remove(place).1)
+        Some(self.waiting.swap_remove(slot).1)
     }
 }
 
 /// Sends the copy, unless the receiver is gone.
-pub(crate) fn answer(copier: Copier, copy: Result<Option<Frozen>, Refusal>) {
-    drop(copier.send(copy));
+pub(crate) fn answer(freeze_reply: FreezeReply, copy: Result<Option<Frozen>, Refusal>) {
+    drop(freeze_reply.send(copy));
 }

@@ -9,11 +9,11 @@ use synod_consensus::{Request, Status};
 use synod_engine::{Instant, LinkState, NodeId, Position, Token};
 
 use crate::duties_port::DutyRequests;
-use crate::freeze::{self, Copier};
+use crate::freeze::{self, FreezeReply};
 use crate::log::GroupLog;
 use crate::marks::Mark;
-use crate::outlets::{GroupOutlets, Own, Shared};
-use crate::terms::Terms;
+use crate::outlets::{GroupOutlets, GroupState, Shared};
+use crate::request_limits::RequestLimits;
 use crate::user::{GroupUser, Portion, Taken};
 use crate::{Disk, NodeStatus};
 
@@ -21,7 +21,7 @@ use crate::{Disk, NodeStatus};
 pub(crate) struct Group {
     pub(crate) log: Box<dyn GroupLog>,
     pub(crate) user: Box<dyn GroupUser>,
-    pub(crate) own: Own,
+    pub(crate) own: GroupState,
     /// The commit mark for the next run, and the position of the previous run's last record.
     pub(crate) mark: (Arc<Mark>, u64),
     /// Whether it had input in this turn, and is to be flushed.
@@ -44,7 +44,7 @@ impl Group {
     pub(crate) fn new(
         log: Box<dyn GroupLog>,
         user: Box<dyn GroupUser>,
-        own: Own,
+        own: GroupState,
         status: Option<NodeStatus>,
         before: u64,
     ) -> Self {
@@ -139,11 +139,11 @@ impl Group {
     }
 
     /// Starts a copy of the group's state.
-    pub(crate) fn freeze(&mut self, now: Instant, copier: Copier) {
+    pub(crate) fn freeze(&mut self, now: Instant, freeze_reply: FreezeReply) {
         let has_state = |log: Status| !log.members.is_empty() && !log.members.is_arbiter(log.node);
         if !self.log.status().is_some_and(has_state) {
-            freeze::answer(copier, Ok(None));
-        } else if let Some(read) = self.user.freeze(copier) {
+            freeze::answer(freeze_reply, Ok(None));
+        } else if let Some(read) = self.user.freeze(freeze_reply) {
             self.log.ask(now, &mut vec![read]);
         }
     }
@@ -155,14 +155,15 @@ impl Group {
         now: Instant,
         portion: Portion,
         disk: Disk,
-        (shared, asked): (&Shared, &mut Vec<(Token, Request)>),
+        shared: &Shared,
+        asked: &mut Vec<(Token, Request)>,
     ) -> Taken {
         let own = self.log.take_requests(now, portion.requests);
         if own.is_any {
             return own;
         }
-        let terms = Terms::of(shared, &self.own, disk);
-        let taken = self.user.take_calls(portion, &terms, asked);
+        let request_limits = RequestLimits::of(shared, &self.own, disk);
+        let taken = self.user.take_calls(portion, &request_limits, asked);
         if !asked.is_empty() {
             self.log.ask(now, asked);
         }

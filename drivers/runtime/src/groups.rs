@@ -1,4 +1,4 @@
-//! The groups that a node hosts, and their indexes (`Place`).
+//! The groups that a node hosts, and their indexes (`GroupSlot`).
 //!
 //! The set of groups is fixed at startup. Each has the same index in every per-group list. A group
 //! is looked up by id only for outside input: a frame, a record or a request.
@@ -14,7 +14,7 @@ use crate::service::{Empty, Service};
 
 /// A group's index in the per-group lists of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) struct Place(pub(crate) usize);
+pub(crate) struct GroupSlot(pub(crate) usize);
 
 /// The definition of a group that a node is to host.
 pub struct Seed<L: Engine, S> {
@@ -101,13 +101,13 @@ impl Groups {
     }
 
     /// The index of `group`.
-    pub(crate) fn place(&self, group: GroupId) -> Option<Place> {
-        self.0.binary_search(&group).ok().map(Place)
+    pub(crate) fn slot(&self, group: GroupId) -> Option<GroupSlot> {
+        self.0.binary_search(&group).ok().map(GroupSlot)
     }
 
-    /// The id of the group at `place`.
-    pub(crate) fn name(&self, place: Place) -> GroupId {
-        self.0[place.0]
+    /// The id of the group at `slot`.
+    pub(crate) fn name(&self, slot: GroupSlot) -> GroupId {
+        self.0[slot.0]
     }
 
     /// All groups, in index order.
@@ -126,13 +126,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_found_by_its_name_and_named_once() {
+    fn groups_are_found_by_id_and_ids_are_unique() {
         let groups = Groups::new(vec![GroupId(7), GroupId(2)]).unwrap();
         assert_eq!(
-            (groups.place(GroupId(2)), groups.place(GroupId(7))),
-            (Some(Place(0)), Some(Place(1)))
+            (groups.slot(GroupId(2)), groups.slot(GroupId(7))),
+            (Some(GroupSlot(0)), Some(GroupSlot(1)))
         );
-        assert_eq!(groups.place(GroupId(3)), None);
+        assert_eq!(groups.slot(GroupId(3)), None);
         assert!(Groups::new(vec![GroupId(1), GroupId(1)]).is_none());
         assert!(Groups::new(Vec::new()).is_none());
     }

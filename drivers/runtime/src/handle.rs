@@ -10,10 +10,10 @@ use synod_consensus::{Change, Outcome, Refusal, StateMachine, Status};
 use synod_engine::{Incarnation, NodeId};
 use tokio::sync::watch;
 
-use crate::door::Door;
-use crate::terms::Asks;
+use crate::request_limits::RequestKind;
+use crate::request_queue::RequestQueue;
 use crate::transport::contacts::Contacts;
-use crate::twins::Twins;
+use crate::twins::DuplicateDetector;
 use crate::{Answer, Leadership, Oneshot, PeerVersion, Reply};
 
 /// A request to a group.
@@ -72,21 +72,29 @@ pub enum Operation {
 
 /// Sends requests to one group of a node and reports its status. Clones refer to the same group.
 pub struct Handle<S: StateMachine, R> {
-    door: Arc<Door<S, R>>,
-    twins: Arc<Twins>,
+    request_queue: Arc<RequestQueue<S, R>>,
+    twins: Arc<DuplicateDetector>,
     contacts: Arc<Contacts>,
 }
 
 impl<S: StateMachine, R> Clone for Handle<S, R> {
     fn clone(&self) -> Self {
-        let Self { door, twins, contacts } = self;
-        Self { door: door.clone(), twins: twins.clone(), contacts: contacts.clone() }
+        let Self { request_queue, twins, contacts } = self;
+        Self {
+            request_queue: request_queue.clone(),
+            twins: twins.clone(),
+            contacts: contacts.clone(),
+        }
     }
 }
 
 impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
-    pub(crate) fn new(door: Arc<Door<S, R>>, twins: Arc<Twins>, contacts: Arc<Contacts>) -> Self {
-        Self { door, twins, contacts }
+    pub(crate) fn new(
+        request_queue: Arc<RequestQueue<S, R>>,
+        twins: Arc<DuplicateDetector>,
+        contacts: Arc<Contacts>,
+    ) -> Self {
+        Self { request_queue, twins, contacts }
     }
 
     /// Proposes `command` without waiting. The outcome goes to `reply`. The command is refused
@@ -108,7 +116,7 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
 
     /// Makes many requests in this order; cheaper than one by one.
     pub fn call_all(&self, calls: impl IntoIterator<Item = Call<S, R>>) {
-        for (reply, answer) in self.door.enter(calls) {
+        for (reply, answer) in self.request_queue.enter(calls) {
             reply.one(answer);
         }
     }
@@ -116,7 +124,7 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
     /// The last published status, which may be a few milliseconds old.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
-        self.door.face().status()
+        self.request_queue.published_state().status()
     }
 
     /// Peers whose identity is used by two processes, because a directory was copied. Neither
@@ -142,13 +150,13 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
     /// Subscribes to the published status.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<NodeStatus> {
-        self.door.face().changes()
+        self.request_queue.published_state().changes()
     }
 
     /// Subscribes to leadership changes.
     #[must_use]
     pub fn leader_changes(&self) -> watch::Receiver<Leadership> {
-        self.door.face().leader_changes()
+        self.request_queue.published_state().leader_changes()
     }
 }
 
@@ -198,12 +206,12 @@ where
         &self,
         look: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Option<T> {
-        let (tell, told) = tokio::sync::oneshot::channel();
+        let (sender, receiver) = tokio::sync::oneshot::channel();
         let (reply, _refused) = Oneshot::new();
         // The caller may have given up.
-        let look = Box::new(move |state: &S, _| drop(tell.send(look(state))));
+        let look = Box::new(move |state: &S, _| drop(sender.send(look(state))));
         self.call(Call::Consult { look, reply });
-        told.await.ok()
+        receiver.await.ok()
     }
 }
 
@@ -254,14 +262,16 @@ impl<S: StateMachine, R> Call<S, R> {
     }
 
     /// Classifies the request for the checks made before it reaches the log.
-    pub(crate) fn asks(&self) -> Asks<'_> {
+    pub(crate) fn asks(&self) -> RequestKind<'_> {
         match self {
-            Self::Propose { .. } => Asks::Write,
-            Self::Operate { operation: Operation::Change(wishes), .. } => Asks::Change(wishes),
+            Self::Propose { .. } => RequestKind::Write,
+            Self::Operate { operation: Operation::Change(changes), .. } => {
+                RequestKind::Change(changes)
+            }
             Self::Operate { operation: Operation::Transfer(_), .. }
             | Self::Read { .. }
             | Self::Local { .. }
-            | Self::Consult { .. } => Asks::Else,
+            | Self::Consult { .. } => RequestKind::Else,
         }
     }
 

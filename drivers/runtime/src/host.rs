@@ -125,11 +125,11 @@ impl<E: Engine> Host<E> {
     /// Takes one input; of a link's session that begins or ends, by [`link`](Self::link). Its effects are performed by the
     /// [`flush`](Self::flush) that ends the batch.
     pub fn step(&mut self, now: Instant, input: Input<E>) {
-        steps::takes(self.group, &input);
+        steps::log_input(self.group, &input);
         let gathered = self.effects.len();
         let mut context = Context::new(now, &mut self.random, &mut self.effects);
         self.engine.step(&mut context, input);
-        steps::answers(self.group, &self.effects[gathered..]);
+        steps::log_effects(self.group, &self.effects[gathered..]);
     }
 
     /// Runs `act` on the engine outside any input. As with [`step`](Self::step), the next flush

@@ -4,7 +4,7 @@
 //! `DIR/lock` is locked while the node runs and holds its pid. `DIR/identity.toml` is written when
 //! the directory is created, when its log begins, and when a peer is first seen.
 //!
-//! Next: [`crate::acquaintances`], which records the peers.
+//! Next: [`crate::known_peers`], which records the peers.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -15,8 +15,9 @@ use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use synod_engine::{ClusterId, Incarnation, NodeId};
+use synod_io::file::{create_dir_durably, write_durably};
 
-use crate::{NodeConfig, directory};
+use crate::NodeConfig;
 
 /// The version of the directory's layout that is written; the only one read.
 pub const FORMAT: u32 = 1;
@@ -115,7 +116,7 @@ pub enum IdentityError {
     /// There was a log, and it is gone: this node has lost what it promised.
     #[error(
         "{dir} is empty or gone, though this node had a log; nothing was changed; put it back, or run \
-         `synod repair` so that the node joins anew"
+         `synod repair` so that the node rejoins"
     )]
     LogGone {
         /// The missing log directory.
@@ -155,7 +156,7 @@ impl Lock {
             }
             _ => IdentityError::Io { path: dir.to_owned(), error },
         };
-        directory::make_durably(dir).map_err(failed)?;
+        create_dir_durably(dir).map_err(failed)?;
         let open = OpenOptions::new()
             .read(true)
             .write(true)
@@ -302,7 +303,7 @@ impl Lock {
     ) -> Result<Identity, IdentityError> {
         self.is_blank()?;
         let io = |error| IdentityError::Io { path: self.dir.clone(), error };
-        let random = directory::random_u64().map_err(io)?;
+        let random = synod_io::random::u64();
         let incarnation =
             if joins { Incarnation::newcomer(random) } else { Incarnation::founder(random) };
         let peers = BTreeMap::new();
@@ -358,7 +359,7 @@ impl Identity {
 
     /// The identity after a repair: a new incarnation without a log, with the same node, cluster
     /// and peers.
-    pub(crate) fn reborn(&self, incarnation: Incarnation) -> Self {
+    pub(crate) fn repaired(&self, incarnation: Incarnation) -> Self {
         Self { incarnation, log_begun: false, is_repaired: true, ..self.clone() }
     }
 
@@ -370,7 +371,7 @@ impl Identity {
     /// Writes the identity durably to `dir`.
     pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
         let text = toml::to_string(&Written::of(self)).map_err(io::Error::other)?;
-        directory::write_durably(&dir.join(FILE), text.as_bytes())
+        write_durably(&dir.join(FILE), text.as_bytes())
     }
 
     /// The incarnation by which `peer` is known.
@@ -436,7 +437,7 @@ impl Written {
         let id = |text: &String| u64::from_str_radix(text, 16).ok();
         let node = |text: &String| text.parse().ok().map(NodeId);
         let peers = self.peers.iter();
-        let peers = peers.map(|(peer, life)| Some((node(peer)?, Incarnation(id(life)?))));
+        let peers = peers.map(|(peer, hex)| Some((node(peer)?, Incarnation(id(hex)?))));
         Some(Identity {
             cluster: ClusterId(id(&self.cluster)?),
             node: node(&self.node)?,

@@ -4,17 +4,18 @@
 //! Next: [`crate::core`].
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use synod_consensus::{Membership, Output};
 use synod_engine::{GroupId, Incarnation, NodeId, Position, TaskId};
+use synod_io::sync::lock;
 use tokio::sync::Notify;
 
 use crate::blobs::Claim;
 use crate::duties_port::DutyRequests;
-use crate::freeze::Copier;
-use crate::groups::Place;
+use crate::freeze::FreezeReply;
+use crate::groups::GroupSlot;
 use crate::log::AnyMessage;
 use crate::{Disk, StopReason};
 
@@ -32,7 +33,7 @@ pub(crate) struct Arrivals {
     /// The durable position among the records of all groups.
     pub(crate) durable: Position,
     /// Applied indexes, at most one for each batch of work given to a state machine.
-    pub(crate) applied: Vec<(Place, u64)>,
+    pub(crate) applied: Vec<(GroupSlot, u64)>,
     /// Taken in first: links, finished tasks, messages of the lowest lane.
     pub(crate) control: VecDeque<Control>,
     /// Messages of the other lanes.
@@ -57,7 +58,7 @@ pub(crate) enum Control {
     Opened {
         peer: NodeId,
         session: u64,
-        life: Incarnation,
+        incarnation: Incarnation,
     },
     /// A session ended.
     Closed {
@@ -66,40 +67,40 @@ pub(crate) enum Control {
     },
     Message(Arrived),
     /// A peer sent node addresses.
-    Told,
+    ContactsReceived,
     /// A task finished. `claim` is on the blob that the output names, if any.
     TaskDone {
-        place: Place,
+        slot: GroupSlot,
         id: TaskId,
         output: Output,
         claim: Option<Claim>,
     },
     /// Found a group with these members, unless it already has members.
     Found {
-        place: Place,
+        slot: GroupSlot,
         members: Membership,
     },
     /// A request for a copy of a group's state.
     Freeze {
-        place: Place,
-        copier: Copier,
+        slot: GroupSlot,
+        freeze_reply: FreezeReply,
     },
     /// The requests of a group's duties, and the delay until the duties run again.
     Duties {
-        place: Place,
+        slot: GroupSlot,
         requests: DutyRequests,
         after: Option<Duration>,
     },
     /// A group's duties have inputs, or their session was dropped.
     Attend {
-        place: Place,
+        slot: GroupSlot,
     },
 }
 
 /// A message from a peer.
 pub(crate) struct Arrived {
     /// The group that it is for.
-    pub(crate) place: Place,
+    pub(crate) slot: GroupSlot,
     pub(crate) from: NodeId,
     /// The session of the link that it came by; `None` if it came with an attachment.
     pub(crate) session: Option<u64>,
@@ -138,7 +139,7 @@ impl Inbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, Arrivals> {
-        self.arrivals.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.arrivals)
     }
 
     /// Adds input and wakes the core.
@@ -149,8 +150,8 @@ impl Inbox {
 
     /// Records a group's applied index without waking the core. Nothing waits for it, and the core
     /// wakes regularly while work is being applied.
-    pub(crate) fn applied(&self, place: Place, index: u64) {
-        self.lock().applied.push((place, index));
+    pub(crate) fn applied(&self, slot: GroupSlot, index: u64) {
+        self.lock().applied.push((slot, index));
     }
 
     /// The node shall stop; the first reason stays, but nothing stays graceful after a failure.
@@ -209,20 +210,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_brings_messages_waits_until_there_is_room() {
+    async fn a_sender_waits_until_there_is_room() {
         let inbox = Inbox::new(Arc::default(), 100);
         beat(&inbox, 99);
         inbox.room().await;
         beat(&inbox, 1);
-        let patience = Duration::from_millis(20);
-        assert!(tokio::time::timeout(patience, inbox.room()).await.is_err(), "it is full");
+        let limit = Duration::from_millis(20);
+        assert!(tokio::time::timeout(limit, inbox.room()).await.is_err(), "it is full");
         let mut taken = Arrivals::default();
         tokio::join!(inbox.room(), async { inbox.take(&mut taken) });
         assert_eq!((taken.control.len(), taken.bytes), (2, 0));
     }
 
     #[tokio::test]
-    async fn what_is_not_worked_off_keeps_the_next_waiting_where_it_is_counted() {
+    async fn a_backlog_stays_in_the_bounded_queue() {
         let inbox = Inbox::new(Arc::default(), 100);
         let mut taken = Arrivals::default();
         beat(&inbox, 60);
@@ -232,8 +233,8 @@ mod tests {
         inbox.take(&mut taken);
         assert_eq!(taken.control.len(), 1, "the core is behind");
         assert_eq!(taken.durable, Position(7), "what may be overwritten never waits");
-        let patience = Duration::from_millis(20);
-        assert!(tokio::time::timeout(patience, inbox.room()).await.is_err(), "it still counts");
+        let limit = Duration::from_millis(20);
+        assert!(tokio::time::timeout(limit, inbox.room()).await.is_err(), "it still counts");
         taken.control.clear();
         inbox.take(&mut taken);
         assert_eq!(taken.control.len(), 1);

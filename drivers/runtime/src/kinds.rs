@@ -18,9 +18,10 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use synod_engine::GroupId;
+use synod_io::file::write_durably;
 
 use crate::groups::Groups;
-use crate::{IdentityError, Lock, directory};
+use crate::{IdentityError, Lock};
 
 /// The version of the file that is written; the only one read.
 const FORMAT: u32 = 1;
@@ -139,7 +140,7 @@ impl Kinds {
     /// `spare` blobs, which no hosted group needs.
     pub(crate) fn settle(&mut self, hosted: &Groups, spare: &BTreeSet<u64>) -> io::Result<()> {
         for (group, row) in &mut self.groups {
-            let is_on = hosted.place(*group).is_some();
+            let is_on = hosted.slot(*group).is_some();
             if is_on != row.blobs.is_none() {
                 row.blobs = (!is_on).then(|| spare.iter().copied().map(name).collect());
                 self.is_changed = true;
@@ -150,7 +151,7 @@ impl Kinds {
         }
         let written = Written { format: FORMAT, groups: self.groups.values().cloned().collect() };
         let text = toml::to_string(&written).map_err(io::Error::other)?;
-        directory::write_durably(&self.file, text.as_bytes())
+        write_durably(&self.file, text.as_bytes())
     }
 
     /// Whether a group that is switched off may need this blob.
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_what_it_was_first() {
+    fn a_group_cannot_change_its_service_or_log() {
         let dir = tempfile::tempdir().unwrap();
         let mut kinds = Kinds::read(dir.path()).unwrap();
         kinds.name(KV, "kv", "raft").unwrap();
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_there_when_a_group_was_switched_off_is_kept_until_it_is_on_again() {
+    fn blobs_of_a_disabled_group_are_kept_until_it_is_enabled() {
         let dir = tempfile::tempdir().unwrap();
         let read = || Kinds::read(dir.path()).unwrap();
         let mut kinds = read();

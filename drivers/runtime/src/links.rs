@@ -9,7 +9,7 @@ use std::time::Duration;
 use synod_engine::{Instant, LinkState, NodeId};
 
 use crate::core::Core;
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::inbox::Control;
 use crate::log::LogInput;
 use crate::outlets::{Link, Session};
@@ -28,13 +28,13 @@ impl Core {
         let Some(met) = self.shared.net.peers.get(peer) else { return };
         let link = self.shared.links.entry(peer).or_insert_with(|| Link::new(met.outbox.clone()));
         link.session = Some(session);
-        let first = self.shared.net.acquaintances.first(peer);
-        for place in (0..self.groups.len()).map(Place) {
-            let group = &mut self.groups[place.0];
-            group.own.judge(peer, session.life, first);
+        let first = self.shared.net.known_peers.first(peer);
+        for slot in (0..self.groups.len()).map(GroupSlot) {
+            let group = &mut self.groups[slot.0];
+            group.own.check_incarnation(peer, session.incarnation, first);
             if group.has(peer) {
-                self.input(place);
-                self.groups[place.0].link(now, peer, LinkState::Opened, &mut self.shared);
+                self.input(slot);
+                self.groups[slot.0].link(now, peer, LinkState::Opened, &mut self.shared);
             }
         }
     }
@@ -45,10 +45,10 @@ impl Core {
         if link.session.take_if(|current| current.number == session).is_none() {
             return;
         }
-        for place in (0..self.groups.len()).map(Place) {
-            if self.groups[place.0].has(peer) {
-                self.input(place);
-                self.groups[place.0].link(now, peer, LinkState::Closed, &mut self.shared);
+        for slot in (0..self.groups.len()).map(GroupSlot) {
+            if self.groups[slot.0].has(peer) {
+                self.input(slot);
+                self.groups[slot.0].link(now, peer, LinkState::Closed, &mut self.shared);
             }
         }
     }
@@ -60,19 +60,19 @@ impl Core {
         }
         if std::mem::take(&mut self.shared.is_leader_news) {
             self.followers.wake(now);
-            self.take_bearings(now);
+            self.update_leaderless(now);
         }
         if self.shared.regrouped.is_empty() {
             return;
         }
         self.lend_members();
-        for place in std::mem::take(&mut self.shared.regrouped) {
-            self.tell_of_links(now, place);
+        for slot in std::mem::take(&mut self.shared.regrouped) {
+            self.report_links(now, slot);
         }
         self.followers.wake(now);
         let groups = self.groups.iter().filter(|group| !group.own.waits_for_cluster());
         let members = groups.map(|group| &*group.own.members);
-        let changes = self.shared.net.peers.update(members, self.shared.net.contacts.hearsay());
+        let changes = self.shared.net.peers.update(members, self.shared.net.contacts.relayed());
         for peer in changes.added {
             self.departing.retain(|(_, departing)| *departing != peer.node);
             let link = self.shared.links.entry(peer.node);
@@ -90,27 +90,30 @@ impl Core {
 
     /// Handles node addresses from a peer. A joining group may have to dial them, since its leader
     /// may be among them and unable to dial.
-    pub(crate) fn told_of_nodes(&mut self) {
+    pub(crate) fn contacts_received(&mut self) {
         let groups = self.groups.iter().filter(|group| group.own.is_joining());
-        self.shared.regrouped.extend(groups.map(|group| group.own.place));
+        self.shared.regrouped.extend(groups.map(|group| group.own.slot));
     }
 
     /// Accepts unknown peers while any group has no leader, since one of them may be the leader.
     /// Once all groups have one, disconnects the remaining unknown peers, so that they get the
     /// reason when they reconnect.
-    fn take_bearings(&mut self, now: Instant) {
-        let is_astray = self.groups.iter().any(|group| !group.own.is_led());
-        self.shared.net.peers.astray(is_astray);
-        if !is_astray {
+    fn update_leaderless(&mut self, now: Instant) {
+        let is_leaderless = self.groups.iter().any(|group| !group.own.is_led());
+        self.shared.net.peers.set_leaderless(is_leaderless);
+        if !is_leaderless {
             let peers: Vec<_> = self.shared.links.keys().copied().collect();
-            let strangers = peers.into_iter().filter(|peer| self.is_strange(*peer));
-            strangers.collect::<Vec<_>>().into_iter().for_each(|peer| self.depart_later(now, peer));
+            let unknown_peers = peers.into_iter().filter(|peer| self.is_unknown(*peer));
+            unknown_peers
+                .collect::<Vec<_>>()
+                .into_iter()
+                .for_each(|peer| self.depart_later(now, peer));
         }
     }
 
     /// Whether no group counts this incarnation of `peer` as a member, has it as leader, or is
     /// still joining.
-    fn is_strange(&self, peer: NodeId) -> bool {
+    fn is_unknown(&self, peer: NodeId) -> bool {
         !self.groups.iter().any(|group| {
             let own = &group.own;
             let counts = own.members.contains(peer) && !own.strange.contains(&peer);
@@ -128,14 +131,14 @@ impl Core {
     /// Removes a peer that is still in no group. If it is a member under another incarnation, only
     /// closes the session.
     fn depart(&mut self, peer: NodeId) {
-        if !self.is_strange(peer) {
+        if !self.is_unknown(peer) {
             return;
         }
         if self.groups.iter().any(|group| group.own.members.contains(peer)) {
             let Some(link) = self.shared.links.get(&peer) else { return };
             let Some(Session { number, .. }) = link.session else { return };
-            if !self.shared.net.peers.is_astray() && link.outbox.close(number) {
-                tracing::info!(%peer, "the members name another life of it: the session ends");
+            if !self.shared.net.peers.is_leaderless() && link.outbox.close(number) {
+                tracing::info!(%peer, "the membership names another incarnation of the peer: closing the session");
                 let closed = Control::Closed { peer, session: number };
                 self.inbox.put(|arrivals| arrivals.control.push_back(closed));
             }
@@ -149,8 +152,8 @@ impl Core {
 
     /// Updates a group's peers after a membership change, and reports the open links to new
     /// members.
-    fn tell_of_links(&mut self, now: Instant, place: Place) {
-        let group = &mut self.groups[place.0];
+    fn report_links(&mut self, now: Instant, slot: GroupSlot) {
+        let group = &mut self.groups[slot.0];
         if group.own.members.is_empty() {
             return;
         }
@@ -159,10 +162,10 @@ impl Core {
         let others = others.filter(|node| *node != me).collect();
         for peer in group.log.regroup(others) {
             let session = self.shared.links.get(&peer).and_then(|link| link.session);
-            let Some(Session { life, .. }) = session else { continue };
-            let first = self.shared.net.acquaintances.first(peer);
-            self.groups[place.0].own.judge(peer, life, first);
-            self.input(place).log.take(now, LogInput::Linked(peer));
+            let Some(Session { incarnation, .. }) = session else { continue };
+            let first = self.shared.net.known_peers.first(peer);
+            self.groups[slot.0].own.check_incarnation(peer, incarnation, first);
+            self.input(slot).log.take(now, LogInput::Linked(peer));
         }
     }
 }

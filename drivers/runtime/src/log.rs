@@ -128,7 +128,7 @@ pub(crate) struct Replayed {
 }
 
 /// Decodes a record of an earlier run and replays it into `engine`.
-pub(crate) fn take_in<E: Engine<Record: DeserializeOwned>>(
+pub(crate) fn replay_record<E: Engine<Record: DeserializeOwned>>(
     engine: &mut E,
     record: &[u8],
 ) -> Result<Replayed, String> {
@@ -144,7 +144,7 @@ pub(crate) struct Replaying<L>(pub(crate) L);
 
 impl<L: HostedLog> Replay for Replaying<L> {
     fn replay(&mut self, record: &[u8]) -> Result<Replayed, String> {
-        take_in(&mut self.0, record)
+        replay_record(&mut self.0, record)
     }
 
     fn recall(&mut self, committed: synod_consensus::Index) {

@@ -12,7 +12,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,6 +21,7 @@ use bytes::BytesMut;
 use synod_codec::{decode, encode, frame};
 use synod_consensus::Index;
 use synod_engine::{GroupId, Incarnation};
+use synod_io::file::write_atomically;
 use tracing::debug;
 
 /// Minimum interval between writes of changed marks.
@@ -87,19 +87,13 @@ impl Marks {
         let mut bytes = Vec::new();
         frame::write(MARKS, 0, &mut bytes, |out| encode(&(self.incarnation, &marks), out));
         if !marks.is_empty() && bytes != self.written.1 {
-            if let Err(error) = self.replace(&bytes) {
+            // Not synced, because the log's own syncs would wait.
+            if let Err(error) = write_atomically(&self.file, &bytes) {
                 debug!("{} could not be written: {error}", self.file.display());
             }
             self.written.1 = bytes;
         }
         self.written.0 = Instant::now();
-    }
-
-    /// Whole or not at all, unless the machine loses power. Not synced: the log's own syncs would wait.
-    fn replace(&self, bytes: &[u8]) -> io::Result<()> {
-        let part = self.file.with_extension("part");
-        fs::write(&part, bytes)?;
-        fs::rename(&part, &self.file)
     }
 }
 
@@ -127,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_read_and_what_is_damaged_is_nothing() {
+    fn marks_round_trip_and_damaged_ones_are_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let marks: Vec<(_, Arc<Mark>)> =
             (1..=3).map(|group| (GroupId(group), Arc::default())).collect();

@@ -10,7 +10,7 @@ use prometheus_client::registry::{Registry, Unit};
 use synod_consensus::{Role, Status};
 use synod_engine::GroupId;
 
-use crate::groups::{Groups, Place};
+use crate::groups::{GroupSlot, Groups};
 
 /// Groups up to which each has metrics of its own: every one of them is a dozen lines to be scraped.
 const MAX_LABELLED: usize = 16;
@@ -41,9 +41,9 @@ pub(crate) struct Metrics {
     pub(crate) unapplied: Gauge,
     pub(crate) unanswered: Gauge,
     pub(crate) disk_free_bytes: Gauge,
-    totals: Looks,
+    totals: LogGauges,
     /// Gauges per group, if there are few groups.
-    groups: Vec<Looks>,
+    groups: Vec<LogGauges>,
 }
 
 impl Metrics {
@@ -75,14 +75,14 @@ impl Metrics {
             unapplied: Gauge::default(),
             unanswered: Gauge::default(),
             disk_free_bytes: Gauge::default(),
-            totals: Looks::default(),
+            totals: LogGauges::default(),
             groups: Vec::new(),
         };
         let registry = registry.sub_registry_with_prefix("synod");
         metrics.register(registry);
         metrics.totals.register(registry);
         if (2..=MAX_LABELLED).contains(&groups.len()) {
-            metrics.groups = Looks::of_each(groups, registry.sub_registry_with_prefix("group"));
+            metrics.groups = LogGauges::of_each(groups, registry.sub_registry_with_prefix("group"));
         }
         metrics
     }
@@ -92,7 +92,7 @@ impl Metrics {
             ("proposals", "Proposals taken in", &self.proposals),
             ("reads", "Reads taken in", &self.reads),
             ("requests_refused", "Requests refused", &self.refused),
-            ("requests_unknown", "Proposals whose fate is unknown", &self.unknown),
+            ("requests_unknown", "Proposals whose outcome is unknown", &self.unknown),
             ("entries_committed", "Entries known to be committed", &self.committed),
             ("leadership_changes", "Changes of role, leader or epoch", &self.elections),
             ("snapshots_written", "Snapshots written", &self.snapshots),
@@ -104,10 +104,14 @@ impl Metrics {
                 "Messages for peers, of which many may share a frame",
                 &self.messages_out,
             ),
-            ("peer_messages_dropped", "Messages dropped for want of room", &self.dropped),
+            (
+                "peer_messages_dropped",
+                "Messages dropped because a queue or the disk was full",
+                &self.dropped,
+            ),
             (
                 "stall_handovers",
-                "Hand-overs asked for since the disk stalled or got low",
+                "Leadership transfers requested because the disk stalled or was low",
                 &self.stall_handovers,
             ),
             ("log_syncs", "Batches made durable", &self.syncs),
@@ -152,9 +156,9 @@ impl Metrics {
         self.sync_records.observe(records as f64);
     }
 
-    /// Updates the gauges after the status of the group at `place` changed from `before` to `now`.
-    pub(crate) fn looks(&self, place: Place, before: Option<&Status>, now: &Status) {
-        let own = self.groups.get(place.0);
+    /// Updates the gauges after the status of the group at `slot` changed from `before` to `now`.
+    pub(crate) fn update_gauges(&self, slot: GroupSlot, before: Option<&Status>, now: &Status) {
+        let own = self.groups.get(slot.0);
         for gauges in own.into_iter().chain([&self.totals]) {
             gauges.change(before, now);
         }
@@ -162,10 +166,10 @@ impl Metrics {
 }
 
 /// A gauge's name, its help text, and the function that reads its value.
-type Look = (&'static str, &'static str, fn(&Status) -> u64);
+type GaugeSpec = (&'static str, &'static str, fn(&Status) -> u64);
 
 /// The gauges of a log.
-const LOOKS: [Look; 6] = [
+const LOG_GAUGES: [GaugeSpec; 6] = [
     ("is_leader", "1 on the leader", |log| u64::from(log.role == Role::Leader)),
     ("epoch", "The term, ballot or epoch", |log| log.epoch.0),
     ("last_index", "Last entry in the log", |log| log.last.0),
@@ -176,11 +180,11 @@ const LOOKS: [Look; 6] = [
 
 /// The gauges of one group's log, or their sum over all groups.
 #[derive(Default)]
-struct Looks([Gauge; LOOKS.len()]);
+struct LogGauges([Gauge; LOG_GAUGES.len()]);
 
-impl Looks {
+impl LogGauges {
     fn register(&self, registry: &mut Registry) {
-        for ((name, help, _), gauge) in LOOKS.into_iter().zip(&self.0) {
+        for ((name, help, _), gauge) in LOG_GAUGES.into_iter().zip(&self.0) {
             registry.register(name, help, gauge.clone());
         }
     }
@@ -188,19 +192,18 @@ impl Looks {
     /// Creates gauges for each group. A name can be registered only once, so all groups share a
     /// family.
     fn of_each(groups: &Groups, registry: &mut Registry) -> Vec<Self> {
-        let families = LOOKS.map(|(name, help, _)| {
+        let families = LOG_GAUGES.map(|(name, help, _)| {
             let family = Family::<[(&str, u32); 1], Gauge>::default();
             registry.register(name, help, family.clone());
             family
         });
-        let gauge = |group: GroupId, place: usize| {
-            families[place].get_or_create_owned(&[("group", group.0)])
-        };
-        groups.iter().map(|group| Self(std::array::from_fn(|place| gauge(group, place)))).collect()
+        let gauge =
+            |group: GroupId, slot: usize| families[slot].get_or_create_owned(&[("group", group.0)]);
+        groups.iter().map(|group| Self(std::array::from_fn(|slot| gauge(group, slot)))).collect()
     }
 
     fn change(&self, before: Option<&Status>, now: &Status) {
-        for ((_, _, figure), gauge) in LOOKS.into_iter().zip(&self.0) {
+        for ((_, _, figure), gauge) in LOG_GAUGES.into_iter().zip(&self.0) {
             let before = before.map_or(0, figure);
             gauge.inc_by(figure(now).cast_signed().wrapping_sub(before.cast_signed()));
         }

@@ -1,7 +1,7 @@
 //! A running node, and the functions that start one: [`start`] for one group, [`start_groups`] for
 //! many, and [`start_mixed`] for groups of different types.
 //!
-//! Next: [`crate::plant`], which builds and starts its parts.
+//! Next: [`crate::assembly`], which builds and starts its parts.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -16,12 +16,12 @@ use synod_consensus::{Membership, StateMachine};
 use synod_engine::{Blob, Engine, GroupId, Sound};
 use tokio::sync::watch;
 
-use crate::groups::{Groups, Place, Seed};
+use crate::assembly::NodeParts;
+use crate::groups::{GroupSlot, Groups, Seed};
 use crate::hosted::{HostedLog, HostedState, HostedWorker};
 use crate::inbox::{Control, Inbox, Stop};
 use crate::kinds::Kinds;
 use crate::log::Replay;
-use crate::plant::Plant;
 use crate::recovery::Recovery;
 use crate::{
     AnySeed, Endpoints, EngineHandle, Handle, Identity, IdentityError, Lock, NodeConfig,
@@ -82,7 +82,7 @@ pub enum StartError {
     )]
     Version(PeerVersion),
     /// A group id is repeated, or there are no groups; nothing was changed.
-    #[error("a node hosts one group at least, and each once; nothing was changed")]
+    #[error("a node needs at least one group, and group ids must be unique; nothing was changed")]
     Groups,
     /// The address for peers cannot be used; nothing was changed.
     #[error(
@@ -108,7 +108,7 @@ pub enum StartError {
     /// A snapshot that the log needs is not what was written. Nothing was changed.
     #[error(
         "{blob} in {dir} is damaged: {why}; nothing was changed; restore the file, or run `synod \
-         repair` so that the node joins anew"
+         repair` so that the node rejoins"
     )]
     Damaged {
         /// The directory of snapshots.
@@ -283,8 +283,8 @@ fn begin(
         kinds.name(*group, service, log).map_err(wrong)?;
     }
     let mut logs: Vec<_> = seeds.iter_mut().map(|seed| &mut *seed.log as &mut dyn Replay).collect();
-    let life = identity.incarnation;
-    let recovered = Recovery::of(config, &groups, &mut logs, life, &mut kinds)?;
+    let incarnation = identity.incarnation;
+    let recovered = Recovery::of(config, &groups, &mut logs, incarnation, &mut kinds)?;
     if identity.log_begun {
         // Other nodes may already have founded a group that is new here.
         let new = seeds.iter_mut().zip(&recovered.groups).filter(|(_, group)| group.position == 0);
@@ -292,8 +292,9 @@ fn begin(
             .for_each(|(seed, _)| seed.log.founds_nothing());
     }
     lock.log_begun(&mut identity)?;
-    let plant = Plant::build(config, identity.clone(), groups, recovered, &seeds, endpoints)?;
-    plant.start(config, identity, lock, seeds)
+    let assembly =
+        NodeParts::build(config, identity.clone(), groups, recovered, &seeds, endpoints)?;
+    assembly.start(config, identity, lock, seeds)
 }
 
 impl StartError {
@@ -378,8 +379,8 @@ impl AnyNode {
     /// all founding members the same list. Has no effect if the group has members.
     pub fn found(&self, group: GroupId, members: Membership) {
         // Group indexes follow the order of group ids.
-        if let Some(place) = self.groups().position(|hosted| hosted == group).map(Place) {
-            let found = Control::Found { place, members };
+        if let Some(slot) = self.groups().position(|hosted| hosted == group).map(GroupSlot) {
+            let found = Control::Found { slot, members };
             self.inbox.put(|arrivals| arrivals.control.push_back(found));
         }
     }
@@ -420,7 +421,9 @@ impl AnyNode {
         let mut stopped = self.stopped.clone();
         match stopped.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or(StopReason::Shutdown),
-            Err(_) => StopReason::Fatal("the core thread ended without a word: a bug".into()),
+            Err(_) => {
+                StopReason::Fatal("the core thread ended without a reason, which is a bug".into())
+            }
         }
     }
 

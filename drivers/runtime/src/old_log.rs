@@ -6,34 +6,35 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard};
 
 use synod_consensus::Output;
 use synod_engine::{GroupId, TaskId};
+use synod_io::sync::{lock, wait};
 use synod_wal::Reader;
 use tracing::warn;
 
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::inbox::{Control, Inbox, Stop};
 use crate::log::Decoder;
 
 /// The reads that wait.
 #[derive(Default)]
 pub(crate) struct OldLog {
-    row: Mutex<Row>,
+    queue: Mutex<ReadQueue>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct Row {
-    waiting: VecDeque<Wanted>,
+struct ReadQueue {
+    waiting: VecDeque<ReadRequest>,
     closed: bool,
 }
 
 /// Records that a group wants, as its engine counts them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Wanted {
-    pub(crate) place: Place,
+pub(crate) struct ReadRequest {
+    pub(crate) slot: GroupSlot,
     pub(crate) id: TaskId,
     pub(crate) first: u64,
     pub(crate) last: u64,
@@ -49,53 +50,53 @@ pub(crate) struct Counted {
 
 impl OldLog {
     /// Queues a read.
-    pub(crate) fn ask(&self, wanted: Wanted) {
-        self.row().waiting.push_back(wanted);
+    pub(crate) fn ask(&self, request: ReadRequest) {
+        self.queue().waiting.push_back(request);
         self.changed.notify_one();
     }
 
     /// Cancels a queued read.
-    pub(crate) fn abort(&self, place: Place, id: TaskId) {
-        self.row().waiting.retain(|wanted| (wanted.place, wanted.id) != (place, id));
+    pub(crate) fn abort(&self, slot: GroupSlot, id: TaskId) {
+        self.queue().waiting.retain(|request| (request.slot, request.id) != (slot, id));
     }
 
     /// Stops the thread. Queued reads are dropped.
     pub(crate) fn close(&self) {
-        self.row().closed = true;
+        self.queue().closed = true;
         self.changed.notify_one();
     }
 
-    fn row(&self) -> MutexGuard<'_, Row> {
-        self.row.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queue(&self) -> MutexGuard<'_, ReadQueue> {
+        lock(&self.queue)
     }
 
-    fn next(&self) -> Option<Wanted> {
-        let mut row = self.row();
+    fn next(&self) -> Option<ReadRequest> {
+        let mut queue = self.queue();
         loop {
-            if row.closed {
+            if queue.closed {
                 return None;
             }
-            if let Some(wanted) = row.waiting.pop_front() {
-                return Some(wanted);
+            if let Some(request) = queue.waiting.pop_front() {
+                return Some(request);
             }
-            row = self.changed.wait(row).unwrap_or_else(PoisonError::into_inner);
+            queue = wait(&self.changed, queue);
         }
     }
 }
 
 /// The thread's main loop. `groups` is in index order. A panic stops the node.
-pub(crate) fn run(wishes: &OldLog, reader: &mut Reader, groups: &[Counted], inbox: &Inbox) {
+pub(crate) fn run(reads: &OldLog, reader: &mut Reader, groups: &[Counted], inbox: &Inbox) {
     let serve = AssertUnwindSafe(|| {
-        while let Some(wanted) = wishes.next() {
-            let counted = &groups[wanted.place.0];
+        while let Some(request) = reads.next() {
+            let counted = &groups[request.slot.0];
             let Counted { group, before, .. } = *counted;
-            let (first, last) = (before + wanted.first, before + wanted.last);
+            let (first, last) = (before + request.first, before + request.last);
             let output = read(reader, counted, first, last).unwrap_or_else(|why| {
                 warn!(%group, first, last, "old log could not be read: {why}");
                 Output::LogFailed
             });
-            let Wanted { place, id, .. } = wanted;
-            let done = Control::TaskDone { place, id, output, claim: None };
+            let ReadRequest { slot, id, .. } = request;
+            let done = Control::TaskDone { slot, id, output, claim: None };
             inbox.put(|arrivals| arrivals.control.push_back(done));
         }
     });
@@ -117,17 +118,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wish_that_was_given_up_is_not_read_and_nothing_is_once_it_is_closed() {
-        let wishes = OldLog::default();
-        let wanted = |place, id| Wanted { place: Place(place), id: TaskId(id), first: 1, last: 2 };
-        for (place, id) in [(0, 1), (0, 2), (1, 1), (1, 2)] {
-            wishes.ask(wanted(place, id));
+    fn aborted_reads_and_reads_after_closing_are_skipped() {
+        let reads = OldLog::default();
+        let request =
+            |slot, id| ReadRequest { slot: GroupSlot(slot), id: TaskId(id), first: 1, last: 2 };
+        for (slot, id) in [(0, 1), (0, 2), (1, 1), (1, 2)] {
+            reads.ask(request(slot, id));
         }
-        wishes.abort(Place(0), TaskId(1));
-        wishes.abort(Place(1), TaskId(7));
-        assert_eq!(wishes.next(), Some(wanted(0, 2)));
-        assert_eq!(wishes.next(), Some(wanted(1, 1)));
-        wishes.close();
-        assert_eq!(wishes.next(), None);
+        reads.abort(GroupSlot(0), TaskId(1));
+        reads.abort(GroupSlot(1), TaskId(7));
+        assert_eq!(reads.next(), Some(request(0, 2)));
+        assert_eq!(reads.next(), Some(request(1, 1)));
+        reads.close();
+        assert_eq!(reads.next(), None);
     }
 }

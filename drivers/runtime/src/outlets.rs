@@ -18,19 +18,19 @@ use synod_replica::NOBODY;
 use tracing::{error, info};
 
 use crate::Leadership;
-use crate::admissions::Lives;
+use crate::admissions::Incarnations;
 use crate::apply::Pool;
 use crate::blobs::ledger::{Ledger, Missing};
 use crate::blobs::send;
 use crate::budget::Budget;
-use crate::door::Face;
-use crate::followers::Bearings;
-use crate::groups::Place;
+use crate::followers::Freshness;
+use crate::groups::GroupSlot;
 use crate::host::Outlets;
 use crate::hosted::HostedLog;
 use crate::inbox::{Control, Stop};
 use crate::metrics::Metrics;
-use crate::old_log::{OldLog, Wanted};
+use crate::old_log::{OldLog, ReadRequest};
+use crate::request_queue::Published;
 use crate::snapshots::Snapshots;
 use crate::sync::{Journal, Refused};
 use crate::transport::Net;
@@ -46,7 +46,7 @@ pub(crate) struct Shared {
     pub(crate) net: Arc<Net>,
     pub(crate) links: BTreeMap<NodeId, Link>,
     /// Groups whose members changed in this turn.
-    pub(crate) regrouped: Vec<Place>,
+    pub(crate) regrouped: Vec<GroupSlot>,
     /// Whether any group's leader changed in this turn.
     pub(crate) is_leader_news: bool,
     pub(crate) pool: Arc<Pool>,
@@ -73,7 +73,7 @@ pub(crate) struct Link {
 pub(crate) struct Session {
     pub(crate) number: u64,
     /// The peer's incarnation.
-    pub(crate) life: Incarnation,
+    pub(crate) incarnation: Incarnation,
 }
 
 impl Link {
@@ -97,16 +97,16 @@ impl Link {
 }
 
 /// The core's state for a group, apart from its log and user.
-pub(crate) struct Own {
+pub(crate) struct GroupState {
     pub(crate) group: GroupId,
-    pub(crate) place: Place,
+    pub(crate) slot: GroupSlot,
     pub(crate) blobs: Ledger,
     /// The published state, if the group is a log.
-    pub(crate) face: Option<Arc<Face>>,
+    pub(crate) published_state: Option<Arc<Published>>,
     /// The group's membership.
     pub(crate) members: Arc<Membership>,
     /// The peer incarnations that the membership names.
-    pub(crate) lives: Lives,
+    pub(crate) incarnations: Incarnations,
     /// Peers connected with an incarnation that does not count. Their messages are received but
     /// count in no quorum.
     pub(crate) strange: BTreeSet<NodeId>,
@@ -122,13 +122,13 @@ pub(crate) struct Own {
     /// Whether its members are those of another group.
     pub(crate) follows: bool,
     /// Freshness of this membership, for the groups that follow it.
-    pub(crate) bearings: Bearings,
+    pub(crate) freshness: Freshness,
 }
 
 /// The outlets of one group during a step.
 pub(crate) struct GroupOutlets<'a> {
     pub(crate) shared: &'a mut Shared,
-    pub(crate) own: &'a mut Own,
+    pub(crate) own: &'a mut GroupState,
     pub(crate) user: &'a mut dyn GroupUser,
 }
 
@@ -169,7 +169,7 @@ impl Shared {
     }
 }
 
-impl Own {
+impl GroupState {
     /// Whether the group has no members yet and waits to be added.
     pub(crate) fn is_joining(&self) -> bool {
         self.members.is_empty() && !self.follows
@@ -177,7 +177,7 @@ impl Own {
 
     /// Whether the group has a leader or needs none.
     pub(crate) fn is_led(&self) -> bool {
-        self.leader.is_some() || self.face.is_none() || self.waits_for_cluster()
+        self.leader.is_some() || self.published_state.is_none() || self.waits_for_cluster()
     }
 
     /// Whether the group has no members yet and leaves the search for peers to the group that it
@@ -186,15 +186,15 @@ impl Own {
         self.members.is_empty() && self.follows
     }
 
-    /// Returns whether incarnation `life` of `peer` counts, and updates `strange`. `first` is the
+    /// Returns whether `incarnation` of `peer` counts, and updates `strange`. `first` is the
     /// first incarnation seen.
-    pub(crate) fn judge(
+    pub(crate) fn check_incarnation(
         &mut self,
         peer: NodeId,
-        life: Incarnation,
+        incarnation: Incarnation,
         first: Option<Incarnation>,
     ) -> bool {
-        let counts = self.lives.count(peer, life, first);
+        let counts = self.incarnations.count(peer, incarnation, first);
         if counts {
             self.strange.remove(&peer);
         } else {
@@ -212,20 +212,21 @@ impl GroupOutlets<'_> {
         let Self { shared, own, .. } = self;
         own.members = members.clone();
         own.is_urgent = true;
-        shared.regrouped.push(own.place);
-        let lives = Lives::of(members);
-        if lives == own.lives {
+        shared.regrouped.push(own.slot);
+        let incarnations = Incarnations::of(members);
+        if incarnations == own.incarnations {
             return;
         }
-        own.lives = lives;
-        shared.net.admissions.learn(own.place, own.lives.clone());
+        own.incarnations = incarnations;
+        shared.net.admissions.learn(own.slot, own.incarnations.clone());
         for (peer, link) in &shared.links {
-            let Some(Session { number, life }) = link.session else { continue };
+            let Some(Session { number, incarnation }) = link.session else { continue };
             let counted = !own.strange.contains(peer);
-            let counts = own.judge(*peer, life, shared.net.acquaintances.first(*peer));
+            let counts =
+                own.check_incarnation(*peer, incarnation, shared.net.known_peers.first(*peer));
             let ends = counts != counted && (counts || own.leader != Some(*peer));
             if ends && link.outbox.close(number) {
-                info!(%peer, group = %own.group, "the members name another life of it");
+                info!(%peer, group = %own.group, "the membership names another incarnation of the peer");
                 let closed = Control::Closed { peer: *peer, session: number };
                 shared.net.inbox.put(|arrivals| arrivals.control.push_back(closed));
             }
@@ -249,7 +250,7 @@ impl GroupOutlets<'_> {
                 let Some(link) = self.shared.links.get_mut(&to) else { return };
                 let open = link.session.filter(|session| link.outbox.close(session.number));
                 if let Some(Session { number, .. }) = open {
-                    info!(peer = %to, "too much waits to be sent: the session ends");
+                    info!(peer = %to, "the send queue is full: closing the session");
                     let closed = Control::Closed { peer: to, session: number };
                     self.shared.net.inbox.put(|arrivals| arrivals.control.push_back(closed));
                 }
@@ -286,7 +287,8 @@ impl GroupOutlets<'_> {
     pub(crate) fn send_any(
         &mut self,
         to: NodeId,
-        (class, attachment): (Class, Option<Blob>),
+        class: Class,
+        attachment: Option<Blob>,
         message: &dyn Display,
         write: &mut dyn FnMut(&mut Vec<u8>),
     ) {
@@ -304,22 +306,22 @@ impl GroupOutlets<'_> {
     }
 
     fn start_task(&mut self, id: TaskId, task: Task) {
-        let place = self.own.place;
+        let slot = self.own.slot;
         match task {
             Task::Snapshot => {
-                if let Some((next, id)) = self.shared.snapshots.ask(place, id) {
-                    assert_eq!(next, place, "who waits longer begins as soon as it can");
+                if let Some((next, id)) = self.shared.snapshots.ask(slot, id) {
+                    assert_eq!(next, slot, "who waits longer begins as soon as it can");
                     self.user.snapshot(id);
                 }
             }
             Task::ReadLog { first, last } => {
-                self.shared.old_log.ask(Wanted { place, id, first, last });
+                self.shared.old_log.ask(ReadRequest { slot, id, first, last });
             }
         }
     }
 
     /// Handles an event from the log.
-    fn tell(&mut self, event: Event) {
+    fn dispatch_event(&mut self, event: Event) {
         let Self { shared, own, user } = self;
         let mut claim = None;
         match &event {
@@ -333,14 +335,16 @@ impl GroupOutlets<'_> {
             Event::Install(snapshot) => {
                 claim = own.blobs.claim(snapshot.blob.id);
                 if claim.is_none() {
-                    return shared.fail(format!("{snapshot} is to be installed and gone: a bug"));
+                    return shared.fail(format!(
+                        "{snapshot} must be installed but its blob is missing, which is a bug"
+                    ));
                 }
                 own.committed = snapshot.index;
             }
             Event::ReadReady { tokens, .. } => {
                 own.is_behind = false;
-                if own.bearings.asked.is_some() && tokens.contains(&NOBODY) {
-                    own.bearings.take();
+                if own.freshness.asked.is_some() && tokens.contains(&NOBODY) {
+                    own.freshness.take();
                 }
             }
             Event::Refused { .. } => {
@@ -360,12 +364,12 @@ impl GroupOutlets<'_> {
                 own.is_urgent = true;
                 shared.is_leader_news |= own.leader != leader;
                 own.leader = leader;
-                if let Some(face) = &own.face {
-                    face.publish_leadership(Leadership { role, leader, epoch });
+                if let Some(published_state) = &own.published_state {
+                    published_state.publish_leadership(Leadership { role, leader, epoch });
                 }
             }
         }
-        if let Err(violation) = user.hear(event, claim) {
+        if let Err(violation) = user.handle_event(event, claim) {
             shared.fail(format!("{violation}: a bug"));
         }
     }
@@ -377,8 +381,10 @@ impl<L: HostedLog> Outlets<L> for GroupOutlets<'_> {
     }
 
     fn send(&mut self, to: NodeId, message: L::Message) {
-        let kind = (message.class(), message.attachment());
-        self.send_any(to, kind, &message, &mut |out| synod_codec::encode(&message, out));
+        let (class, attachment) = (message.class(), message.attachment());
+        self.send_any(to, class, attachment, &message, &mut |out| {
+            synod_codec::encode(&message, out);
+        });
     }
 
     fn start(&mut self, id: TaskId, task: Task) {
@@ -387,11 +393,11 @@ impl<L: HostedLog> Outlets<L> for GroupOutlets<'_> {
 
     /// Cancels a log read. An unwanted snapshot is harmless and is removed at the next checkpoint.
     fn abort(&mut self, id: TaskId) {
-        self.shared.old_log.abort(self.own.place, id);
+        self.shared.old_log.abort(self.own.slot, id);
     }
 
     fn emit(&mut self, event: Event) {
-        self.tell(event);
+        self.dispatch_event(event);
     }
 }
 
@@ -401,16 +407,16 @@ mod tests {
     use crate::transport::version::PeerVersion;
 
     #[test]
-    fn what_was_held_for_an_old_session_is_not_sent_in_the_next() {
+    fn messages_held_for_an_old_session_are_not_sent_in_the_next() {
         let outbox = Arc::new(Outbox::new(100));
         let mut link = Link::new(outbox.clone());
-        let session = |number| Some(Session { number, life: Incarnation(7) });
+        let session = |number| Some(Session { number, incarnation: Incarnation(7) });
         let hello = |out: &mut Vec<u8>| out.extend_from_slice(b"hello");
         outbox.open(1, PeerVersion::NEWEST);
         assert_eq!(
             link.push(true, GroupId(1), 10, hello),
             Sent::NoSession,
-            "the engine has not heard of it"
+            "the engine was not notified of it"
         );
         link.session = session(1);
         assert_eq!(link.push(true, GroupId(1), 10, hello), Sent::Queued);

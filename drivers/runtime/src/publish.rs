@@ -4,22 +4,25 @@ use synod_consensus::Index;
 use synod_engine::Instant;
 
 use crate::core::{Core, PUBLISH_EVERY};
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::{NodeStatus, PeerStatus};
 
 impl Core {
     /// Publishes a group's status, or defers that if it was published recently. Urgent changes,
     /// such as a new leader, are published at once.
-    pub(crate) fn publish(&mut self, now: Instant, place: Place) {
-        let group = &mut self.groups[place.0];
-        let (Some(face), Some(published)) = (&group.own.face, &group.status) else { return };
+    pub(crate) fn publish(&mut self, now: Instant, slot: GroupSlot) {
+        let group = &mut self.groups[slot.0];
+        let (Some(published_state), Some(published)) = (&group.own.published_state, &group.status)
+        else {
+            return;
+        };
         // A caller may read the status right after the first write is answered.
         let is_first = published.log.commit == Index::ZERO && group.own.committed > Index::ZERO;
         let is_urgent = std::mem::take(&mut group.own.is_urgent) || is_first;
         let since = group.published.map(|published| now.since(published));
         if !is_urgent && since.is_some_and(|since| since < PUBLISH_EVERY) {
             if !std::mem::replace(&mut group.is_unpublished, true) {
-                self.unpublished.push_back((now + PUBLISH_EVERY, place));
+                self.unpublished.push_back((now + PUBLISH_EVERY, slot));
             }
             return;
         }
@@ -34,17 +37,17 @@ impl Core {
         if status == *published {
             return;
         }
-        self.metrics.looks(place, Some(&published.log), &status.log);
-        face.publish(status.clone());
+        self.metrics.update_gauges(slot, Some(&published.log), &status.log);
+        published_state.publish(status.clone());
         group.status = Some(status);
         group.published = Some(now);
     }
 
     /// Runs the deferred publications that are due, and updates the queue gauges.
     pub(crate) fn publish_late(&mut self, now: Instant) {
-        while let Some((_, place)) = self.unpublished.pop_front_if(|(when, _)| *when <= now) {
-            self.groups[place.0].is_unpublished = false;
-            self.publish(now, place);
+        while let Some((_, slot)) = self.unpublished.pop_front_if(|(when, _)| *when <= now) {
+            self.groups[slot.0].is_unpublished = false;
+            self.publish(now, slot);
         }
         self.metrics.undurable_bytes.set(self.shared.journal.undurable_bytes() as i64);
         self.metrics.unapplied.set(self.shared.pool.unapplied() as i64);

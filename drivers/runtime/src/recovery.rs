@@ -1,7 +1,7 @@
 //! Recovery at startup: replays each group's records, and opens the log and the blobs that its
 //! records name.
 //!
-//! Next: [`crate::plant`], which builds a node from the result.
+//! Next: [`crate::assembly`], which builds a node from the result.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 
 use synod_consensus::{Index, Status};
 use synod_engine::{Blob, GroupId, Incarnation};
+use synod_io::file::create_dir_durably;
 use synod_wal::{Entry, Log, Options, Preparation};
 use tracing::info;
 
 use crate::blobs::{Store, ledger::Ledger};
-use crate::directory;
 use crate::disk::Room;
-use crate::groups::{Groups, Place};
+use crate::groups::{GroupSlot, Groups};
 use crate::kinds::Kinds;
 use crate::log::{Replay, Replayed};
 use crate::{Limits, NodeConfig, StartError, marks};
@@ -57,7 +57,7 @@ impl Recovery {
             let path = path.clone();
             move |error: io::Error| StartError::Io { path, error }
         };
-        directory::make_durably(&dir).map_err(io(&dir))?;
+        create_dir_durably(&dir).map_err(io(&dir))?;
         let disk = config.log_disk.open(&dir).map_err(io(&dir))?;
         let options = log_options(&config.limits);
         let (log, recovered) = Log::open_on(disk, options, Preparation::Background)?;
@@ -70,14 +70,14 @@ impl Recovery {
         let records = recovered.entries.len();
         // Consume the records one by one, so that they are not in memory twice.
         for entry in recovered.entries {
-            let Some(Place(place)) = groups.place(entry.group) else {
+            let Some(GroupSlot(slot)) = groups.slot(entry.group) else {
                 let group = entry.group;
                 if kinds.service(group).is_some() {
                     continue;
                 }
                 return Err(replay(format!("it holds records of {group}, which is not hosted")));
             };
-            hosted[place].replay(logs[place], &entry).map_err(|why| {
+            hosted[slot].replay(logs[slot], &entry).map_err(|why| {
                 replay(format!("record {} of {}: {why}", entry.position, entry.group))
             })?;
         }

@@ -14,12 +14,13 @@ use std::sync::Arc;
 
 use synod_codec::Hash;
 use synod_engine::{Blob, ClusterId, GroupId, Incarnation};
+use synod_io::file::create_dir_durably;
 use synod_wal::{Cut, Entry, Log, OpenError};
 
 use crate::hosted::{HostedLog, HostedWorker};
 use crate::log::{Replay, Replayed, Replaying};
 use crate::solo::mail::Mail;
-use crate::{Identity, IdentityError, Lock, beside, directory, kinds, marks};
+use crate::{Identity, IdentityError, Lock, beside, kinds, marks};
 
 /// The result of examining a directory.
 #[derive(Debug)]
@@ -229,7 +230,7 @@ pub fn give_up(lock: &Lock, cluster: Option<ClusterId>) -> Result<Renewed, Repai
     } else {
         let aside = (1..).map(|number| dir.join(format!("damaged-{number}")));
         let aside = aside.into_iter().find(|path| !path.exists()).expect("numbers do not end");
-        directory::make_durably(&aside).map_err(failed(&aside))?;
+        create_dir_durably(&aside).map_err(failed(&aside))?;
         for name in there {
             fs::rename(dir.join(name), aside.join(name)).map_err(failed(&dir.join(name)))?;
         }
@@ -239,11 +240,11 @@ pub fn give_up(lock: &Lock, cluster: Option<ClusterId>) -> Result<Renewed, Repai
         Some(aside)
     };
     // Last: with the old incarnation and no log the node does not start.
-    let incarnation = Incarnation::newcomer(directory::random_u64().map_err(failed(dir))?);
+    let incarnation = Incarnation::newcomer(synod_io::random::u64());
     if let Some(cluster) = cluster {
         identity = identity.refounded(cluster);
     }
-    let identity = identity.reborn(incarnation);
+    let identity = identity.repaired(incarnation);
     identity.write(dir).map_err(failed(&dir.join("identity.toml")))?;
     Ok(Renewed { identity, aside })
 }

@@ -21,7 +21,7 @@ use crate::blobs::{Store, file};
 use crate::duties::Waker;
 use crate::duties_port::{DutyRequests, Port};
 use crate::freeze::{self, Frozen};
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::hosted::{HostedDuties, HostedState};
 use crate::inbox::{Control, Inbox};
 use crate::metrics::Metrics;
@@ -43,7 +43,7 @@ type ConnectedPort<S, D> = (Box<dyn Port<S, D>>, Arc<Waker>);
 
 /// The state machine and what it needs.
 pub(crate) struct Replica<S: StateMachine, R, D: Duties<S>> {
-    pub(crate) place: Place,
+    pub(crate) slot: GroupSlot,
     pub(crate) machine: synod_replica::Replica<S, D>,
     /// The highest epoch among the applied entries.
     pub(crate) epoch: Epoch,
@@ -55,19 +55,19 @@ pub(crate) struct Replica<S: StateMachine, R, D: Duties<S>> {
     pub(crate) writer: Option<JoinHandle<()>>,
     /// Set when the node stops, to abort a running snapshot.
     pub(crate) stopped: Arc<AtomicBool>,
-    pub(crate) attendance: Attendance,
+    pub(crate) schedule: DutySchedule,
     /// The connection to the server, if the duties are interactive.
     pub(crate) port: Option<ConnectedPort<S, D>>,
 }
 
 /// The schedule of the leader's duties.
-pub(crate) struct Attendance {
+pub(crate) struct DutySchedule {
     begun: Instant,
     /// The deadline last reported to the core.
     next: Option<synod_engine::Instant>,
 }
 
-impl Attendance {
+impl DutySchedule {
     pub(crate) fn new() -> Self {
         Self { begun: Instant::now(), next: None }
     }
@@ -81,7 +81,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
     /// Runs `works` in order and replies. After a failure, the remaining work was not done.
     pub(crate) fn serve(&mut self, works: &mut VecDeque<Work<S, R>>) -> Result<(), String> {
         if D::EXIST {
-            self.machine.set_time(self.attendance.now());
+            self.machine.set_time(self.schedule.now());
         }
         let mut done = Ok(());
         while done.is_ok()
@@ -100,23 +100,23 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
 
     /// Lets the leader's duties do what is due, and hands on what they propose.
     fn attend(&mut self) {
-        let now = self.attendance.now();
+        let now = self.schedule.now();
         let mut requests = DutyRequests::new(D::USES_DISK_RESERVE);
         let next = match &mut self.port {
             Some((port, waker)) => port.attend(&mut self.machine, now, waker, &mut requests),
             None => self.machine.attend(now, |command| requests.commands.push(command)),
         };
-        if !requests.is_empty() || next != self.attendance.next {
-            self.attendance.next = next;
-            let (place, after) = (self.place, next.map(|next| next.since(now)));
-            let duties = Control::Duties { place, requests, after };
+        if !requests.is_empty() || next != self.schedule.next {
+            self.schedule.next = next;
+            let (slot, after) = (self.slot, next.map(|next| next.since(now)));
+            let duties = Control::Duties { slot, requests, after };
             self.inbox.put(|arrivals| arrivals.control.push_back(duties));
         }
     }
 
     /// Reports the applied index to the core.
-    pub(crate) fn tell(&self) {
-        self.inbox.applied(self.place, self.machine.applied().0);
+    pub(crate) fn report_applied(&self) {
+        self.inbox.applied(self.slot, self.machine.applied().0);
     }
 
     /// Disconnects the duties, and waits for the snapshot writer so that the directory can be
@@ -160,16 +160,16 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             }
             Work::Log(Lead(epoch), _) => self.machine.lead(epoch),
             Work::Snapshot(id) => self.snapshot(id),
-            Work::Freeze(copier) => {
+            Work::Freeze(freeze_reply) => {
                 let is_fenced = D::begin(self.epoch).is_some();
                 let epoch = if is_fenced { self.epoch } else { Epoch(0) };
                 let frozen = Frozen::of(self.machine.state(), self.machine.applied(), epoch);
-                freeze::answer(copier, Ok(Some(frozen)));
+                freeze::answer(freeze_reply, Ok(Some(frozen)));
             }
-            Work::Attend => self.attendance.next = None,
+            Work::Attend => self.schedule.next = None,
             Work::Confirmed(confirmation) => {
                 if let Some((port, _)) = &mut self.port {
-                    port.confirmed(self.attendance.now(), confirmation);
+                    port.confirmed(self.schedule.now(), confirmation);
                 }
             }
         }
@@ -207,7 +207,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         let (frozen, index) = (self.machine.state().freeze(), self.machine.applied());
         let (inbox, store, metrics) =
             (self.inbox.clone(), self.store.clone(), self.metrics.clone());
-        let (place, stopped) = (self.place, self.stopped.clone());
+        let (slot, stopped) = (self.slot, self.stopped.clone());
         let write = move || {
             yield_to_others();
             let (output, claim) = match file::write::<S>(&store, &frozen, &stopped) {
@@ -217,7 +217,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                     (Output::Snapshot { index, blob }, Some(claim))
                 }
                 Err(error) => {
-                    warn!("no snapshot could be written: {error}; the log keeps what it has");
+                    warn!("cannot write a snapshot: {error}; the log is not compacted");
                     if error.kind() == io::ErrorKind::StorageFull {
                         thread::sleep(FULL_PAUSE);
                     }
@@ -225,7 +225,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                 }
             };
             inbox.put(|arrivals| {
-                arrivals.control.push_back(Control::TaskDone { place, id, output, claim });
+                arrivals.control.push_back(Control::TaskDone { slot, id, output, claim });
             });
         };
         match thread::Builder::new().name("synod-snapshot".into()).spawn(write) {
@@ -233,7 +233,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             Err(error) => {
                 error!("no thread for a snapshot: {error}");
                 let output = Output::SnapshotFailed;
-                let done = Control::TaskDone { place, id, output, claim: None };
+                let done = Control::TaskDone { slot, id, output, claim: None };
                 self.inbox.put(|arrivals| arrivals.control.push_back(done));
             }
         }
@@ -246,6 +246,6 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
 fn yield_to_others() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::setpriority_process(None, SNAPSHOT_NICENESS) {
-        warn!("a snapshot is written at the priority of everything else: {error}");
+        warn!("cannot lower the priority of the snapshot thread: {error}");
     }
 }

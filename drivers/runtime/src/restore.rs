@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicBool;
 
 use serde::Serialize;
 use synod_engine::{Blob, GroupId, Record};
+use synod_io::file::create_dir_durably;
 use synod_wal::{Kind, Log, Preparation};
 
 use crate::blobs::{Store, file};
@@ -18,7 +19,7 @@ use crate::disk::Room;
 use crate::groups::Groups;
 use crate::kinds::Kinds;
 use crate::recovery::log_options;
-use crate::{Frozen, Lock, NodeConfig, StartError, directory};
+use crate::{Frozen, Lock, NodeConfig, StartError};
 
 /// A group and its initial state.
 pub struct Restored<'a> {
@@ -50,7 +51,7 @@ pub fn restore<R: Record + Serialize>(
     let (log_dir, blobs) = (dir.join("log"), dir.join("blobs"));
     let room = Room::new(config.free_space.clone(), &config.limits);
     let (store, _) = Store::open(&blobs, room, |_| false).map_err(failed(&blobs))?;
-    directory::make_durably(&log_dir).map_err(failed(&log_dir))?;
+    create_dir_durably(&log_dir).map_err(failed(&log_dir))?;
     let disk = config.log_disk.open(&log_dir).map_err(failed(&log_dir))?;
     let (mut log, _) = Log::open_on(disk, log_options(&config.limits), Preparation::Background)?;
     let (mut kinds, mut batch) = (Kinds::read(dir)?, log.batch());

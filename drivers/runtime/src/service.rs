@@ -11,25 +11,25 @@ use synod_replica::Duties;
 
 use crate::apply::Lane;
 use crate::blobs::Store;
-use crate::door::{Bell, Door, Face};
 use crate::duties::Waker;
 use crate::duties_port::Port;
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::hosted::{HostedDuties, HostedState};
-use crate::replica::{Attendance, Replica};
+use crate::replica::{DutySchedule, Replica};
+use crate::request_queue::{Published, RequestQueue, RequestSignal};
 use crate::transport::contacts::Contacts;
-use crate::twins::Twins;
+use crate::twins::DuplicateDetector;
 use crate::user::{Common, GroupUser, User};
 use crate::work::Works;
 use crate::{Handle, NodeStatus, Reply};
 
 /// The resources that a node gives to each state machine.
-pub(crate) struct Surroundings {
+pub(crate) struct NodeResources {
     pub(crate) common: Common,
-    pub(crate) bell: Arc<Bell>,
+    pub(crate) signal: Arc<RequestSignal>,
     pub(crate) store: Store,
     pub(crate) stopped: Arc<AtomicBool>,
-    pub(crate) twins: Arc<Twins>,
+    pub(crate) twins: Arc<DuplicateDetector>,
     pub(crate) contacts: Arc<Contacts>,
 }
 
@@ -38,20 +38,20 @@ pub(crate) struct Opened {
     pub(crate) user: Box<dyn GroupUser>,
     pub(crate) lane: Arc<dyn Lane>,
     /// The published state, if the group is a log.
-    pub(crate) face: Option<Arc<Face>>,
+    pub(crate) published_state: Option<Arc<Published>>,
     /// A [`Handle`], or that of an engine that is no log.
     pub(crate) handle: Box<dyn Any + Send + Sync>,
 }
 
 /// A state machine before the first command, of whatever kind.
 pub(crate) trait Service: Any + Send {
-    /// Sets up the state machine for the group at `place`, and publishes its log's `status`, if
+    /// Sets up the state machine for the group at `slot`, and publishes its log's `status`, if
     /// any.
     fn open(
         self: Box<Self>,
-        place: Place,
+        slot: GroupSlot,
         status: Option<NodeStatus>,
-        surroundings: &Surroundings,
+        resources: &NodeResources,
     ) -> Opened;
 }
 
@@ -72,36 +72,37 @@ impl<S: StateMachine, R, D: Duties<S>> Empty<S, R, D> {
 impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D> {
     fn open(
         self: Box<Self>,
-        place: Place,
+        slot: GroupSlot,
         status: Option<NodeStatus>,
-        surroundings: &Surroundings,
+        resources: &NodeResources,
     ) -> Opened {
         let status = status.expect("a state machine has a log");
-        let Common { inbox, metrics, .. } = &surroundings.common;
+        let Common { inbox, metrics, .. } = &resources.common;
         let replica = Replica::<S, R, D> {
-            place,
+            slot,
             machine: synod_replica::Replica::new(self.state, Index::ZERO),
             epoch: Epoch(0),
             inbox: inbox.clone(),
-            store: surroundings.store.clone(),
+            store: resources.store.clone(),
             metrics: metrics.clone(),
             answers: Vec::new(),
             writer: None,
-            stopped: surroundings.stopped.clone(),
-            attendance: Attendance::new(),
-            port: self.port.map(|port| (port, Arc::new(Waker::new(place, inbox.clone())))),
+            stopped: resources.stopped.clone(),
+            schedule: DutySchedule::new(),
+            port: self.port.map(|port| (port, Arc::new(Waker::new(slot, inbox.clone())))),
         };
         let lane = Arc::new(Works::new(replica));
-        let door = Arc::new(Door::<S, R>::new(place, surroundings.bell.clone(), status));
-        let user = User::new(place, door.clone(), lane.clone(), surroundings.common.clone());
+        let request_queue =
+            Arc::new(RequestQueue::<S, R>::new(slot, resources.signal.clone(), status));
+        let user = User::new(slot, request_queue.clone(), lane.clone(), resources.common.clone());
         Opened {
             user: Box::new(user),
             lane,
-            face: Some(door.face().clone()),
+            published_state: Some(request_queue.published_state().clone()),
             handle: Box::new(Handle::new(
-                door,
-                surroundings.twins.clone(),
-                surroundings.contacts.clone(),
+                request_queue,
+                resources.twins.clone(),
+                resources.contacts.clone(),
             )),
         }
     }

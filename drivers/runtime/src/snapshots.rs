@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use synod_engine::TaskId;
 
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 
 /// Snapshots that are written at the same time.
 const AT_A_TIME: usize = 2;
@@ -13,24 +13,24 @@ const AT_A_TIME: usize = 2;
 /// The queue of groups that want to write a snapshot. Each group has at most one request.
 #[derive(Default)]
 pub(crate) struct Snapshots {
-    waiting: VecDeque<(Place, TaskId)>,
+    waiting: VecDeque<(GroupSlot, TaskId)>,
     writing: usize,
 }
 
 impl Snapshots {
-    /// Queues a request of the group at `place`. Returns the request that may begin now.
-    pub(crate) fn ask(&mut self, place: Place, id: TaskId) -> Option<(Place, TaskId)> {
-        self.waiting.push_back((place, id));
+    /// Queues a request of the group at `slot`. Returns the request that may begin now.
+    pub(crate) fn ask(&mut self, slot: GroupSlot, id: TaskId) -> Option<(GroupSlot, TaskId)> {
+        self.waiting.push_back((slot, id));
         self.begin()
     }
 
     /// Records that a snapshot finished or failed. Returns the request that may begin now.
-    pub(crate) fn done(&mut self) -> Option<(Place, TaskId)> {
+    pub(crate) fn done(&mut self) -> Option<(GroupSlot, TaskId)> {
         self.writing -= 1;
         self.begin()
     }
 
-    fn begin(&mut self) -> Option<(Place, TaskId)> {
+    fn begin(&mut self) -> Option<(GroupSlot, TaskId)> {
         if self.writing == AT_A_TIME {
             return None;
         }
@@ -45,17 +45,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_at_a_time_and_each_in_its_turn() {
+    fn concurrent_snapshots_are_bounded_and_start_in_order() {
         let mut snapshots = Snapshots::default();
-        let wanted: Vec<_> = (0..5).map(|group| (Place(group), TaskId(7))).collect();
+        let wanted: Vec<_> = (0..5).map(|group| (GroupSlot(group), TaskId(7))).collect();
         let begun: Vec<_> =
-            wanted.iter().filter_map(|(place, id)| snapshots.ask(*place, *id)).collect();
+            wanted.iter().filter_map(|(slot, id)| snapshots.ask(*slot, *id)).collect();
         assert_eq!(begun, wanted[..AT_A_TIME]);
         let mut rest = Vec::new();
         for _ in 0..5 {
             rest.extend(snapshots.done());
         }
         assert_eq!(rest, wanted[AT_A_TIME..]);
-        assert_eq!(snapshots.ask(Place(9), TaskId(1)), Some((Place(9), TaskId(1))));
+        assert_eq!(snapshots.ask(GroupSlot(9), TaskId(1)), Some((GroupSlot(9), TaskId(1))));
     }
 }

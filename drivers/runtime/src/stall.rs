@@ -29,7 +29,7 @@ impl Stall {
     }
 
     /// Updates the persisted and durable positions. Returns whether to transfer leadership now.
-    pub(crate) fn look(&mut self, now: Instant, persisted: Position, durable: Position) -> bool {
+    pub(crate) fn update(&mut self, now: Instant, persisted: Position, durable: Position) -> bool {
         if self.waiting.is_none_or(|(position, _)| position <= durable) {
             self.waiting = (durable < persisted).then_some((persisted, now));
             self.due = self.waiting.map(|(_, since)| since + self.limit);
@@ -61,22 +61,22 @@ mod tests {
     fn a_disk_that_keeps_up_is_never_stalled() {
         let mut stall = Stall::new(LIMIT);
         for second in 0..100 {
-            assert!(!stall.look(at(second), Position(second + 5), Position(second)));
+            assert!(!stall.update(at(second), Position(second + 5), Position(second)));
         }
-        assert!(!stall.look(at(100), Position(104), Position(104)));
+        assert!(!stall.update(at(100), Position(104), Position(104)));
         assert_eq!(stall.deadline(), None, "nothing waits, nothing wakes the core");
     }
 
     #[test]
-    fn a_record_that_waits_beyond_the_limit_is_a_stall_that_is_told_again_and_again() {
+    fn a_stall_beyond_the_limit_is_reported_repeatedly() {
         let mut stall = Stall::new(LIMIT);
-        assert!(!stall.look(at(1), Position(3), Position(2)));
+        assert!(!stall.update(at(1), Position(3), Position(2)));
         assert_eq!(stall.deadline(), Some(at(11)));
-        assert!(!stall.look(at(10), Position(9), Position(2)), "later records do not prolong it");
-        assert!(stall.look(at(11), Position(9), Position(2)));
-        assert!(!stall.look(at(11), Position(9), Position(2)));
-        assert!(stall.look(at(12), Position(9), Position(2)));
-        assert!(!stall.look(at(13), Position(9), Position(3)), "the disk moves again");
+        assert!(!stall.update(at(10), Position(9), Position(2)), "later records do not prolong it");
+        assert!(stall.update(at(11), Position(9), Position(2)));
+        assert!(!stall.update(at(11), Position(9), Position(2)));
+        assert!(stall.update(at(12), Position(9), Position(2)));
+        assert!(!stall.update(at(13), Position(9), Position(3)), "the disk moves again");
         assert_eq!(stall.deadline(), Some(at(23)));
     }
 }

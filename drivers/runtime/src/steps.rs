@@ -14,7 +14,7 @@ const MAX_CHARS: usize = 200;
 
 /// Logs an input. `group` is set if the node hosts several groups.
 #[inline]
-pub(crate) fn takes<E: Engine>(group: Option<GroupId>, input: &Input<E>) {
+pub(crate) fn log_input<E: Engine>(group: Option<GroupId>, input: &Input<E>) {
     if !enabled!(Level::DEBUG) {
         return;
     }
@@ -34,7 +34,7 @@ pub(crate) fn takes<E: Engine>(group: Option<GroupId>, input: &Input<E>) {
 
 /// Logs the effects of a step.
 #[inline]
-pub(crate) fn answers<E: Engine>(group: Option<GroupId>, effects: &[Effect<E>]) {
+pub(crate) fn log_effects<E: Engine>(group: Option<GroupId>, effects: &[Effect<E>]) {
     if !enabled!(Level::DEBUG) {
         return;
     }
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_long_is_cut() {
+    fn long_values_are_truncated() {
         assert_eq!(Brief("short").to_string(), "short");
         let full = "ü".repeat(MAX_CHARS);
         assert_eq!(Brief(&full).to_string(), full);

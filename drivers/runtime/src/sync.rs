@@ -4,12 +4,13 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use synod_engine::{GroupId, Position, Record};
+use synod_io::sync::{lock, wait};
 use synod_wal::{Batch, Kind, Log, SyncError};
 use tracing::warn;
 
@@ -22,13 +23,13 @@ const CROWDED_PAUSE: Duration = Duration::from_millis(250);
 const MAX_ASKED: usize = 16;
 
 /// The handover slot for batches between the core and the sync thread.
-pub(crate) struct Desk {
-    papers: Mutex<Papers>,
+pub(crate) struct Handover {
+    state: Mutex<HandoverState>,
     changed: Condvar,
     undurable_bytes: AtomicUsize,
 }
 
-struct Papers {
+struct HandoverState {
     next: Option<Next>,
     spare: Vec<Batch>,
     closed: bool,
@@ -44,7 +45,7 @@ pub(crate) struct Journal {
     /// A record was refused: no later one may become durable, or it would seem that this one is.
     refused: bool,
     wants_room: bool,
-    desk: Arc<Desk>,
+    handover: Arc<Handover>,
 }
 
 /// The reason why the journal refused a record.
@@ -59,18 +60,18 @@ pub(crate) enum Refused {
 impl Journal {
     /// A journal that fills `filling` first and `spare` then.
     pub(crate) fn new(filling: Batch, spare: Vec<Batch>) -> Self {
-        let desk = Desk {
-            papers: Mutex::new(Papers { next: None, spare, closed: false }),
+        let handover = Handover {
+            state: Mutex::new(HandoverState { next: None, spare, closed: false }),
             changed: Condvar::new(),
             undurable_bytes: AtomicUsize::new(0),
         };
-        let desk = Arc::new(desk);
-        Self { filling, position: Position::default(), refused: false, wants_room: false, desk }
+        let handover = Arc::new(handover);
+        Self { filling, position: Position::default(), refused: false, wants_room: false, handover }
     }
 
     /// The handover slot for the sync thread.
-    pub(crate) fn desk(&self) -> Arc<Desk> {
-        self.desk.clone()
+    pub(crate) fn handover(&self) -> Arc<Handover> {
+        self.handover.clone()
     }
 
     /// Appends a record. `position` counts the records of this run.
@@ -109,7 +110,7 @@ impl Journal {
             return Err(Refused::TooLarge(error.to_string()));
         }
         let bytes = self.filling.size_bytes() - before;
-        self.desk.undurable_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.handover.undurable_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.position = position;
         Ok(())
     }
@@ -121,7 +122,7 @@ impl Journal {
 
     /// Bytes of records that are not durable yet.
     pub(crate) fn undurable_bytes(&self) -> usize {
-        self.desk.undurable_bytes.load(Ordering::Relaxed)
+        self.handover.undurable_bytes.load(Ordering::Relaxed)
     }
 
     /// Asks the sync thread to free space, even if there is nothing to write.
@@ -135,54 +136,54 @@ impl Journal {
         if self.filling.is_empty() && !self.wants_room {
             return;
         }
-        let mut papers = self.desk.papers.lock().unwrap_or_else(PoisonError::into_inner);
-        if papers.next.is_some() {
+        let mut state = lock(&self.handover.state);
+        if state.next.is_some() {
             return;
         }
-        let Some(empty) = papers.spare.pop() else { return };
+        let Some(empty) = state.spare.pop() else { return };
         let full = std::mem::replace(&mut self.filling, empty);
-        papers.next = Some((full, self.position, std::mem::take(&mut self.wants_room)));
-        drop(papers);
-        self.desk.changed.notify_one();
+        state.next = Some((full, self.position, std::mem::take(&mut self.wants_room)));
+        drop(state);
+        self.handover.changed.notify_one();
     }
 }
 
-impl Desk {
+impl Handover {
     /// Ends the sync thread after the waiting batch, or without it if `lost` is set.
     pub(crate) fn close(&self, lost: bool) {
-        let mut papers = self.papers.lock().unwrap_or_else(PoisonError::into_inner);
-        papers.closed = true;
+        let mut state = lock(&self.state);
+        state.closed = true;
         if lost {
-            papers.next = None;
+            state.next = None;
         }
-        drop(papers);
+        drop(state);
         self.changed.notify_one();
     }
 
     fn next(&self) -> Option<Next> {
-        let mut papers = self.papers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         loop {
-            if let Some(next) = papers.next.take() {
+            if let Some(next) = state.next.take() {
                 return Some(next);
             }
-            if papers.closed {
+            if state.closed {
                 return None;
             }
-            papers = self.changed.wait(papers).unwrap_or_else(PoisonError::into_inner);
+            state = wait(&self.changed, state);
         }
     }
 
     fn is_closed(&self) -> bool {
-        self.papers.lock().unwrap_or_else(PoisonError::into_inner).closed
+        lock(&self.state).closed
     }
 
     fn give_back(&self, batch: Batch) {
-        self.papers.lock().unwrap_or_else(PoisonError::into_inner).spare.push(batch);
+        lock(&self.state).spare.push(batch);
     }
 }
 
 /// A report from the sync thread to the core.
-pub(crate) enum News {
+pub(crate) enum SyncReport {
     /// The disk has no space; the batch waits for some.
     Full,
     /// A batch is durable.
@@ -204,32 +205,34 @@ pub(crate) struct Synced {
     pub(crate) crowding: Vec<GroupId>,
 }
 
-/// The sync thread's main loop. Ends when `desk` is closed. A failed sync or a panic stops the
+/// The sync thread's main loop. Ends when `handover` is closed. A failed sync or a panic stops the
 /// node.
-pub(crate) fn run(log: &mut Log, desk: &Desk, tell: impl Fn(News)) {
-    let synced = catch_unwind(AssertUnwindSafe(|| sync_all(log, desk, &tell)));
+pub(crate) fn run(log: &mut Log, handover: &Handover, report: impl Fn(SyncReport)) {
+    let synced = catch_unwind(AssertUnwindSafe(|| sync_all(log, handover, &report)));
     if synced.is_err() {
-        tell(News::Failed("the sync thread panicked: a bug; nothing more is durable".into()));
+        report(SyncReport::Failed(
+            "the sync thread panicked: a bug; nothing more is durable".into(),
+        ));
     }
 }
 
-fn sync_all(log: &mut Log, desk: &Desk, tell: &impl Fn(News)) {
+fn sync_all(log: &mut Log, handover: &Handover, report: &impl Fn(SyncReport)) {
     let mut asked: Option<Instant> = None;
-    while let Some((mut batch, position, wants_room)) = desk.next() {
+    while let Some((mut batch, position, wants_room)) = handover.next() {
         let (records, bytes) = (batch.records(), batch.size_bytes());
         let begin = Instant::now();
         let mut waited = false;
         loop {
             match log.sync(&mut batch) {
                 Ok(()) => break,
-                Err(SyncError::Full(error)) if !desk.is_closed() => {
+                Err(SyncError::Full(error)) if !handover.is_closed() => {
                     warn!("the log waits for space: {error}");
-                    tell(News::Full);
+                    report(SyncReport::Full);
                     waited = true;
                     thread::sleep(FULL_PAUSE);
                 }
                 Err(error) => {
-                    tell(News::Failed(format!(
+                    report(SyncReport::Failed(format!(
                         "the log could not be made durable: {error}; what was not acknowledged may \
                          be lost; check the disk, then start the node again"
                     )));
@@ -238,8 +241,8 @@ fn sync_all(log: &mut Log, desk: &Desk, tell: &impl Fn(News)) {
             }
         }
         let took = begin.elapsed();
-        desk.undurable_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        desk.give_back(batch);
+        handover.undurable_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        handover.give_back(batch);
         let may_ask = asked.is_none_or(|asked| asked.elapsed() >= CROWDED_PAUSE);
         let crowding = match wants_room {
             true => log.hoarding_groups(),
@@ -249,7 +252,7 @@ fn sync_all(log: &mut Log, desk: &Desk, tell: &impl Fn(News)) {
         if !crowding.is_empty() {
             asked = Some(Instant::now());
         }
-        tell(News::Durable(Synced { position, records, bytes, took, waited, crowding }));
+        report(SyncReport::Durable(Synced { position, records, bytes, took, waited, crowding }));
     }
 }
 
@@ -285,9 +288,9 @@ mod tests {
         assert!(matches!(append(2, 2000), Err(Refused::TooLarge(_))));
         // Were it taken, its sync would seem to cover the second as well.
         assert_eq!(append(3, 10), Err(Refused::Before));
-        let desk = journal.desk();
+        let handover = journal.handover();
         journal.hand_over();
-        let (batch, position, _) = desk.next().unwrap();
+        let (batch, position, _) = handover.next().unwrap();
         assert_eq!((batch.records(), position), (1, Position(1)));
     }
 }

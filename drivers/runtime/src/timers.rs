@@ -9,7 +9,7 @@ use std::collections::BinaryHeap;
 
 use synod_engine::Instant;
 
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 
 /// Deadlines by name. Engines have a handful of timers, so a list beats a tree.
 pub(crate) struct Timers<T> {
@@ -47,14 +47,14 @@ impl<T: Copy + Ord> Timers<T> {
     /// Takes out the timer that was due first, if one is due.
     pub(crate) fn take_due(&mut self, now: Instant) -> Option<T> {
         let due = self.set.iter().enumerate().filter(|(_, (_, deadline))| *deadline <= now);
-        let (place, _) = due.min_by_key(|(_, (timer, deadline))| (*deadline, *timer))?;
-        Some(self.set.swap_remove(place).0)
+        let (slot, _) = due.min_by_key(|(_, (timer, deadline))| (*deadline, *timer))?;
+        Some(self.set.swap_remove(slot).0)
     }
 }
 
 /// The next wake-up time of each group.
 pub(crate) struct Wheel {
-    heap: BinaryHeap<Reverse<(Instant, Place)>>,
+    heap: BinaryHeap<Reverse<(Instant, GroupSlot)>>,
     /// The earliest entry of each group in the heap; later ones of the same group are idle.
     armed: Vec<Option<Instant>>,
 }
@@ -65,13 +65,13 @@ impl Wheel {
         Self { heap: BinaryHeap::new(), armed: vec![None; groups] }
     }
 
-    /// Looks at the group at `place` no later than at `deadline`.
-    pub(crate) fn arm(&mut self, place: Place, deadline: Option<Instant>) {
+    /// Looks at the group at `slot` no later than at `deadline`.
+    pub(crate) fn arm(&mut self, slot: GroupSlot, deadline: Option<Instant>) {
         let Some(deadline) = deadline else { return };
-        let armed = &mut self.armed[place.0];
+        let armed = &mut self.armed[slot.0];
         if armed.is_none_or(|armed| deadline < armed) {
             *armed = Some(deadline);
-            self.heap.push(Reverse((deadline, place)));
+            self.heap.push(Reverse((deadline, slot)));
         }
     }
 
@@ -81,13 +81,13 @@ impl Wheel {
     }
 
     /// Takes out a group to be looked at by `now`. It is not armed any more.
-    pub(crate) fn take_due(&mut self, now: Instant) -> Option<Place> {
+    pub(crate) fn take_due(&mut self, now: Instant) -> Option<GroupSlot> {
         while self.next().is_some_and(|deadline| deadline <= now) {
-            let Reverse((deadline, place)) = self.heap.pop()?;
-            let armed = &mut self.armed[place.0];
+            let Reverse((deadline, slot)) = self.heap.pop()?;
+            let armed = &mut self.armed[slot.0];
             if *armed == Some(deadline) {
                 *armed = None;
-                return Some(place);
+                return Some(slot);
             }
         }
         None
@@ -99,9 +99,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_looked_at_once_however_often_its_deadline_moved() {
+    fn a_group_is_woken_once_however_often_its_deadline_moved() {
         let at = Instant::from_nanos;
-        let (a, b) = (Place(0), Place(1));
+        let (a, b) = (GroupSlot(0), GroupSlot(1));
         let mut wheel = Wheel::new(2);
         wheel.arm(a, Some(at(30)));
         wheel.arm(a, Some(at(50)));

@@ -3,21 +3,21 @@
 //!
 //! A connection begins with a [`handshake`], in which either side may refuse the other. It then
 //! becomes a [`session`], which carries the messages of all groups in order, until it breaks or
-//! times out ([`pulse`]). Both ends report its start and end to their engines. Outgoing messages
+//! times out ([`keepalive`]). Both ends report its start and end to their engines. Outgoing messages
 //! wait in the peer's [`outbox`].
 //!
 //! Next: [`peers`] (the peer table), [`contacts`] and [`names`] (addresses), [`handshake`],
-//! [`version`], [`session`], [`outbox`], [`pulse`], [`dial`], [`listen`].
+//! [`version`], [`session`], [`outbox`], [`keepalive`], [`dial`], [`listen`].
 
 pub(crate) mod contacts;
 pub(crate) mod dial;
 pub(crate) mod handshake;
+pub(crate) mod keepalive;
 pub(crate) mod lane;
 pub(crate) mod listen;
 mod names;
 pub(crate) mod outbox;
 pub(crate) mod peers;
-pub(crate) mod pulse;
 pub(crate) mod session;
 pub(crate) mod version;
 
@@ -31,15 +31,15 @@ use socket2::SockRef;
 use synod_engine::{Incarnation, NodeId};
 use synod_tls::Connector;
 
-use crate::acquaintances::{Acquaintance, Acquaintances};
 use crate::admissions::{Admission, Admissions};
 use crate::blobs::{Store, Transfers};
 use crate::endpoints::RoundTrip;
 use crate::groups::Groups;
 use crate::inbox::Inbox;
+use crate::known_peers::{KnownPeers, PeerMatch};
 use crate::log::Decoder;
 use crate::metrics::Metrics;
-use crate::twins::Twins;
+use crate::twins::DuplicateDetector;
 use crate::{Identity, Limits, Resolver};
 use contacts::Contacts;
 use handshake::{Hello, Purpose};
@@ -75,9 +75,9 @@ pub(crate) struct Net {
     pub(crate) groups: Groups,
     /// The message decoder of each group, in index order.
     pub(crate) decoders: Vec<Decoder>,
-    /// This node's identity at startup. For current peers see `acquaintances` and `admissions`.
+    /// This node's identity at startup. For current peers see `known_peers` and `admissions`.
     pub(crate) identity: Identity,
-    pub(crate) acquaintances: Acquaintances,
+    pub(crate) known_peers: KnownPeers,
     pub(crate) admissions: Admissions,
     pub(crate) store: Store,
     pub(crate) peers: Peers,
@@ -103,7 +103,7 @@ pub(crate) struct Net {
     pub(crate) stopped: Arc<AtomicBool>,
     /// A random nonzero id that distinguishes processes with the same node identity.
     pub(crate) process: u32,
-    pub(crate) twins: Arc<Twins>,
+    pub(crate) twins: Arc<DuplicateDetector>,
 }
 
 impl Net {
@@ -120,31 +120,37 @@ impl Net {
     /// may have been added while this node was away, and may be the leader. Its messages count in
     /// no quorum. An incarnation that claims to be a founding member is still refused: it is
     /// obsolete, or its directory was emptied.
-    pub(crate) fn recognise(&self, peer: NodeId, life: Incarnation) -> io::Result<Acquaintance> {
-        let met = match self.admissions.judge(peer, life) {
-            Admission::Named => Acquaintance::Known,
-            Admission::Replaced { by } => Acquaintance::Replaced { known: by },
-            Admission::Open => self.acquaintances.meet(peer, life)?,
+    pub(crate) fn recognise(
+        &self,
+        peer: NodeId,
+        incarnation: Incarnation,
+    ) -> io::Result<PeerMatch> {
+        let met = match self.admissions.check(peer, incarnation) {
+            Admission::Named => PeerMatch::Known,
+            Admission::Replaced { by } => PeerMatch::Replaced { known: by },
+            Admission::Open => self.known_peers.meet(peer, incarnation)?,
         };
         match met {
-            Acquaintance::Replaced { .. } if life.is_newcomer() && self.peers.is_astray() => {
-                Ok(Acquaintance::Known)
+            PeerMatch::Replaced { .. }
+                if incarnation.is_newcomer() && self.peers.is_leaderless() =>
+            {
+                Ok(PeerMatch::Known)
             }
-            Acquaintance::Known | Acquaintance::Replaced { .. } => Ok(met),
+            PeerMatch::Known | PeerMatch::Replaced { .. } => Ok(met),
         }
     }
 
     /// The first incarnation seen of `node`, or this node's own.
-    pub(crate) fn first_life(&self, node: NodeId) -> Option<Incarnation> {
+    pub(crate) fn first_incarnation(&self, node: NodeId) -> Option<Incarnation> {
         match node == self.me {
             true => Some(self.identity.incarnation),
-            false => self.acquaintances.first(node),
+            false => self.known_peers.first(node),
         }
     }
 
     /// Reports a measured round-trip time to `peer`.
-    pub(crate) fn hear_round_trip(&self, peer: NodeId, took: Duration) {
-        self.round_trip.iter().for_each(|hear| hear(peer, took));
+    pub(crate) fn report_round_trip(&self, peer: NodeId, took: Duration) {
+        self.round_trip.iter().for_each(|callback| callback(peer, took));
     }
 
     /// The versions that are spoken.
@@ -192,8 +198,8 @@ impl Net {
 }
 
 /// No delay for small writes; a peer whose machine does not answer is noticed while anything is sent.
-pub(crate) fn tune<'a>(stream: impl Into<SockRef<'a>>, patience: Duration) -> io::Result<()> {
+pub(crate) fn tune<'a>(stream: impl Into<SockRef<'a>>, timeout: Duration) -> io::Result<()> {
     let socket = stream.into();
     socket.set_tcp_nodelay(true)?;
-    socket.set_tcp_user_timeout(Some(patience))
+    socket.set_tcp_user_timeout(Some(timeout))
 }

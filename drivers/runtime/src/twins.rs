@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use synod_engine::{Incarnation, NodeId};
+use synod_io::sync::lock;
 use tracing::error;
 
 /// Processes of a peer that are remembered.
@@ -24,23 +25,29 @@ const FORGET: Duration = Duration::from_secs(10);
 
 /// The peers that call.
 #[derive(Debug, Default)]
-pub(crate) struct Twins(Mutex<BTreeMap<NodeId, Caller>>);
+pub(crate) struct DuplicateDetector(Mutex<BTreeMap<NodeId, Caller>>);
 
 #[derive(Debug)]
 struct Caller {
-    life: Incarnation,
+    incarnation: Incarnation,
     /// Recent process ids, the newest last.
     processes: VecDeque<u32>,
     /// A session, and the number of dials during it.
     calls: (u64, u32),
     /// The last time a duplicate was detected.
-    doubled: Option<Instant>,
+    duplicated_at: Option<Instant>,
 }
 
-impl Twins {
+impl DuplicateDetector {
     /// Records a dial by `peer` from `process`, which is 0 if unknown.
-    pub(crate) fn called(&self, peer: NodeId, life: Incarnation, process: u32, from: IpAddr) {
-        self.look(peer, life, from, |caller| {
+    pub(crate) fn called(
+        &self,
+        peer: NodeId,
+        incarnation: Incarnation,
+        process: u32,
+        from: IpAddr,
+    ) {
+        self.record(peer, incarnation, from, |caller| {
             if process == 0 || caller.processes.back() == Some(&process) {
                 return false;
             }
@@ -56,53 +63,59 @@ impl Twins {
     }
 
     /// Records a dial by `peer` while `session` is open.
-    pub(crate) fn called_again(&self, peer: NodeId, life: Incarnation, session: u64, from: IpAddr) {
-        self.look(peer, life, from, |caller| {
+    pub(crate) fn called_again(
+        &self,
+        peer: NodeId,
+        incarnation: Incarnation,
+        session: u64,
+        from: IpAddr,
+    ) {
+        self.record(peer, incarnation, from, |caller| {
             let calls = if caller.calls.0 == session { caller.calls.1 + 1 } else { 1 };
             caller.calls = (session, calls);
             calls >= MAX_CALLS
         });
     }
 
-    fn look(
+    fn record(
         &self,
         peer: NodeId,
-        life: Incarnation,
+        incarnation: Incarnation,
         from: IpAddr,
-        is_doubled: impl FnOnce(&mut Caller) -> bool,
+        is_duplicated: impl FnOnce(&mut Caller) -> bool,
     ) {
-        let mut callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let caller = callers.entry(peer).or_insert_with(|| Caller::new(life));
-        if caller.life != life {
-            *caller = Caller::new(life);
+        let mut callers = lock(&self.0);
+        let caller = callers.entry(peer).or_insert_with(|| Caller::new(incarnation));
+        if caller.incarnation != incarnation {
+            *caller = Caller::new(incarnation);
         }
-        if !is_doubled(caller) {
+        if !is_duplicated(caller) {
             return;
         }
-        if !caller.is_doubled() {
+        if !caller.is_duplicated() {
             error!(
                 %peer,
                 %from,
                 "two processes are this node, and neither can be relied on: its directory was copied; stop the copy"
             );
         }
-        caller.doubled = Some(Instant::now());
+        caller.duplicated_at = Some(Instant::now());
     }
 
     /// The peers that are two processes.
     pub(crate) fn now(&self) -> Vec<NodeId> {
-        let callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        callers.iter().filter(|(_, caller)| caller.is_doubled()).map(|(peer, _)| *peer).collect()
+        let callers = lock(&self.0);
+        callers.iter().filter(|(_, caller)| caller.is_duplicated()).map(|(peer, _)| *peer).collect()
     }
 }
 
 impl Caller {
-    fn new(life: Incarnation) -> Self {
-        Self { life, processes: VecDeque::new(), calls: (0, 0), doubled: None }
+    fn new(incarnation: Incarnation) -> Self {
+        Self { incarnation, processes: VecDeque::new(), calls: (0, 0), duplicated_at: None }
     }
 
-    fn is_doubled(&self) -> bool {
-        self.doubled.is_some_and(|doubled| doubled.elapsed() < FORGET)
+    fn is_duplicated(&self) -> bool {
+        self.duplicated_at.is_some_and(|duplicated_at| duplicated_at.elapsed() < FORGET)
     }
 }
 
@@ -113,30 +126,30 @@ mod tests {
     use super::*;
 
     const PEER: NodeId = NodeId(2);
-    const LIFE: Incarnation = Incarnation(7);
+    const INCARNATION: Incarnation = Incarnation(7);
     const FROM: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
     fn after(processes: &[u32]) -> Vec<NodeId> {
-        let twins = Twins::default();
-        processes.iter().for_each(|process| twins.called(PEER, LIFE, *process, FROM));
+        let twins = DuplicateDetector::default();
+        processes.iter().for_each(|process| twins.called(PEER, INCARNATION, *process, FROM));
         twins.now()
     }
 
     #[test]
-    fn a_process_that_comes_back_is_one_of_two() {
+    fn a_returning_process_id_reveals_a_duplicate() {
         assert!(after(&[5, 5, 6, 6, 7, 8, 9, 10]).is_empty(), "it was started again and again");
-        assert!(after(&[0, 5, 0, 5, 0]).is_empty(), "an old program does not say who it is");
+        assert!(after(&[0, 5, 0, 5, 0]).is_empty(), "an old version sends no process id");
         assert_eq!(after(&[5, 6, 5]), [PEER]);
     }
 
     #[test]
-    fn who_calls_again_and_again_though_it_is_connected_is_somebody_else() {
-        let twins = Twins::default();
+    fn repeated_dials_during_a_session_reveal_a_duplicate() {
+        let twins = DuplicateDetector::default();
         for session in [1, 1, 2, 2, 3] {
-            twins.called_again(PEER, LIFE, session, FROM);
+            twins.called_again(PEER, INCARNATION, session, FROM);
         }
         assert!(twins.now().is_empty(), "a session may be over for one side only");
-        (0..2).for_each(|_| twins.called_again(PEER, LIFE, 3, FROM));
+        (0..2).for_each(|_| twins.called_again(PEER, INCARNATION, 3, FROM));
         assert_eq!(twins.now(), [PEER]);
         twins.called(PEER, Incarnation(8), 5, FROM);
         assert!(twins.now().is_empty(), "its directory was replaced");

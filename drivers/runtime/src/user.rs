@@ -11,19 +11,19 @@ use std::sync::Arc;
 
 use synod_consensus::{Event, Refusal, Request, StateMachine};
 use synod_engine::{TaskId, Token, Violation};
-use synod_replica::{Asked, Callers, Duties, Heard};
+use synod_replica::{Action, Asked, Callers, Duties};
 
 use crate::apply::{BRIEF, Filling, Pool};
 use crate::blobs::Claim;
 use crate::budget::Budget;
-use crate::door::Door;
 use crate::duties_port::DutyRequests;
-use crate::freeze::{self, Copier, Freezes};
-use crate::groups::Place;
+use crate::freeze::{self, FreezeReply, Freezes};
+use crate::groups::GroupSlot;
 use crate::hosted::{HostedDuties, HostedState};
 use crate::inbox::Inbox;
 use crate::metrics::Metrics;
-use crate::terms::{Asks, Terms};
+use crate::request_limits::{RequestKind, RequestLimits};
+use crate::request_queue::RequestQueue;
 use crate::work::{Work, Works};
 use crate::{Answer, Call, Look, Operation, Reply};
 
@@ -52,7 +52,7 @@ pub(crate) trait GroupUser: Send {
     fn take_calls(
         &mut self,
         portion: Portion,
-        terms: &Terms<'_>,
+        request_limits: &RequestLimits<'_>,
         asked: &mut Vec<(Token, Request)>,
     ) -> Taken;
 
@@ -60,13 +60,13 @@ pub(crate) trait GroupUser: Send {
     ///
     /// # Errors
     /// If the log has broken its contract.
-    fn hear(&mut self, event: Event, claim: Option<Claim>) -> Result<(), Violation>;
+    fn handle_event(&mut self, event: Event, claim: Option<Claim>) -> Result<(), Violation>;
     /// A snapshot is to be written.
     fn snapshot(&mut self, id: TaskId);
     /// Starts a copy of the state. Returns the read request for the log, or `None` if there is no
     /// state.
-    fn freeze(&mut self, copier: Copier) -> Option<(Token, Request)> {
-        freeze::answer(copier, Ok(None));
+    fn freeze(&mut self, freeze_reply: FreezeReply) -> Option<(Token, Request)> {
+        freeze::answer(freeze_reply, Ok(None));
         None
     }
     /// The leader's duties have something to do.
@@ -91,10 +91,15 @@ pub(crate) trait GroupUser: Send {
 
 /// The user of a group that is not a log.
 impl GroupUser for () {
-    fn take_calls(&mut self, _: Portion, _: &Terms<'_>, _: &mut Vec<(Token, Request)>) -> Taken {
+    fn take_calls(
+        &mut self,
+        _: Portion,
+        _: &RequestLimits<'_>,
+        _: &mut Vec<(Token, Request)>,
+    ) -> Taken {
         Taken::default()
     }
-    fn hear(&mut self, _: Event, _: Option<Claim>) -> Result<(), Violation> {
+    fn handle_event(&mut self, _: Event, _: Option<Claim>) -> Result<(), Violation> {
         Ok(())
     }
     fn snapshot(&mut self, _: TaskId) {}
@@ -124,8 +129,8 @@ pub(crate) struct Common {
 
 /// A state machine and its callers.
 pub(crate) struct User<S: StateMachine, R, D: Duties<S>> {
-    place: Place,
-    door: Arc<Door<S, R>>,
+    slot: GroupSlot,
+    request_queue: Arc<RequestQueue<S, R>>,
     lane: Arc<Works<S, R, D>>,
     /// Requests taken from the queue and not yet handled.
     calls: VecDeque<Call<S, R>>,
@@ -156,8 +161,8 @@ impl<S: StateMachine, R> Admitted<S, R> {
             Call::Read { query, reply } | Call::Local { query, reply } => {
                 Self::Request(Asked::Read(query), reply)
             }
-            Call::Operate { operation: Operation::Change(wishes), reply } => {
-                Self::Request(Asked::Change(wishes), reply)
+            Call::Operate { operation: Operation::Change(changes), reply } => {
+                Self::Request(Asked::Change(changes), reply)
             }
             Call::Operate { operation: Operation::Transfer(to), reply } => {
                 Self::Request(Asked::Transfer(to), reply)
@@ -168,14 +173,14 @@ impl<S: StateMachine, R> Admitted<S, R> {
 
 impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> User<S, R, D> {
     pub(crate) fn new(
-        place: Place,
-        door: Arc<Door<S, R>>,
+        slot: GroupSlot,
+        request_queue: Arc<RequestQueue<S, R>>,
         lane: Arc<Works<S, R, D>>,
         common: Common,
     ) -> Self {
         Self {
-            place,
-            door,
+            slot,
+            request_queue,
             lane,
             calls: VecDeque::new(),
             callers: Callers::default(),
@@ -210,12 +215,12 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
     fn take_calls(
         &mut self,
         portion: Portion,
-        terms: &Terms<'_>,
+        request_limits: &RequestLimits<'_>,
         asked: &mut Vec<(Token, Request)>,
     ) -> Taken {
         let mut taken = Taken::default();
         if self.calls.is_empty() {
-            self.door.take(&mut self.calls);
+            self.request_queue.take(&mut self.calls);
         }
         taken.is_any = !self.calls.is_empty();
         let mut bytes = 0;
@@ -225,14 +230,14 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
             }
             let Some(call) = self.calls.pop_front() else { break };
             let asks = call.asks();
-            if let Some(refusal) = terms.refuse(asks, self.callers.len()) {
+            if let Some(refusal) = request_limits.refuse(asks, self.callers.len()) {
                 self.refuse(call, refusal);
                 continue;
             }
-            let is_write = matches!(asks, Asks::Write);
+            let is_write = matches!(asks, RequestKind::Write);
             *(if is_write { &mut taken.proposals } else { &mut taken.reads }) += 1;
             bytes += call.size_bytes();
-            match Admitted::of(call, terms.is_behind) {
+            match Admitted::of(call, request_limits.is_behind) {
                 Admitted::Request(request, reply) => {
                     self.common.unanswered.take(1);
                     asked.push(self.callers.ask(request, reply));
@@ -245,19 +250,20 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
         taken
     }
 
-    fn hear(&mut self, mut event: Event, claim: Option<Claim>) -> Result<(), Violation> {
+    fn handle_event(&mut self, mut event: Event, claim: Option<Claim>) -> Result<(), Violation> {
         // The commits that a read must see are already queued when the read becomes ready.
-        self.works.extend(self.freezes.hear(&mut event).into_iter().map(Work::Freeze));
+        self.works.extend(self.freezes.handle_event(&mut event).into_iter().map(Work::Freeze));
         let waited = self.callers.len();
-        let heard = self.callers.hear(event);
+        let action = self.callers.handle_event(event);
         self.common.unanswered.give_back(waited - self.callers.len());
-        match heard? {
-            Heard::Work(work) => self.works.push(Work::Log(work, claim)),
-            Heard::Answer(reply, answer) => self.answers.push((reply, answer)),
-            Heard::Leadership(leadership) if D::EXIST => {
-                self.works.push(Work::Log(synod_replica::Work::Lead(leadership.reign()), None));
+        match action? {
+            Action::Work(work) => self.works.push(Work::Log(work, claim)),
+            Action::Answer(reply, answer) => self.answers.push((reply, answer)),
+            Action::Leadership(leadership) if D::EXIST => {
+                self.works
+                    .push(Work::Log(synod_replica::Work::Lead(leadership.leading_epoch()), None));
             }
-            Heard::Leadership(_) | Heard::Members(_) | Heard::Nothing => {}
+            Action::Leadership(_) | Action::Members(_) | Action::Nothing => {}
         }
         if D::EXIST {
             self.works.extend(self.callers.confirmations().map(Work::Confirmed));
@@ -269,8 +275,8 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
         self.works.push(Work::Snapshot(id));
     }
 
-    fn freeze(&mut self, copier: Copier) -> Option<(Token, Request)> {
-        Some(self.freezes.ask(copier))
+    fn freeze(&mut self, freeze_reply: FreezeReply) -> Option<(Token, Request)> {
+        Some(self.freezes.ask(freeze_reply))
     }
 
     fn attend(&mut self) {
@@ -298,25 +304,25 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
     fn serve_at_once(&mut self, pool: &Pool) -> bool {
         let Self { lane, works, .. } = self;
         let is_little = works.iter().map(Work::size).sum::<usize>() <= BRIEF;
-        is_little && pool.serve_at_once(self.place, || lane.take_brief(works))
+        is_little && pool.serve_at_once(self.slot, || lane.take_brief(works))
     }
 
     fn append(&mut self, to: &mut Filling<'_>) {
         let Self { lane, works, .. } = self;
         let size = works.iter().map(Work::size).sum();
-        if !to.add(self.place, size, || lane.append(works)) {
+        if !to.add(self.slot, size, || lane.append(works)) {
             works.drain(..).for_each(|work| work.abandon(&mut self.answers));
         }
     }
 
     fn close(&self) {
-        self.door.close();
+        self.request_queue.close();
     }
 
     fn abandon(&mut self) {
         self.refuse_calls();
-        self.door.close();
-        self.door.take(&mut self.calls);
+        self.request_queue.close();
+        self.request_queue.take(&mut self.calls);
         self.refuse_calls();
         self.answers.extend(self.callers.abandon());
     }

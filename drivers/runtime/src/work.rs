@@ -5,16 +5,17 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use synod_consensus::{Index, Outcome, Payload, Refusal, StateMachine};
 use synod_engine::TaskId;
+use synod_io::sync::lock;
 use synod_replica::Work::{Commit, Install, Lead, Read};
 use synod_replica::{Confirmation, Duties};
 
 use crate::apply::{Lane, PIECE};
 use crate::blobs::Claim;
-use crate::freeze::Copier;
+use crate::freeze::FreezeReply;
 use crate::hosted::{HostedDuties, HostedState};
 use crate::inbox::Stop;
 use crate::replica::Replica;
@@ -31,7 +32,7 @@ pub(crate) enum Work<S: StateMachine, R> {
     /// Freeze the state and write it in the background.
     Snapshot(TaskId),
     /// Freeze the state and give it away.
-    Freeze(Copier),
+    Freeze(FreezeReply),
     /// Let the leader's duties do what is due.
     Attend,
     /// Release the outputs of the duties that waited for this confirmation.
@@ -101,10 +102,6 @@ struct Applier<S: StateMachine, R, D: Duties<S>> {
     works: VecDeque<Work<S, R>>,
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Works<S, R, D> {
     pub(crate) fn new(replica: Replica<S, R, D>) -> Self {
         let applier = Applier { replica, works: VecDeque::new() };
@@ -144,7 +141,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Lane for Works<S, R, D> {
         let Applier { replica, works } = &mut *lock(&self.applier);
         let served = catch_unwind(AssertUnwindSafe(|| replica.serve(works)));
         // Report the applied index before the work stops counting as pending.
-        replica.tell();
+        replica.report_applied();
         match served {
             Ok(served) => served.map_err(Stop::Damaged),
             Err(_) => Err(Stop::Fatal(

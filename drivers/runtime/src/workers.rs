@@ -10,16 +10,16 @@ use tracing::warn;
 
 use crate::Disk;
 use crate::apply::Pool;
-use crate::disk::Watch;
+use crate::disk::DiskMonitor;
 use crate::inbox::{Inbox, Stop};
 use crate::marks::Marks;
 use crate::metrics::Metrics;
 use crate::old_log::{self, Counted, OldLog};
-use crate::sync::{self, Desk, News, Synced};
+use crate::sync::{self, Handover, SyncReport, Synced};
 
 /// The threads that work for the core.
 pub(crate) struct Workers {
-    desk: Arc<Desk>,
+    handover: Arc<Handover>,
     pool: Arc<Pool>,
     inbox: Arc<Inbox>,
     /// Stops the disk monitor by a message, or by being dropped.
@@ -29,17 +29,18 @@ pub(crate) struct Workers {
 }
 
 impl Workers {
-    /// Starts the sync thread, which takes batches from `desk`.
+    /// Starts the sync thread, which takes batches from `handover`.
     pub(crate) fn start(
-        desk: Arc<Desk>,
+        handover: Arc<Handover>,
         mut log: Log,
         pool: Arc<Pool>,
-        (inbox, metrics): (Arc<Inbox>, Arc<Metrics>),
+        inbox: Arc<Inbox>,
+        metrics: Arc<Metrics>,
     ) -> io::Result<Self> {
-        let (at, to) = (desk.clone(), inbox.clone());
-        let tell = move |news| tell(&to, &metrics, news);
-        let sync = spawn("synod-sync", move || sync::run(&mut log, &at, tell))?;
-        Ok(Self { desk, pool, inbox, unwatch: None, old_log: None, threads: vec![sync] })
+        let (at, to) = (handover.clone(), inbox.clone());
+        let report = move |sync_report| report(&to, &metrics, sync_report);
+        let sync = spawn("synod-sync", move || sync::run(&mut log, &at, report))?;
+        Ok(Self { handover, pool, inbox, unwatch: None, old_log: None, threads: vec![sync] })
     }
 
     /// The threads that apply.
@@ -52,7 +53,12 @@ impl Workers {
     }
 
     /// The thread that watches the disk.
-    pub(crate) fn watch(mut self, watch: Watch, marks: Marks, disk: Disk) -> io::Result<Self> {
+    pub(crate) fn watch(
+        mut self,
+        watch: DiskMonitor,
+        marks: Marks,
+        disk: Disk,
+    ) -> io::Result<Self> {
         let (unwatch, unwatched) = mpsc::channel();
         self.unwatch = Some(unwatch);
         self.threads.push(spawn("synod-disk", move || watch.run(marks, disk, &unwatched))?);
@@ -66,16 +72,16 @@ impl Workers {
         mut reader: Reader,
         counted: Vec<Counted>,
     ) -> io::Result<Self> {
-        let (wishes, inbox) = (old_log.clone(), self.inbox.clone());
+        let (reads, inbox) = (old_log.clone(), self.inbox.clone());
         self.old_log = Some(old_log);
-        let read = move || old_log::run(&wishes, &mut reader, &counted, &inbox);
+        let read = move || old_log::run(&reads, &mut reader, &counted, &inbox);
         self.threads.push(spawn("synod-read", read)?);
         Ok(self)
     }
 
     /// Stops all threads. Queued work is still done unless `lost` is set.
     pub(crate) fn end(self, lost: bool) {
-        self.desk.close(lost);
+        self.handover.close(lost);
         self.pool.close(lost);
         if let Some(unwatch) = self.unwatch.filter(|_| !lost) {
             // The monitor ends even if this fails.
@@ -92,10 +98,10 @@ impl Workers {
 }
 
 /// Passes a report of the sync thread to the core.
-fn tell(inbox: &Inbox, metrics: &Metrics, news: News) {
-    match news {
-        News::Full => inbox.put(|arrivals| arrivals.log_full = Some(true)),
-        News::Durable(Synced { position, records, bytes, took, waited, crowding }) => {
+fn report(inbox: &Inbox, metrics: &Metrics, sync_report: SyncReport) {
+    match sync_report {
+        SyncReport::Full => inbox.put(|arrivals| arrivals.log_full = Some(true)),
+        SyncReport::Durable(Synced { position, records, bytes, took, waited, crowding }) => {
             metrics.synced(took, records, bytes);
             inbox.put(|arrivals| {
                 arrivals.crowding.extend(crowding);
@@ -105,7 +111,7 @@ fn tell(inbox: &Inbox, metrics: &Metrics, news: News) {
                 }
             });
         }
-        News::Failed(why) => inbox.stop(Stop::Fatal(why)),
+        SyncReport::Failed(why) => inbox.stop(Stop::Fatal(why)),
     }
 }
 

@@ -1,7 +1,7 @@
-//! Stories of nodes on real sockets, disks and clocks, in one program: each program of its own would compile
+//! Tests of nodes on real sockets, disks and clocks, in one program: each program of its own would compile
 //! the whole runtime again. [`late_follower`](late_follower.rs) is apart, since it measures memory.
 
-#![allow(clippy::unwrap_used, reason = "a story that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
 mod beside;
 mod brief;
@@ -11,6 +11,7 @@ mod duties;
 mod followers;
 mod full_disk;
 mod handshake;
+mod harness;
 mod held;
 mod interactive;
 mod links;
@@ -19,10 +20,9 @@ mod members;
 mod mixed;
 mod one_node;
 mod operations;
+mod raw_peer;
 mod repair;
 mod rig;
 mod solo;
-mod story;
-mod stranger;
 mod three_nodes;
 mod versions;

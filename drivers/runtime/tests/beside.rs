@@ -3,8 +3,8 @@
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use crate::followers::change;
+use crate::harness::{Lines, TIMEOUT, addresses, config, raft, until};
 use crate::mixed::{LINES, write};
-use crate::story::{Lines, PATIENCE, addresses, config, raft, until};
 use synod_consensus::{Change, Contact};
 use synod_engine::{GroupId, NodeId, Token};
 use synod_gossip::{self as gossip, Gossip};
@@ -17,9 +17,9 @@ use synod_runtime::{
 const NEWS: GroupId = GroupId(3);
 
 /// Forwards gossip events to the test.
-struct Ear(Sender<gossip::Event>);
+struct Listener(Sender<gossip::Event>);
 
-impl User<Gossip> for Ear {
+impl User<Gossip> for Listener {
     fn told(&mut self, event: gossip::Event) {
         self.0.send(event).ok();
     }
@@ -27,7 +27,7 @@ impl User<Gossip> for Ear {
 
 /// Starts a node, which will gossip with three others once they are members.
 fn begin(config: &NodeConfig) -> (AnyNode, Receiver<gossip::Event>) {
-    let (tell, told) = channel();
+    let (sender, events) = channel();
     let seeds = |identity: &Identity| {
         let mut lines = raft(config);
         lines.part.incarnation = Some(identity.incarnation);
@@ -36,23 +36,24 @@ fn begin(config: &NodeConfig) -> (AnyNode, Receiver<gossip::Event>) {
         // The first rumor keeps spreading until the fourth node has joined.
         (news.round_ms, news.stop) = (10, gossip::Stop::Counter(10_000));
         let lines = Seed { group: LINES, engine: lines, empty: Lines::default() };
-        let news = AnySeed::engine::<Gossip, _>(NEWS, news, Ear(tell)).named("news", "gossip");
+        let news =
+            AnySeed::engine::<Gossip, _>(NEWS, news, Listener(sender)).named("news", "gossip");
         vec![AnySeed::new::<Raft, _, Oneshot<_>>(lines).named("lines", "raft"), news.follows(LINES)]
     };
-    (start_mixed(config, Endpoints::default(), seeds).unwrap(), told)
+    (start_mixed(config, Endpoints::default(), seeds).unwrap(), events)
 }
 
-/// Waits until this news is heard.
-fn hears(ear: &Receiver<gossip::Event>, news: &str) {
+/// Waits until this rumor arrives.
+fn await_rumor(events: &Receiver<gossip::Event>, news: &str) {
     let is_it = |event: gossip::Event| match event {
         gossip::Event::Heard(rumor) => rumor.content[..] == *news.as_bytes(),
         _ => false,
     };
-    while !is_it(ear.recv_timeout(PATIENCE).expect("it hears")) {}
+    while !is_it(events.recv_timeout(TIMEOUT).expect("the rumor arrives")) {}
 }
 
 #[tokio::test]
-async fn a_log_and_gossip_share_a_node_and_who_joins_the_one_hears_the_other() {
+async fn a_node_that_joins_the_log_also_receives_gossip() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(4);
     let config = |node: u64| {
@@ -61,16 +62,17 @@ async fn a_log_and_gossip_share_a_node_and_who_joins_the_one_hears_the_other() {
         config.joins = node > 3;
         config
     };
-    let (mut nodes, mut ears): (Vec<_>, Vec<_>) = (1..=4).map(|node| begin(&config(node))).unzip();
+    let (mut nodes, mut receivers): (Vec<_>, Vec<_>) =
+        (1..=4).map(|node| begin(&config(node))).unzip();
     write::<Lines>(&nodes, LINES, "a line", 1).await;
-    let tell = |node: &AnyNode, news: &'static str| {
+    let sender = |node: &AnyNode, news: &'static str| {
         let gossip = node.engine::<Gossip>(NEWS).unwrap();
         gossip.request(Token(1), gossip::Request::Start(news.into())).unwrap();
     };
-    tell(&nodes[0], "first");
-    hears(&ears[1], "first");
-    hears(&ears[2], "first");
-    assert!(ears[3].try_recv().is_err(), "it is no member yet");
+    sender(&nodes[0], "first");
+    await_rumor(&receivers[1], "first");
+    await_rumor(&receivers[2], "first");
+    assert!(receivers[3].try_recv().is_err(), "it is no member yet");
 
     let contact = Contact {
         incarnation: nodes[3].identity().incarnation,
@@ -79,17 +81,17 @@ async fn a_log_and_gossip_share_a_node_and_who_joins_the_one_hears_the_other() {
     };
     let handle = |node: &AnyNode| node.group::<Lines, Oneshot<Lines>>(LINES).unwrap();
     change(&nodes, Change::Add { node: NodeId(4), contact }).await;
-    hears(&ears[3], "first");
-    tell(&nodes[3], "second");
-    ears[..3].iter().for_each(|ear| hears(ear, "second"));
+    await_rumor(&receivers[3], "first");
+    sender(&nodes[3], "second");
+    receivers[..3].iter().for_each(|events| await_rumor(events, "second"));
 
     // Both are there again after a restart. Gossip keeps nothing.
-    let (last, _) = (nodes.pop().unwrap(), ears.pop());
+    let (last, _) = (nodes.pop().unwrap(), receivers.pop());
     last.shutdown().await;
-    let (last, ear) = begin(&config(4));
+    let (last, events) = begin(&config(4));
     nodes.push(last);
     write::<Lines>(&nodes, LINES, "a line", 2).await;
     until("it has caught up", || handle(&nodes[3]).status().log.applied.0 > 2).await;
-    tell(&nodes[0], "third");
-    hears(&ear, "third");
+    sender(&nodes[0], "third");
+    await_rumor(&events, "third");
 }

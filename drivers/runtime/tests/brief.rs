@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::story::{PATIENCE, addresses, config, raft, until};
+use crate::harness::{TIMEOUT, addresses, config, raft, until};
 use bytes::Bytes;
 use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_raft::Raft;
@@ -71,10 +71,10 @@ async fn brief_work_is_done_by_the_core_and_other_work_is_not() {
     // A snapshot may be due at any of them, and then something else waits.
     let begun = Instant::now();
     while write(&node, "brief").await != core {
-        assert!(begun.elapsed() < PATIENCE, "the core never applies");
+        assert!(begun.elapsed() < TIMEOUT, "the core never applies");
     }
     while node.handle().query("brief").await != core {
-        assert!(begun.elapsed() < PATIENCE, "the core never reads");
+        assert!(begun.elapsed() < TIMEOUT, "the core never reads");
     }
     assert_eq!(node.handle().query("long").await, apply);
     until("the log knows what was applied", || node.handle().status().log.snapshot.0 >= 20).await;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::story::{CLUSTER, LineNode, PATIENCE, addresses, begin, config, until};
+use crate::harness::{CLUSTER, LineNode, TIMEOUT, addresses, begin, config, until};
 use bytes::BytesMut;
 use synod_codec::frame::{self, Frame};
 use synod_codec::hash;
@@ -35,7 +35,7 @@ struct Fake {
 impl Fake {
     fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut fake = Self { stream, buffer: BytesMut::new() };
         fake.introduce(HELLO, &(CLUSTER, NodeId(1), NodeId(2), Incarnation(7), 1u8));
         assert_eq!(fake.next().kind, WELCOME);
@@ -45,7 +45,7 @@ impl Fake {
 
     /// Connects and offers until the node has noticed that an earlier connection is gone. Returns
     /// the resume offset.
-    fn offer_anew(address: SocketAddr, message: &Message) -> (Self, u64) {
+    fn offer_again(address: SocketAddr, message: &Message) -> (Self, u64) {
         let begin = Instant::now();
         loop {
             let mut fake = Self::connect(address);
@@ -57,7 +57,7 @@ impl Fake {
                 assert_eq!(resume.kind, RESUME, "{:?}", resume.payload);
                 return (fake, synod_codec::decode(&resume.payload).unwrap());
             }
-            assert!(begin.elapsed() < PATIENCE, "the node hangs up for ever");
+            assert!(begin.elapsed() < TIMEOUT, "the node hangs up for ever");
         }
     }
 
@@ -165,7 +165,7 @@ async fn a_snapshot_that_was_broken_off_is_resumed() {
     .await;
     drop(fake);
     assert_eq!(node.handle().status().log.applied, Index(0), "nothing is delivered early");
-    let (mut fake, offset) = Fake::offer_anew(address, &message);
+    let (mut fake, offset) = Fake::offer_again(address, &message);
     assert_eq!(offset, first.len() as u64);
     for chunk in rest.chunks(100_000) {
         fake.send(CHUNK, chunk);
@@ -178,7 +178,7 @@ async fn a_snapshot_that_was_broken_off_is_resumed() {
 }
 
 #[tokio::test]
-async fn a_damaged_snapshot_is_refused_and_asked_for_anew() {
+async fn a_damaged_snapshot_is_refused_and_requested_again() {
     let (dir, node, address) = alone();
     let bytes = file(&lines());
     let message = install(&bytes);
@@ -193,7 +193,7 @@ async fn a_damaged_snapshot_is_refused_and_asked_for_anew() {
     assert_eq!(std::fs::read_dir(dir.path().join("blobs")).unwrap().count(), 0);
     assert_eq!(node.handle().status().log.applied, Index(0));
     drop(fake);
-    let (mut fake, offset) = Fake::offer_anew(address, &message);
+    let (mut fake, offset) = Fake::offer_again(address, &message);
     assert_eq!(offset, 0);
     for chunk in bytes.chunks(250_000) {
         fake.send(CHUNK, chunk);
@@ -202,7 +202,7 @@ async fn a_damaged_snapshot_is_refused_and_asked_for_anew() {
     let handle = node.handle();
     until("it is installed", || handle.status().log.applied == Index(50)).await;
     drop(fake);
-    let (mut fake, offset) = Fake::offer_anew(address, &message);
+    let (mut fake, offset) = Fake::offer_again(address, &message);
     assert_eq!(offset, bytes.len() as u64, "what is there is not sent again");
     assert_eq!(fake.next().kind, DONE);
 }
@@ -211,7 +211,7 @@ async fn a_damaged_snapshot_is_refused_and_asked_for_anew() {
 /// earlier copy away first.
 async fn stream(address: SocketAddr, message: &Message, bytes: &[u8]) {
     let begin = Instant::now();
-    while begin.elapsed() < PATIENCE {
+    while begin.elapsed() < TIMEOUT {
         let mut fake = Fake::connect(address);
         let mut offer = Vec::new();
         synod_codec::encode(message, &mut offer);
@@ -306,7 +306,7 @@ async fn a_disk_that_gets_low_meanwhile_keeps_a_snapshot_and_no_piece_of_one() {
     until("the disk has room", || handle.status().disk == Disk::Ample).await;
     drop(fake);
     // A snapshot from a deposed leader is not wanted.
-    let (mut fake, offset) = Fake::offer_anew(addresses[1], &offer_of(6, 60, 4, &bytes));
+    let (mut fake, offset) = Fake::offer_again(addresses[1], &offer_of(6, 60, 4, &bytes));
     assert_eq!(offset, 0);
     for chunk in bytes.chunks(250_000) {
         fake.send(CHUNK, chunk);
@@ -315,7 +315,7 @@ async fn a_disk_that_gets_low_meanwhile_keeps_a_snapshot_and_no_piece_of_one() {
     until("it is swept away", || blobs() == 1).await;
     assert_eq!(handle.status().log.applied, Index(50));
     drop(fake);
-    let (mut fake, offset) = Fake::offer_anew(addresses[1], &offer_of(7, 60, 5, &bytes));
+    let (mut fake, offset) = Fake::offer_again(addresses[1], &offer_of(7, 60, 5, &bytes));
     assert_eq!(offset, 0);
     fake.send(CHUNK, &bytes[..1000]);
     until("a piece is there", || blobs() == 2).await;

@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::rig::Rig;
-use crate::story::{
-    LineNode, PATIENCE, addresses, begin, config, leader, leads, lines, steady, until, write,
+use crate::harness::{
+    LineNode, TIMEOUT, addresses, begin, config, leader, leads, lines, steady, until, write,
 };
+use crate::rig::Rig;
 use synod_consensus::Role;
 use synod_runtime::{Outcome, StopReason};
 
@@ -21,7 +21,7 @@ async fn stops_at(fault: impl Fn(&Rig) -> &AtomicBool, why: &str) {
     fault(&rig).store(true, Ordering::Relaxed);
     assert_eq!(node.handle().write("in doubt").await, Outcome::Unknown);
     match node.stopped().await {
-        StopReason::Fatal(said) => assert!(said.contains(why), "{said}"),
+        StopReason::Fatal(reason) => assert!(reason.contains(why), "{reason}"),
         other => panic!("{other:?}"),
     }
     drop(node);
@@ -51,8 +51,8 @@ async fn a_disk_that_never_syncs_acknowledges_nothing() {
     rig.stalls.store(true, Ordering::Relaxed);
     let handle = node.handle();
     let mut waiting = tokio::spawn(async move { handle.write("during").await });
-    let patience = Duration::from_millis(500);
-    assert!(tokio::time::timeout(patience, &mut waiting).await.is_err(), "it was acknowledged");
+    let limit = Duration::from_millis(500);
+    assert!(tokio::time::timeout(limit, &mut waiting).await.is_err(), "it was acknowledged");
     rig.stalls.store(false, Ordering::Relaxed);
     assert_eq!(waiting.await.unwrap(), Outcome::Done(2));
 }
@@ -66,7 +66,7 @@ async fn a_leader_whose_disk_stalls_goes_on_leading_and_committing() {
     cluster.stall(cluster.leader, true);
     // Longer than the shortest election timeout.
     for number in 0..30 {
-        let written = tokio::time::timeout(PATIENCE, handle.write(format!("{number}"))).await;
+        let written = tokio::time::timeout(TIMEOUT, handle.write(format!("{number}"))).await;
         assert_eq!(written.expect("the followers' disks are enough"), Outcome::Done(number + 2));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -156,9 +156,9 @@ async fn a_follower_whose_disk_stalls_costs_nothing() {
     cluster.stall((cluster.leader + 1) % 3, true);
     for number in 0..20 {
         let handle = leader.handle();
-        let written = tokio::time::timeout(PATIENCE, handle.write(format!("{number}"))).await;
+        let written = tokio::time::timeout(TIMEOUT, handle.write(format!("{number}"))).await;
         assert_eq!(written.expect("two disks are enough"), Outcome::Done(number + 2));
-        let read = tokio::time::timeout(PATIENCE, handle.query(())).await;
+        let read = tokio::time::timeout(TIMEOUT, handle.query(())).await;
         assert!(matches!(read.expect("reads need no disk"), Outcome::Done(_)));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

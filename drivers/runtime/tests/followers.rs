@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
+use crate::harness::{Lines, TIMEOUT, addresses, config, raft, until};
 use crate::mixed::{LENGTH, LINES, Length, write};
-use crate::story::{Lines, PATIENCE, addresses, config, raft, until};
 use synod_consensus::{Change, Contact, Outcome, Refusal, Role};
 use synod_engine::{GroupId, NodeId};
 use synod_paxos::multi::{self, MultiPaxos};
@@ -64,19 +64,19 @@ fn begin(config: &NodeConfig) -> AnyNode {
 }
 
 /// Changes the cluster's membership through the current leader.
-pub(crate) async fn change(nodes: &[AnyNode], wish: Change) {
+pub(crate) async fn change(nodes: &[AnyNode], change: Change) {
     let begin = std::time::Instant::now();
-    while begin.elapsed() < PATIENCE {
+    while begin.elapsed() < TIMEOUT {
         for node in nodes {
             let handle = node.group::<Lines, Oneshot<Lines>>(LINES).unwrap();
-            match handle.operate(Operation::Change(vec![wish.clone()])).await {
+            match handle.operate(Operation::Change(vec![change.clone()])).await {
                 Outcome::Done(()) | Outcome::Refused(Refusal::BadChange(_)) => return,
                 Outcome::Refused(_) | Outcome::Unknown => {}
             }
         }
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
-    panic!("{wish} is never done");
+    panic!("{change} is never done");
 }
 
 /// The voters of a group as its leader knows them, and once that is settled.
@@ -92,7 +92,7 @@ fn voters(nodes: &[AnyNode], group: GroupId) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn whoever_is_taken_in_goes_or_comes_back_does_so_in_the_group_that_follows() {
+async fn membership_changes_are_copied_to_a_following_group() {
     let world = World::new(4);
     let mut nodes: Vec<_> = (1..=4).map(|node| world.begin(node)).collect();
     write::<Length>(&nodes, LENGTH, "12345", 5).await;

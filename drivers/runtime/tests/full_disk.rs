@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::story::{LineNode, addresses, begin, begin_with, config, raft, until, write};
+use crate::harness::{LineNode, addresses, begin, begin_with, config, raft, until, write};
 use bytes::Bytes;
 use synod_consensus::{Index, Refusal, RestoreError, StateMachine};
 use synod_raft::Raft;

@@ -4,9 +4,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::story::{CLUSTER, PATIENCE, addresses, begin, config, until, write};
-use crate::stranger::{
-    HELLO, MESSAGE, REFUSED, WELCOME, admit, hello, lonely, lonely_in, ready, say,
+use crate::harness::{CLUSTER, TIMEOUT, addresses, begin, config, until, write};
+use crate::raw_peer::{
+    HELLO, MESSAGE, REFUSED, WELCOME, admit, exchange, hello, leaderless, leaderless_in, ready,
 };
 use synod_codec::frame::{self, Frame};
 use synod_engine::{ClusterId, Incarnation, NodeId};
@@ -20,14 +20,14 @@ fn refusal(frames: Option<Vec<Frame>>) -> u8 {
 }
 
 #[tokio::test]
-async fn whoever_does_not_belong_is_told_why() {
-    let (_dir, node, address) = lonely();
+async fn a_refused_peer_gets_the_reason() {
+    let (_dir, node, address) = leaderless();
     write(&[&node], "it leads").await;
-    assert_eq!(refusal(say(address, &hello(2, ClusterId(9), 1, 2))), 0, "wrong cluster");
-    assert_eq!(refusal(say(address, &hello(2, CLUSTER, 1, 3))), 1, "wrong node");
-    assert_eq!(refusal(say(address, &hello(9, CLUSTER, 1, 2))), 2, "unknown version");
-    assert_eq!(refusal(say(address, &hello(2, CLUSTER, 5, 2))), 3, "stranger");
-    assert_eq!(refusal(say(address, &hello(2, CLUSTER, 1, 2))), 3, "listed, but no member");
+    assert_eq!(refusal(exchange(address, &hello(2, ClusterId(9), 1, 2))), 0, "wrong cluster");
+    assert_eq!(refusal(exchange(address, &hello(2, CLUSTER, 1, 3))), 1, "wrong node");
+    assert_eq!(refusal(exchange(address, &hello(9, CLUSTER, 1, 2))), 2, "unknown version");
+    assert_eq!(refusal(exchange(address, &hello(2, CLUSTER, 5, 2))), 3, "stranger");
+    assert_eq!(refusal(exchange(address, &hello(2, CLUSTER, 1, 2))), 3, "listed, but no member");
     let mut another = Vec::new();
     frame::write(HELLO, 0, &mut another, |out| {
         out.extend_from_slice(b"synod/p2");
@@ -35,13 +35,13 @@ async fn whoever_does_not_belong_is_told_why() {
         let hello = (CLUSTER, NodeId(1), NodeId(2), Incarnation(7), 0u8);
         synod_codec::encode(&(hello, "viewstamped"), out);
     });
-    assert_eq!(refusal(say(address, &another)), 6, "another engine");
+    assert_eq!(refusal(exchange(address, &another)), 6, "another engine");
     write(&[&node], "unharmed").await;
 }
 
 #[tokio::test]
 async fn garbage_is_not_answered_and_does_no_harm() {
-    let (_dir, node, address) = lonely();
+    let (_dir, node, address) = leaderless();
     let mut oversized = u32::MAX.to_le_bytes().to_vec();
     oversized.extend_from_slice(&[0; 64]);
     let mut not_a_hello = Vec::new();
@@ -49,26 +49,26 @@ async fn garbage_is_not_answered_and_does_no_harm() {
     let mut flipped = hello(2, CLUSTER, 1, 2);
     *flipped.last_mut().unwrap() ^= 1;
     for bytes in [b"GET / HTTP/1.1\r\n\r\n".to_vec(), oversized, not_a_hello, flipped] {
-        assert_eq!(say(address, &bytes), Some(Vec::new()), "{bytes:?}");
+        assert_eq!(exchange(address, &bytes), Some(Vec::new()), "{bytes:?}");
     }
     write(&[&node], "unharmed").await;
 }
 
 #[tokio::test]
-async fn silence_is_not_waited_for() {
+async fn a_silent_connection_times_out() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = config(1, dir.path(), &addresses(1));
     config.limits.handshake_timeout_ms = 200;
     let node = begin(&config).unwrap();
     let begin = Instant::now();
-    assert_eq!(say(config.listen, b""), Some(Vec::new()));
+    assert_eq!(exchange(config.listen, b""), Some(Vec::new()));
     assert!(begin.elapsed() < Duration::from_secs(8));
     write(&[&node], "unharmed").await;
 }
 
 #[tokio::test]
 async fn garbage_after_the_handshake_ends_the_session() {
-    let (_dir, node, address) = lonely();
+    let (_dir, node, address) = leaderless();
     admit(&node).await;
     let mut oversized = u32::MAX.to_le_bytes().to_vec();
     oversized.extend_from_slice(&[0; 64]);
@@ -76,7 +76,7 @@ async fn garbage_after_the_handshake_ends_the_session() {
     frame::write(MESSAGE, 0, &mut malformed, |out| out.extend_from_slice(&[0xff; 40]));
     for garbage in [oversized, malformed] {
         let bytes = [hello(2, CLUSTER, 1, 2), ready(2), garbage].concat();
-        let frames = say(address, &bytes).unwrap();
+        let frames = exchange(address, &bytes).unwrap();
         assert_eq!(frames[0].kind, WELCOME);
     }
     write(&[&node], "unharmed").await;
@@ -84,7 +84,7 @@ async fn garbage_after_the_handshake_ends_the_session() {
 
 #[tokio::test]
 async fn a_message_for_a_group_that_is_not_hosted_here_is_dropped_and_harms_no_other() {
-    let (_dir, node, address) = lonely();
+    let (_dir, node, address) = leaderless();
     admit(&node).await;
     let mut stream = TcpStream::connect(address).unwrap();
     let mut other_group = Vec::new();
@@ -102,12 +102,12 @@ async fn a_message_for_a_group_that_is_not_hosted_here_is_dropped_and_harms_no_o
 }
 
 /// The hello of node 1 under an incarnation that was never added.
-fn reborn(life: Incarnation) -> Vec<u8> {
+fn reborn(incarnation: Incarnation) -> Vec<u8> {
     let mut out = Vec::new();
     frame::write(HELLO, 0, &mut out, |out| {
         out.extend_from_slice(b"synod/p2");
         out.extend_from_slice(&2u16.to_le_bytes());
-        synod_codec::encode(&(CLUSTER, NodeId(1), NodeId(2), life, 0u8), out);
+        synod_codec::encode(&(CLUSTER, NodeId(1), NodeId(2), incarnation, 0u8), out);
     });
     out
 }
@@ -116,36 +116,36 @@ fn reborn(life: Incarnation) -> Vec<u8> {
 async fn a_peer_that_comes_back_as_another_is_refused_even_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(2);
-    let node = lonely_in(&dir, &addresses);
+    let node = leaderless_in(&dir, &addresses);
     admit(&node).await;
     assert_eq!(
-        refusal(say(addresses[1], &reborn(Incarnation::newcomer(8)))),
+        refusal(exchange(addresses[1], &reborn(Incarnation::newcomer(8)))),
         4,
         "known by another incarnation"
     );
     node.shutdown().await;
-    let node = lonely_in(&dir, &addresses);
+    let node = leaderless_in(&dir, &addresses);
     write(&[&node], "it leads again").await;
     assert_eq!(
-        refusal(say(addresses[1], &reborn(Incarnation::newcomer(8)))),
+        refusal(exchange(addresses[1], &reborn(Incarnation::newcomer(8)))),
         4,
         "known by another incarnation"
     );
 }
 
 #[tokio::test]
-async fn who_knows_no_leader_hears_a_peer_that_comes_back_as_another_unless_it_was_emptied() {
+async fn a_leaderless_node_accepts_a_new_incarnation_unless_it_was_emptied() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(2);
     let _waits_for_the_other = begin(&config(2, dir.path(), &addresses)).unwrap();
     for hello in [hello(2, CLUSTER, 1, 2), reborn(Incarnation::newcomer(8))] {
         let mut stream = TcpStream::connect(addresses[1]).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(&hello).unwrap();
         let mut welcome = [0; 18];
         stream.read_exact(&mut welcome).unwrap();
         assert_eq!(welcome[13], WELCOME);
     }
     let emptied = reborn(Incarnation::founder(8));
-    assert_eq!(refusal(say(addresses[1], &emptied)), 4, "it takes itself for a founder");
+    assert_eq!(refusal(exchange(addresses[1], &emptied)), 4, "it takes itself for a founder");
 }

@@ -41,7 +41,7 @@ impl Wire {
 
 /// The simulator and the explorer lose it, so no engine was ever tested with anything else.
 #[test]
-fn what_was_said_without_a_link_is_not_sent_in_the_next_session() {
+fn messages_sent_without_a_link_are_not_delivered_in_the_next_session() {
     let mut host = Host::new(
         ME,
         vec![AWAY, NEAR],

@@ -1,6 +1,8 @@
 //! Tests of duties with inputs and outputs, on real clocks and sockets.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,12 +11,12 @@ use synod_engine::GroupId;
 use synod_raft::Raft;
 use synod_replica::{Duties, InteractiveDuties, Orders};
 use synod_runtime::{
-    AnyNode, AnySeed, DutiesHandle, DutiesSession, Endpoints, InputRefused, NotLeader, Oneshot,
-    Seed, start_mixed,
+    AnyNode, AnySeed, Disk, DutiesHandle, DutiesSession, Endpoints, FreeSpace, InputRefused,
+    NotLeader, Oneshot, Outcome, Seed, start_mixed,
 };
 use tokio::time::timeout;
 
-use crate::story::{Lines, PATIENCE, addresses, config, raft};
+use crate::harness::{Lines, TIMEOUT, addresses, config, raft, until};
 
 enum Input {
     /// Proposes a line. The output is the number of lines once it is applied.
@@ -26,6 +28,7 @@ enum Input {
 struct Appender(Vec<usize>);
 
 impl Duties<Lines> for Appender {
+    const USES_DISK_RESERVE: bool = false;
     type Timer = ();
 
     fn begin(_: Epoch) -> Option<Bytes> {
@@ -67,10 +70,16 @@ impl InteractiveDuties<Lines> for Appender {
 
 type Connection = DutiesHandle<Input, usize>;
 
-fn start_cluster(dir: &Path, size: usize) -> (Vec<AnyNode>, Vec<Connection>) {
+fn start_cluster(
+    dir: &Path,
+    size: usize,
+    free: &Arc<AtomicU64>,
+) -> (Vec<AnyNode>, Vec<Connection>) {
     let addresses = addresses(size);
     let start = |node: usize| {
-        let config = config(node as u64, &dir.join(node.to_string()), &addresses);
+        let mut config = config(node as u64, &dir.join(node.to_string()), &addresses);
+        let free = free.clone();
+        config.free_space = FreeSpace::of(move |_| Ok(free.load(Ordering::Relaxed)));
         let seed = Seed { group: GroupId(0), engine: raft(&config), empty: Lines::default() };
         let mut seed = AnySeed::with_duties::<Raft, _, Oneshot<_>, Appender>(seed);
         let duties = seed.connect_duties::<Lines, Oneshot<_>, Appender>().unwrap();
@@ -80,14 +89,18 @@ fn start_cluster(dir: &Path, size: usize) -> (Vec<AnyNode>, Vec<Connection>) {
     (1..=size).map(start).unzip()
 }
 
+fn ample_space() -> Arc<AtomicU64> {
+    Arc::new(AtomicU64::new(u64::MAX))
+}
+
 async fn next_session(duties: &mut Connection) -> DutiesSession<Input, usize> {
-    timeout(PATIENCE, duties.next_session()).await.unwrap().unwrap()
+    timeout(TIMEOUT, duties.next_session()).await.unwrap().unwrap()
 }
 
 #[tokio::test]
 async fn duties_exchange_messages_in_order_and_restart_if_the_server_fails() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut nodes, mut duties) = start_cluster(dir.path(), 1);
+    let (mut nodes, mut duties) = start_cluster(dir.path(), 1, &ample_space());
     let mut session = next_session(&mut duties[0]).await;
     let sender = session.sender();
     for _ in 0..50 {
@@ -120,7 +133,7 @@ async fn duties_exchange_messages_in_order_and_restart_if_the_server_fails() {
 #[tokio::test]
 async fn a_leader_without_a_majority_releases_no_output() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut nodes, mut duties) = start_cluster(dir.path(), 2);
+    let (mut nodes, mut duties) = start_cluster(dir.path(), 2, &ample_space());
     let [first, second] = &mut duties[..] else { unreachable!() };
     let (leader, mut session) = loop {
         let (leader, mut session) = tokio::select! {
@@ -135,7 +148,23 @@ async fn a_leader_without_a_majority_releases_no_output() {
     nodes.remove(1 - leader).shutdown().await;
     // The leader may already have stepped down.
     session.sender().send(Input::Count(1)).await.ok();
-    assert_eq!(timeout(PATIENCE, session.recv()).await, Ok(None));
+    assert_eq!(timeout(TIMEOUT, session.recv()).await, Ok(None));
     assert_eq!(session.sender().send(Input::Append).await, Err(NotLeader));
     assert!(timeout(Duration::from_millis(50), duties[leader].next_session()).await.is_err());
+}
+
+#[tokio::test]
+async fn proposals_that_may_not_use_the_reserve_are_dropped_on_a_low_disk() {
+    let (dir, free) = (tempfile::tempdir().unwrap(), ample_space());
+    let (nodes, mut duties) = start_cluster(dir.path(), 1, &free);
+    let handle = nodes[0].group::<Lines, Oneshot<_>>(GroupId(0)).unwrap();
+    let mut session = next_session(&mut duties[0]).await;
+    free.store(0, Ordering::Relaxed);
+    until("the disk is low", || handle.status().disk == Disk::Low).await;
+    session.sender().send(Input::Append).await.unwrap();
+    session.sender().send(Input::Count(1)).await.unwrap();
+    assert_eq!(session.recv().await, Some(0));
+    free.store(u64::MAX, Ordering::Relaxed);
+    until("the disk has room", || handle.status().disk == Disk::Ample).await;
+    assert_eq!(handle.write("first").await, Outcome::Done(1));
 }

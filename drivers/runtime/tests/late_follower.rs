@@ -1,16 +1,16 @@
 //! A follower is away while much is written: memory does not grow, and when it comes back it is served
 //! from the others' disks, without a snapshot.
 
-#![allow(clippy::unwrap_used, reason = "a story that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
-#[allow(dead_code, reason = "each story uses its part")]
-mod story;
+#[allow(dead_code, reason = "each test program uses a part")]
+mod harness;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use story::{PATIENCE, addresses, config, raft, until};
+use harness::{TIMEOUT, addresses, config, raft, until};
 use synod_consensus::{Index, Outcome, RestoreError, Role, StateMachine};
 use synod_raft::Raft;
 use synod_runtime::{Node, NodeConfig, Oneshot, start};
@@ -68,7 +68,7 @@ async fn write(nodes: &[CountNode], commands: usize) {
     let command = Bytes::from(vec![7; COMMAND_BYTES]);
     let mut left = commands;
     while left > 0 {
-        assert!(progress.elapsed() < PATIENCE, "{left} commands are not written");
+        assert!(progress.elapsed() < TIMEOUT, "{left} commands are not written");
         let leads = |node: &&CountNode| node.handle().status().log.role == Role::Leader;
         let Some(leader) = nodes.iter().find(leads) else {
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -7,10 +7,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::members::change;
-use crate::story::{
+use crate::harness::{
     CLUSTER, LineNode, Lines, addresses, begin, config, leader, raft, until, write,
 };
+use crate::members::change;
 use bytes::BytesMut;
 use synod_codec::frame;
 use synod_consensus::{Change, Contact, Index};
@@ -24,14 +24,14 @@ const WELCOME: u8 = 2;
 const READY: u8 = 4;
 const BEAT: u8 = 17;
 
-const PATIENCE: Duration = Duration::from_millis(400);
+const TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Starts node 2 of two alone, with short timeouts, so that it keeps requesting votes.
 fn alone() -> (TempDir, LineNode, SocketAddr) {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(2);
     let mut config = config(2, dir.path(), &addresses);
-    config.limits.link_timeout_ms = PATIENCE.as_millis() as u64;
+    config.limits.link_timeout_ms = TIMEOUT.as_millis() as u64;
     (dir, begin(&config).unwrap(), addresses[1])
 }
 
@@ -58,40 +58,40 @@ fn is_connected(node: &LineNode) -> bool {
 }
 
 #[tokio::test]
-async fn a_peer_that_falls_silent_is_taken_for_gone() {
+async fn the_link_to_a_silent_peer_closes() {
     let (_dir, node, address) = alone();
     let begin = Instant::now();
     let mut silent = link(address);
     silent.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     until("it is connected", || is_connected(&node)).await;
-    let mut said = Vec::new();
+    let mut received = Vec::new();
     // The end, or a reset.
-    drop(silent.read_to_end(&mut said));
+    drop(silent.read_to_end(&mut received));
     let took = begin.elapsed();
-    assert!(took >= PATIENCE && took < Duration::from_secs(10), "{took:?}");
+    assert!(took >= TIMEOUT && took < Duration::from_secs(10), "{took:?}");
     until("all know", || !is_connected(&node)).await;
-    let mut said = BytesMut::from(&said[..]);
-    let first = frame::read(&mut said, 1 << 20).unwrap().unwrap();
+    let mut received = BytesMut::from(&received[..]);
+    let first = frame::read(&mut received, 1 << 20).unwrap().unwrap();
     assert_eq!(first.kind, WELCOME);
 }
 
 #[tokio::test]
-async fn a_peer_that_says_that_it_is_there_is_not() {
+async fn keepalives_keep_a_link_open() {
     let (_dir, node, address) = alone();
     let mut there = link(address);
     there.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
     until("it is connected", || is_connected(&node)).await;
     let mut beat = Vec::new();
     frame::write(BEAT, 0, &mut beat, |_| {});
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     let begin = Instant::now();
-    while begin.elapsed() < 4 * PATIENCE {
+    while begin.elapsed() < 4 * TIMEOUT {
         there.write_all(&beat).unwrap();
-        match there.read_to_end(&mut heard) {
+        match there.read_to_end(&mut received) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             other => panic!("it hung up: {other:?}"),
         }
-        tokio::time::sleep(PATIENCE / 8).await;
+        tokio::time::sleep(TIMEOUT / 8).await;
     }
     assert!(is_connected(&node));
 }
@@ -130,11 +130,12 @@ async fn a_peer_is_found_by_its_name_once_that_has_an_address_at_which_it_answer
     let all = [NOWHERE.parse().unwrap(), addresses[0], addresses[1]];
     *found.lock().unwrap() = all.to_vec();
     write(&nodes.each_ref(), "they have met").await;
-    let told = [(0, 2), (1, 1)].map(|(node, of)| {
+    let knows_address = [(0, 2), (1, 1)].map(|(node, of)| {
         let handle = nodes[node].handle();
         move || handle.client_address(NodeId(of)) == Some(format!("clients:{of}"))
     });
-    until("each knows where clients find the other", || told.iter().all(|is_told| is_told())).await;
+    until("each knows where clients find the other", || knows_address.iter().all(|knows| knows()))
+        .await;
 }
 
 /// A cluster whose nodes 1 and 2 have a dead address for node 3, which also advertises that
@@ -170,7 +171,7 @@ impl Firewall {
 }
 
 #[tokio::test]
-async fn who_can_dial_and_cannot_be_dialled_gets_its_snapshot() {
+async fn a_node_that_cannot_be_dialled_fetches_its_snapshot() {
     let firewall = Firewall::new();
     let nodes = [1, 2].map(|node| firewall.begin(&firewall.config(node), 3));
     for line in 0..100 {
@@ -185,7 +186,7 @@ async fn who_can_dial_and_cannot_be_dialled_gets_its_snapshot() {
 
 /// The newcomer knows only a follower. The leader cannot dial it, and it does not know the leader.
 #[tokio::test]
-async fn a_newcomer_that_cannot_be_dialled_hears_of_the_leader_from_others() {
+async fn a_newcomer_that_cannot_be_dialled_learns_the_leader_from_others() {
     let firewall = Firewall::new();
     let nodes = [1, 2].map(|node| firewall.begin(&firewall.config(node), 2));
     write(&nodes.each_ref(), "before").await;

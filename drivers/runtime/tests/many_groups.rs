@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use crate::story::{PATIENCE, addresses, config, until};
+use crate::harness::{TIMEOUT, addresses, config, until};
 use bytes::Bytes;
 use synod_consensus::{Index, Refusal, RestoreError, Role, StateMachine};
 use synod_engine::GroupId;
@@ -77,7 +77,7 @@ impl StateMachine for Sum {
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
         let bytes: Vec<u8> = chunks.flat_map(|chunk| chunk.to_vec()).collect();
         let sum = bytes.try_into().map_err(|_| RestoreError("not a sum".into()))?;
-        // A snapshot is of a group that is not stuck in these stories.
+        // A snapshot is of a group that is not stuck in these tests.
         Ok(Self { group: u32::MAX, gate: Gate::default(), sum: u64::from_le_bytes(sum) })
     }
 }
@@ -115,7 +115,7 @@ impl Cluster {
         start_groups::<Raft, Sum, Oneshot<Sum>, _>(config, |_| {
             let seed = |group: &u32| Seed {
                 group: GroupId(*group),
-                engine: crate::story::raft(config),
+                engine: crate::harness::raft(config),
                 empty: Sum { group: *group, gate: gate.clone(), sum: 0 },
             };
             self.groups.iter().map(seed).collect::<Vec<_>>()
@@ -137,7 +137,7 @@ async fn add(nodes: &[SumNode], group: u32, bytes: usize) -> u64 {
                 return sum;
             }
         }
-        assert!(begin.elapsed() < PATIENCE, "nobody takes it");
+        assert!(begin.elapsed() < TIMEOUT, "nobody takes it");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -160,7 +160,7 @@ async fn add_once(nodes: &[SumNode], group: u32, before: u64, bytes: usize) -> u
                 }
             }
         }
-        assert!(begin.elapsed() < PATIENCE, "nobody takes it");
+        assert!(begin.elapsed() < TIMEOUT, "nobody takes it");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -174,7 +174,7 @@ async fn sum(nodes: &[SumNode], group: u32) -> u64 {
                 return sum;
             }
         }
-        assert!(begin.elapsed() < PATIENCE, "nobody answers");
+        assert!(begin.elapsed() < TIMEOUT, "nobody answers");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -197,8 +197,8 @@ async fn each_group_has_its_own_log_and_all_survive_a_restart() {
             assert_eq!(add_once(&nodes, *group, before, bytes).await, round * bytes as u64);
         }
     }
-    let said: u64 = nodes.iter().map(|node| metric(node, "synod_peer_out_messages_total")).sum();
-    assert!(said >= 20 * 3, "each write asks two others and waits for one of them: {said}");
+    let sent: u64 = nodes.iter().map(|node| metric(node, "synod_peer_out_messages_total")).sum();
+    assert!(sent >= 20 * 3, "each write asks two others and waits for one of them: {sent}");
     let mut page = String::new();
     prometheus_client::encoding::text::encode(&mut page, &nodes[0].metrics).unwrap();
     assert_eq!(
@@ -288,7 +288,7 @@ async fn a_group_whose_state_machine_is_stuck_blocks_no_other() {
 }
 
 #[tokio::test]
-async fn a_stuck_group_is_refused_as_busy_before_it_takes_what_is_for_all() {
+async fn a_stuck_group_is_refused_as_busy_before_it_exhausts_the_shared_budget() {
     let cluster = Cluster::new(1, 0..3);
     let mut config = cluster.config(0);
     config.limits.max_unapplied = 64;
@@ -358,7 +358,7 @@ async fn when_a_node_dies_all_groups_that_it_led_find_another_leader() {
 }
 
 #[tokio::test]
-async fn a_group_of_the_directory_that_is_not_hosted_any_more_is_missed() {
+async fn a_start_without_an_unnamed_group_of_the_directory_is_refused() {
     let mut cluster = Cluster::new(1, 0..3);
     let nodes = cluster.begin_all();
     for group in 0..3 {

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::story::{
-    LineNode, PATIENCE, addresses, begin_with, config, lead, patient, raft, steady, until, write,
+use crate::harness::{
+    LineNode, TIMEOUT, addresses, begin_with, config, lead, raft, slow_elections, steady, until,
+    write,
 };
 use synod_consensus::{Change, Contact, Outcome, Refusal, Role};
 use synod_engine::NodeId;
@@ -16,7 +17,7 @@ struct World {
     dirs: Vec<TempDir>,
     addresses: Vec<SocketAddr>,
     founders: [u64; 2],
-    /// All nodes but node 1 are [`patient`], so any other leader stays until it transfers
+    /// All nodes but node 1 are [`slow_elections`], so any other leader stays until it transfers
     /// leadership.
     is_steady: bool,
 }
@@ -55,7 +56,7 @@ impl World {
         let config = self.config(node);
         let mut raft = raft(&config);
         if self.is_steady && node != 1 {
-            raft = patient(raft);
+            raft = slow_elections(raft);
         }
         if !self.founders.contains(&node) {
             raft.part.initial_voters = None;
@@ -74,11 +75,11 @@ impl World {
 }
 
 /// Changes the membership through the current leader, retrying until it succeeds.
-pub(crate) async fn change(nodes: &[&LineNode], wish: Change) {
+pub(crate) async fn change(nodes: &[&LineNode], change: Change) {
     let begin = std::time::Instant::now();
-    while begin.elapsed() < PATIENCE {
+    while begin.elapsed() < TIMEOUT {
         for node in nodes {
-            let operation = Operation::Change(vec![wish.clone()]);
+            let operation = Operation::Change(vec![change.clone()]);
             match node.handle().operate(operation).await {
                 Outcome::Done(()) | Outcome::Refused(Refusal::BadChange(_)) => return,
                 Outcome::Refused(_) | Outcome::Unknown => {}
@@ -86,7 +87,7 @@ pub(crate) async fn change(nodes: &[&LineNode], wish: Change) {
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("{wish} is never done");
+    panic!("{change} is never done");
 }
 
 fn peers(node: &LineNode) -> Vec<(u64, bool)> {
@@ -131,7 +132,7 @@ async fn a_newcomer_is_dialled_by_the_members_and_becomes_one_of_them() {
 }
 
 #[tokio::test]
-async fn who_is_removed_is_told_and_let_go() {
+async fn a_removed_node_is_notified_and_disconnected() {
     let (world, [one, two]) = World::led_by_two(3).await;
     let three = world.begin(3);
     add(&world, &[&one, &two], &three).await;
@@ -150,7 +151,7 @@ async fn who_is_removed_is_told_and_let_go() {
 }
 
 #[tokio::test]
-async fn a_stranger_whom_nobody_added_stays_one() {
+async fn a_node_that_was_never_added_is_not_admitted() {
     let world = World::new(3, [1, 2]);
     // A node without a known leader accepts unknown peers.
     let founders = steady(&[world.config(1), world.config(2)]).await;
@@ -171,7 +172,7 @@ async fn a_stranger_whom_nobody_added_stays_one() {
 /// Found by churn of real processes: a returning node knew one follower, and refused the leader as
 /// unknown.
 #[tokio::test]
-async fn who_was_away_follows_a_leader_of_whom_it_never_heard() {
+async fn a_returning_node_follows_an_unknown_leader() {
     let (world, [one, two]) = World::led_by_two(4).await;
     let three = world.begin(3);
     add(&world, &[&one, &two], &three).await;
@@ -183,7 +184,7 @@ async fn who_was_away_follows_a_leader_of_whom_it_never_heard() {
     // The founders' addresses are in no log: a newcomer that may have to call them must be told.
     let mut config = world.config(4);
     config.peers = world.config(1).peers;
-    let mut raft = patient(raft(&config));
+    let mut raft = slow_elections(raft(&config));
     raft.part.initial_voters = None;
     let four = begin_with(&config, raft).unwrap();
     add(&world, &[&two, &three], &four).await;
@@ -202,7 +203,7 @@ async fn who_was_away_follows_a_leader_of_whom_it_never_heard() {
 /// Found by torture of real processes: the newcomer first saw the leader's new incarnation. When
 /// its catch-up reached a membership with the old one, it refused the leader.
 #[tokio::test]
-async fn a_newcomer_follows_its_leader_through_a_past_that_names_another_life_of_it() {
+async fn a_newcomer_replays_memberships_that_name_an_earlier_incarnation() {
     let (world, [one, two]) = World::led_by_two(4).await;
     let three = world.begin(3);
     add(&world, &[&one, &two], &three).await;

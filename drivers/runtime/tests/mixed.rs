@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use crate::story::{Lines, PATIENCE, addresses, config, raft, until};
+use crate::harness::{Lines, TIMEOUT, addresses, config, raft, until};
 use bytes::Bytes;
 use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_engine::{GroupId, NodeId};
@@ -105,7 +105,7 @@ fn bulk(config: &NodeConfig) -> AnySeed {
     AnySeed::new::<Raft, _, Oneshot<_>>(seed).named("bulk", "raft")
 }
 
-/// A state machine that responds with a count, which a read tells as well.
+/// A state machine that responds with a count, which a read returns too.
 pub(crate) trait Counts: StateMachine<Query = ()> + 'static {
     fn count(answer: Self::Answer) -> Self::Response;
 }
@@ -152,7 +152,7 @@ pub(crate) async fn write<S: Counts>(
                 Outcome::Unknown => is_unknown = true,
             }
         }
-        assert!(begin.elapsed() < PATIENCE, "nobody takes it");
+        assert!(begin.elapsed() < TIMEOUT, "nobody takes it");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -188,11 +188,11 @@ async fn a_service_that_is_switched_off_stops_no_node_and_goes_on_where_it_was()
     until("it has a snapshot", || handle.status().log.snapshot > Index(10)).await;
     drop(node);
     // Twice, and each time more is written than the log may hold.
-    for life in 0..2 {
+    for run in 0..2 {
         let node = [cluster.begin(0, &[bulk])];
         assert!(node[0].group::<Length, Oneshot<Length>>(LENGTH).is_none());
         for round in 1..=300 {
-            write::<Length>(&node, BULK, vec![0; 100_000], (300 * life + round) * 100_000).await;
+            write::<Length>(&node, BULK, vec![0; 100_000], (300 * run + round) * 100_000).await;
         }
         let [node] = node;
         node.shutdown().await;
@@ -215,7 +215,7 @@ async fn a_service_that_is_switched_off_stops_no_node_and_goes_on_where_it_was()
 }
 
 #[tokio::test]
-async fn a_directory_says_what_a_group_is() {
+async fn a_directory_records_the_kind_of_each_group() {
     let cluster = Cluster::new(1);
     drop(cluster.begin(0, &[lines]));
     let config = cluster.config(0);

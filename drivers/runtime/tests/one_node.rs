@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::story::{
+use crate::harness::{
     CLUSTER, LineNode, addresses, begin, begin_with, config, lines, raft, until, write,
 };
 use bytes::Bytes;
@@ -30,7 +30,7 @@ async fn a_kill_in_the_middle_loses_nothing_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(1, dir.path(), &addresses(1));
     let mut acknowledged = Vec::new();
-    for life in 0..3 {
+    for run in 0..3 {
         let node = begin(&config).unwrap();
         write(&[&node], "ready").await;
         let handle = node.handle();
@@ -39,7 +39,7 @@ async fn a_kill_in_the_middle_loses_nothing_acknowledged() {
         let writer = tokio::spawn(async move {
             let mut done = Vec::new();
             for number in 0.. {
-                let line = format!("{life}.{number}");
+                let line = format!("{run}.{number}");
                 match handle.write(line.clone()).await {
                     Outcome::Done(_) => done.push(line),
                     Outcome::Refused(_) | Outcome::Unknown => break,
@@ -51,7 +51,7 @@ async fn a_kill_in_the_middle_loses_nothing_acknowledged() {
         until("some are acknowledged", || count.load(Ordering::Relaxed) >= 10).await;
         drop(node);
         let done = writer.await.unwrap();
-        assert!(!done.is_empty(), "nothing was acknowledged in life {life}");
+        assert!(!done.is_empty(), "nothing was acknowledged in run {run}");
         acknowledged.extend(done);
     }
     let node = begin(&config).unwrap();
@@ -87,8 +87,11 @@ async fn a_directory_is_for_one_process_one_node_one_engine_and_one_cluster() {
     other_engine.engine = Some("viewstamped");
     match begin(&other_engine).map(drop) {
         Err(StartError::Identity(error @ IdentityError::Engine { .. })) => {
-            let told = error.to_string();
-            assert!(told.contains("viewstamped cannot read it; nothing was changed"), "{told}");
+            let message = error.to_string();
+            assert!(
+                message.contains("viewstamped cannot read it; nothing was changed"),
+                "{message}"
+            );
         }
         other => panic!("{other:?}"),
     }
@@ -248,7 +251,7 @@ async fn a_damaged_snapshot_stops_the_node_and_is_named() {
 }
 
 #[tokio::test]
-async fn a_missing_log_or_snapshot_is_refused_even_where_nobody_was_met() {
+async fn a_missing_log_or_snapshot_is_refused_even_without_known_peers() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(1, dir.path(), &addresses(1));
     let mut raft = raft(&config);
@@ -292,13 +295,13 @@ async fn a_panic_while_a_snapshot_is_written_fails_that_one_only() {
     let mut raft = raft(&config);
     raft.bounds.snapshot_every = 10;
     let node = begin_with(&config, raft).unwrap();
-    write(&[&node], crate::story::POISON).await;
+    write(&[&node], crate::harness::POISON).await;
     for number in 0..30 {
         write(&[&node], &number.to_string()).await;
     }
     let handle = node.handle();
     assert_eq!(handle.status().log.snapshot.0, 0, "it cannot be written");
-    write(&[&node], crate::story::POISON).await;
+    write(&[&node], crate::harness::POISON).await;
     let mut written = 32;
     while handle.status().log.snapshot.0 < 30 {
         write(&[&node], "more").await;
@@ -341,7 +344,7 @@ fn metrics(node: &LineNode) -> String {
 }
 
 #[tokio::test]
-async fn what_a_node_counts_can_be_read() {
+async fn metrics_can_be_read() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(1, dir.path(), &addresses(1));
     let node = begin(&config).unwrap();
@@ -363,7 +366,7 @@ async fn what_a_node_counts_can_be_read() {
 }
 
 #[tokio::test]
-async fn what_is_shown_of_the_log_goes_on_after_a_restart() {
+async fn the_status_of_the_log_continues_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(1, dir.path(), &addresses(1));
     let node = begin(&config).unwrap();

@@ -1,6 +1,6 @@
 //! Tests of membership operations on a running group.
 
-use crate::story::{LineNode, addresses, config, lines, steady, until, write};
+use crate::harness::{LineNode, addresses, config, lines, steady, until, write};
 use synod_consensus::{BadChange, Change, Outcome, Refusal, Role};
 use synod_engine::NodeId;
 use synod_runtime::Operation;

@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::story::{
-    LineNode, PATIENCE, addresses, begin, begin_with, config, lead, leader, lines, raft, until,
+use crate::harness::{
+    LineNode, TIMEOUT, addresses, begin, begin_with, config, lead, leader, lines, raft, until,
     write,
 };
 use synod_consensus::{Change, Contact, Outcome, Refusal, Role, Seat};
@@ -30,10 +30,10 @@ fn newcomer(config: &NodeConfig) -> LineNode {
 }
 
 /// Makes a change through the current leader, retrying until it succeeds.
-async fn operate(nodes: &[&LineNode], wish: Change) {
+async fn operate(nodes: &[&LineNode], change: Change) {
     let (begin, mut is_unknown) = (Instant::now(), false);
-    while begin.elapsed() < PATIENCE {
-        let operation = Operation::Change(vec![wish.clone()]);
+    while begin.elapsed() < TIMEOUT {
+        let operation = Operation::Change(vec![change.clone()]);
         match nodes[leader(nodes).await].handle().operate(operation).await {
             Outcome::Done(()) => return,
             // An earlier try took effect.
@@ -42,10 +42,10 @@ async fn operate(nodes: &[&LineNode], wish: Change) {
             Outcome::Refused(
                 Refusal::NotLeader { .. } | Refusal::ChangePending | Refusal::NotCaughtUp { .. },
             ) => tokio::time::sleep(Duration::from_millis(10)).await,
-            Outcome::Refused(other) => panic!("{wish}: {other}"),
+            Outcome::Refused(other) => panic!("{change}: {other}"),
         }
     }
-    panic!("{wish} is never done");
+    panic!("{change} is never done");
 }
 
 /// Whether `node` has a session with the lost one.
@@ -67,7 +67,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn a_repaired_node_counts_once_it_is_admitted_and_its_old_life_never_again() {
+async fn a_repaired_node_counts_once_admitted_and_its_old_incarnation_never_again() {
     let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let addresses = addresses(3);
     let configs: Vec<_> = (1..=3).map(|id| hasty(id, &dirs, &addresses)).collect();
@@ -84,9 +84,9 @@ async fn a_repaired_node_counts_once_it_is_admitted_and_its_old_life_never_again
     // An old node and the newcomer are not a majority.
     write(&[&one, &two], "by the two that remember").await;
     two.shutdown().await;
-    let patience = Duration::from_millis(1500);
+    let limit = Duration::from_millis(1500);
     let handle = one.handle();
-    let decided = tokio::time::timeout(patience, handle.write("by an amnesiac")).await;
+    let decided = tokio::time::timeout(limit, handle.write("by an amnesiac")).await;
     assert!(!matches!(decided, Ok(Outcome::Done(_))), "{decided:?}");
     assert!(three.handle().status().log.members.is_empty(), "it belongs to nothing");
     let two = begin(&configs[1]).unwrap();
@@ -131,11 +131,11 @@ async fn a_repaired_node_counts_once_it_is_admitted_and_its_old_life_never_again
 /// Found by churn in simulation, seed 286: a returning node knew only followers, and refused the
 /// leader as one whose directory was lost.
 #[tokio::test]
-async fn who_was_away_follows_a_leader_in_a_life_that_it_never_heard_of() {
+async fn a_returning_node_follows_an_unknown_incarnation_of_the_leader() {
     let dirs: Vec<_> = (0..4).map(|_| tempfile::tempdir().unwrap()).collect();
     let addresses = addresses(4);
     let configs: Vec<_> = (1..=4).map(|id| hasty(id, &dirs, &addresses)).collect();
-    let [one, two, three, four] = [0, 1, 2, 3].map(|place| begin(&configs[place]).unwrap());
+    let [one, two, three, four] = [0, 1, 2, 3].map(|position| begin(&configs[position]).unwrap());
     write(&[&one, &two, &three, &four], "first").await;
     until("all have met", || [&one, &two, &four].iter().all(|node| has_let_in(node))).await;
     one.shutdown().await;

@@ -18,43 +18,43 @@ use synod_runtime::solo::{Busy, Config, Counts, Node, Sight, User, start};
 use synod_runtime::{StartError, StopReason};
 
 const CLUSTER: ClusterId = ClusterId(7);
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Forwards events to the test.
-struct Teller(Sender<Told>);
+struct Recorder(Sender<Observed>);
 
 #[derive(PartialEq, Debug)]
-enum Told {
+enum Observed {
     Event(Event),
     Wrote(Record),
 }
 
-impl User<Paxos> for Teller {
+impl User<Paxos> for Recorder {
     fn told(&mut self, event: Event) {
-        self.0.send(Told::Event(event)).ok();
+        self.0.send(Observed::Event(event)).ok();
     }
 
     fn saw(&mut self, sight: Sight<'_, Paxos>) {
         if let Sight::Persisted(record) = sight {
-            self.0.send(Told::Wrote(record.clone())).ok();
+            self.0.send(Observed::Wrote(record.clone())).ok();
         }
     }
 }
 
-/// A node, and what its user is told.
+/// A node, and the events that its user receives.
 struct Member {
     node: Node<Paxos>,
-    told: Receiver<Told>,
+    observed: Receiver<Observed>,
 }
 
 impl Member {
     fn begin(config: &Config) -> Result<Self, StartError> {
-        let (tell, told) = channel();
+        let (sender, observed) = channel();
         let mut nodes: Vec<_> = config.peers.keys().copied().collect();
         nodes.push(config.node);
         let mut engine = basic::Config::new(config.node, nodes);
         engine.ask_ms = 200;
-        Ok(Self { node: start::<Paxos, _>(config, |_| engine, Teller(tell))?, told })
+        Ok(Self { node: start::<Paxos, _>(config, |_| engine, Recorder(sender))?, observed })
     }
 
     fn ask(&self, token: u64, value: &'static str) {
@@ -63,12 +63,12 @@ impl Member {
 
     /// The next event.
     fn event(&self) -> Event {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            match self.told.recv_timeout(left).expect("it is told something") {
-                Told::Event(event) => return event,
-                Told::Wrote(_) => {}
+            match self.observed.recv_timeout(left).expect("a message arrives") {
+                Observed::Event(event) => return event,
+                Observed::Wrote(_) => {}
             }
         }
     }
@@ -97,57 +97,57 @@ fn addresses(count: usize) -> Vec<SocketAddr> {
 }
 
 /// A fake node 2 of 3 whose messages the test writes.
-struct Puppet {
+struct FakePeer {
     socket: UdpSocket,
     to: SocketAddr,
-    life: Incarnation,
+    incarnation: Incarnation,
     met: Option<Incarnation>,
 }
 
 /// The beginning of a datagram, as on the wire.
 type Envelope = (ClusterId, NodeId, Incarnation, NodeId, Option<Incarnation>);
 
-impl Puppet {
+impl FakePeer {
     fn at(address: SocketAddr, to: SocketAddr) -> Self {
         let socket = UdpSocket::bind(address).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        Self { socket, to, life: Incarnation(21), met: None }
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        Self { socket, to, incarnation: Incarnation(21), met: None }
     }
 
     fn envelope(&self) -> Envelope {
-        (CLUSTER, NodeId(2), self.life, NodeId(1), self.met)
+        (CLUSTER, NodeId(2), self.incarnation, NodeId(1), self.met)
     }
 
-    fn says(&self, message: &Message) {
-        self.says_in(self.envelope(), message);
+    fn send(&self, message: &Message) {
+        self.send_in(self.envelope(), message);
     }
 
-    fn says_in(&self, envelope: Envelope, message: &Message) {
+    fn send_in(&self, envelope: Envelope, message: &Message) {
         let mut bytes = Vec::new();
         frame::write(1, 0, &mut bytes, |out| synod_codec::encode(&(envelope, message), out));
         self.socket.send_to(&bytes, self.to).unwrap();
     }
 
     /// The next message that is no question.
-    fn hears(&self) -> Message {
-        self.hears_from().1
+    fn receive(&self) -> Message {
+        self.receive_from().1
     }
 
-    fn hears_from(&self) -> (Envelope, Message) {
+    fn receive_from(&self) -> (Envelope, Message) {
         let mut bytes = [0; 2_000];
         loop {
-            let (length, _) = self.socket.recv_from(&mut bytes).expect("it is told something");
+            let (length, _) = self.socket.recv_from(&mut bytes).expect("a message arrives");
             let mut buffer = BytesMut::from(&bytes[..length]);
             let frame = frame::read(&mut buffer, 2_000).unwrap().unwrap();
-            let heard: (Envelope, Message) = synod_codec::decode(&frame.payload).unwrap();
-            if heard.1 != Message::Ask {
-                return heard;
+            let received: (Envelope, Message) = synod_codec::decode(&frame.payload).unwrap();
+            if received.1 != Message::Ask {
+                return received;
             }
         }
     }
 
-    /// Whether there is nothing but questions to be heard for a while.
-    fn hears_nothing(&self) -> bool {
+    /// Whether only `Ask` messages arrive for a while.
+    fn receives_nothing(&self) -> bool {
         self.socket.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
         let begin = Instant::now();
         let mut bytes = [0; 2_000];
@@ -156,11 +156,11 @@ impl Puppet {
             if let Ok((length, _)) = self.socket.recv_from(&mut bytes) {
                 let mut buffer = BytesMut::from(&bytes[..length]);
                 let frame = frame::read(&mut buffer, 2_000).unwrap().unwrap();
-                let heard: (Envelope, Message) = synod_codec::decode(&frame.payload).unwrap();
-                nothing &= heard.1 == Message::Ask;
+                let received: (Envelope, Message) = synod_codec::decode(&frame.payload).unwrap();
+                nothing &= received.1 == Message::Ask;
             }
         }
-        self.socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        self.socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         nothing
     }
 }
@@ -181,7 +181,7 @@ fn promise(round: u64) -> Message {
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begin = Instant::now();
     while !holds() {
-        assert!(begin.elapsed() < PATIENCE, "never: {what}");
+        assert!(begin.elapsed() < TIMEOUT, "never: {what}");
         std::thread::sleep(Duration::from_millis(2));
     }
 }
@@ -191,7 +191,7 @@ fn counted(node: &Member, what: &str, holds: impl Fn(Counts) -> bool) {
 }
 
 #[test]
-fn three_nodes_choose_and_whoever_is_killed_comes_back_to_the_same_outcome() {
+fn three_nodes_choose_a_value_that_survives_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(3);
     let begin =
@@ -205,7 +205,7 @@ fn three_nodes_choose_and_whoever_is_killed_comes_back_to_the_same_outcome() {
     assert_eq!(two.chosen(), "red".into());
     drop((one, two));
     for node in [1, 2, 3].map(begin) {
-        assert_eq!(node.chosen(), "red".into(), "told again at the start");
+        assert_eq!(node.chosen(), "red".into(), "reported again after the restart");
     }
 }
 
@@ -216,20 +216,20 @@ async fn a_promise_outlives_kill_9_and_a_graceful_stop() {
     let rig = Rig::default();
     let mut config = config(1, dir.path(), &addresses);
     config.log_disk = rig.disk();
-    let puppet = Puppet::at(addresses[1], addresses[0]);
+    let peer = FakePeer::at(addresses[1], addresses[0]);
     let node = Member::begin(&config).unwrap();
-    puppet.says(&prepare(5));
-    assert_eq!(puppet.hears(), promise(5));
+    peer.send(&prepare(5));
+    assert_eq!(peer.receive(), promise(5));
     drop(node);
     let node = Member::begin(&config).unwrap();
     let refused = |promised| Message::Refused { ballot: ballot(3), promised: ballot(promised) };
-    puppet.says(&prepare(3));
-    assert_eq!(puppet.hears(), refused(5));
+    peer.send(&prepare(3));
+    assert_eq!(peer.receive(), refused(5));
     let _relief = rig.relief();
     rig.stalls.store(true, Ordering::Relaxed);
-    puppet.says(&prepare(7));
+    peer.send(&prepare(7));
     until("it has promised to itself", || {
-        node.told.try_recv() == Ok(Told::Wrote(Record::Promise(ballot(7))))
+        node.observed.try_recv() == Ok(Observed::Wrote(Record::Promise(ballot(7))))
     });
     let stalls = rig.stalls.clone();
     std::thread::spawn(move || {
@@ -237,45 +237,45 @@ async fn a_promise_outlives_kill_9_and_a_graceful_stop() {
         stalls.store(false, Ordering::Relaxed);
     });
     assert_eq!(node.node.shutdown().await, StopReason::Shutdown);
-    assert_eq!(puppet.hears(), promise(7), "what was begun is made durable, and said");
+    assert_eq!(peer.receive(), promise(7), "the pending promise is synced and sent");
     let _node = Member::begin(&config).unwrap();
-    puppet.says(&prepare(3));
-    assert_eq!(puppet.hears(), refused(7));
+    peer.send(&prepare(3));
+    assert_eq!(peer.receive(), refused(7));
 }
 
 /// Models a peer whose name did not resolve when the node started.
 #[test]
-fn a_peer_of_whom_nobody_knows_where_it_is_is_answered_where_it_speaks() {
+fn a_peer_without_an_address_is_answered_at_its_source_address() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(3);
     let mut config = config(1, dir.path(), &addresses);
     config.peers.insert(NodeId(2), SocketAddr::from(([0, 0, 0, 0], 0)));
     let _node = Member::begin(&config).unwrap();
-    let puppet = Puppet::at(addresses[1], addresses[0]);
-    puppet.says(&prepare(5));
-    assert_eq!(puppet.hears(), promise(5));
+    let peer = FakePeer::at(addresses[1], addresses[0]);
+    peer.send(&prepare(5));
+    assert_eq!(peer.receive(), promise(5));
 }
 
 #[test]
-fn what_is_no_datagram_of_this_group_is_refused_and_harms_nobody() {
+fn foreign_and_malformed_datagrams_are_dropped() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(3);
     let node = Member::begin(&config(1, dir.path(), &addresses)).unwrap();
-    let puppet = Puppet::at(addresses[1], addresses[0]);
-    let (cluster, from, life, to, met) = puppet.envelope();
-    puppet.socket.send_to(b"garbage", addresses[0]).unwrap();
-    puppet.socket.send_to(&[0; 1_500], addresses[0]).unwrap();
-    puppet.socket.send_to(&[], addresses[0]).unwrap();
-    puppet.says_in((ClusterId(8), from, life, to, met), &prepare(1));
-    puppet.says_in((cluster, NodeId(4), life, to, met), &prepare(1));
-    puppet.says_in((cluster, NodeId(1), life, to, met), &prepare(1));
-    puppet.says_in((cluster, from, life, NodeId(3), met), &prepare(1));
+    let peer = FakePeer::at(addresses[1], addresses[0]);
+    let (cluster, from, incarnation, to, met) = peer.envelope();
+    peer.socket.send_to(b"garbage", addresses[0]).unwrap();
+    peer.socket.send_to(&[0; 1_500], addresses[0]).unwrap();
+    peer.socket.send_to(&[], addresses[0]).unwrap();
+    peer.send_in((ClusterId(8), from, incarnation, to, met), &prepare(1));
+    peer.send_in((cluster, NodeId(4), incarnation, to, met), &prepare(1));
+    peer.send_in((cluster, NodeId(1), incarnation, to, met), &prepare(1));
+    peer.send_in((cluster, from, incarnation, NodeId(3), met), &prepare(1));
     let large = basic::Value(vec![7; 1_400].into());
-    puppet.says(&Message::Request { value: large });
+    peer.send(&Message::Request { value: large });
     counted(&node, "all garbage is counted", |counts| counts.garbage == 8);
     assert_eq!(node.node.counts().received, 0);
-    puppet.says(&prepare(1));
-    assert_eq!(puppet.hears(), promise(1), "the node goes on");
+    peer.send(&prepare(1));
+    assert_eq!(peer.receive(), promise(1), "the node goes on");
 }
 
 #[test]
@@ -287,78 +287,78 @@ fn a_stalled_disk_leaks_no_promise_and_beyond_the_bounds_datagrams_are_dropped()
     config.log_disk = rig.disk();
     (config.limits.max_undurable_bytes, config.limits.max_queued_requests) = (1_000, 2);
     let node = Member::begin(&config).unwrap();
-    let puppet = Puppet::at(addresses[1], addresses[0]);
-    puppet.says(&prepare(1));
-    assert_eq!(puppet.hears(), promise(1));
+    let peer = FakePeer::at(addresses[1], addresses[0]);
+    peer.send(&prepare(1));
+    assert_eq!(peer.receive(), promise(1));
     let _relief = rig.relief();
     rig.stalls.store(true, Ordering::Relaxed);
     let mut round = 1;
     until("too much waits for the disk", || {
         round += 1;
-        puppet.says(&prepare(round));
+        peer.send(&prepare(round));
         node.node.counts().dropped > 0
     });
-    assert!(puppet.hears_nothing(), "nothing is durable");
+    assert!(peer.receives_nothing(), "nothing is durable");
     let request = || node.node.request(Token(1), Request::Propose("v".into()));
     until("requests wait, and then are refused", || request() == Err(Busy));
     rig.stalls.store(false, Ordering::Relaxed);
-    let Message::Promise { ballot: promised, .. } = puppet.hears() else { panic!("a promise") };
+    let Message::Promise { ballot: promised, .. } = peer.receive() else { panic!("a promise") };
     assert_eq!(promised, ballot(2));
     until("it takes requests again", || request() == Ok(()));
 }
 
 #[tokio::test]
-async fn a_disk_that_fails_stops_the_node_before_it_says_anything() {
+async fn a_failed_disk_stops_the_node_before_it_sends() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(3);
     let rig = Rig::default();
     let mut config = config(1, dir.path(), &addresses);
     config.log_disk = rig.disk();
     let node = Member::begin(&config).unwrap();
-    let puppet = Puppet::at(addresses[1], addresses[0]);
+    let peer = FakePeer::at(addresses[1], addresses[0]);
     rig.fails.store(true, Ordering::Relaxed);
-    puppet.says(&prepare(1));
+    peer.send(&prepare(1));
     match node.node.stopped().await {
         StopReason::Fatal(why) => assert!(why.contains("the disk is broken"), "{why}"),
         other => panic!("{other:?}"),
     }
-    assert!(puppet.hears_nothing());
+    assert!(peer.receives_nothing());
 }
 
 #[test]
-fn who_lost_its_directory_is_heard_by_nobody_and_hears_nobody() {
+fn a_node_that_lost_its_directory_is_cut_off_in_both_directions() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(3);
     let config = config(1, dir.path(), &addresses);
-    let mut puppet = Puppet::at(addresses[1], addresses[0]);
+    let mut peer = FakePeer::at(addresses[1], addresses[0]);
     let node = Member::begin(&config).unwrap();
-    puppet.says(&prepare(1));
-    let ((_, _, life, _, met), message) = puppet.hears_from();
-    assert_eq!((message, met), (promise(1), Some(puppet.life)));
-    assert_eq!(life, node.node.identity().incarnation);
+    peer.send(&prepare(1));
+    let ((_, _, incarnation, _, met), message) = peer.receive_from();
+    assert_eq!((message, met), (promise(1), Some(peer.incarnation)));
+    assert_eq!(incarnation, node.node.identity().incarnation);
     // The peer's directory is emptied: it has forgotten its ballots.
-    puppet.life = Incarnation(23);
-    puppet.says(&prepare(2));
-    counted(&node, "the stranger is noticed", |counts| counts.strange == 1);
+    peer.incarnation = Incarnation(23);
+    peer.send(&prepare(2));
+    counted(&node, "the new incarnation is counted", |counts| counts.strange == 1);
     // The peer's first incarnation is remembered across a restart.
     drop(node);
     let node = Member::begin(&config).unwrap();
-    puppet.says(&prepare(2));
-    counted(&node, "the stranger is known", |counts| counts.strange == 1);
+    peer.send(&prepare(2));
+    counted(&node, "the new incarnation is still refused", |counts| counts.strange == 1);
     // A node whose own directory was emptied ignores peers that knew it.
     drop(node);
     std::fs::remove_dir_all(dir.path()).unwrap();
     let node = Member::begin(&config).unwrap();
-    (puppet.life, puppet.met) = (Incarnation(21), Some(life));
-    puppet.says(&prepare(3));
+    (peer.incarnation, peer.met) = (Incarnation(21), Some(incarnation));
+    peer.send(&prepare(3));
     counted(&node, "it is not meant", |counts| counts.strange == 1);
-    assert!(puppet.hears_nothing());
+    assert!(peer.receives_nothing());
 }
 
 /// Forwards gossip events to the test.
-struct Ear(Sender<gossip::Event>);
+struct Listener(Sender<gossip::Event>);
 
-impl User<Gossip> for Ear {
+impl User<Gossip> for Listener {
     fn told(&mut self, event: gossip::Event) {
         self.0.send(event).ok();
     }
@@ -372,13 +372,13 @@ fn an_engine_without_records_runs_as_well() {
         let config = config(id, &dir.path().join(id.to_string()), &addresses);
         let mut engine = gossip::Config::new(NodeId(id), config.peers.keys().copied());
         (engine.round_ms, engine.stop) = (10, gossip::Stop::Counter(20));
-        let (tell, told) = channel();
-        (start::<Gossip, _>(&config, |_| engine, Ear(tell)).unwrap(), told)
+        let (sender, observed) = channel();
+        (start::<Gossip, _>(&config, |_| engine, Listener(sender)).unwrap(), observed)
     };
     let nodes = [1, 2, 3, 4, 5].map(begin);
     nodes[0].0.request(Token(1), gossip::Request::Start("news".into())).unwrap();
-    for (_, told) in &nodes[1..] {
-        match told.recv_timeout(PATIENCE).expect("it hears") {
+    for (_, observed) in &nodes[1..] {
+        match observed.recv_timeout(TIMEOUT).expect("the rumor arrives") {
             gossip::Event::Heard(rumor) => assert_eq!(&rumor.content[..], b"news"),
             other => panic!("{other}"),
         }

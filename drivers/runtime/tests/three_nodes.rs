@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::story::{
+use crate::harness::{
     LineNode, addresses, begin, begin_with, config, leader, leads, lines, raft, steady, until,
     write,
 };
@@ -68,8 +68,8 @@ async fn when_the_leader_is_killed_writes_go_on_and_none_is_lost() {
             write(&nodes.iter().collect::<Vec<_>>(), &line).await;
             expected.push(line);
         }
-        let place = leader(&nodes.iter().collect::<Vec<_>>()).await;
-        let killed = nodes.remove(place);
+        let position = leader(&nodes.iter().collect::<Vec<_>>()).await;
+        let killed = nodes.remove(position);
         let node = killed.identity().node;
         drop(killed);
         write(&nodes.iter().collect::<Vec<_>>(), "after a kill").await;

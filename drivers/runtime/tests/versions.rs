@@ -6,9 +6,9 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
-use crate::story::{CLUSTER, LineNode, PATIENCE, addresses, begin, config, lines, until, write};
-use crate::stranger::{
-    CONTACTS, MESSAGE, MESSAGES, WELCOME, admit, hello, hello_of, lonely, ready, say,
+use crate::harness::{CLUSTER, LineNode, TIMEOUT, addresses, begin, config, lines, until, write};
+use crate::raw_peer::{
+    CONTACTS, MESSAGE, MESSAGES, WELCOME, admit, exchange, hello, hello_of, leaderless, ready,
 };
 use bytes::BytesMut;
 use synod_codec::frame::{self, Frame};
@@ -49,58 +49,59 @@ fn next(stream: &mut TcpStream) -> Frame {
     frame::read(&mut BytesMut::from(&next_bytes(stream)[..]), 1 << 20).unwrap().unwrap()
 }
 
-/// The welcome of a node with incarnation `life`, in `version`.
-fn welcome(version: u16, life: Incarnation) -> Vec<u8> {
+/// The welcome of a node with `incarnation`, in `version`.
+fn welcome(version: u16, incarnation: Incarnation) -> Vec<u8> {
     let mut welcome = Vec::new();
     frame::write(WELCOME, 0, &mut welcome, |out| {
         out.extend_from_slice(b"synod/p2");
         out.extend_from_slice(&version.to_le_bytes());
-        synod_codec::encode(&life, out);
+        synod_codec::encode(&incarnation, out);
     });
     welcome
 }
 
 /// Calls the node with these bytes; its answer, and the first frame that follows.
-async fn call(said: Vec<u8>) -> (Incarnation, Vec<u8>, Frame) {
-    let (_dir, node, address) = lonely();
+async fn call(request: Vec<u8>) -> (Incarnation, Vec<u8>, Frame) {
+    let (_dir, node, address) = leaderless();
     admit(&node).await;
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.write_all(&said).unwrap();
-    let heard = tokio::task::spawn_blocking(move || (next_bytes(&mut stream), next(&mut stream)));
-    let (welcome, first) = heard.await.unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.write_all(&request).unwrap();
+    let received =
+        tokio::task::spawn_blocking(move || (next_bytes(&mut stream), next(&mut stream)));
+    let (welcome, first) = received.await.unwrap();
     (node.identity().incarnation, welcome, first)
 }
 
 #[test]
-fn the_bytes_of_version_2_are_those_that_the_stories_speak() {
+fn the_test_helpers_write_the_bytes_of_version_2() {
     assert_eq!(hex(&hello(2, CLUSTER, 1, 2)), HELLO_2);
     assert_eq!(hex(&ready(2)), READY_2);
     assert_eq!(hex(&welcome(2, Incarnation(9))), WELCOME_2);
 }
 
 #[tokio::test]
-async fn who_calls_in_the_bytes_of_version_2_is_answered_in_them() {
-    let (life, answer, first) = call([bytes(HELLO_2), bytes(READY_2)].concat()).await;
-    assert_eq!(hex(&answer), hex(&welcome(2, life)));
+async fn a_peer_of_version_2_is_answered_in_version_2() {
+    let (incarnation, answer, first) = call([bytes(HELLO_2), bytes(READY_2)].concat()).await;
+    assert_eq!(hex(&answer), hex(&welcome(2, incarnation)));
     assert_eq!(first.kind, MESSAGE);
 }
 
 #[tokio::test]
-async fn who_calls_in_a_later_version_is_answered_in_that() {
+async fn a_peer_of_a_later_version_is_answered_in_that_version() {
     for version in 3..=PeerVersion::NEWEST.0 {
-        let said = [hello(version, CLUSTER, 1, 2), ready(version)].concat();
-        let (life, answer, first) = call(said).await;
-        assert_eq!(hex(&answer), hex(&welcome(version, life)));
+        let request = [hello(version, CLUSTER, 1, 2), ready(version)].concat();
+        let (incarnation, answer, first) = call(request).await;
+        assert_eq!(hex(&answer), hex(&welcome(version, incarnation)));
         assert_eq!(first.kind, if version < 5 { MESSAGES } else { CONTACTS });
     }
 }
 
 #[tokio::test]
 async fn a_version_that_nobody_speaks_is_refused_and_the_newest_is_named() {
-    let (_dir, node, address) = lonely();
+    let (_dir, node, address) = leaderless();
     for unknown in [0, 1, PeerVersion::NEWEST.0 + 1, u16::MAX] {
-        let frames = say(address, &hello(unknown, CLUSTER, 1, 2)).unwrap();
+        let frames = exchange(address, &hello(unknown, CLUSTER, 1, 2)).unwrap();
         let named = &frames[0].payload[8..10];
         assert_eq!(named, PeerVersion::NEWEST.0.to_le_bytes(), "to version {unknown}");
     }
@@ -109,20 +110,20 @@ async fn a_version_that_nobody_speaks_is_refused_and_the_newest_is_named() {
 
 /// Node 2 listens here as a program of version 2 does; node 1 must come to speak that with it.
 #[tokio::test]
-async fn whoever_refuses_a_newer_version_is_called_again_in_its_own() {
+async fn a_peer_that_refuses_a_newer_version_is_dialled_in_its_own() {
     let dir = tempfile::tempdir().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let old = listener.local_addr().unwrap();
     let config = config(1, dir.path(), &[addresses(1)[0], old]);
     let node = begin(&config).unwrap();
-    let life = node.identity().incarnation;
+    let incarnation = node.identity().incarnation;
     let met = tokio::task::spawn_blocking(move || {
         let (mut stream, _) = listener.accept().unwrap();
         let offered = next(&mut stream);
         assert_eq!(offered.payload[8..10], PeerVersion::NEWEST.0.to_le_bytes());
         stream.write_all(&bytes(REFUSED_2)).unwrap();
         let (mut stream, _) = listener.accept().unwrap();
-        assert_eq!(hex(&next_bytes(&mut stream)), hex(&hello_of(life, 2, CLUSTER, 1, 2)));
+        assert_eq!(hex(&next_bytes(&mut stream)), hex(&hello_of(incarnation, 2, CLUSTER, 1, 2)));
         stream.write_all(&bytes(WELCOME_2)).unwrap();
         assert_eq!(hex(&next_bytes(&mut stream)), READY_2);
         next(&mut stream).kind
@@ -131,7 +132,7 @@ async fn whoever_refuses_a_newer_version_is_called_again_in_its_own() {
 }
 
 #[test]
-fn a_node_that_is_told_to_speak_an_unknown_version_does_not_start() {
+fn a_node_configured_with_an_unknown_version_does_not_start() {
     let dir = tempfile::tempdir().unwrap();
     for unknown in [PeerVersion(PeerVersion::OLDEST.0 - 1), PeerVersion(PeerVersion::NEWEST.0 + 1)]
     {

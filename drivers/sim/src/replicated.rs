@@ -15,14 +15,14 @@ use synod_consensus::{
     StateMachine, Task,
 };
 use synod_engine::{Blob, Engine, Input, Instant, TaskId, Token, Violation};
-use synod_replica::{Answer as Ended, Asked, Callers, Duties, Heard, Leadership, Work};
+use synod_replica::{Action, Answer as Ended, Asked, Callers, Duties, Leadership, Work};
 
 use crate::{App, Caller, Desk, Pieces};
 
 mod calls;
 mod front;
 
-use calls::Asker;
+use calls::Requester;
 pub use calls::{Answer, Call};
 pub use front::{Front, Fronted, FrontedAnswer, FrontedCall, Port};
 
@@ -47,14 +47,14 @@ impl<S> Replicated<S> {
 /// One node's copy of a replicated state machine, with the duties `D` that it has while it leads.
 pub struct Replica<S: StateMachine, D: Duties<S> = ()> {
     machine: synod_replica::Replica<S, D>,
-    callers: Callers<S, Asker>,
+    callers: Callers<S, Requester>,
     leadership: Leadership,
     members: Arc<Membership>,
     /// The tokens of requests that will be cancelled unless answered first, by call number.
-    impatient: BTreeMap<u64, Token>,
+    cancellations: BTreeMap<u64, Token>,
     /// Work that waits for the apply delay. A snapshot's bytes are kept with it, because a newer
     /// snapshot may delete its blob in the meantime.
-    behind: VecDeque<(Work<S, Asker>, Option<Pieces>)>,
+    delayed: VecDeque<(Work<S, Requester>, Option<Pieces>)>,
     /// The number of pieces of work that are done.
     performed: usize,
     lag: Duration,
@@ -66,14 +66,14 @@ pub struct Replica<S: StateMachine, D: Duties<S> = ()> {
 }
 
 /// The alarm tag for the next delayed work.
-const BEHIND: u64 = 0;
+const DELAYED: u64 = 0;
 /// The alarm tag for the duties. All other tags are numbers of calls to cancel.
 const DUTIES: u64 = u64::MAX;
 /// Maximum time to read old log entries. The constant below is the share of reads that fail.
 const READ_TIME: Duration = Duration::from_millis(20);
 const READ_FAILS_PPM: u32 = 30_000;
 /// Maximum delay before a caller cancels.
-const PATIENCE: Duration = Duration::from_millis(500);
+const MAX_CANCEL_DELAY: Duration = Duration::from_millis(500);
 
 /// The engine types that a replica requires of its log.
 pub trait Log:
@@ -105,7 +105,7 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
         self.machine.applied()
     }
 
-    /// Its role in its group.
+    /// This node's role in its group.
     pub fn role(&self) -> Role {
         self.leadership.role
     }
@@ -125,30 +125,30 @@ where
         Self::new(config)
     }
 
-    fn event(&mut self, desk: &mut Desk<'_, E, Self>, event: Event) {
-        self.on_event(desk, event);
-        self.attend(desk);
+    fn event(&mut self, context: &mut Desk<'_, E, Self>, event: Event) {
+        self.on_event(context, event);
+        self.attend(context);
     }
 
-    fn task(&mut self, desk: &mut Desk<'_, E, Self>, id: TaskId, task: Task) {
-        self.on_task(desk, id, task);
+    fn task(&mut self, context: &mut Desk<'_, E, Self>, id: TaskId, task: Task) {
+        self.on_task(context, id, task);
     }
 
     fn abort(&mut self, _: &mut Desk<'_, E, Self>, id: TaskId) {
         self.on_abort(id);
     }
 
-    fn written(&mut self, desk: &mut Desk<'_, E, Self>, blob: Blob) {
-        self.on_written(desk, blob);
+    fn written(&mut self, context: &mut Desk<'_, E, Self>, blob: Blob) {
+        self.on_written(context, blob);
     }
 
-    fn call(&mut self, desk: &mut Desk<'_, E, Self>, caller: Caller, call: Self::Call) {
-        self.on_call(desk, caller, call);
+    fn call(&mut self, context: &mut Desk<'_, E, Self>, caller: Caller, call: Self::Call) {
+        self.on_call(context, caller, call);
     }
 
-    fn alarm(&mut self, desk: &mut Desk<'_, E, Self>, tag: u64) {
-        self.on_alarm(desk, tag);
-        self.attend(desk);
+    fn alarm(&mut self, context: &mut Desk<'_, E, Self>, tag: u64) {
+        self.on_alarm(context, tag);
+        self.attend(context);
     }
 
     fn leads(&self) -> bool {
@@ -164,8 +164,8 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
             callers: Callers::default(),
             leadership: Leadership::default(),
             members: Arc::default(),
-            impatient: BTreeMap::new(),
-            behind: VecDeque::new(),
+            cancellations: BTreeMap::new(),
+            delayed: VecDeque::new(),
             performed: 0,
             lag: config.lag,
             cancel_ppm: config.cancel_ppm,
@@ -174,54 +174,60 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn on_event<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>, event: Event) {
-        match self.callers.hear(event) {
-            Ok(Heard::Work(Work::Install(snapshot))) => match desk.blob(snapshot.blob).cloned() {
-                Some(pieces) => self.in_turn(desk, Work::Install(snapshot), Some(pieces)),
+    fn on_event<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>, event: Event) {
+        match self.callers.handle_event(event) {
+            Ok(Action::Work(Work::Install(snapshot))) => match context.blob(snapshot.blob).cloned()
+            {
+                Some(pieces) => self.schedule(context, Work::Install(snapshot), Some(pieces)),
                 None => {
-                    let detail = format!("{}: {snapshot} in {}", desk.node(), snapshot.blob);
-                    desk.violated("the bytes of a snapshot are durable before it is", detail);
+                    let detail = format!("{}: {snapshot} in {}", context.node(), snapshot.blob);
+                    context.violated("the bytes of a snapshot are durable before it is", detail);
                 }
             },
-            Ok(Heard::Work(work)) => self.in_turn(desk, work, None),
-            Ok(Heard::Answer(asker, answer)) => self.answer(desk, asker, answer),
-            Ok(Heard::Members(members)) => {
-                desk.contacts(members.iter().filter_map(|member| {
+            Ok(Action::Work(work)) => self.schedule(context, work, None),
+            Ok(Action::Answer(requester, answer)) => self.answer(context, requester, answer),
+            Ok(Action::Members(members)) => {
+                context.contacts(members.iter().filter_map(|member| {
                     Some((member.node, member.contact.as_ref()?.incarnation))
                 }));
                 self.members = members;
             }
-            Ok(Heard::Leadership(leadership)) => {
+            Ok(Action::Leadership(leadership)) => {
                 self.leadership = leadership;
                 if D::EXIST {
-                    self.in_turn(desk, Work::Lead(leadership.reign()), None);
+                    self.schedule(context, Work::Lead(leadership.leading_epoch()), None);
                 }
             }
-            Ok(Heard::Nothing) => {}
-            Err(violation) => broken(desk, violation),
+            Ok(Action::Nothing) => {}
+            Err(violation) => broken(context, violation),
         }
     }
 
-    fn on_task<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>, id: TaskId, task: Task) {
+    fn on_task<E: Log>(
+        &mut self,
+        context: &mut Desk<'_, E, impl Host<E, S>>,
+        id: TaskId,
+        task: Task,
+    ) {
         match task {
-            Task::Snapshot if self.applied() == Index::ZERO || desk.disk_is_full() => {
-                desk.submit(Input::TaskDone { id, output: Output::SnapshotFailed });
+            Task::Snapshot if self.applied() == Index::ZERO || context.disk_is_full() => {
+                context.submit(Input::TaskDone { id, output: Output::SnapshotFailed });
             }
             Task::Snapshot => {
                 let frozen = self.state().freeze();
-                let blob = desk.write_blob(S::chunks(&frozen));
+                let blob = context.write_blob(S::chunks(&frozen));
                 self.writing = Some((id, self.applied(), blob));
             }
             Task::ReadLog { first, last } => {
-                let fails = desk.dice().chance(READ_FAILS_PPM);
-                let read = desk.records(first, last).filter(|_| !fails);
+                let fails = context.dice().chance(READ_FAILS_PPM);
+                let read = context.records(first, last).filter(|_| !fails);
                 let output = read.map_or(Output::LogFailed, |records| {
                     Output::Log(records.iter().filter_map(LogRecord::entries).cloned().collect())
                 });
                 let failed = output == Output::LogFailed;
-                desk.reached(if failed { "old log not read" } else { "old log read" });
-                let after = desk.dice().duration(Duration::ZERO, READ_TIME);
-                desk.submit_after(after, Input::TaskDone { id, output });
+                context.reached(if failed { "old log not read" } else { "old log read" });
+                let after = context.dice().duration(Duration::ZERO, READ_TIME);
+                context.submit_after(after, Input::TaskDone { id, output });
             }
         }
     }
@@ -230,116 +236,119 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         self.writing.take_if(|(writing, ..)| *writing == id);
     }
 
-    fn on_written<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>, blob: Blob) {
+    fn on_written<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>, blob: Blob) {
         if let Some((id, index, blob)) = self.writing.take_if(|(.., writing)| *writing == blob) {
-            desk.reached("snapshot taken");
-            desk.submit(Input::TaskDone { id, output: Output::Snapshot { index, blob } });
+            context.reached("snapshot taken");
+            context.submit(Input::TaskDone { id, output: Output::Snapshot { index, blob } });
         }
     }
 
     fn on_call<E: Log>(
         &mut self,
-        desk: &mut Desk<'_, E, impl Host<E, S>>,
+        context: &mut Desk<'_, E, impl Host<E, S>>,
         caller: Caller,
         call: Call<S::Query>,
     ) {
         let (asked, transfers) = match call {
-            Call::Write(_) if desk.disk_is_full() => {
-                desk.reached("write refused by a full disk");
-                let refusal = Refusal::DiskFull { node: desk.node(), reserve_bytes: 0 };
-                return desk.answer(caller, Answer::Written(Outcome::Refused(refusal)).into());
+            Call::Write(_) if context.disk_is_full() => {
+                context.reached("write refused by a full disk");
+                let refusal = Refusal::DiskFull { node: context.node(), reserve_bytes: 0 };
+                return context.answer(caller, Answer::Written(Outcome::Refused(refusal)).into());
             }
             Call::Write(command) => (Asked::Write(command), false),
             Call::Read(query) => (Asked::Read(query), false),
-            Call::Change(wishes) => (Asked::Change(wishes), false),
+            Call::Change(changes) => (Asked::Change(changes), false),
             Call::Transfer(to) => (Asked::Transfer(to), true),
             Call::Stale(query) => {
-                let (life, applied) = (desk.life(), self.applied());
+                let (life, applied) = (context.life(), self.applied());
                 let answer = self.state().read(&query);
-                return desk.answer(caller, Answer::Stale { life, applied, answer }.into());
+                return context.answer(caller, Answer::Stale { life, applied, answer }.into());
             }
             Call::Ask => {
                 let Leadership { role, leader, epoch } = self.leadership;
                 let members = self.members.clone();
-                return desk.answer(caller, Answer::Told { role, leader, epoch, members }.into());
+                return context
+                    .answer(caller, Answer::Told { role, leader, epoch, members }.into());
             }
         };
         let (token, request) =
-            self.callers.ask(asked, Asker { caller, since: desk.now(), transfers });
-        desk.request(token, request);
-        if desk.dice().chance(self.cancel_ppm) {
-            let after = desk.dice().duration(Duration::ZERO, PATIENCE);
-            self.impatient.insert(caller.call, token);
-            desk.alarm(after, caller.call);
+            self.callers.ask(asked, Requester { caller, since: context.now(), transfers });
+        context.request(token, request);
+        if context.dice().chance(self.cancel_ppm) {
+            let after = context.dice().duration(Duration::ZERO, MAX_CANCEL_DELAY);
+            self.cancellations.insert(caller.call, token);
+            context.alarm(after, caller.call);
         }
     }
 
-    fn on_alarm<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>, tag: u64) {
+    fn on_alarm<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>, tag: u64) {
         match tag {
-            BEHIND => {
-                if let Some((work, pieces)) = self.behind.pop_front() {
-                    self.perform(desk, work, pieces);
+            DELAYED => {
+                if let Some((work, pieces)) = self.delayed.pop_front() {
+                    self.perform(context, work, pieces);
                 }
-                if !self.behind.is_empty() {
-                    self.catch_up_later(desk);
+                if !self.delayed.is_empty() {
+                    self.schedule_delayed(context);
                 }
             }
             DUTIES => self.attended = None,
             call => {
-                if let Some(token) = self.impatient.remove(&call) {
-                    desk.submit(Input::Cancel(token));
+                if let Some(token) = self.cancellations.remove(&call) {
+                    context.submit(Input::Cancel(token));
                 }
             }
         }
     }
 
-    fn catch_up_later<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>) {
-        let after = desk.dice().duration(Duration::ZERO, self.lag);
-        desk.alarm(after, BEHIND);
+    fn schedule_delayed<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>) {
+        let after = context.dice().duration(Duration::ZERO, self.lag);
+        context.alarm(after, DELAYED);
     }
 
     /// Performs work now, or queues it behind earlier work if there is an apply delay.
-    fn in_turn<E: Log>(
+    fn schedule<E: Log>(
         &mut self,
-        desk: &mut Desk<'_, E, impl Host<E, S>>,
-        work: Work<S, Asker>,
+        context: &mut Desk<'_, E, impl Host<E, S>>,
+        work: Work<S, Requester>,
         pieces: Option<Pieces>,
     ) {
         if self.lag.is_zero() {
-            return self.perform(desk, work, pieces);
+            return self.perform(context, work, pieces);
         }
-        self.behind.push_back((work, pieces));
-        if self.behind.len() == 1 {
-            self.catch_up_later(desk);
+        self.delayed.push_back((work, pieces));
+        if self.delayed.len() == 1 {
+            self.schedule_delayed(context);
         }
     }
 
     fn perform<E: Log>(
         &mut self,
-        desk: &mut Desk<'_, E, impl Host<E, S>>,
-        work: Work<S, Asker>,
+        context: &mut Desk<'_, E, impl Host<E, S>>,
+        work: Work<S, Requester>,
         pieces: Option<Pieces>,
     ) {
         self.performed += 1;
-        self.machine.set_time(Instant::START + desk.now());
+        self.machine.set_time(Instant::START + context.now());
         let done = match work {
             Work::Commit { batch, own } => {
                 let mut answers = Vec::with_capacity(own.len());
-                let done = self.machine.commit(&batch, own, |asker, it| answers.push((asker, it)));
-                for (asker, answer) in answers {
+                let done = self
+                    .machine
+                    .commit(&batch, own, |requester, ended| answers.push((requester, ended)));
+                for (requester, answer) in answers {
                     if self.role() != Role::Leader && matches!(answer, Ended::Written(_)) {
-                        desk.reached("forwarded write committed");
+                        context.reached("forwarded write committed");
                     }
-                    self.answer(desk, asker, answer);
+                    self.answer(context, requester, answer);
                 }
-                done.map(|()| desk.submit(Input::Applied(self.applied().0)))
+                done.map(|()| context.submit(Input::Applied(self.applied().0)))
             }
             Work::Read { index, reads } => {
                 let done = self.machine.reaches(index);
-                for (query, asker) in reads {
-                    self.reach_reader(desk, asker.since);
+                for (query, requester) in reads {
+                    self.reach_reader(context, requester.since);
                     let answer = self.machine.read(&query);
-                    self.answer(desk, asker, Ended::Read(Outcome::Done(answer)));
+                    self.answer(context, requester, Ended::Read(Outcome::Done(answer)));
                 }
                 done
             }
@@ -352,8 +361,8 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
                 });
                 let done = restored.and_then(|state| self.machine.install(snapshot, state));
                 done.map(|()| {
-                    desk.reached("snapshot installed");
-                    desk.submit(Input::Applied(self.applied().0));
+                    context.reached("snapshot installed");
+                    context.submit(Input::Applied(self.applied().0));
                 })
             }
             Work::Lead(epoch) => {
@@ -361,70 +370,70 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
                 Ok(())
             }
         };
-        done.unwrap_or_else(|violation| broken(desk, violation));
+        done.unwrap_or_else(|violation| broken(context, violation));
     }
 
     /// Runs the due work of the leader duties.
-    fn attend<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>) {
-        let now = Instant::START + desk.now();
+    fn attend<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>) {
+        let now = Instant::START + context.now();
         let mut commands = Vec::new();
         let next = self.machine.attend(now, |command| commands.push(command));
-        commands.into_iter().for_each(|command| self.propose(desk, command));
-        self.attend_at(desk, next);
+        commands.into_iter().for_each(|command| self.propose(context, command));
+        self.attend_at(context, next);
     }
 
     /// Passes a proposal of the duties to the log.
-    fn propose<E: Log>(&mut self, desk: &mut Desk<'_, E, impl Host<E, S>>, command: Bytes) {
-        if D::USES_DISK_RESERVE || !desk.disk_is_full() {
+    fn propose<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>, command: Bytes) {
+        if D::USES_DISK_RESERVE || !context.disk_is_full() {
             let (token, request) = self.callers.propose(command);
-            desk.request(token, request);
+            context.request(token, request);
         }
     }
 
     /// Sets an alarm for the duties at `next`, unless an earlier one is set.
     fn attend_at<E: Log>(
         &mut self,
-        desk: &mut Desk<'_, E, impl Host<E, S>>,
+        context: &mut Desk<'_, E, impl Host<E, S>>,
         next: Option<Instant>,
     ) {
         if let Some(next) = next
             && self.attended.is_none_or(|at| next < at)
         {
             self.attended = Some(next);
-            desk.alarm(next.since(Instant::START + desk.now()), DUTIES);
+            context.alarm(next.since(Instant::START + context.now()), DUTIES);
         }
     }
 
     fn answer<E: Log>(
         &mut self,
-        desk: &mut Desk<'_, E, impl Host<E, S>>,
-        asker: Asker,
+        context: &mut Desk<'_, E, impl Host<E, S>>,
+        requester: Requester,
         answer: Ended<S>,
     ) {
-        self.impatient.remove(&asker.caller.call);
-        desk.answer(asker.caller, asker.hears(answer).into());
+        self.cancellations.remove(&requester.caller.call);
+        context.answer(requester.caller, requester.convert(answer).into());
     }
 
     /// Counts coverage points for a read that arrived at `asked`. A leader of several voters that
     /// answers in the same instant must have used a lease.
-    fn reach_reader<E: Log>(&self, desk: &mut Desk<'_, E, impl Host<E, S>>, asked: Duration) {
-        let seat = self.members.member(desk.node()).map(|member| member.seat);
+    fn reach_reader<E: Log>(&self, context: &mut Desk<'_, E, impl Host<E, S>>, asked: Duration) {
+        let seat = self.members.member(context.node()).map(|member| member.seat);
         match (self.role(), seat) {
-            (Role::Leader, _) if asked < desk.now() => {}
+            (Role::Leader, _) if asked < context.now() => {}
             (Role::Leader, _) => {
                 if self.members.quorum().incoming().len() > 1 {
-                    desk.reached("read answered by lease");
+                    context.reached("read answered by lease");
                 }
             }
-            (_, Some(Seat::Learner)) => desk.reached("read answered by a learner"),
-            (_, _) => desk.reached("read answered by a follower"),
+            (_, Some(Seat::Learner)) => context.reached("read answered by a learner"),
+            (_, _) => context.reached("read answered by a follower"),
         }
     }
 }
 
 /// Ends the run because the log broke a guarantee to its user.
-fn broken<E: Log>(desk: &mut Desk<'_, E, impl App<E>>, violation: Violation) {
+fn broken<E: Log>(context: &mut Desk<'_, E, impl App<E>>, violation: Violation) {
     let Violation { invariant, detail } = violation;
-    let detail = format!("{}: {detail}", desk.node());
-    desk.violated(invariant, detail);
+    let detail = format!("{}: {detail}", context.node());
+    context.violated(invariant, detail);
 }

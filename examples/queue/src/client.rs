@@ -1,4 +1,4 @@
-//! How to call the queue, from whatever program over whatever protocol.
+//! The rules for clients of the queue, independent of the transport.
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -7,8 +7,8 @@ use synod_engine::Instant;
 
 use crate::{Done, Offer, Push, Take};
 
-/// Numbers the requests of one client, which makes one after the other. One that was not answered is sent again as it
-/// is, to any node.
+/// Numbers the requests of one client, which sends one at a time. An unanswered request is sent
+/// again unchanged, to any node.
 #[derive(Clone, Debug)]
 pub struct Client {
     id: u64,
@@ -16,7 +16,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of this name, which nobody had before: a number drawn at random.
+    /// Creates a client. The id must be unique, so choose it at random.
     #[must_use]
     pub fn new(id: u64) -> Self {
         Self { id, number: 0 }
@@ -27,26 +27,26 @@ impl Client {
         (Some(self.id), self.number)
     }
 
-    /// To add a task.
+    /// Builds a request that adds a task.
     pub fn push(&mut self, work: impl Into<Arc<str>>) -> Push {
         let (client, number) = self.next();
         Push { client, number, work: work.into() }
     }
 
-    /// To get a task.
+    /// Builds a request for a task.
     pub fn take(&mut self, silence: Duration) -> Take {
         let (client, number) = self.next();
         Take { client, number, silence_ms: silence.as_millis() as u64 }
     }
 
-    /// To say that a task is done.
+    /// Builds a request that reports a task as done.
     pub fn done(&mut self, attempt: u64) -> Done {
         let (client, number) = self.next();
         Done { client, number, attempt }
     }
 }
 
-/// A task in a worker's hands, and how long it may rely on that.
+/// A worker's lease on a task.
 #[derive(Clone, Debug)]
 pub struct Hold {
     /// The task.
@@ -55,19 +55,19 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// The answer to a take that was first sent at `asked`.
+    /// Starts the lease for an offer whose request was first sent at `asked`.
     #[must_use]
     pub fn new(offer: Offer, asked: Instant) -> Self {
         let until = asked + Duration::from_millis(offer.silence_ms);
         Self { offer, until }
     }
 
-    /// The worker was told to go on, as it had asked at `asked`.
+    /// Extends the lease after a report sent at `asked` was answered with [`GoOn`](crate::Answer::GoOn).
     pub fn go_on(&mut self, asked: Instant) {
         self.until = self.until.max(asked + Duration::from_millis(self.offer.silence_ms));
     }
 
-    /// When the worker must stop, unless it is told to go on. It asks three times as often.
+    /// The time at which the worker must stop. A worker should report three times per lease.
     #[must_use]
     pub fn until(&self) -> Instant {
         self.until

@@ -1,4 +1,4 @@
-//! The duties of the leader: it gives up workers who are silent for too long.
+//! The leader's duties: expire the attempts of workers that are silent for too long.
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -9,17 +9,17 @@ use synod_replica::{Duties, Orders};
 
 use crate::{Answer, Command, Offer, Query, Queue, Response};
 
-/// How long an expiry has to be applied before it is proposed again.
-const AGAIN: Duration = Duration::from_secs(1);
+/// Interval at which an expiry is proposed again until it is applied.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Listens to the workers; each attempt has a timer.
+/// Watches the workers, with one timer per attempt.
 #[derive(Default)]
 pub struct Watch {
-    /// Given up, though the log may not say so yet: they must not be told to go on.
+    /// Attempts whose expiry was proposed. Their leases must not be extended any more.
     silent: BTreeSet<u64>,
 }
 
-fn listen(offer: &Offer, orders: &mut Orders<u64>) {
+fn restart_timer(offer: &Offer, orders: &mut Orders<u64>) {
     orders.set_timer(offer.attempt, Duration::from_millis(offer.silence_ms));
 }
 
@@ -31,11 +31,11 @@ impl Duties<Queue> for Watch {
     }
 
     fn has_begun(queue: &Queue, epoch: Epoch) -> bool {
-        queue.reign() == epoch
+        queue.duties_epoch() == epoch
     }
 
     fn start(queue: &Queue, orders: &mut Orders<u64>) -> Self {
-        queue.offers().for_each(|offer| listen(offer, orders));
+        queue.offers().for_each(|offer| restart_timer(offer, orders));
         Self::default()
     }
 
@@ -43,7 +43,7 @@ impl Duties<Queue> for Watch {
         if let Response::Offered(offer) = response
             && !self.silent.contains(&offer.attempt)
         {
-            listen(offer, orders);
+            restart_timer(offer, orders);
         }
     }
 
@@ -54,13 +54,13 @@ impl Duties<Queue> for Watch {
         }
         self.silent.insert(attempt);
         orders.propose(Command::Expire(orders.epoch(), attempt).encode());
-        orders.set_timer(attempt, AGAIN);
+        orders.set_timer(attempt, RETRY_INTERVAL);
     }
 
     fn asked(&mut self, queue: &Queue, query: &Query, orders: &mut Orders<u64>) -> Option<Answer> {
         let Query::Working(attempt) = query else { return None };
         let held = queue.offer(*attempt).filter(|_| !self.silent.contains(attempt));
-        held.inspect(|offer| listen(offer, orders));
+        held.inspect(|offer| restart_timer(offer, orders));
         Some(if held.is_some() { Answer::GoOn } else { Answer::Stop })
     }
 }

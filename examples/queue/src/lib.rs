@@ -1,21 +1,21 @@
-//! A replicated work queue: [push](Push) a task, [take](Take) one, say that it is [done](Done). A task whose worker is
+//! A replicated work queue: [push](Push) a task, [take](Take) one, report it as [done](Done). A task whose worker is
 //! silent for too long is offered again. It is also the example of how a service is written for synod; the guide is
 //! `docs/guide/adding-a-service.md`.
 //!
 //! | part | what it is |
 //! |---|---|
-//! | `message` | what clients say and hear: plain data, as JSON or as bytes |
-//! | [`Queue`] | the state machine: what must not be lost |
-//! | [`Watch`] | the duties of the leader: it gives silent workers up |
-//! | [`Client`], [`Hold`] | how to call it: numbers for requests, and when a worker must stop |
-//! | [`Model`] | one task, as it would be if everything happened one after the other |
+//! | `message` | requests and responses: plain data, as JSON or as bytes |
+//! | [`Queue`] | the state machine: the replicated state |
+//! | [`Watch`] | the leader's duties: they expire the attempts of silent workers |
+//! | [`Client`], [`Hold`] | the client side: request numbers and leases |
+//! | [`Model`] | the sequential specification of one task |
 //!
-//! Promises:
+//! Guarantees:
 //!
 //! 1. A task that was pushed is offered until a worker has done it, and never after that.
 //! 2. A request that is repeated under its number is done once.
-//! 3. Nobody else is offered the task of a worker who was answered less than `silence_ms` ago, counted from when it
-//!    asked.
+//! 3. After a worker gets an offer or an extension, no other worker is offered its task for
+//!    `silence_ms`, counted from when it sent the request.
 
 #![no_std]
 

@@ -1,4 +1,4 @@
-//! What clients, the queue and its duties say to each other.
+//! The messages between clients, the queue and its duties.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,13 +10,13 @@ use synod_consensus::Epoch;
 /// Adds a task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Push {
-    /// Who asks: a number drawn at random. `None` if it will not repeat the request.
+    /// The client's random id. `None` if the client never repeats a request.
     #[serde(default)]
     pub client: Option<u64>,
-    /// Which of the client's requests this is. One that is repeated keeps its number.
+    /// The request's sequence number. A repeated request keeps its number.
     #[serde(default)]
     pub number: u64,
-    /// What is to be done.
+    /// The description of the task.
     pub work: Arc<str>,
 }
 
@@ -29,11 +29,11 @@ pub struct Take {
     /// As in [`Push`].
     #[serde(default)]
     pub number: u64,
-    /// How long the worker may be silent before the task is offered to another.
+    /// Time without a report after which the task is offered to another worker.
     pub silence_ms: u64,
 }
 
-/// Says that a task is done.
+/// Reports that a task is done.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Done {
     /// As in [`Push`].
@@ -42,83 +42,83 @@ pub struct Done {
     /// As in [`Push`].
     #[serde(default)]
     pub number: u64,
-    /// By which attempt.
+    /// The attempt that finished the task.
     pub attempt: u64,
 }
 
-/// What the log carries.
+/// An entry of the log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
-    /// Of a client.
+    /// A client adds a task.
     Push(Push),
-    /// Of a worker.
+    /// A worker asks for a task.
     Take(Take),
-    /// Of a worker.
+    /// A worker has finished a task.
     Done(Done),
     /// The duties of this epoch begin.
     Begin(Epoch),
-    /// The duties of this epoch have given the worker of this attempt up.
+    /// The duties of this epoch end this attempt, because its worker is silent.
     Expire(Epoch, u64),
 }
 
-/// What a command comes to.
+/// The result of a command.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Response {
     /// The task is in the queue, under this number.
     Pushed(u64),
-    /// This is to be done.
+    /// The worker got this task.
     Offered(Offer),
-    /// Nothing is to be done; ask again.
+    /// No task is waiting; ask again later.
     Empty,
     /// The task is done.
     Done,
-    /// This attempt is over, or never was: whatever the worker did does not count.
+    /// The attempt has expired or is unknown. The worker's result does not count.
     Over,
     /// There are too many tasks; nothing changed.
     Full,
-    /// The client has asked for something else since; nothing changed.
+    /// The client has already sent a later request; nothing changed.
     Late,
-    /// Of duties: done, or void.
+    /// A command of the duties was applied or ignored, or the command was invalid.
     Noted,
 }
 
-/// A task in the hands of a worker.
+/// A task that is assigned to a worker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Offer {
-    /// Its number: the order in which tasks came.
+    /// The task's number, in order of arrival.
     pub task: u64,
-    /// Unique among all offers.
+    /// The attempt's number, unique among all offers.
     pub attempt: u64,
-    /// What is to be done.
+    /// The description of the task.
     pub work: Arc<str>,
-    /// How long the worker may be silent.
+    /// Time without a report after which the attempt expires.
     pub silence_ms: u64,
 }
 
-/// What changes nothing in the log.
+/// A request that writes nothing to the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Query {
-    /// The worker of this attempt is at work.
+    /// Reports that the worker of this attempt is still working.
     Working(u64),
-    /// How much there is to do?
+    /// Asks for the number of tasks.
     Size,
 }
 
-/// What is answered.
+/// The result of a query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Answer {
-    /// Go on: the task is yours for `silence_ms`, counted from when you asked.
+    /// The worker keeps the task for `silence_ms`, counted from when it sent the report.
     GoOn,
-    /// Stop: another may have the task.
+    /// The worker must stop, because another may have the task.
     Stop,
-    /// Only the leader knows.
+    /// Only the leader can answer this query.
     AskLeader,
-    /// Tasks that wait, and tasks that are worked at.
+    /// The numbers of waiting and of assigned tasks.
     Size(u64, u64),
 }
 
 impl Command {
-    /// As the log carries it.
+    /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();

@@ -1,38 +1,38 @@
-//! One task as it would be if everything happened one after the other: what histories are judged by.
+//! The sequential specification of one task, against which histories are checked.
 
 use serde::{Deserialize, Serialize};
 
-/// What is known of a task.
+/// The state of one task.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Model {
     is_pushed: bool,
     is_done: bool,
-    /// The last that was offered.
+    /// The last attempt that was offered.
     attempt: u64,
-    /// Whether that is over without having done it.
+    /// Whether that attempt has expired.
     is_over: bool,
 }
 
-/// What happened to it.
+/// An observed event of a task.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
-    /// It was pushed.
+    /// The task was pushed.
     Pushed,
-    /// It was offered, as this attempt.
+    /// The task was offered as this attempt.
     Offered(u64),
-    /// It was this attempt's, which has perhaps done it.
+    /// The task belonged to this attempt, which may have finished it.
     Held(u64),
-    /// This attempt has done it.
+    /// This attempt finished the task.
     Done(u64),
-    /// This attempt was told that it is over.
+    /// This attempt was reported as expired.
     Over(u64),
-    /// Nothing was left of it.
+    /// The task was not in the queue.
     Gone,
 }
 
 impl Model {
-    /// The task after this; `None` if a correct queue would not do that.
+    /// The state after `step`; `None` if a correct queue cannot take that step.
     #[must_use]
     pub fn after(&self, step: Step) -> Option<Self> {
         let after = self.clone();

@@ -1,4 +1,4 @@
-//! The state machine: what must not be lost.
+//! The state machine: the replicated state of the queue.
 
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -11,33 +11,33 @@ use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 
 use crate::{Answer, Command, Done, Offer, Push, Query, Response, Take};
 
-/// So many tasks may wait or be worked at.
+/// Maximum number of waiting and assigned tasks.
 pub const MAX_TASKS: usize = 1_000_000;
-/// Of so many clients it is known what they asked last. Who comes then takes the place of the one that was silent
-/// for the longest time; a request that this one repeats is done again.
+/// Maximum number of clients whose last request is remembered. Beyond it, the longest-idle client
+/// is evicted, and a request that it repeats is applied again.
 pub const MAX_CLIENTS: usize = 10_000;
 
-/// The queue. Its maps share what they have in common with their copies, so that one takes no time.
+/// The queue. Its maps are persistent, so a clone takes constant time.
 #[derive(Clone, Default)]
 pub struct Queue {
     counters: Counters,
     waiting: OrdMap<u64, Arc<str>>,
-    /// By attempt.
+    /// The assigned tasks, by attempt.
     taken: OrdMap<u64, Offer>,
     clients: OrdMap<u64, Last>,
-    /// The clients by when they asked last: a search among all would hold up everybody for each new one.
+    /// The clients by the index of their last request, so that eviction needs no scan.
     by_age: OrdSet<(Index, u64)>,
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 struct Counters {
-    /// Whose duties are obeyed.
-    reign: Epoch,
+    /// The epoch of the newest begin command. Commands of other epochs are ignored.
+    duties_epoch: Epoch,
     tasks: u64,
     attempts: u64,
 }
 
-/// What a client asked last, and when.
+/// A client's last request, with its response and log index.
 #[derive(Clone, Serialize, Deserialize)]
 struct Last {
     number: u64,
@@ -46,46 +46,54 @@ struct Last {
 }
 
 impl Queue {
-    /// The epoch of the duties that it obeys.
+    /// The epoch of the duties whose commands are accepted.
     #[must_use]
-    pub fn reign(&self) -> Epoch {
-        self.counters.reign
+    pub fn duties_epoch(&self) -> Epoch {
+        self.counters.duties_epoch
     }
 
-    /// How many tasks wait for a worker.
+    /// The former name of [`duties_epoch`](Self::duties_epoch).
+    #[deprecated(note = "renamed to `duties_epoch`")]
+    #[must_use]
+    pub fn reign(&self) -> Epoch {
+        self.duties_epoch()
+    }
+
+    /// The number of tasks that wait for a worker.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// How many tasks workers have.
+    /// The number of assigned tasks.
     #[must_use]
     pub fn taken(&self) -> usize {
         self.taken.len()
     }
 
-    /// What workers have.
+    /// The assigned tasks.
     pub fn offers(&self) -> impl Iterator<Item = &Offer> {
         self.taken.values()
     }
 
-    /// What the worker of this attempt has, unless it is over.
+    /// The task of this attempt, unless the attempt has ended.
     #[must_use]
     pub fn offer(&self, attempt: u64) -> Option<&Offer> {
         self.taken.get(&attempt)
     }
 
-    /// Makes the queue of a backup that of a new cluster, whose attempts go on beyond `attempt`: a worker who got its
-    /// task after the backup must not end the work of another.
+    /// Prepares a restored queue for a new cluster, whose attempts are numbered above `attempt`. A
+    /// worker that got its task after the backup then cannot end another worker's attempt.
     pub fn resume_beyond(&mut self, attempt: u64) {
         self.counters.attempts = attempt.max(self.counters.attempts);
     }
 
-    /// Does what a client asks, unless it did so before: then the answer is the same, as long as it is true.
+    /// Applies a request once. A repeated request gets the stored response while that is still true.
     fn once(
         &mut self,
         index: Index,
-        (client, number): (Option<u64>, u64),
+        client: Option<u64>,
+        number: u64,
         act: impl FnOnce(&mut Self) -> Response,
     ) -> Response {
         let Some(client) = client else { return act(self) };
@@ -135,7 +143,7 @@ impl Queue {
     }
 
     fn expire(&mut self, epoch: Epoch, attempt: u64) {
-        if epoch == self.counters.reign
+        if epoch == self.counters.duties_epoch
             && let Some(offer) = self.taken.remove(&attempt)
         {
             self.waiting.insert(offer.task, offer.work);
@@ -152,19 +160,19 @@ impl StateMachine for Queue {
     fn apply(&mut self, index: Index, command: &[u8]) -> Response {
         match synod_codec::decode(command) {
             Ok(Command::Push(Push { client, number, work })) => {
-                self.once(index, (client, number), |queue| queue.push(work))
+                self.once(index, client, number, |queue| queue.push(work))
             }
             Ok(Command::Take(Take { client, number, silence_ms })) => {
-                self.once(index, (client, number), |queue| queue.take(silence_ms))
+                self.once(index, client, number, |queue| queue.take(silence_ms))
             }
             Ok(Command::Done(Done { client, number, attempt })) => {
-                self.once(index, (client, number), |queue| match queue.taken.remove(&attempt) {
+                self.once(index, client, number, |queue| match queue.taken.remove(&attempt) {
                     Some(_) => Response::Done,
                     None => Response::Over,
                 })
             }
             Ok(Command::Begin(epoch)) => {
-                self.counters.reign = epoch.max(self.counters.reign);
+                self.counters.duties_epoch = epoch.max(self.counters.duties_epoch);
                 Response::Noted
             }
             Ok(Command::Expire(epoch, attempt)) => {

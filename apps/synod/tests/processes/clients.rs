@@ -89,7 +89,7 @@ async fn a_leader_without_room_for_connections_is_said_to_be_full() {
     let _taken = take_places(&address, 3).await;
     until("it says that all places are taken", async || {
         let status = cluster.synod(&["status", "--json", "--cluster", &address]);
-        status.out.contains("which is its bound").then_some(())
+        status.out.contains("which is its limit").then_some(())
     })
     .await;
     until("the others say that it leads", async || {

@@ -166,7 +166,7 @@ async fn connections_beyond_the_bound_are_told_so() {
     first.put("k", "v").await.unwrap();
     let refused = cluster.synod(&["kv", "get", "k"]);
     assert_eq!(refused.code, Some(5), "{refused:?}");
-    assert!(refused.err.contains("2 connections, which is its bound"), "{refused:?}");
+    assert!(refused.err.contains("2 connections, which is its limit"), "{refused:?}");
     second.close().await;
     until("there is room again", async || {
         (cluster.synod(&["kv", "get", "k"]).code == Some(0)).then_some(())

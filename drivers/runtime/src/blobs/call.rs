@@ -14,7 +14,7 @@ use synod_engine::{GroupId, Incarnation, NodeId};
 
 use super::Transfer;
 use super::stream::Stream;
-use crate::acquaintances::Acquaintance;
+use crate::known_peers::PeerMatch;
 use crate::transport::contacts::Route;
 use crate::transport::handshake::{self, Failure, Purpose};
 use crate::transport::version::PeerVersion;
@@ -33,16 +33,16 @@ pub(super) fn reach(
     let outbox = net.peers.get(to).map(|peer| peer.outbox.clone());
     let has_called = matches!(net.contacts.route(to), Some(Route::Called(_)));
     let fetches = outbox
-        .filter(|outbox| has_called && outbox.version().is_some_and(PeerVersion::tells_contacts));
+        .filter(|outbox| has_called && outbox.version().is_some_and(PeerVersion::sends_contacts));
     let Some(outbox) = fetches else {
         return dial(net, transfer, to, Purpose::Blob, group).map(|(stream, _)| stream);
     };
     let fetched = transfer.is_fetched();
-    if !outbox.say(kind::FETCH, &()) {
+    if !outbox.push_control(kind::FETCH, &()) {
         return Err(io::Error::other("the link has ended"));
     }
-    let late = |_| io::Error::other("it was asked to fetch it, and did not call");
-    let (stream, buffer) = fetched.recv_timeout(patience(net)).map_err(late)?;
+    let late = |_| io::Error::other("the peer did not connect to fetch the blob");
+    let (stream, buffer) = fetched.recv_timeout(transfer_timeout(net)).map_err(late)?;
     let socket = stream.into_blocking()?;
     prepare(net, transfer, socket.socket())?;
     Ok(Stream::new(socket, buffer, group))
@@ -57,9 +57,9 @@ pub(super) fn dial(
     group: GroupId,
 ) -> io::Result<(Stream, Incarnation)> {
     let named = net.peers.get(to).map(|peer| peer.named.clone()).unwrap_or_default();
-    let mut trouble = io::Error::other("nobody knows where it is");
-    for place in net.contacts.places(to, &named) {
-        let addresses = net.resolver.find(&place).unwrap_or_else(|error| {
+    let mut trouble = io::Error::other("the peer has no known address");
+    for name in net.contacts.addresses(to, &named) {
+        let addresses = net.resolver.find(&name).unwrap_or_else(|error| {
             trouble = error;
             Vec::new()
         });
@@ -67,7 +67,7 @@ pub(super) fn dial(
             if net.stopped.load(Ordering::Relaxed) {
                 return Err(io::Error::other("the node stops"));
             }
-            match dial_at(net, transfer, (to, address), purpose, group) {
+            match dial_at(net, transfer, to, address, purpose, group) {
                 Ok(connected) => return Ok(connected),
                 Err(error) => trouble = io::Error::new(error.kind(), format!("{address}: {error}")),
             }
@@ -79,7 +79,8 @@ pub(super) fn dial(
 fn dial_at(
     net: &Net,
     transfer: &Transfer,
-    (to, address): (NodeId, SocketAddr),
+    to: NodeId,
+    address: SocketAddr,
     purpose: Purpose,
     group: GroupId,
 ) -> io::Result<(Stream, Incarnation)> {
@@ -89,28 +90,28 @@ fn dial_at(
     socket.socket().set_read_timeout(Some(net.handshake_timeout()))?;
     let mut stream = Stream::new(socket, BytesMut::new(), group);
     handshake::write_hello(net, to, purpose, VERSION, &mut stream.out);
-    stream.socket.send(&stream.out)?;
+    stream.framed.stream_mut().send(&stream.out)?;
     let welcome = handshake::answer(stream.next(handshake::MAX_BYTES)?, VERSION).map_err(failed)?;
     match net.recognise(to, welcome.incarnation)? {
-        Acquaintance::Known => {
+        PeerMatch::Known => {
             stream.out.clear();
             handshake::write(kind::READY, VERSION, &(), &mut stream.out);
-            stream.socket.send(&stream.out)?;
-            stream.socket.socket().set_read_timeout(Some(patience(net)))?;
+            stream.framed.stream_mut().send(&stream.out)?;
+            stream.framed.stream_mut().socket().set_read_timeout(Some(transfer_timeout(net)))?;
             Ok((stream, welcome.incarnation))
         }
-        Acquaintance::Replaced { .. } => Err(io::Error::other("the peer's directory was replaced")),
+        PeerMatch::Replaced { .. } => Err(io::Error::other("the peer's directory was replaced")),
     }
 }
 
 /// Sets the socket's timeouts. They must allow for the receiver's sync before it replies.
 pub(super) fn prepare(net: &Net, transfer: &Transfer, socket: &TcpStream) -> io::Result<()> {
     transfer.uses(socket)?;
-    tune(socket, patience(net))?;
-    socket.set_read_timeout(Some(patience(net)))?;
-    socket.set_write_timeout(Some(patience(net)))
+    tune(socket, transfer_timeout(net))?;
+    socket.set_read_timeout(Some(transfer_timeout(net)))?;
+    socket.set_write_timeout(Some(transfer_timeout(net)))
 }
 
-fn patience(net: &Net) -> Duration {
+fn transfer_timeout(net: &Net) -> Duration {
     Duration::from_millis(net.limits.bulk_timeout_ms.max(1))
 }

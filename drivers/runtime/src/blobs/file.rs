@@ -19,7 +19,6 @@ use synod_consensus::StateMachine;
 use synod_engine::Blob;
 
 use super::{Claim, SYNC_EVERY_BYTES, Store};
-use crate::directory;
 
 const MAGIC: &[u8; 8] = b"synodsnp";
 const VERSION: u32 = 1;
@@ -41,7 +40,7 @@ pub(crate) fn write_chunks<C: Iterator<Item = Bytes>>(
     chunks: impl FnOnce() -> C,
     stopped: &AtomicBool,
 ) -> io::Result<(Blob, Claim)> {
-    let id = directory::random_u64()?;
+    let id = synod_io::random::u64();
     let taken = || io::Error::other(format!("blob {id:016x} is there already"));
     let claim = store.part(id).ok_or_else(taken)?;
     // A state machine may panic while it is asked for its chunks.
@@ -257,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_eats_into_what_is_kept_for_the_log_fails_and_leaves_nothing() {
+    fn a_snapshot_that_needs_the_reserve_fails_and_leaves_no_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().to_owned();
         let used = move || -> io::Result<u64> {
@@ -284,11 +283,14 @@ mod tests {
         let path = claim.path();
         let good = std::fs::read(&path).unwrap();
         assert_eq!(good.len() as u64, blob.size_bytes);
-        for place in 0..good.len() {
+        for offset in 0..good.len() {
             let mut bad = good.clone();
-            bad[place] ^= 0x40;
+            bad[offset] ^= 0x40;
             std::fs::write(&path, &bad).unwrap();
-            assert!(read(&Lines(Vec::new()), &claim, blob).is_err(), "byte {place} went unnoticed");
+            assert!(
+                read(&Lines(Vec::new()), &claim, blob).is_err(),
+                "byte {offset} went unnoticed"
+            );
         }
         std::fs::write(&path, &good[..good.len() - 1]).unwrap();
         assert!(read(&Lines(Vec::new()), &claim, blob).is_err());

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blob_that_is_offered_again_while_it_is_on_its_way_out_stays() {
+    fn a_blob_that_is_offered_again_before_its_removal_stays() {
         let dir = tempfile::tempdir().unwrap();
         let (store, mut ledger) = (store(dir.path()), Ledger::default());
         ledger.learned(blob(&store, 1));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_core_knew_of_outlives_it() {
+    fn current_blobs_outlive_the_ledger() {
         let dir = tempfile::tempdir().unwrap();
         let (store, mut ledger) = (store(dir.path()), Ledger::default());
         ledger.learned(blob(&store, 1));
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_names_what_is_gone_is_refused() {
+    fn a_record_that_names_a_missing_blob_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let (store, mut ledger) = (store(dir.path()), Ledger::default());
         ledger.learned(blob(&store, 1));

@@ -15,7 +15,7 @@ use tracing::{debug, error, info};
 
 use super::stream::{CHUNK_BYTES, Stream};
 use super::{Claim, Direction, SYNC_EVERY_BYTES, Transfer, call};
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::inbox::Arrived;
 use crate::log::AnyMessage;
 use crate::transport::handshake::Purpose;
@@ -24,14 +24,15 @@ use crate::transport::{NO_GROUP, Net, kind};
 /// Serves an incoming blob connection on a new thread.
 pub(crate) fn accept(
     net: &Arc<Net>,
-    (from, life): (NodeId, Incarnation),
+    from: NodeId,
+    incarnation: Incarnation,
     stream: synod_tls::Stream,
     buffer: BytesMut,
 ) {
     begin(net, from, move |net, transfer| {
         let socket = stream.into_blocking()?;
         call::prepare(net, transfer, socket.socket())?;
-        Ok((Stream::new(socket, buffer, GroupId(NO_GROUP)), life))
+        Ok((Stream::new(socket, buffer, GroupId(NO_GROUP)), incarnation))
     });
 }
 
@@ -51,13 +52,13 @@ fn begin(
 ) {
     // Only one incoming transfer at a time: two senders of the same blob would write the same file.
     let Some(transfer) = net.transfers.begin(Direction::In, net.me) else {
-        debug!(%from, "not received: another blob is on its way");
+        debug!(%from, "blob not received: another transfer is running");
         return;
     };
     let net = net.clone();
     let serve = move |transfer: &Transfer| {
-        let (mut stream, life) = connect(&net, transfer)?;
-        serve(&net, (from, life), &mut stream)
+        let (mut stream, incarnation) = connect(&net, transfer)?;
+        serve(&net, from, incarnation, &mut stream)
     };
     let receive = move || match serve(&transfer) {
         Ok(blob) => info!(%from, %blob, "received"),
@@ -68,35 +69,41 @@ fn begin(
     }
 }
 
-fn serve(net: &Net, (from, life): (NodeId, Incarnation), stream: &mut Stream) -> io::Result<Blob> {
-    let received = receive(net, (from, life), stream);
+fn serve(
+    net: &Net,
+    from: NodeId,
+    incarnation: Incarnation,
+    stream: &mut Stream,
+) -> io::Result<Blob> {
+    let received = receive(net, from, incarnation, stream);
     match received {
-        Ok((place, blob, claim, message)) => {
+        Ok((slot, blob, claim, message)) => {
             net.inbox.put(|arrivals| {
                 let claim = Some(claim);
-                let arrived = Arrived { place, from, session: None, message, claim };
+                let arrived = Arrived { slot, from, session: None, message, claim };
                 arrivals.messages.push_back(arrived);
             });
             stream.send(kind::DONE, |_| {})?;
             Ok(blob)
         }
         Err(error) => {
-            let told = stream.send(kind::FAILED, |out| {
+            let sent = stream.send(kind::FAILED, |out| {
                 out.extend(error.to_string().bytes().take(256));
             });
             // If this fails, the sender sees a broken connection.
-            drop(told);
+            drop(sent);
             Err(error)
         }
     }
 }
 
 /// A received blob with its group and message.
-type Received = (Place, Blob, Claim, AnyMessage);
+type Received = (GroupSlot, Blob, Claim, AnyMessage);
 
 fn receive(
     net: &Net,
-    (from, life): (NodeId, Incarnation),
+    from: NodeId,
+    incarnation: Incarnation,
     stream: &mut Stream,
 ) -> io::Result<Received> {
     let offer = stream.next(net.limits.max_message_bytes)?;
@@ -105,11 +112,13 @@ fn receive(
     }
     stream.group = GroupId(offer.group);
     let unknown = || io::Error::other(format!("{} is not hosted here", GroupId(offer.group)));
-    let place = net.groups.place(GroupId(offer.group)).ok_or_else(unknown)?;
-    let message = net.decoders[place.0].message(&offer.payload).map_err(io::Error::other)?;
-    let first = net.acquaintances.first(from);
-    if message.counts && !net.admissions.counts(place, from, life, first) {
-        return Err(io::Error::other("the members of the group name another life of you"));
+    let slot = net.groups.slot(GroupId(offer.group)).ok_or_else(unknown)?;
+    let message = net.decoders[slot.0].message(&offer.payload).map_err(io::Error::other)?;
+    let first = net.known_peers.first(from);
+    if message.counts && !net.admissions.counts(slot, from, incarnation, first) {
+        return Err(io::Error::other(
+            "the group's membership names another incarnation of the sender",
+        ));
     }
     let blob = message.attachment.ok_or_else(|| io::Error::other("nothing is attached"))?;
     if blob.size_bytes > net.limits.max_blob_bytes {
@@ -121,12 +130,12 @@ fn receive(
     }
     if let Some(claim) = net.store.whole(blob.id) {
         if fs::metadata(claim.path())?.len() != blob.size_bytes {
-            return Err(io::Error::other("another blob has its name"));
+            return Err(io::Error::other("another blob has the same id"));
         }
         resume(stream, blob.size_bytes)?;
-        return Ok((place, blob, claim, message));
+        return Ok((slot, blob, claim, message));
     }
-    let busy = || io::Error::other("an earlier copy is not cleared away yet");
+    let busy = || io::Error::other("an earlier copy of the blob is still being removed");
     let claim = net.store.part(blob.id).ok_or_else(busy)?;
     let there = fs::metadata(claim.part_path()).map_or(0, |part| part.len());
     claim.has_room(blob.size_bytes.saturating_sub(there))?;
@@ -145,7 +154,7 @@ fn receive(
         claim.has_room(blob.size_bytes - part.size)?;
     }
     part.finish(blob)?;
-    Ok((place, blob, claim, message))
+    Ok((slot, blob, claim, message))
 }
 
 fn resume(stream: &mut Stream, offset: u64) -> io::Result<()> {
@@ -221,7 +230,7 @@ impl<F: Durable> Part<'_, F> {
     fn finish(mut self, blob: Blob) -> io::Result<()> {
         if (self.size, self.hash.finish()) != (blob.size_bytes, blob.checksum) {
             self.claim.discard()?;
-            return Err(io::Error::other("its bytes are not what they should be"));
+            return Err(io::Error::other("the blob's size or checksum is wrong"));
         }
         let synced = self.file.sync();
         self.keep_or_discard(synced)?;

@@ -29,17 +29,17 @@ pub(crate) fn send(
         return;
     }
     let Some(claim) = net.store.whole(blob.id) else {
-        debug!(%to, %blob, "not sent: it is no longer needed here");
+        debug!(%to, %blob, "blob not sent: it was removed");
         return;
     };
     let Some(transfer) = net.transfers.begin(Direction::Out, to) else {
-        debug!(%to, %blob, "not sent: another blob is on its way");
+        debug!(%to, %blob, "blob not sent: another transfer is running");
         return;
     };
     let mut encoded = Vec::new();
     write(&mut encoded);
     let net = net.clone();
-    let send = move || match stream(&net, &transfer, (group, to), &encoded, blob, &claim) {
+    let send = move || match stream(&net, &transfer, group, to, &encoded, blob, &claim) {
         Ok(()) => info!(%to, %blob, "sent"),
         Err(error) => info!(%to, %blob, "not sent: {error}"),
     };
@@ -51,7 +51,8 @@ pub(crate) fn send(
 fn stream(
     net: &Net,
     transfer: &Transfer,
-    (group, to): (GroupId, NodeId),
+    group: GroupId,
+    to: NodeId,
     message: &[u8],
     blob: Blob,
     claim: &Claim,
@@ -62,7 +63,7 @@ fn stream(
     let resume = expect(&mut stream, kind::RESUME)?;
     let offset: u64 = synod_codec::decode(&resume).map_err(io::Error::other)?;
     if offset > blob.size_bytes {
-        return Err(io::Error::other("the peer has more than there is"));
+        return Err(io::Error::other("the peer resumes beyond the end of the blob"));
     }
     file.seek(SeekFrom::Start(offset))?;
     let mut left = blob.size_bytes - offset;

@@ -12,16 +12,17 @@ use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use synod_io::file::{create_dir_durably, rename_durably};
+use synod_io::sync::lock;
 use tracing::{debug, warn};
 
-use crate::directory;
 use crate::disk::Room;
 
 /// Time for which an idle part is kept for resumption.
-const PART_PATIENCE: Duration = Duration::from_secs(600);
+const PART_RETENTION: Duration = Duration::from_secs(600);
 
 /// Maximum number of idle parts. The oldest are removed first.
 const MAX_IDLE_PARTS: usize = 4;
@@ -63,7 +64,7 @@ impl Store {
         room: Room,
         needed: impl Fn(u64) -> bool,
     ) -> io::Result<(Self, Vec<Claim>)> {
-        directory::make_durably(dir)?;
+        create_dir_durably(dir)?;
         let store = Self(Arc::new(Shared { dir: dir.to_owned(), room, blobs: Mutex::default() }));
         let mut claims = Vec::new();
         for entry in fs::read_dir(dir)? {
@@ -117,7 +118,7 @@ impl Store {
     /// Removes unclaimed files: complete blobs at once, and parts if they are too old, too many, or
     /// disk space is low. May block.
     pub(crate) fn sweep(&self, now: Instant, disk_low: bool) {
-        let going = self.condemn(now, disk_low);
+        let going = self.mark_for_removal(now, disk_low);
         for id in going {
             let removed = self.remove(id);
             let mut blobs = self.lock();
@@ -135,7 +136,7 @@ impl Store {
     }
 
     /// Marks the blobs to remove and returns their ids.
-    fn condemn(&self, now: Instant, disk_low: bool) -> Vec<u64> {
+    fn mark_for_removal(&self, now: Instant, disk_low: bool) -> Vec<u64> {
         let mut blobs = self.lock();
         let idle = |blob: &Blob| blob.claims == 0 && !blob.going;
         let parts = blobs.iter().filter(|(_, blob)| idle(blob) && !blob.whole);
@@ -144,7 +145,7 @@ impl Store {
         parts.sort_unstable();
         let surplus = parts.len().saturating_sub(MAX_IDLE_PARTS);
         let expired = |(number, (since, _)): &(usize, (Instant, u64))| {
-            disk_low || *number < surplus || now.saturating_duration_since(*since) >= PART_PATIENCE
+            disk_low || *number < surplus || now.saturating_duration_since(*since) >= PART_RETENTION
         };
         let parts = parts.into_iter().enumerate().filter(expired).map(|(_, (_, id))| id);
         let whole = blobs.iter().filter(|(_, blob)| idle(blob) && blob.whole).map(|(id, _)| *id);
@@ -177,7 +178,7 @@ impl Store {
 
     /// Never held during disk I/O, because the core takes this lock too.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Blob>> {
-        self.0.blobs.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.blobs)
     }
 }
 
@@ -212,7 +213,7 @@ impl Claim {
 
     /// Makes a part whole; its bytes are durable.
     pub(crate) fn finish(&self) -> io::Result<()> {
-        directory::rename_durably(&self.part_path(), &self.path())?;
+        rename_durably(&self.part_path(), &self.path())?;
         if let Some(blob) = self.store.lock().get_mut(&self.id) {
             blob.whole = true;
         }
@@ -300,13 +301,13 @@ mod tests {
     fn a_blob_that_is_being_removed_cannot_be_claimed_nor_written() {
         let (_dir, store) = store();
         drop(whole(&store, 1));
-        assert_eq!(store.condemn(Instant::now(), false), [1]);
+        assert_eq!(store.mark_for_removal(Instant::now(), false), [1]);
         assert!(store.whole(1).is_none() && store.part(1).is_none());
-        assert_eq!(store.condemn(Instant::now(), false), [], "it is removed once");
+        assert!(store.mark_for_removal(Instant::now(), false).is_empty(), "it is removed once");
     }
 
     #[test]
-    fn a_part_is_written_by_one_and_kept_for_a_while() {
+    fn a_part_has_one_writer_and_expires() {
         let (_dir, store) = store();
         let claim = store.part(1).unwrap();
         fs::write(claim.part_path(), "half").unwrap();
@@ -315,7 +316,7 @@ mod tests {
         drop(claim);
         store.sweep(Instant::now(), false);
         assert!(path.exists());
-        store.sweep(Instant::now() + PART_PATIENCE, false);
+        store.sweep(Instant::now() + PART_RETENTION, false);
         assert!(!path.exists());
     }
 

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{Shutdown, TcpStream};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
 use bytes::BytesMut;
 use synod_engine::NodeId;
+use synod_io::sync::{lock, wait};
 
 /// The direction of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -20,12 +21,12 @@ pub(crate) enum Direction {
 /// All transfers of a node.
 #[derive(Default)]
 pub(crate) struct Transfers {
-    under_way: Mutex<UnderWay>,
+    in_flight: Mutex<InFlight>,
     ended: Condvar,
 }
 
 #[derive(Default)]
-struct UnderWay {
+struct InFlight {
     closed: bool,
     /// The transfers, each with its connection once it is open.
     transfers: BTreeMap<(Direction, NodeId), Option<TcpStream>>,
@@ -47,11 +48,11 @@ impl Transfers {
     /// shutdown.
     pub(crate) fn begin(self: &Arc<Self>, direction: Direction, peer: NodeId) -> Option<Transfer> {
         let key = (direction, peer);
-        let mut under_way = self.lock();
-        if under_way.closed || under_way.transfers.contains_key(&key) {
+        let mut in_flight = self.lock();
+        if in_flight.closed || in_flight.transfers.contains_key(&key) {
             return None;
         }
-        under_way.transfers.insert(key, None);
+        in_flight.transfers.insert(key, None);
         Some(Transfer { transfers: self.clone(), key })
     }
 
@@ -65,20 +66,20 @@ impl Transfers {
 
     /// Aborts all transfers, forbids new ones, and waits until all are dropped.
     pub(crate) fn end(&self) {
-        let mut under_way = self.lock();
-        under_way.closed = true;
-        under_way.asked.clear();
-        for socket in under_way.transfers.values().flatten() {
+        let mut in_flight = self.lock();
+        in_flight.closed = true;
+        in_flight.asked.clear();
+        for socket in in_flight.transfers.values().flatten() {
             // The socket may be closed already.
             drop(socket.shutdown(Shutdown::Both));
         }
-        while !under_way.transfers.is_empty() {
-            under_way = self.ended.wait(under_way).unwrap_or_else(PoisonError::into_inner);
+        while !in_flight.transfers.is_empty() {
+            in_flight = wait(&self.ended, in_flight);
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, UnderWay> {
-        self.under_way.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, InFlight> {
+        lock(&self.in_flight)
     }
 }
 
@@ -87,9 +88,9 @@ impl Transfer {
     /// to fetch.
     pub(crate) fn is_fetched(&self) -> Receiver<Fetching> {
         let (waits, comes) = sync_channel(1);
-        let mut under_way = self.transfers.lock();
-        if !under_way.closed {
-            under_way.asked.insert(self.key.1, waits);
+        let mut in_flight = self.transfers.lock();
+        if !in_flight.closed {
+            in_flight.asked.insert(self.key.1, waits);
         }
         comes
     }
@@ -97,23 +98,23 @@ impl Transfer {
     /// Registers the connection, so that shutdown can close it.
     pub(crate) fn uses(&self, socket: &TcpStream) -> io::Result<()> {
         let socket = socket.try_clone()?;
-        let mut under_way = self.transfers.lock();
-        if under_way.closed {
+        let mut in_flight = self.transfers.lock();
+        if in_flight.closed {
             return Err(io::Error::other("the node stops"));
         }
-        under_way.transfers.insert(self.key, Some(socket));
+        in_flight.transfers.insert(self.key, Some(socket));
         Ok(())
     }
 }
 
 impl Drop for Transfer {
     fn drop(&mut self) {
-        let mut under_way = self.transfers.lock();
-        under_way.transfers.remove(&self.key);
+        let mut in_flight = self.transfers.lock();
+        in_flight.transfers.remove(&self.key);
         if self.key.0 == Direction::Out {
-            under_way.asked.remove(&self.key.1);
+            in_flight.asked.remove(&self.key.1);
         }
-        drop(under_way);
+        drop(in_flight);
         self.transfers.ended.notify_all();
     }
 }
@@ -127,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_of_a_kind_at_a_time() {
+    fn one_transfer_per_peer_and_direction() {
         let transfers = Arc::new(Transfers::default());
         let first = transfers.begin(Direction::Out, NodeId(2)).unwrap();
         assert!(transfers.begin(Direction::Out, NodeId(2)).is_none());
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_breaks_what_waits_for_a_silent_peer_and_waits_for_its_thread() {
+    fn a_stop_aborts_blocked_transfers_and_joins_their_threads() {
         let transfers = Arc::new(Transfers::default());
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();

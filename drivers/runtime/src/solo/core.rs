@@ -15,11 +15,11 @@ use tokio::net::UdpSocket;
 use tokio::time::{sleep_until, timeout};
 use tracing::{debug, warn};
 
-use crate::acquaintances::{Acquaintance, Acquaintances};
 use crate::core::Clock;
 use crate::host::{Host, Outlets};
 use crate::hosted::HostedEngine;
 use crate::inbox::Stop;
+use crate::known_peers::{KnownPeers, PeerMatch};
 use crate::solo::counts::Counters;
 use crate::solo::datagram::{self, Envelope};
 use crate::solo::mail::{Mail, Waiting};
@@ -27,7 +27,7 @@ use crate::solo::{Limits, Sight, User};
 use crate::sync::{Journal, Refused};
 
 /// Timeout of a graceful stop for syncing the disk.
-const FAREWELL: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sleep time when no timer is set.
 const IDLE: Duration = Duration::from_secs(3600);
@@ -36,7 +36,7 @@ const IDLE: Duration = Duration::from_secs(3600);
 pub(crate) struct Core<E: HostedEngine, U> {
     pub(crate) host: Host<E>,
     pub(crate) out: Out<E, U>,
-    pub(crate) acquaintances: Arc<Acquaintances>,
+    pub(crate) known_peers: Arc<KnownPeers>,
     /// Peers whose incarnation is being written to disk.
     pub(crate) meeting: BTreeSet<NodeId>,
     /// Peers whose incarnation mismatch was already logged.
@@ -68,7 +68,7 @@ pub(crate) struct Out<E: HostedEngine, U> {
 pub(crate) struct Me {
     pub(crate) cluster: ClusterId,
     pub(crate) node: NodeId,
-    pub(crate) life: Incarnation,
+    pub(crate) incarnation: Incarnation,
 }
 
 /// Another member.
@@ -79,7 +79,7 @@ pub(crate) struct Peer {
 }
 
 /// The verdict on a received datagram.
-enum Judged<M> {
+enum Datagram<M> {
     Heard(NodeId, M),
     /// The first message from a peer.
     New(NodeId, Incarnation, M),
@@ -125,8 +125,8 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
         self.host.fire(now, &mut self.out);
         for (from, message) in std::mem::take(&mut self.waiting.met) {
             self.meeting.remove(&from);
-            self.out.met(from, self.acquaintances.first(from));
-            self.hear(now, from, message);
+            self.out.met(from, self.known_peers.first(from));
+            self.receive(now, from, message);
         }
         let more_requests = self.take_requests(now);
         let more_datagrams = self.take_datagrams(now);
@@ -166,17 +166,17 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
                 self.out.counters.dropped.add();
                 continue;
             }
-            match self.judge(&self.buffer[..length]) {
-                Judged::Heard(from, message) => {
+            match self.classify(&self.buffer[..length]) {
+                Datagram::Heard(from, message) => {
                     self.out.seen(from, source);
-                    self.hear(now, from, message);
+                    self.receive(now, from, message);
                 }
-                Judged::New(from, life, message) => {
+                Datagram::New(from, incarnation, message) => {
                     self.out.seen(from, source);
-                    self.meet(from, life, message);
+                    self.meet(from, incarnation, message);
                 }
-                Judged::Garbage => self.out.counters.garbage.add(),
-                Judged::Strange(from, why) => {
+                Datagram::Garbage => self.out.counters.garbage.add(),
+                Datagram::Strange(from, why) => {
                     self.out.counters.strange.add();
                     if self.strange.insert(from) {
                         warn!(%from, "{why}");
@@ -187,33 +187,34 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
         true
     }
 
-    fn judge(&self, bytes: &[u8]) -> Judged<E::Message> {
+    fn classify(&self, bytes: &[u8]) -> Datagram<E::Message> {
         if bytes.len() > self.limits.max_datagram_bytes {
-            return Judged::Garbage;
+            return Datagram::Garbage;
         }
         let Some((envelope, message)) = datagram::read::<E::Message>(bytes) else {
-            return Judged::Garbage;
+            return Datagram::Garbage;
         };
-        let Envelope { cluster, from, life, to, met } = envelope;
+        let Envelope { cluster, from, incarnation, to, met } = envelope;
         let me = &self.out.me;
-        let Some(peer) = self.out.peers.get(&from) else { return Judged::Garbage };
+        let Some(peer) = self.out.peers.get(&from) else { return Datagram::Garbage };
         if cluster != me.cluster || to != me.node {
-            return Judged::Garbage;
+            return Datagram::Garbage;
         }
-        if met.is_some_and(|met| met != me.life) {
+        if met.is_some_and(|met| met != me.incarnation) {
             let why = "it has met this node with another directory, and does not count this one";
-            return Judged::Strange(from, why);
+            return Datagram::Strange(from, why);
         }
         match peer.met {
-            None => Judged::New(from, life, message),
-            Some(met) if met == life => Judged::Heard(from, message),
-            Some(_) => {
-                Judged::Strange(from, "its directory was emptied or replaced: it is not heard")
-            }
+            None => Datagram::New(from, incarnation, message),
+            Some(met) if met == incarnation => Datagram::Heard(from, message),
+            Some(_) => Datagram::Strange(
+                from,
+                "its directory was emptied or replaced, so its messages are ignored",
+            ),
         }
     }
 
-    fn hear(&mut self, now: Instant, from: NodeId, message: E::Message) {
+    fn receive(&mut self, now: Instant, from: NodeId, message: E::Message) {
         self.out.counters.received.add();
         self.out.user.saw(Sight::Heard { from, message: &message });
         self.host.step(now, Input::Message { from, message });
@@ -221,16 +222,16 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
 
     /// Records a new peer on another thread, then delivers its message. Its further messages are
     /// dropped meanwhile.
-    fn meet(&mut self, from: NodeId, life: Incarnation, message: E::Message) {
+    fn meet(&mut self, from: NodeId, incarnation: Incarnation, message: E::Message) {
         if !self.meeting.insert(from) {
             return self.out.counters.dropped.add();
         }
-        let (acquaintances, mail) = (self.acquaintances.clone(), self.mail.clone());
-        tokio::task::spawn_blocking(move || match acquaintances.meet(from, life) {
-            Ok(Acquaintance::Known) => mail.put(|waiting| waiting.met.push((from, message))),
-            Ok(Acquaintance::Replaced { .. }) => {}
+        let (known_peers, mail) = (self.known_peers.clone(), self.mail.clone());
+        tokio::task::spawn_blocking(move || match known_peers.meet(from, incarnation) {
+            Ok(PeerMatch::Known) => mail.put(|waiting| waiting.met.push((from, message))),
+            Ok(PeerMatch::Replaced { .. }) => {}
             Err(error) => {
-                let why = format!("{from} could not be written down: {error}");
+                let why = format!("{from} could not be recorded: {error}");
                 mail.stop(Stop::Fatal(why));
             }
         });
@@ -256,14 +257,14 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
                 self.mail.wake.notified().await;
             }
         };
-        timeout(FAREWELL, finish).await.unwrap_or(Stop::Gracefully)
+        timeout(STOP_TIMEOUT, finish).await.unwrap_or(Stop::Gracefully)
     }
 }
 
 impl<E: HostedEngine, U> Out<E, U> {
-    fn met(&mut self, peer: NodeId, life: Option<Incarnation>) {
+    fn met(&mut self, peer: NodeId, incarnation: Option<Incarnation>) {
         if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.met = life;
+            peer.met = incarnation;
         }
     }
 
@@ -296,10 +297,10 @@ impl<E: HostedEngine, U: User<E>> Outlets<E> for Out<E, U> {
             return self.fail(format!("{message} is no datagram: this engine cannot run here"));
         }
         let Some(peer) = self.peers.get(&to) else {
-            return debug!(%to, "nobody knows where that is");
+            return debug!(%to, "the peer has no known address");
         };
-        let Me { cluster, node, life } = self.me;
-        let envelope = Envelope { cluster, from: node, life, to, met: peer.met };
+        let Me { cluster, node, incarnation } = self.me;
+        let envelope = Envelope { cluster, from: node, incarnation, to, met: peer.met };
         let max_bytes = self.max_datagram_bytes;
         if !datagram::write(&envelope, &message, max_bytes, &mut self.bytes) {
             warn!(%to, "a message is longer than {max_bytes} bytes and cannot be sent");

@@ -18,7 +18,7 @@ pub(crate) struct Envelope {
     pub(crate) cluster: ClusterId,
     pub(crate) from: NodeId,
     /// The sender's incarnation.
-    pub(crate) life: Incarnation,
+    pub(crate) incarnation: Incarnation,
     pub(crate) to: NodeId,
     /// The receiver's incarnation, if the sender knows it.
     pub(crate) met: Option<Incarnation>,
@@ -53,13 +53,13 @@ mod tests {
     const ENVELOPE: Envelope = Envelope {
         cluster: ClusterId(7),
         from: NodeId(1),
-        life: Incarnation(11),
+        incarnation: Incarnation(11),
         to: NodeId(2),
         met: Some(Incarnation(12)),
     };
 
     #[test]
-    fn a_datagram_comes_back_and_nothing_else_is_read() {
+    fn a_datagram_round_trips_and_garbage_is_refused() {
         let mut bytes = Vec::new();
         assert!(write(&ENVELOPE, &"hello".to_owned(), 1_400, &mut bytes));
         assert_eq!(read::<String>(&bytes), Some((ENVELOPE, "hello".to_owned())));
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_not_sent() {
+    fn an_oversized_datagram_is_not_sent() {
         let mut bytes = Vec::new();
         assert!(!write(&ENVELOPE, &"x".repeat(100), 100, &mut bytes));
         assert!(write(&ENVELOPE, &"x".repeat(100), 200, &mut bytes));

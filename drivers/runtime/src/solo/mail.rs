@@ -3,9 +3,10 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use synod_engine::{Engine, Input, NodeId, Position, TaskId, Token};
+use synod_io::sync::lock;
 use tokio::sync::Notify;
 
 use crate::inbox::Stop;
@@ -70,7 +71,7 @@ impl<E: Engine> Mail<E> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting<E>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting)
     }
 
     /// Adds input and wakes the core.
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_worked_off_keeps_the_next_waiting_where_it_is_counted() {
+    fn a_backlog_stays_in_the_bounded_queue() {
         let mail = Mail::new(2);
         let mut taken = Waiting::default();
         assert_eq!([1, 2, 3].map(|token| ask(&mail, token)), [Ok(()), Ok(()), Err(Busy)]);

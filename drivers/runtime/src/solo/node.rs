@@ -10,27 +10,28 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use synod_engine::{GroupId, NodeId, Random, Token};
+use synod_io::file::create_dir_durably;
 use synod_wal::{Log, Preparation};
 use tokio::runtime;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
-use crate::acquaintances::Acquaintances;
 use crate::core::Clock;
 use crate::directory::Home;
 use crate::host::Host;
 use crate::hosted::HostedEngine;
 use crate::inbox::Stop;
+use crate::known_peers::KnownPeers;
 use crate::solo::core::{Core, Me, Out, Peer};
 use crate::solo::counts::{Counters, Counts};
 use crate::solo::mail::{Asked, Busy, Mail, Waiting};
 use crate::solo::{Config, User};
-use crate::sync::{self, Journal, News};
+use crate::sync::{self, Journal, SyncReport};
 use crate::workers::spawn;
-use crate::{Identity, Lock, StartError, StopReason, directory};
+use crate::{Identity, Lock, StartError, StopReason};
 
 /// Interval between checks that the directory still exists.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The engine name stored in the directory. It keeps a replicated log from opening it.
 const ENGINE: &str = "solo";
@@ -71,18 +72,19 @@ pub fn start<E: HostedEngine, U: User<E>>(
     };
     let mail = Arc::new(Mail::new(config.limits.max_queued_requests));
     let counters = Arc::new(Counters::default());
-    let acquaintances = Arc::new(Acquaintances::new(config.dir.clone(), identity.clone()));
+    let known_peers = Arc::new(KnownPeers::new(config.dir.clone(), identity.clone()));
     let peers = config.peers.iter().filter(|(node, _)| **node != config.node);
     let peers: BTreeMap<NodeId, Peer> = peers
-        .map(|(node, address)| (*node, Peer { address: *address, met: acquaintances.first(*node) }))
+        .map(|(node, address)| (*node, Peer { address: *address, met: known_peers.first(*node) }))
         .collect();
-    let random = Random::new(directory::random_u64().map_err(io)?);
+    let random = Random::new(synod_io::random::u64());
     let journal = Journal::new(log.batch(), vec![log.batch(), log.batch()]);
-    let desk = journal.desk();
+    let handover = journal.handover();
+    let me = Me { cluster: config.cluster, node: config.node, incarnation: identity.incarnation };
     let core = Core {
         host: Host::new(config.node, peers.keys().copied().collect(), engine, random),
         out: Out {
-            me: Me { cluster: config.cluster, node: config.node, life: identity.incarnation },
+            me,
             user,
             journal,
             socket,
@@ -92,7 +94,7 @@ pub fn start<E: HostedEngine, U: User<E>>(
             bytes: Vec::new(),
             mail: mail.clone(),
         },
-        acquaintances: acquaintances.clone(),
+        known_peers: known_peers.clone(),
         meeting: BTreeSet::new(),
         strange: BTreeSet::new(),
         mail: mail.clone(),
@@ -101,22 +103,21 @@ pub fn start<E: HostedEngine, U: User<E>>(
         waiting: Waiting::default(),
         buffer: vec![0; config.limits.max_datagram_bytes + 1],
     };
-    let (said, stopped) = watch::channel(None);
+    let (stop_reason, stopped) = watch::channel(None);
     let sync = spawn("synod-sync", {
-        let (mut log, desk, mail) = (log, desk.clone(), mail.clone());
-        move || sync::run(&mut log, &desk, |news| tell(&mail, news))
+        let (mut log, handover, mail) = (log, handover.clone(), mail.clone());
+        move || sync::run(&mut log, &handover, |sync_report| report(&mail, sync_report))
     });
     let sync = sync.map_err(io)?;
     let (unwatch, watch) = watch_home(&config.dir, &mail).map_err(io)?;
     let thread = spawn("synod-solo", move || {
         let stop = runtime.block_on(async { tokio::spawn(core.run()).await });
-        let stop = stop.unwrap_or_else(|error| {
-            Stop::Fatal(format!("the core panicked, which is a bug: {error}"))
-        });
+        let panicked = |error| Stop::Fatal(format!("the core panicked, which is a bug: {error}"));
+        let stop = stop.unwrap_or_else(panicked);
         runtime.shutdown_background();
         // Stop all writers before the directory is unlocked.
-        acquaintances.close();
-        desk.close(stop != Stop::Gracefully);
+        known_peers.close();
+        handover.close(stop != Stop::Gracefully);
         drop(unwatch);
         if sync.join().is_err() || watch.join().is_err() {
             warn!("a thread of the node panicked");
@@ -126,7 +127,7 @@ pub fn start<E: HostedEngine, U: User<E>>(
             Stop::Damaged(why) | Stop::Fatal(why) => error!("stopped: {why}"),
             Stop::Gracefully | Stop::Abruptly => info!("stopped"),
         }
-        said.send_replace(Some(stop.into()));
+        stop_reason.send_replace(Some(stop.into()));
     });
     Ok(Node { identity, address, counters, mail, stopped, thread: Some(thread.map_err(io)?) })
 }
@@ -140,7 +141,7 @@ fn watch_home<E: HostedEngine>(
     let (home, mail) = (Home::of(dir)?, mail.clone());
     let (unwatch, unwatched) = mpsc::channel();
     let watch = spawn("synod-disk", move || {
-        while let Err(RecvTimeoutError::Timeout) = unwatched.recv_timeout(LOOK_EVERY) {
+        while let Err(RecvTimeoutError::Timeout) = unwatched.recv_timeout(CHECK_INTERVAL) {
             if let Some(why) = home.lacks() {
                 return mail.stop(Stop::Damaged(format!("{why} while the node ran")));
             }
@@ -153,7 +154,7 @@ fn watch_home<E: HostedEngine>(
 fn replay<E: HostedEngine>(config: &Config, engine: E::Config) -> Result<(E, Log), StartError> {
     let dir = config.dir.join("log");
     let io = |error| StartError::Io { path: dir.clone(), error };
-    directory::make_durably(&dir).map_err(io)?;
+    create_dir_durably(&dir).map_err(io)?;
     let disk = config.log_disk.open(&dir).map_err(io)?;
     let (log, recovered) = Log::open_on(disk, config.limits.log(), Preparation::Background)?;
     if let Some(cut) = &recovered.cut {
@@ -176,11 +177,11 @@ fn replay<E: HostedEngine>(config: &Config, engine: E::Config) -> Result<(E, Log
 
 /// Passes the sync thread's reports to the core. A full disk needs no report: the core sees that
 /// nothing becomes durable.
-fn tell<E: HostedEngine>(mail: &Mail<E>, news: News) {
-    match news {
-        News::Full => {}
-        News::Durable(synced) => mail.put(|waiting| waiting.durable = synced.position),
-        News::Failed(why) => mail.stop(Stop::Fatal(why)),
+fn report<E: HostedEngine>(mail: &Mail<E>, sync_report: SyncReport) {
+    match sync_report {
+        SyncReport::Full => {}
+        SyncReport::Durable(synced) => mail.put(|waiting| waiting.durable = synced.position),
+        SyncReport::Failed(why) => mail.stop(Stop::Fatal(why)),
     }
 }
 
@@ -224,7 +225,9 @@ impl<E: HostedEngine> Node<E> {
         let mut stopped = self.stopped.clone();
         match stopped.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or(StopReason::Shutdown),
-            Err(_) => StopReason::Fatal("the core thread ended without a word: a bug".into()),
+            Err(_) => {
+                StopReason::Fatal("the core thread ended without a reason, which is a bug".into())
+            }
         }
     }
 

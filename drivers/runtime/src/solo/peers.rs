@@ -79,7 +79,7 @@ impl Peers {
                 Ok(addresses) => addresses[0],
                 Err(error) => {
                     let why = BadPeers::Unknown { place, why: error.to_string() };
-                    tracing::warn!("node {id} is not looked for until it is heard: {why}");
+                    tracing::warn!("node {id} is not contacted until it sends a message: {why}");
                     found.addresses.insert(node, NOWHERE);
                     lost = Some(why);
                     continue;
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn one_name_that_means_nothing_keeps_nobody_from_starting() {
+    fn one_unresolvable_name_does_not_prevent_the_start() {
         let (one, two) = ("1=127.0.0.1:7001", "2=127.0.0.1:7002");
         // No name server is asked for a name that is too long.
         let gone = format!("3={}:7003", "x".repeat(64));
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_told_apart() {
+    fn nodes_need_distinct_ids_and_addresses() {
         let same = find(&["1=127.0.0.1:7001", "2=127.0.0.1:7001"]);
         assert_eq!(same, Err(BadPeers::NoPort { node: 2, place: "127.0.0.1:7001".into() }));
         assert_eq!(find(&["1=127.0.0.1:1", "1=127.0.0.1:2"]), Err(BadPeers::Twice(1)));

@@ -8,14 +8,15 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use synod_consensus::{Contact, MAX_ADDRESS_BYTES, MAX_MEMBERS};
 use synod_engine::NodeId;
+use synod_io::sync::lock;
 
 /// Nodes with their advertised peer, client and HTTP addresses. The HTTP address may be empty. The
 /// sender comes first.
-pub(crate) type Told = Vec<(NodeId, Contact, String)>;
+pub(crate) type ContactList = Vec<(NodeId, Contact, String)>;
 
 /// The addresses that this node has learned from peers.
 pub(crate) struct Contacts {
@@ -28,11 +29,11 @@ pub(crate) struct Contacts {
 #[derive(Default)]
 struct Known {
     /// The contact that the peer advertised itself.
-    said: Option<Contact>,
+    advertised: Option<Contact>,
     /// The HTTP address that the peer advertised.
     http_address: String,
     /// The peer's contact as relayed by another node.
-    hearsay: Option<Contact>,
+    relayed: Option<Contact>,
     route: Option<Route>,
 }
 
@@ -52,7 +53,7 @@ impl Contacts {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Known>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.known)
     }
 
     /// A session with `peer` was made.
@@ -66,30 +67,32 @@ impl Contacts {
     }
 
     /// The contacts to send at the start of a session.
-    pub(crate) fn tell(&self) -> Told {
+    pub(crate) fn to_send(&self) -> ContactList {
         let known = self.lock();
         let others = known.iter().filter_map(|(node, known)| {
-            Some((*node, known.said.clone()?, known.http_address.clone()))
+            Some((*node, known.advertised.clone()?, known.http_address.clone()))
         });
         let own = (self.me, self.own.clone(), self.http_address.clone());
         [own].into_iter().chain(others).take(MAX_MEMBERS).collect()
     }
 
     /// Stores the contacts sent by `from`, ignoring invalid ones.
-    pub(crate) fn told(&self, from: NodeId, contacts: Told) {
-        let is_sensible = |contact: &Contact, http_address: &str| {
-            let places: [&str; 3] = [&contact.address, &contact.client_address, http_address];
-            !contact.address.is_empty() && places.iter().all(|it| it.len() <= MAX_ADDRESS_BYTES)
+    pub(crate) fn receive(&self, from: NodeId, contacts: ContactList) {
+        let is_valid = |contact: &Contact, http_address: &str| {
+            let addresses: [&str; 3] = [&contact.address, &contact.client_address, http_address];
+            !contact.address.is_empty()
+                && addresses.iter().all(|address| address.len() <= MAX_ADDRESS_BYTES)
         };
         let mut known = self.lock();
         for (node, contact, http_address) in contacts.into_iter().take(MAX_MEMBERS) {
-            let is_news = node != self.me && is_sensible(&contact, &http_address);
-            if is_news && (node == from || known.contains_key(&node) || known.len() < MAX_MEMBERS) {
+            let is_usable = node != self.me && is_valid(&contact, &http_address);
+            if is_usable && (node == from || known.contains_key(&node) || known.len() < MAX_MEMBERS)
+            {
                 let known = known.entry(node).or_default();
                 if node == from {
-                    (known.said, known.http_address) = (Some(contact), http_address);
+                    (known.advertised, known.http_address) = (Some(contact), http_address);
                 } else {
-                    known.hearsay = Some(contact);
+                    known.relayed = Some(contact);
                 }
             }
         }
@@ -97,44 +100,44 @@ impl Contacts {
 
     /// Candidate addresses of `peer`, best first. `named` holds those from the log and the
     /// configuration.
-    pub(crate) fn places(&self, peer: NodeId, named: &[String]) -> Vec<String> {
+    pub(crate) fn addresses(&self, peer: NodeId, named: &[String]) -> Vec<String> {
         let known = self.lock();
-        let (mut places, mut guesses) = (Vec::new(), Vec::new());
-        if let Some(Known { said, hearsay, route, .. }) = known.get(&peer) {
+        let (mut addresses, mut guesses) = (Vec::new(), Vec::new());
+        if let Some(Known { advertised, relayed, route, .. }) = known.get(&peer) {
             if let Some(Route::Dialled(address)) = route {
-                places.push(address.to_string());
+                addresses.push(address.to_string());
             }
-            places.extend(said.iter().map(|contact| contact.address.clone()));
+            addresses.extend(advertised.iter().map(|contact| contact.address.clone()));
             // The advertised name may resolve differently here, or not at all.
-            if let (Some(Route::Called(seen)), Some(said)) = (route, said)
-                && let Some((_, port)) = said.address.rsplit_once(':')
+            if let (Some(Route::Called(seen)), Some(advertised)) = (route, advertised)
+                && let Some((_, port)) = advertised.address.rsplit_once(':')
                 && let Ok(port) = port.parse()
             {
                 guesses.push(SocketAddr::new(*seen, port).to_string());
             }
-            guesses.extend(hearsay.iter().map(|contact| contact.address.clone()));
+            guesses.extend(relayed.iter().map(|contact| contact.address.clone()));
         }
         let mut all: Vec<String> = Vec::new();
-        for place in places.into_iter().chain(named.iter().cloned()).chain(guesses) {
-            if !all.contains(&place) {
-                all.push(place);
+        for address in addresses.into_iter().chain(named.iter().cloned()).chain(guesses) {
+            if !all.contains(&address) {
+                all.push(address);
             }
         }
         all
     }
 
     /// The nodes whose contacts were relayed by others.
-    pub(crate) fn hearsay(&self) -> Vec<NodeId> {
+    pub(crate) fn relayed(&self) -> Vec<NodeId> {
         let known = self.lock();
-        let told = known.iter().filter(|(_, known)| known.hearsay.is_some());
-        told.map(|(node, _)| *node).collect()
+        let receive = known.iter().filter(|(_, known)| known.relayed.is_some());
+        receive.map(|(node, _)| *node).collect()
     }
 
     /// The contact that `node` advertised itself.
     pub(crate) fn of(&self, node: NodeId) -> Option<Contact> {
         match node == self.me {
             true => Some(self.own.clone()),
-            false => self.lock().get(&node)?.said.clone(),
+            false => self.lock().get(&node)?.advertised.clone(),
         }
     }
 
@@ -178,30 +181,31 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_is_looked_for_where_it_was_reached_then_where_it_says_then_where_others_say() {
+    fn addresses_are_tried_in_the_order_reached_advertised_relayed() {
         let (one, seen) = (contacts(1), IpAddr::from([10, 0, 0, 2]));
         let named = ["old:1".to_owned(), "db2:1".to_owned()];
-        assert_eq!(one.places(NodeId(2), &named), named);
-        let said = |node, place| (NodeId(node), contact(place), String::new());
-        one.told(NodeId(3), vec![said(3, "db3:1"), said(2, "heard:1")]);
-        assert_eq!(one.places(NodeId(2), &named), ["old:1", "db2:1", "heard:1"]);
+        assert_eq!(one.addresses(NodeId(2), &named), named);
+        let advertised = |node, address| (NodeId(node), contact(address), String::new());
+        one.receive(NodeId(3), vec![advertised(3, "db3:1"), advertised(2, "heard:1")]);
+        assert_eq!(one.addresses(NodeId(2), &named), ["old:1", "db2:1", "heard:1"]);
         one.linked(NodeId(2), Route::Called(seen));
-        one.told(NodeId(2), contacts(2).tell());
-        assert_eq!(one.places(NodeId(2), &named), ["db2:1", "old:1", "10.0.0.2:1", "heard:1"]);
+        one.receive(NodeId(2), contacts(2).to_send());
+        assert_eq!(one.addresses(NodeId(2), &named), ["db2:1", "old:1", "10.0.0.2:1", "heard:1"]);
         one.linked(NodeId(2), Route::Dialled((seen, 9).into()));
-        assert_eq!(one.places(NodeId(2), &named), ["10.0.0.2:9", "db2:1", "old:1", "heard:1"]);
+        assert_eq!(one.addresses(NodeId(2), &named), ["10.0.0.2:9", "db2:1", "old:1", "heard:1"]);
         one.forget(NodeId(2));
-        assert_eq!(one.places(NodeId(2), &named), named);
+        assert_eq!(one.addresses(NodeId(2), &named), named);
     }
 
     /// This keeps outdated addresses from circulating forever.
     #[test]
-    fn only_what_a_node_said_itself_is_passed_on() {
+    fn only_first_hand_contacts_are_relayed() {
         let (one, two, three) = (contacts(1), contacts(2), contacts(3));
-        two.told(NodeId(3), three.tell());
-        one.told(NodeId(2), two.tell());
-        let told = |by: &Contacts| by.tell().iter().map(|(node, ..)| node.0).collect::<Vec<_>>();
-        assert_eq!((told(&two), told(&one)), (vec![2, 3], vec![1, 2]));
+        two.receive(NodeId(3), three.to_send());
+        one.receive(NodeId(2), two.to_send());
+        let receive =
+            |by: &Contacts| by.to_send().iter().map(|(node, ..)| node.0).collect::<Vec<_>>();
+        assert_eq!((receive(&two), receive(&one)), (vec![2, 3], vec![1, 2]));
         assert_eq!(one.client_address(NodeId(2)).as_deref(), Some("clients.db2:1"));
         assert_eq!(one.client_address(NodeId(3)), None, "clients are sent to who is known");
         let http = [1, 2, 3].map(|node| one.http_address(NodeId(node)));
@@ -210,15 +214,15 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_not_believed_and_what_is_kept_is_bounded() {
+    fn invalid_contacts_are_ignored_and_the_table_is_bounded() {
         let one = contacts(1);
-        let said = |node, place| (NodeId(node), contact(place), String::new());
-        let crowd = (2..500).map(|node| said(node, "crowd:1"));
-        one.told(NodeId(2), crowd.collect());
+        let advertised = |node, address| (NodeId(node), contact(address), String::new());
+        let crowd = (2..500).map(|node| advertised(node, "crowd:1"));
+        one.receive(NodeId(2), crowd.collect());
         for wrong in ["", &"x".repeat(MAX_ADDRESS_BYTES + 1)] {
-            one.told(NodeId(2), vec![said(2, wrong), said(1, "me:1")]);
+            one.receive(NodeId(2), vec![advertised(2, wrong), advertised(1, "me:1")]);
         }
-        assert_eq!(one.places(NodeId(2), &[]), ["crowd:1"]);
+        assert_eq!(one.addresses(NodeId(2), &[]), ["crowd:1"]);
         assert_eq!(one.client_address(NodeId(1)).as_deref(), Some("clients.db1:1"));
         assert!(one.lock().len() <= MAX_MEMBERS);
     }

@@ -20,7 +20,7 @@ use super::contacts::Route;
 use super::handshake::{self, Failure, Refusal};
 use super::names::Names;
 use super::peers::Peer;
-use super::session::Speaker;
+use super::session::SessionPeer;
 use super::version::PeerVersion;
 use super::{Net, kind, session, tune};
 
@@ -28,7 +28,7 @@ use super::{Net, kind, session, tune};
 const STAGGER: Duration = Duration::from_millis(250);
 
 /// Delay before an unreachable peer is logged. Nodes that start together miss each other briefly.
-const PATIENCE: Duration = Duration::from_secs(3);
+const WARN_AFTER: Duration = Duration::from_secs(3);
 
 /// Minimum interval between warnings about one unreachable peer.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
@@ -37,17 +37,17 @@ const REMIND_EVERY: Duration = Duration::from_secs(60);
 ///
 /// The node with the lower id dials. The other also dials after a delay, since it may know an
 /// address that the lower one does not.
-pub(crate) async fn keep(net: Arc<Net>, peer: Arc<Peer>, mut random: Random) {
+pub(crate) async fn maintain(net: Arc<Net>, peer: Arc<Peer>, mut random: Random) {
     let (node, outbox) = (peer.node, peer.outbox.clone());
     drop(peer);
     let (min_ms, max_ms) = (net.limits.redial_min_ms.max(1), net.limits.redial_max_ms.max(1));
     let mut pause_ms = min_ms;
     let mut names = Names::new(net.resolver.clone());
-    let mut complaint = Complaint::default();
+    let mut warning = LastWarning::default();
     loop {
         if outbox.is_open() {
             outbox.closed().await;
-            complaint = Complaint::default();
+            warning = LastWarning::default();
         }
         if net.me > node {
             sleep(Duration::from_millis(2 * max_ms)).await;
@@ -55,16 +55,17 @@ pub(crate) async fn keep(net: Arc<Net>, peer: Arc<Peer>, mut random: Random) {
         // The peer may have moved or been removed meanwhile.
         let peer = net.peers.get(node);
         let Some(peer) = peer.filter(|peer| Arc::ptr_eq(&peer.outbox, &outbox)) else { return };
-        let places = net.contacts.places(node, &peer.named);
+        let addresses = net.contacts.addresses(node, &peer.named);
         drop(peer);
-        if !outbox.is_open() && !places.is_empty() {
-            match reach(&net, node, &places, &mut names).await {
-                Ok(Connected { speaker, address, stream, buffer }) => {
-                    complaint = Complaint::default();
+        if !outbox.is_open() && !addresses.is_empty() {
+            match reach(&net, node, &addresses, &mut names).await {
+                Ok(Connected { session_peer, address, stream, buffer }) => {
+                    warning = LastWarning::default();
                     pause_ms = min_ms;
-                    session::serve(&net, speaker, Route::Dialled(address), stream, buffer).await;
+                    session::serve(&net, session_peer, Route::Dialled(address), stream, buffer)
+                        .await;
                 }
-                Err(unreached) if !outbox.is_open() => complaint.make(node, &unreached),
+                Err(errors) if !outbox.is_open() => warning.make(node, &errors),
                 Err(_) => {}
             }
         }
@@ -75,14 +76,14 @@ pub(crate) async fn keep(net: Arc<Net>, peer: Arc<Peer>, mut random: Random) {
 
 /// A connection, and who is at its other end.
 struct Connected {
-    speaker: Speaker,
+    session_peer: SessionPeer,
     address: SocketAddr,
     stream: Stream,
     buffer: BytesMut,
 }
 
 /// The errors of a failed dial, per address and per unresolved name.
-struct Unreached {
+struct DialErrors {
     failures: Vec<(SocketAddr, Failure)>,
     troubles: Vec<String>,
 }
@@ -91,10 +92,10 @@ struct Unreached {
 async fn reach(
     net: &Arc<Net>,
     peer: NodeId,
-    places: &[String],
+    hosts: &[String],
     names: &mut Names,
-) -> Result<Connected, Unreached> {
-    let (addresses, troubles) = names.find(places, net.handshake_timeout()).await;
+) -> Result<Connected, DialErrors> {
+    let (addresses, troubles) = names.find(hosts, net.handshake_timeout()).await;
     let mut addresses = addresses.into_iter().peekable();
     let mut attempts = JoinSet::new();
     let mut failures = Vec::new();
@@ -106,10 +107,10 @@ async fn reach(
         let has_more = addresses.peek().is_some();
         tokio::select! {
             Some(attempt) = attempts.join_next() => match attempt {
-                Ok((address, Ok((speaker, mut stream, buffer)))) => {
+                Ok((address, Ok((session_peer, mut stream, buffer)))) => {
                     // The other attempts are dropped before they send `READY`.
-                    match handshake::reply(&mut stream, speaker.version, kind::READY, &()).await {
-                        Ok(()) => return Ok(Connected { speaker, address, stream, buffer }),
+                    match handshake::reply(&mut stream, session_peer.version, kind::READY, &()).await {
+                        Ok(()) => return Ok(Connected { session_peer, address, stream, buffer }),
                         Err(failure) => failures.push((address, failure)),
                     }
                 }
@@ -117,7 +118,7 @@ async fn reach(
                 Err(error) => warn!(%peer, "an attempt to connect panicked: {error}"),
             },
             () = sleep(STAGGER), if has_more => {}
-            else => return Err(Unreached { failures, troubles }),
+            else => return Err(DialErrors { failures, troubles }),
         }
     }
 }
@@ -127,7 +128,7 @@ async fn connect(
     net: &Arc<Net>,
     peer: NodeId,
     address: SocketAddr,
-) -> Result<(Speaker, Stream, BytesMut), Failure> {
+) -> Result<(SessionPeer, Stream, BytesMut), Failure> {
     match connect_in(net, net.newest_version, peer, address).await {
         Err(Failure::Refused(Refusal::Version { mine }))
             if net.session_versions().contains(&mine) =>
@@ -144,24 +145,25 @@ async fn connect_in(
     version: PeerVersion,
     peer: NodeId,
     address: SocketAddr,
-) -> Result<(Speaker, Stream, BytesMut), Failure> {
+) -> Result<(SessionPeer, Stream, BytesMut), Failure> {
     let introduction = async {
         let begin = Instant::now();
         let mut stream = net.connector.connect(&address.to_string()).await?;
         let connected = Instant::now();
         tune(stream.socket(), net.link_timeout())?;
         let mut buffer = BytesMut::new();
-        let life = handshake::introduce(net, peer, version, &mut stream, &mut buffer).await?;
+        let incarnation =
+            handshake::introduce(net, peer, version, &mut stream, &mut buffer).await?;
         // Take the shorter of two round trips: one may have met packet loss or a busy node.
         let round_trip = (connected - begin).min(connected.elapsed());
-        if let Err(failure) = handshake::recognise(net, peer, life).await {
+        if let Err(failure) = handshake::recognise(net, peer, incarnation).await {
             if let Failure::Refuses(_, refusal) = &failure {
                 handshake::reply(&mut stream, version, kind::REFUSED, refusal).await?;
             }
             return Err(failure);
         }
-        net.hear_round_trip(peer, round_trip);
-        Ok((Speaker { peer, life, version }, stream, buffer))
+        net.report_round_trip(peer, round_trip);
+        Ok((SessionPeer { peer, incarnation, version }, stream, buffer))
     };
     match timeout(net.handshake_timeout(), introduction).await {
         Ok(connected) => connected,
@@ -170,35 +172,35 @@ async fn connect_in(
 }
 
 /// The last warning about an unreachable peer.
-struct Complaint {
+struct LastWarning {
     since: Instant,
-    said: Option<(String, Instant)>,
+    last: Option<(String, Instant)>,
 }
 
-impl Default for Complaint {
+impl Default for LastWarning {
     fn default() -> Self {
-        Self { since: Instant::now(), said: None }
+        Self { since: Instant::now(), last: None }
     }
 }
 
-impl Complaint {
+impl LastWarning {
     /// Logs a warning, unless it repeats the last one or the failure may be temporary.
-    fn make(&mut self, peer: NodeId, unreached: &Unreached) {
-        let (now, why) = (Instant::now(), unreached.to_string());
-        let is_due = match &self.said {
-            Some((said, when)) => *said != why && now - *when >= REMIND_EVERY,
-            None => unreached.is_refusal() || now - self.since >= PATIENCE,
+    fn make(&mut self, peer: NodeId, errors: &DialErrors) {
+        let (now, why) = (Instant::now(), errors.to_string());
+        let is_due = match &self.last {
+            Some((last, when)) => *last != why && now - *when >= REMIND_EVERY,
+            None => errors.is_refusal() || now - self.since >= WARN_AFTER,
         };
         if is_due {
             warn!(%peer, "cannot be reached: {why}; trying on");
-            self.said = Some((why, now));
+            self.last = Some((why, now));
         } else {
             debug!(%peer, "cannot be reached: {why}");
         }
     }
 }
 
-impl Unreached {
+impl DialErrors {
     /// Whether every address gave a definite refusal, which a retry will not change.
     fn is_refusal(&self) -> bool {
         let mut failures = self.failures.iter();
@@ -208,7 +210,7 @@ impl Unreached {
     }
 }
 
-impl fmt::Display for Unreached {
+impl fmt::Display for DialErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut between = "";
         for (address, failure) in &self.failures {

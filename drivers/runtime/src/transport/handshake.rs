@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::version::PeerVersion;
 use super::{NO_GROUP, Net, kind};
-use crate::acquaintances::Acquaintance;
+use crate::known_peers::PeerMatch;
 
 const MAGIC: &[u8; 8] = b"synod/p2";
 
@@ -70,7 +70,7 @@ pub(crate) enum Refusal {
         mine: PeerVersion,
     },
     /// No group of the other side has such a member.
-    Stranger,
+    UnknownNode,
     /// The other side knew this node by another incarnation: its directory was emptied or replaced.
     Replaced {
         /// The recorded incarnation; 0 if the other side never saw this node and can tell that it
@@ -104,7 +104,7 @@ impl fmt::Display for Refusal {
                 PeerVersion::OLDEST,
                 PeerVersion::NEWEST
             ),
-            Self::Stranger => write!(f, "no group there has such a member; it may be added"),
+            Self::UnknownNode => write!(f, "no group there has such a member; it may be added"),
             Self::NoMember => write!(f, "this node was removed from the members of its groups"),
             Self::Engine => {
                 write!(f, "it runs another engine; compare `engine` in the configurations of both")
@@ -171,7 +171,7 @@ impl fmt::Display for Failure {
                     "refused {node}: it speaks an unknown version of the protocol, or one that is too old for the cluster's feature level"
                 )
             }
-            Self::Refuses(node, Refusal::Stranger) => {
+            Self::Refuses(node, Refusal::UnknownNode) => {
                 write!(f, "refused {node}: it is no member of any group")
             }
             Self::Refuses(node, Refusal::NoMember) => {
@@ -329,7 +329,7 @@ pub(crate) async fn ready(
 }
 
 /// The other side: reads the hello, in any version.
-pub(crate) async fn hear(
+pub(crate) async fn receive_hello(
     stream: &mut Stream,
     buffer: &mut BytesMut,
 ) -> Result<(PeerVersion, Frame), Failure> {
@@ -341,7 +341,11 @@ pub(crate) async fn hear(
 }
 
 /// Judges a hello, but does not answer it yet.
-pub(crate) fn judge(net: &Net, version: PeerVersion, hello: &Frame) -> Result<Hello, Failure> {
+pub(crate) fn check_hello(
+    net: &Net,
+    version: PeerVersion,
+    hello: &Frame,
+) -> Result<Hello, Failure> {
     if !net.versions().contains(&version) {
         // A hello of an unknown version cannot be decoded for its node id.
         return Err(Failure::Refuses(NodeId(0), Refusal::Version { mine: net.newest_version }));
@@ -362,8 +366,8 @@ pub(crate) fn judge(net: &Net, version: PeerVersion, hello: &Frame) -> Result<He
         return refuses(Refusal::Node { mine: net.me });
     }
     if !net.peers.is_welcome(hello.from) {
-        let was_met = net.acquaintances.first(hello.from).is_some();
-        return refuses(if was_met { Refusal::NoMember } else { Refusal::Stranger });
+        let was_met = net.known_peers.first(hello.from).is_some();
+        return refuses(if was_met { Refusal::NoMember } else { Refusal::UnknownNode });
     }
     Ok(hello)
 }
@@ -385,16 +389,16 @@ pub(crate) async fn reply(
 pub(crate) async fn recognise(
     net: &std::sync::Arc<Net>,
     peer: NodeId,
-    life: Incarnation,
+    incarnation: Incarnation,
 ) -> Result<(), Failure> {
     let net = net.clone();
-    let met = tokio::task::spawn_blocking(move || net.recognise(peer, life)).await;
+    let met = tokio::task::spawn_blocking(move || net.recognise(peer, incarnation)).await;
     match met {
-        Ok(Ok(Acquaintance::Known)) => Ok(()),
-        Ok(Ok(Acquaintance::Replaced { known })) => {
+        Ok(Ok(PeerMatch::Known)) => Ok(()),
+        Ok(Ok(PeerMatch::Replaced { known })) => {
             Err(Failure::Refuses(peer, Refusal::Replaced { known }))
         }
-        Ok(Err(error)) => Err(Failure::Broken(format!("the peer cannot be written down: {error}"))),
+        Ok(Err(error)) => Err(Failure::Broken(format!("the peer cannot be recorded: {error}"))),
         Err(error) => Err(Failure::Broken(error.to_string())),
     }
 }

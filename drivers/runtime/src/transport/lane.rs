@@ -86,11 +86,11 @@ impl Lane {
 
     /// Appends an empty keepalive frame.
     pub(crate) fn beat(&mut self) {
-        self.say(kind::BEAT, |_| {});
+        self.push_control(kind::BEAT, |_| {});
     }
 
     /// Appends a frame that is no message of a group.
-    pub(crate) fn say(&mut self, kind: u8, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn push_control(&mut self, kind: u8, write: impl FnOnce(&mut Vec<u8>)) {
         self.close();
         frame::write(kind, NO_GROUP, &mut self.bytes, write);
     }
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_undone_was_never_there() {
+    fn undo_removes_the_message() {
         for version in [PeerVersion(2), PeerVersion(3)] {
             let mut lane = Lane::default();
             let push = |lane: &mut Lane, bytes: usize| {
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_that_lies_is_refused() {
+    fn a_malformed_frame_is_refused() {
         let frame = |kind, payload: &'static [u8]| Frame {
             kind,
             group: 0,

@@ -2,20 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use synod_engine::NodeId;
+use synod_io::sync::lock;
 use synod_tls::{Certificate, Refused, Stream, farewell};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::contacts::Route;
 use super::handshake::{self, Failure, Hello, Purpose, Refusal, Welcome};
-use super::session::Speaker;
+use super::session::SessionPeer;
 use super::version::PeerVersion;
 use super::{Net, kind, session, tune};
 use crate::blobs::receive;
@@ -23,41 +24,33 @@ use crate::blobs::receive;
 /// Maximum number of remembered sources of errors, which is used to log each error once.
 const MAX_REMEMBERED: usize = 256;
 /// Maximum number of different complaints about one culprit that are logged in a [`PERIOD`].
-const MAX_COMPLAINTS: usize = 4;
+const MAX_WARNINGS: usize = 4;
 const PERIOD: Duration = Duration::from_secs(600);
 
 /// Takes connections, for ever.
 pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
     let handshakes = Arc::new(Semaphore::new(net.limits.max_handshakes.max(1)));
-    let complaints = Arc::new(Complaints::default());
+    let warnings = Arc::new(WarningLimiter::default());
     loop {
-        let Ok(permit) = handshakes.clone().acquire_owned().await else { return };
-        let (stream, address) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                complaints.log((None, None), &format!("no connection can be taken: {error}"));
-                sleep(Duration::from_millis(100)).await;
-                continue;
-            }
-        };
-        let (net, complaints) = (net.clone(), complaints.clone());
+        let (stream, address, permit) = synod_net::accept_limited(&listener, &handshakes).await;
+        let (net, warnings) = (net.clone(), warnings.clone());
         tokio::spawn(async move {
             let greeted = match timeout(net.handshake_timeout(), greet(&net, stream)).await {
                 Ok(greeted) => greeted,
-                Err(_) => Err(Failure::Broken("it did not introduce itself in time".into())),
+                Err(_) => Err(Failure::Broken("no hello arrived in time".into())),
             };
             drop(permit);
             match greeted {
                 Ok((version, hello, stream, buffer)) => {
-                    complaints.forget((Some(address.ip()), Some(hello.from)));
-                    let (peer, life) = (hello.from, hello.incarnation);
+                    warnings.forget((Some(address.ip()), Some(hello.from)));
+                    let (peer, incarnation) = (hello.from, hello.incarnation);
                     match hello.purpose {
                         Purpose::Link => {
-                            let speaker = Speaker { peer, life, version };
+                            let session_peer = SessionPeer { peer, incarnation, version };
                             let route = Route::Called(address.ip().to_canonical());
-                            session::serve(&net, speaker, route, stream, buffer).await;
+                            session::serve(&net, session_peer, route, stream, buffer).await;
                         }
-                        Purpose::Blob => receive::accept(&net, (peer, life), stream, buffer),
+                        Purpose::Blob => receive::accept(&net, peer, incarnation, stream, buffer),
                         Purpose::Fetch => net.transfers.fetched(peer, stream, buffer),
                     }
                 }
@@ -70,7 +63,7 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
                         | Failure::Garbage(_)
                         | Failure::Tls(_) => None,
                     };
-                    complaints.log((Some(address.ip()), node), &failure.to_string());
+                    warnings.log((Some(address.ip()), node), &failure.to_string());
                 }
             }
         });
@@ -79,7 +72,7 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
 
 /// Returns the stream after checking the node certificate, if TLS requires one. No peer data is
 /// read before that.
-async fn proven(net: &Net, socket: TcpStream) -> Result<Stream, Failure> {
+async fn authenticated(net: &Net, socket: TcpStream) -> Result<Stream, Failure> {
     let mut stream = match synod_tls::accept(net.connector.tls(), socket).await {
         Ok(stream)
             if !stream.is_secure() || stream.certificate().is_some_and(Certificate::is_node) =>
@@ -103,15 +96,15 @@ async fn greet(
     socket: TcpStream,
 ) -> Result<(PeerVersion, Hello, Stream, BytesMut), Failure> {
     tune(&socket, net.link_timeout())?;
-    let mut stream = proven(net, socket).await?;
+    let mut stream = authenticated(net, socket).await?;
     let mut buffer = BytesMut::new();
-    let (version, hello) = handshake::hear(&mut stream, &mut buffer).await?;
+    let (version, hello) = handshake::receive_hello(&mut stream, &mut buffer).await?;
     let process = hello.group;
-    let judged = match handshake::judge(net, version, &hello) {
+    let checked = match handshake::check_hello(net, version, &hello) {
         Ok(hello) => handshake::recognise(net, hello.from, hello.incarnation).await.map(|()| hello),
         Err(failure) => Err(failure),
     };
-    match judged {
+    match checked {
         Ok(hello) => {
             if let (Purpose::Link, Ok(from)) = (hello.purpose, stream.socket().peer_addr()) {
                 net.twins.called(hello.from, hello.incarnation, process, from.ip());
@@ -134,15 +127,15 @@ async fn greet(
 }
 
 /// The source of an error: an address, and the node id that it claims.
-type Culprit = (Option<IpAddr>, Option<NodeId>);
+type ErrorSource = (Option<IpAddr>, Option<NodeId>);
 
 /// The complaints that were logged about each culprit, with the time of the first.
 #[derive(Default)]
-struct Complaints(Mutex<BTreeMap<Culprit, (Instant, Vec<String>)>>);
+struct WarningLimiter(Mutex<BTreeMap<ErrorSource, (Instant, Vec<String>)>>);
 
-impl Complaints {
-    fn log(&self, culprit: Culprit, what: &str) {
-        match (self.admit(Instant::now(), culprit, what), culprit.0) {
+impl WarningLimiter {
+    fn log(&self, source: ErrorSource, what: &str) {
+        match (self.admit(Instant::now(), source, what), source.0) {
             (false, _) => debug!("{what}"),
             (true, Some(address)) => warn!(%address, "{what}"),
             (true, None) => warn!("{what}"),
@@ -150,20 +143,20 @@ impl Complaints {
     }
 
     /// Whether to log a complaint. Its text may quote what the caller has sent, so new texts are limited too.
-    fn admit(&self, now: Instant, culprit: Culprit, what: &str) -> bool {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    fn admit(&self, now: Instant, source: ErrorSource, what: &str) -> bool {
+        let mut all = lock(&self.0);
         all.retain(|_, (since, _)| now < *since + PERIOD);
-        if all.len() >= MAX_REMEMBERED && !all.contains_key(&culprit) {
+        if all.len() >= MAX_REMEMBERED && !all.contains_key(&source) {
             return false;
         }
-        let (_, logged) = all.entry(culprit).or_insert((now, Vec::new()));
-        let is_new = logged.len() < MAX_COMPLAINTS && !logged.iter().any(|text| text == what);
+        let (_, logged) = all.entry(source).or_insert((now, Vec::new()));
+        let is_new = logged.len() < MAX_WARNINGS && !logged.iter().any(|text| text == what);
         logged.extend(is_new.then(|| what.to_owned()));
         is_new
     }
 
-    fn forget(&self, culprit: Culprit) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&culprit);
+    fn forget(&self, source: ErrorSource) {
+        lock(&self.0).remove(&source);
     }
 }
 
@@ -173,12 +166,12 @@ mod tests {
 
     #[test]
     fn varied_garbage_costs_a_bounded_number_of_lines() {
-        let (complaints, now) = (Complaints::default(), Instant::now());
+        let (warnings, now) = (WarningLimiter::default(), Instant::now());
         let from = |host: u32| (Some(IpAddr::from(host.to_be_bytes())), None);
-        let varied = (0..1_000).filter(|text| complaints.admit(now, from(0), &text.to_string()));
-        assert_eq!(varied.count(), MAX_COMPLAINTS);
-        let crowd = (1..1_000).filter(|host| complaints.admit(now, from(*host), "garbage"));
+        let varied = (0..1_000).filter(|text| warnings.admit(now, from(0), &text.to_string()));
+        assert_eq!(varied.count(), MAX_WARNINGS);
+        let crowd = (1..1_000).filter(|host| warnings.admit(now, from(*host), "garbage"));
         assert_eq!(crowd.count(), MAX_REMEMBERED - 1);
-        assert!(complaints.admit(now + PERIOD, from(999), "garbage"));
+        assert!(warnings.admit(now + PERIOD, from(999), "garbage"));
     }
 }

@@ -16,7 +16,7 @@ use crate::Resolver;
 const MAX_ADDRESSES: usize = 16;
 
 /// Time to wait for a lookup when an address is already known.
-const MOMENT: Duration = Duration::from_millis(100);
+const SHORT_WAIT: Duration = Duration::from_millis(100);
 
 /// The lookup state of one peer's names.
 pub(crate) struct Names {
@@ -39,29 +39,29 @@ impl Names {
         Self { resolver, known: BTreeMap::new() }
     }
 
-    /// Returns the distinct addresses of `places`, in order, and the lookup errors. Waits up to
-    /// `patience` if no address is known yet.
+    /// Returns the distinct addresses of `names`, in order, and the lookup errors. Waits up to
+    /// `limit` if no address is known yet.
     pub(crate) async fn find(
         &mut self,
-        places: &[String],
-        patience: Duration,
+        names: &[String],
+        limit: Duration,
     ) -> (Vec<SocketAddr>, Vec<String>) {
-        self.known.retain(|name, _| places.contains(name));
-        for name in places.iter().filter(|place| literal(place).is_none()) {
+        self.known.retain(|name, _| names.contains(name));
+        for name in names.iter().filter(|name| literal(name).is_none()) {
             let known = self.known.entry(name.clone()).or_default();
             let (resolver, name) = (self.resolver.clone(), name.clone());
             known.lookup.get_or_insert_with(|| spawn_blocking(move || resolver.find(&name)));
         }
-        let has_one = places.iter().any(|place| literal(place).is_some())
+        let has_one = names.iter().any(|name| literal(name).is_some())
             || self.known.values().any(|name| !name.addresses.is_empty());
-        let end = Instant::now() + if has_one { MOMENT.min(patience) } else { patience };
+        let end = Instant::now() + if has_one { SHORT_WAIT.min(limit) } else { limit };
         for name in self.known.values_mut() {
             name.wait(end).await;
         }
         let mut found = Vec::new();
-        for place in places {
-            let known = self.known.get(place).map(|name| &*name.addresses).unwrap_or_default();
-            for address in literal(place).iter().chain(known) {
+        for name in names {
+            let known = self.known.get(name).map(|name| &*name.addresses).unwrap_or_default();
+            for address in literal(name).iter().chain(known) {
                 if !found.contains(address) && found.len() < MAX_ADDRESSES {
                     found.push(*address);
                 }
@@ -80,7 +80,7 @@ impl Name {
     async fn wait(&mut self, end: Instant) {
         let Some(lookup) = &mut self.lookup else { return };
         let Ok(found) = timeout_at(end, lookup).await else {
-            self.trouble.get_or_insert_with(|| "its lookup takes long".to_owned());
+            self.trouble.get_or_insert_with(|| "the name lookup is slow".to_owned());
             return;
         };
         self.lookup = None;
@@ -93,8 +93,8 @@ impl Name {
 }
 
 /// A place that needs no lookup.
-fn literal(place: &str) -> Option<SocketAddr> {
-    place.parse().ok()
+fn literal(name: &str) -> Option<SocketAddr> {
+    name.parse().ok()
 }
 
 #[cfg(test)]
@@ -104,16 +104,16 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
     fn at(last: u8) -> SocketAddr {
         SocketAddr::from(([10, 0, 0, last], 7201))
     }
 
     /// Repeats `find` until all lookups have ended, which can take a while on a busy machine.
-    async fn looked_up(names: &mut Names, places: &[String]) -> (Vec<SocketAddr>, Vec<String>) {
+    async fn looked_up(names: &mut Names, hosts: &[String]) -> (Vec<SocketAddr>, Vec<String>) {
         loop {
-            let found = names.find(places, PATIENCE).await;
+            let found = names.find(hosts, TIMEOUT).await;
             if names.known.values().all(|name| name.lookup.is_none()) {
                 return found;
             }
@@ -121,26 +121,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_is_looked_up_each_time_and_stands_for_what_it_was_while_that_fails() {
+    async fn a_name_is_resolved_each_time_and_keeps_its_addresses_on_failure() {
         let answer = Arc::new(Mutex::new(Ok(vec![at(1), at(2), at(1)])));
         let resolver = Resolver::of({
             let answer = answer.clone();
             move |_| answer.lock().unwrap().clone().map_err(|()| io::Error::other("no such name"))
         });
         let mut names = Names::new(resolver);
-        let places = ["db1:7201".to_owned(), "10.0.0.9:7201".to_owned()];
-        let (found, troubles) = looked_up(&mut names, &places).await;
+        let hosts = ["db1:7201".to_owned(), "10.0.0.9:7201".to_owned()];
+        let (found, troubles) = looked_up(&mut names, &hosts).await;
         assert_eq!((found, troubles.len()), (vec![at(1), at(2), at(9)], 0));
         *answer.lock().unwrap() = Err(());
-        let (found, troubles) = looked_up(&mut names, &places).await;
+        let (found, troubles) = looked_up(&mut names, &hosts).await;
         assert_eq!(found, [at(1), at(2), at(9)]);
         assert_eq!(troubles, ["db1:7201: no such name"]);
         *answer.lock().unwrap() = Ok(vec![at(3)]);
-        assert_eq!(looked_up(&mut names, &places).await, (vec![at(3), at(9)], vec![]));
+        assert_eq!(looked_up(&mut names, &hosts).await, (vec![at(3), at(9)], vec![]));
     }
 
     #[tokio::test]
-    async fn a_lookup_that_takes_long_holds_up_no_other_place_and_is_made_once() {
+    async fn a_slow_lookup_runs_once_and_delays_no_other_address() {
         let (release, held) = std::sync::mpsc::channel::<()>();
         let held = Mutex::new(held);
         let resolver = Resolver::of(move |_| {
@@ -149,12 +149,12 @@ mod tests {
             Ok(vec![at(1)])
         });
         let mut names = Names::new(resolver);
-        let places = ["slow:7201".to_owned(), "10.0.0.9:7201".to_owned()];
+        let hosts = ["slow:7201".to_owned(), "10.0.0.9:7201".to_owned()];
         for _ in 0..2 {
-            let (found, troubles) = names.find(&places, PATIENCE).await;
+            let (found, troubles) = names.find(&hosts, TIMEOUT).await;
             assert_eq!((found, troubles.len()), (vec![at(9)], 1));
         }
         drop(release);
-        assert_eq!(names.find(&places[..1], PATIENCE).await, (vec![at(1)], vec![]));
+        assert_eq!(names.find(&hosts[..1], TIMEOUT).await, (vec![at(1)], vec![]));
     }
 }

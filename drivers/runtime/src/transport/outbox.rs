@@ -3,10 +3,11 @@
 //! Lane 0 messages and datagrams have priority, and wait for at most one slice of the others.
 //! Without a session nothing is queued: the message is lost, as the engine expects.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use serde::Serialize;
 use synod_engine::GroupId;
+use synod_io::sync::lock;
 use tokio::sync::Notify;
 
 use super::lane::Lane;
@@ -63,7 +64,7 @@ impl Outbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, Contents> {
-        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.contents)
     }
 
     /// Queues the message of `group` that `write` appends, if `session` is the present one. The writer is
@@ -107,12 +108,12 @@ impl Outbox {
     }
 
     /// Queues a frame about the link itself, in whichever session that is; false without one.
-    pub(crate) fn say(&self, kind: u8, body: &impl Serialize) -> bool {
+    pub(crate) fn push_control(&self, kind: u8, body: &impl Serialize) -> bool {
         let mut contents = self.lock();
         if contents.session.is_none() {
             return false;
         }
-        contents.control.say(kind, |out| synod_codec::encode(body, out));
+        contents.control.push_control(kind, |out| synod_codec::encode(body, out));
         drop(contents);
         self.wake();
         true
@@ -246,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_is_bounded_and_so_is_each_message() {
+    fn the_queue_and_each_message_are_bounded() {
         let outbox = Outbox::new(100);
         assert_eq!(push(&outbox, 1, false, 20), Sent::NoSession);
         outbox.open(1, VERSION);
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_being_written_counts_until_it_is_written() {
+    async fn bytes_count_as_queued_until_they_are_written() {
         let outbox = Outbox::new(100);
         outbox.open(1, VERSION);
         let (mut load, mut written) = (Load::default(), 0);

@@ -11,10 +11,11 @@
 //! The core updates the table when a membership changes. Other tasks read it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use synod_consensus::{MAX_MEMBERS, Membership};
 use synod_engine::NodeId;
+use synod_io::sync::lock;
 
 use super::outbox::Outbox;
 
@@ -39,7 +40,7 @@ struct Table {
     /// A group has no members yet.
     is_joining: bool,
     /// A group has no leader, as far as this node knows.
-    is_astray: bool,
+    is_leaderless: bool,
 }
 
 /// The changes made by an update of the table.
@@ -63,16 +64,20 @@ impl Peers {
             me,
             hints,
             max_outbox_bytes,
-            table: Mutex::new(Table { peers: BTreeMap::new(), is_joining: true, is_astray: true }),
+            table: Mutex::new(Table {
+                peers: BTreeMap::new(),
+                is_joining: true,
+                is_leaderless: true,
+            }),
         }
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.table)
     }
 
     /// The configured peers.
-    pub(crate) fn hinted(&self) -> impl Iterator<Item = NodeId> + '_ {
+    pub(crate) fn configured(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.hints.keys().copied()
     }
 
@@ -87,19 +92,19 @@ impl Peers {
     }
 
     /// Records whether any group has no known leader.
-    pub(crate) fn astray(&self, is_astray: bool) {
-        self.lock().is_astray = is_astray;
+    pub(crate) fn set_leaderless(&self, is_leaderless: bool) {
+        self.lock().is_leaderless = is_leaderless;
     }
 
     /// Whether what this node knows of the members may be old.
-    pub(crate) fn is_astray(&self) -> bool {
-        self.lock().is_astray
+    pub(crate) fn is_leaderless(&self) -> bool {
+        self.lock().is_leaderless
     }
 
     /// Whether `node` may call.
     pub(crate) fn is_welcome(&self, node: NodeId) -> bool {
         let table = self.lock();
-        let is_open = table.is_joining || table.is_astray;
+        let is_open = table.is_joining || table.is_leaderless;
         table.peers.contains_key(&node)
             || is_open && table.peers.len() < MAX_MEMBERS && node != self.me
     }
@@ -110,8 +115,8 @@ impl Peers {
             return None;
         }
         let mut table = self.lock();
-        let stranger = || Arc::new(self.peer(node, Vec::new()));
-        Some(table.peers.entry(node).or_insert_with(stranger).clone())
+        let unknown_peer = || Arc::new(self.peer(node, Vec::new()));
+        Some(table.peers.entry(node).or_insert_with(unknown_peer).clone())
     }
 
     fn peer(&self, node: NodeId, named: Vec<String>) -> Peer {
@@ -119,11 +124,11 @@ impl Peers {
     }
 
     /// Updates the table from the memberships of `groups`. A joining node also keeps the configured
-    /// nodes and those in `told_of`.
+    /// nodes and those in `relayed`.
     pub(crate) fn update<'a>(
         &self,
         groups: impl Iterator<Item = &'a Membership>,
-        told_of: impl IntoIterator<Item = NodeId>,
+        relayed: impl IntoIterator<Item = NodeId>,
     ) -> Changes {
         let mut wanted: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
         let mut is_joining = false;
@@ -135,8 +140,8 @@ impl Peers {
             }
         }
         if is_joining {
-            let told_of = told_of.into_iter().filter(|node| *node != self.me);
-            self.hints.keys().copied().chain(told_of).for_each(|node| {
+            let relayed = relayed.into_iter().filter(|node| *node != self.me);
+            self.hints.keys().copied().chain(relayed).for_each(|node| {
                 wanted.entry(node).or_default();
             });
         }
@@ -209,11 +214,11 @@ mod tests {
     }
 
     #[test]
-    fn members_are_looked_for_where_the_log_says_and_where_the_configuration_does() {
+    fn addresses_come_from_the_log_and_the_configuration() {
         let peers = peers();
-        peers.astray(false);
+        peers.set_leaderless(false);
         let founders = [members(&[1, 2], &[(4, "four:1")])];
-        let named = |node, places: &str| (node, places.to_owned());
+        let named = |node, addresses: &str| (node, addresses.to_owned());
         let changes = update(&peers, &founders);
         assert_eq!(added(&changes), [named(2, "configured:2"), named(4, "four:1")]);
         assert!(!peers.is_welcome(NodeId(3)), "the configuration alone makes no member");
@@ -225,13 +230,13 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_stays_while_any_group_has_it_and_goes_when_it_is_told_to() {
+    fn a_peer_stays_until_it_is_in_no_group_and_is_removed() {
         let peers = peers();
-        peers.astray(false);
+        peers.set_leaderless(false);
         update(&peers, &[members(&[1, 2, 3], &[]), members(&[1, 3], &[])]);
         let changes = update(&peers, &[members(&[1], &[]), members(&[1, 3], &[])]);
         assert_eq!(changes.departing, [NodeId(2)]);
-        assert!(peers.is_welcome(NodeId(2)), "it may still hear that it is removed");
+        assert!(peers.is_welcome(NodeId(2)), "the peer may still learn of its removal");
         let gone = peers.get(NodeId(2)).unwrap();
         gone.outbox.open(1, PeerVersion::NEWEST);
         peers.remove(NodeId(2));
@@ -239,15 +244,15 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_to_be_added_listens_to_strangers_until_then() {
+    fn a_joining_node_accepts_unknown_peers_until_it_is_added() {
         let peers = peers();
-        peers.astray(false);
+        peers.set_leaderless(false);
         let joining = [Membership::default(), members(&[1, 2], &[])];
         let changes = peers.update(joining.iter(), [NodeId(1), NodeId(7)]);
-        assert_eq!(changes.added.len(), 3, "all of the configuration, and who was told of");
-        let stranger = peers.caller(NodeId(8)).unwrap();
-        assert!(stranger.named.is_empty());
-        assert!(Arc::ptr_eq(&stranger, &peers.caller(NodeId(8)).unwrap()));
+        assert_eq!(changes.added.len(), 3, "all of the configuration, and the relayed node");
+        let unknown_peer = peers.caller(NodeId(8)).unwrap();
+        assert!(unknown_peer.named.is_empty());
+        assert!(Arc::ptr_eq(&unknown_peer, &peers.caller(NodeId(8)).unwrap()));
         (10..200).for_each(|node| drop(peers.caller(NodeId(node))));
         assert!(peers.all().len() <= MAX_MEMBERS, "not any number of them");
         let changes = update(&peers, &[members(&[1, 8], &[]), members(&[1, 2], &[])]);
@@ -256,11 +261,11 @@ mod tests {
     }
 
     #[test]
-    fn who_knows_no_leader_listens_to_strangers() {
+    fn a_node_without_a_leader_accepts_unknown_peers() {
         let peers = peers();
         update(&peers, &[members(&[1, 2], &[])]);
         assert!(peers.is_welcome(NodeId(9)), "nobody is known to lead at first");
-        peers.astray(false);
+        peers.set_leaderless(false);
         assert!(!peers.is_welcome(NodeId(9)));
     }
 }

@@ -11,8 +11,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tracing::{debug, info};
 
 use super::contacts::Route;
+use super::keepalive::Keepalive;
 use super::outbox::{Load, Outbox};
-use super::pulse::Pulse;
 use super::version::PeerVersion;
 use super::{Net, kind, lane};
 use crate::blobs::receive;
@@ -26,10 +26,10 @@ const SLICE_BYTES: usize = 128 << 10;
 
 /// The peer of a session and the protocol version in use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Speaker {
+pub(crate) struct SessionPeer {
     pub(crate) peer: NodeId,
     /// The peer's incarnation.
-    pub(crate) life: Incarnation,
+    pub(crate) incarnation: Incarnation,
     pub(crate) version: PeerVersion,
 }
 
@@ -39,12 +39,12 @@ pub(crate) struct Speaker {
 /// stays, as both see it.
 pub(crate) async fn serve(
     net: &Arc<Net>,
-    speaker: Speaker,
+    session_peer: SessionPeer,
     route: Route,
     stream: Stream,
     buffer: BytesMut,
 ) {
-    let Speaker { peer, life, version } = speaker;
+    let SessionPeer { peer, incarnation, version } = session_peer;
     let caller = match route {
         Route::Dialled(_) => net.me,
         Route::Called(_) => peer,
@@ -55,32 +55,33 @@ pub(crate) async fn serve(
     {
         debug!(%peer, "connected already");
         if let (true, Ok(from)) = (caller == peer, stream.socket().peer_addr()) {
-            net.twins.called_again(peer, life, session, from.ip());
+            net.twins.called_again(peer, incarnation, session, from.ip());
         }
         return;
     }
     let session = net.session();
     net.contacts.linked(peer, route);
     let replaced = outbox.open(session, version);
-    if version.tells_contacts() {
-        outbox.say(kind::CONTACTS, &net.contacts.tell());
+    if version.sends_contacts() {
+        outbox.push_control(kind::CONTACTS, &net.contacts.to_send());
     }
     net.inbox.put(|arrivals| {
         if let Some(replaced) = replaced {
             arrivals.control.push_back(Control::Closed { peer, session: replaced });
         }
-        arrivals.control.push_back(Control::Opened { peer, session, life });
+        arrivals.control.push_back(Control::Opened { peer, session, incarnation });
     });
     net.metrics.sessions.inc();
     info!(%peer, %version, "connected");
     let (reader, writer) = tokio::io::split(stream);
-    let pulse = Pulse::default();
-    let mut reader = Reader { net, speaker, session, pulse: &pulse, stream: reader, buffer };
+    let keepalive = Keepalive::default();
+    let mut reader =
+        Reader { net, session_peer, session, keepalive: &keepalive, stream: reader, buffer };
     // The first branch to finish cancels the others, which may be blocked.
     let ended = tokio::select! {
         ended = reader.run() => ended,
-        ended = write(net, &outbox, (session, &pulse), writer) => ended,
-        ended = pulse.beat(&outbox, session, net.link_timeout()) => ended,
+        ended = write(net, &outbox, session, &keepalive, writer) => ended,
+        ended = keepalive.beat(&outbox, session, net.link_timeout()) => ended,
         () = outbox.ended(session) => Ok(()),
     };
     if outbox.close(session) {
@@ -96,9 +97,9 @@ pub(crate) async fn serve(
 
 struct Reader<'a> {
     net: &'a Arc<Net>,
-    speaker: Speaker,
+    session_peer: SessionPeer,
     session: u64,
-    pulse: &'a Pulse,
+    keepalive: &'a Keepalive,
     stream: ReadHalf<Stream>,
     buffer: BytesMut,
 }
@@ -115,16 +116,16 @@ impl Reader<'_> {
                     arrivals.control.extend(control.drain(..).map(Control::Message));
                     arrivals.messages.extend(messages.drain(..));
                 });
-                self.pulse.deaf(true);
+                self.keepalive.set_paused(true);
                 self.net.inbox.room().await;
-                self.pulse.deaf(false);
+                self.keepalive.set_paused(false);
             }
             self.buffer.reserve(READ_BYTES);
             let read = self.stream.read_buf(&mut self.buffer).await?;
             if read == 0 {
                 return Ok(());
             }
-            self.pulse.heard();
+            self.keepalive.received();
             self.net.metrics.bytes_in.inc_by(read as u64);
             if read >= READ_BYTES {
                 tokio::task::yield_now().await;
@@ -134,16 +135,18 @@ impl Reader<'_> {
 
     /// Handles a frame about the link itself. Returns false for any other frame.
     fn is_of_link(&self, frame: &Frame) -> Result<bool, String> {
-        let Speaker { peer, version, .. } = self.speaker;
+        let SessionPeer { peer, version, .. } = self.session_peer;
         match frame.kind {
             kind::BEAT => {}
-            kind::CONTACTS if version.tells_contacts() => {
-                let told = synod_codec::decode(&frame.payload)
+            kind::CONTACTS if version.sends_contacts() => {
+                let contacts = synod_codec::decode(&frame.payload)
                     .map_err(|error| format!("contacts: {error}"))?;
-                self.net.contacts.told(peer, told);
-                self.net.inbox.put(|arrivals| arrivals.control.push_back(Control::Told));
+                self.net.contacts.receive(peer, contacts);
+                self.net
+                    .inbox
+                    .put(|arrivals| arrivals.control.push_back(Control::ContactsReceived));
             }
-            kind::FETCH if version.tells_contacts() => receive::fetch(self.net, peer),
+            kind::FETCH if version.sends_contacts() => receive::fetch(self.net, peer),
             _ => return Ok(false),
         }
         Ok(true)
@@ -156,7 +159,7 @@ impl Reader<'_> {
         messages: &mut Vec<Arrived>,
     ) -> io::Result<usize> {
         let wrong = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
-        let Speaker { peer: from, version, .. } = self.speaker;
+        let SessionPeer { peer: from, version, .. } = self.session_peer;
         let max_bytes = lane::max_payload_bytes(self.net.limits.max_message_bytes);
         let mut bytes = 0;
         while let Some(frame) =
@@ -167,21 +170,21 @@ impl Reader<'_> {
             }
             for message in lane::split(version, frame) {
                 let (group, encoded) = message.map_err(wrong)?;
-                let Some(place) = self.net.groups.place(group) else {
+                let Some(slot) = self.net.groups.slot(group) else {
                     // A peer may host more groups than this node: they must not suffer for it.
                     self.net.metrics.dropped.inc();
                     continue;
                 };
-                let message = self.net.decoders[place.0].message(&encoded);
+                let message = self.net.decoders[slot.0].message(&encoded);
                 let message =
                     message.map_err(|error| wrong(format!("a message of {group}: {error}")))?;
                 if message.attachment.is_some() {
-                    return Err(wrong("a message whose attachment did not come along".into()));
+                    return Err(wrong("a message arrived without its attachment".into()));
                 }
                 bytes += encoded.len() + frame::OVERHEAD_BYTES;
                 let queue = if is_control(message.class) { &mut *control } else { &mut *messages };
                 let session = Some(self.session);
-                queue.push(Arrived { place, from, session, message, claim: None });
+                queue.push(Arrived { slot, from, session, message, claim: None });
             }
         }
         Ok(bytes)
@@ -200,7 +203,8 @@ pub(crate) fn is_control(class: Class) -> bool {
 async fn write(
     net: &Net,
     outbox: &Outbox,
-    (session, pulse): (u64, &Pulse),
+    session: u64,
+    keepalive: &Keepalive,
     mut stream: WriteHalf<Stream>,
 ) -> io::Result<()> {
     let mut load = Load::default();
@@ -210,7 +214,7 @@ async fn write(
         written = load.control.len() + end - at;
         write_both(&mut stream, &load.control, &load.bulk[at..end]).await?;
         stream.flush().await?;
-        pulse.said();
+        keepalive.sent();
         net.metrics.bytes_out.inc_by(written as u64);
         at = end;
         if at == load.bulk.len() {
@@ -262,12 +266,12 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::acquaintances::Acquaintances;
-    use crate::admissions::{Admissions, Lives};
+    use crate::admissions::{Admissions, Incarnations};
     use crate::blobs::Store;
     use crate::disk::Room;
     use crate::groups::Groups;
     use crate::inbox::{Arrivals, Inbox};
+    use crate::known_peers::KnownPeers;
     use crate::log::Decoder;
     use crate::metrics::Metrics;
     use crate::transport::contacts::Contacts;
@@ -276,8 +280,8 @@ mod tests {
 
     const PEER: NodeId = NodeId(2);
     const CALLED: Route = Route::Called(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    const SPEAKER: Speaker =
-        Speaker { peer: PEER, life: Incarnation(7), version: PeerVersion::NEWEST };
+    const SESSION_PEER: SessionPeer =
+        SessionPeer { peer: PEER, incarnation: Incarnation(7), version: PeerVersion::NEWEST };
 
     /// Node 1, which knows a node 2, with its directory.
     fn net() -> (Arc<Net>, tempfile::TempDir) {
@@ -292,8 +296,8 @@ mod tests {
         let net = Net {
             me: NodeId(1),
             decoders: vec![Decoder::of::<Raft>()],
-            admissions: Admissions::new(vec![Lives::default()]),
-            acquaintances: Acquaintances::new(dir.path().to_owned(), identity.clone()),
+            admissions: Admissions::new(vec![Incarnations::default()]),
+            known_peers: KnownPeers::new(dir.path().to_owned(), identity.clone()),
             identity,
             store: Store::open(dir.path(), Room::default(), |_| false).unwrap().0,
             peers: Peers::new(NodeId(1), hints, limits.max_outbox_bytes),
@@ -336,7 +340,7 @@ mod tests {
         let (here, mut there) = connection().await;
         let serving = tokio::spawn({
             let net = net.clone();
-            async move { serve(&net, SPEAKER, CALLED, here.into(), BytesMut::new()).await }
+            async move { serve(&net, SESSION_PEER, CALLED, here.into(), BytesMut::new()).await }
         });
         while !outbox.is_open() {
             tokio::task::yield_now().await;
@@ -351,10 +355,10 @@ mod tests {
         }
         assert!(!serving.is_finished());
         assert!(outbox.close(1));
-        let patience = Duration::from_secs(5);
-        timeout(patience, serving).await.expect("it is torn down").unwrap();
+        let limit = Duration::from_secs(5);
+        timeout(limit, serving).await.expect("it is torn down").unwrap();
         let mut rest = Vec::new();
-        let ended = timeout(patience, there.read_to_end(&mut rest)).await;
+        let ended = timeout(limit, there.read_to_end(&mut rest)).await;
         ended.expect("the peer learns of it").ok();
         let mut arrived = Arrivals::default();
         net.inbox.take(&mut arrived);
@@ -370,7 +374,7 @@ mod tests {
         (0..3).for_each(|_| frame::write(kind::BEAT, 0, &mut beats, |_| {}));
         there.write_all(&beats).await.unwrap();
         drop(there);
-        serve(&net, SPEAKER, CALLED, here.into(), BytesMut::new()).await;
+        serve(&net, SESSION_PEER, CALLED, here.into(), BytesMut::new()).await;
         let mut arrived = Arrivals::default();
         net.inbox.take(&mut arrived);
         assert_eq!((arrived.control.len(), arrived.messages.len()), (2, 0), "opened and closed");

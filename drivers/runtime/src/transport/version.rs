@@ -45,7 +45,7 @@ impl PeerVersion {
     }
 
     /// Whether peers exchange addresses and can ask each other to fetch blobs.
-    pub(crate) fn tells_contacts(self) -> bool {
+    pub(crate) fn sends_contacts(self) -> bool {
         self >= Self(5)
     }
 }

@@ -1,4 +1,4 @@
-//! A disk that fails, stalls and panics when it is told to, and only then.
+//! A disk that fails, stalls and panics on request.
 
 use std::io;
 use std::path::Path;

@@ -49,7 +49,7 @@ pub enum Answer<R, A> {
     },
     /// A node's report of its status.
     Told {
-        /// Its role.
+        /// The node's role.
         role: Role,
         /// The leader, if known.
         leader: Option<NodeId>,
@@ -62,7 +62,7 @@ pub enum Answer<R, A> {
 
 /// The caller and time of a request.
 #[derive(Clone, Copy)]
-pub(super) struct Asker {
+pub(super) struct Requester {
     pub(super) caller: Caller,
     /// Virtual time since the run began.
     pub(super) since: Duration,
@@ -70,9 +70,9 @@ pub(super) struct Asker {
     pub(super) transfers: bool,
 }
 
-impl Asker {
+impl Requester {
     /// Converts a replica's answer into the client's answer.
-    pub(super) fn hears<S: StateMachine>(
+    pub(super) fn convert<S: StateMachine>(
         &self,
         answer: Ended<S>,
     ) -> Answer<S::Response, S::Answer> {

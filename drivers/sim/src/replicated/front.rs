@@ -170,47 +170,47 @@ where
         }
     }
 
-    fn event(&mut self, desk: &mut Desk<'_, E, Self>, event: Event) {
+    fn event(&mut self, context: &mut Desk<'_, E, Self>, event: Event) {
         let changes_members = matches!(event, Event::Members(_));
-        self.replica.on_event(desk, event);
-        let work = self.replica.performed + self.replica.behind.len();
+        self.replica.on_event(context, event);
+        let work = self.replica.performed + self.replica.delayed.len();
         let ended = self.replica.callers.confirmations();
         self.confirmations.extend(ended.map(|confirmation| (work, confirmation)));
         if changes_members {
-            self.with_front(desk, F::members_changed);
+            self.with_front(context, F::members_changed);
         }
-        self.attend(desk);
+        self.attend(context);
     }
 
-    fn task(&mut self, desk: &mut Desk<'_, E, Self>, id: TaskId, task: Task) {
-        self.replica.on_task(desk, id, task);
+    fn task(&mut self, context: &mut Desk<'_, E, Self>, id: TaskId, task: Task) {
+        self.replica.on_task(context, id, task);
     }
 
     fn abort(&mut self, _: &mut Desk<'_, E, Self>, id: TaskId) {
         self.replica.on_abort(id);
     }
 
-    fn written(&mut self, desk: &mut Desk<'_, E, Self>, blob: Blob) {
-        self.replica.on_written(desk, blob);
+    fn written(&mut self, context: &mut Desk<'_, E, Self>, blob: Blob) {
+        self.replica.on_written(context, blob);
     }
 
-    fn call(&mut self, desk: &mut Desk<'_, E, Self>, caller: Caller, call: Self::Call) {
+    fn call(&mut self, context: &mut Desk<'_, E, Self>, caller: Caller, call: Self::Call) {
         match call {
-            FrontedCall::Replica(call) => self.replica.on_call(desk, caller, call),
+            FrontedCall::Replica(call) => self.replica.on_call(context, caller, call),
             FrontedCall::Front(call) => {
-                self.with_front(desk, |front, port| front.call(port, caller, call));
-                self.attend(desk);
+                self.with_front(context, |front, port| front.call(port, caller, call));
+                self.attend(context);
             }
         }
     }
 
-    fn alarm(&mut self, desk: &mut Desk<'_, E, Self>, tag: u64) {
-        self.replica.on_alarm(desk, tag);
-        self.attend(desk);
+    fn alarm(&mut self, context: &mut Desk<'_, E, Self>, tag: u64) {
+        self.replica.on_alarm(context, tag);
+        self.attend(context);
     }
 
     fn leads(&self) -> bool {
-        self.replica.leadership.reign().is_some()
+        self.replica.leadership.leading_epoch().is_some()
     }
 }
 
@@ -223,28 +223,28 @@ where
     /// Runs a callback of the front and sends its answers.
     fn with_front<E: Log>(
         &mut self,
-        desk: &mut Desk<'_, E, Self>,
+        context: &mut Desk<'_, E, Self>,
         callback: impl FnOnce(&mut F, &mut Port<'_, D::Input, F::Answer>),
     ) {
         let mut port = Port {
-            node: desk.node(),
-            now: desk.now(),
+            node: context.node(),
+            now: context.now(),
             leadership: self.replica.leadership,
             members: &self.replica.members,
-            rng: desk.dice(),
+            rng: context.dice(),
             run: self.run,
             inputs: &mut self.inputs,
             answers: Vec::new(),
         };
         callback(&mut self.front, &mut port);
         for (caller, answer) in port.answers {
-            desk.answer(caller, FrontedAnswer::Front(answer));
+            context.answer(caller, FrontedAnswer::Front(answer));
         }
     }
 
     /// Runs the duties and the front in turn, until the front sends no more inputs.
-    fn attend<E: Log>(&mut self, desk: &mut Desk<'_, E, Self>) {
-        let now = Instant::START + desk.now();
+    fn attend<E: Log>(&mut self, context: &mut Desk<'_, E, Self>) {
+        let now = Instant::START + context.now();
         let performed = self.replica.performed;
         while let Some((_, confirmation)) =
             self.confirmations.pop_front_if(|(work, _)| *work <= performed)
@@ -260,31 +260,31 @@ where
             }
             let mut effects = Vec::new();
             let next = self.outbox.attend(machine, now, |effect| effects.push(effect));
-            self.replica.attend_at(desk, next);
-            effects.into_iter().for_each(|effect| self.perform(desk, effect));
+            self.replica.attend_at(context, next);
+            effects.into_iter().for_each(|effect| self.perform(context, effect));
             if self.inputs.is_empty() {
                 return;
             }
         }
     }
 
-    fn perform<E: Log>(&mut self, desk: &mut Desk<'_, E, Self>, effect: Effect<D::Output>) {
+    fn perform<E: Log>(&mut self, context: &mut Desk<'_, E, Self>, effect: Effect<D::Output>) {
         match effect {
             Effect::Started(run) => {
                 self.run = Some(run);
-                self.with_front(desk, F::started);
+                self.with_front(context, F::started);
             }
             Effect::Output(output) => {
-                self.with_front(desk, |front, port| front.output(port, output));
+                self.with_front(context, |front, port| front.output(port, output));
             }
             Effect::Ended => {
                 self.run = None;
-                self.with_front(desk, F::ended);
+                self.with_front(context, F::ended);
             }
-            Effect::Propose(command) => self.replica.propose(desk, command),
+            Effect::Propose(command) => self.replica.propose(context, command),
             Effect::Confirm(round) => {
                 let (token, request) = self.replica.callers.confirm(round);
-                desk.request(token, request);
+                context.request(token, request);
             }
         }
     }

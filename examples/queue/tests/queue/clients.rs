@@ -1,10 +1,10 @@
-//! What the queue remembers of clients, when more come than it has room for.
+//! Eviction of clients from the queue's table of last requests.
 
 use synod_consensus::{Index, StateMachine};
 use synod_queue::{Command, MAX_CLIENTS, Push, Queue};
 
 #[test]
-fn clients_that_never_come_back_give_way_oldest_first_also_after_a_snapshot() {
+fn idle_clients_are_evicted_oldest_first_also_after_a_snapshot() {
     let mut index = 0;
     let mut push = |queue: &mut Queue, client, number| {
         index += 1;

@@ -4,9 +4,9 @@
 //! Ten thousand runs on each: `cargo test --release -p synod-queue -- --ignored`.
 
 mod clients;
-mod crowd;
 mod interactive;
 mod nameless;
+mod workload;
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ use synod_sim::replicated::{Replica, Replicated};
 use synod_sim::{Mix, Plan, Report, Sim, Swarm, Verdict};
 use synod_zab::Zab;
 
-use crowd::Crowd;
 use nameless::{Nameless, NamelessWatch};
+use workload::Clients;
 
 /// The queue `S` with the duties `D` on the log `L`.
 fn run<L, S, D, I>(seed: u64, rules: L::Rules, invariants: I) -> Report
@@ -44,9 +44,9 @@ where
     let plan = Plan { seed, mix, max_events: 6_000, ..Plan::default() };
     let lag = Duration::from_millis(if seed.is_multiple_of(3) { 20 } else { 0 });
     let app = Replicated { lag, ..Replicated::new(S::default()) };
-    let crowd = Crowd::new(2 + seed % 20, 1 + seed % 5);
-    let mut sim: Sim<L, Replica<S, D>, I, Crowd> =
-        Sim::new(plan, founders.iter().map(config), app, invariants, crowd);
+    let workload = Clients::new(2 + seed % 20, 1 + seed % 5);
+    let mut sim: Sim<L, Replica<S, D>, I, Clients> =
+        Sim::new(plan, founders.iter().map(config), app, invariants, workload);
     sim.run_events();
     if sim.verdict().is_sound() {
         sim.recover(Duration::from_secs(600), |sim| {
@@ -77,7 +77,7 @@ fn holds(runs: u64) {
             "task done",
             "worker goes on",
             "worker stops in time",
-            "told that it is over",
+            "attempt expired",
             "worker dies",
             "snapshot installed",
         ];
@@ -96,11 +96,16 @@ fn the_same_in_ten_thousand_runs_on_each_log() {
     holds(10_000);
 }
 
-/// What the clients of the first run saw in which a worker who reported in time was harmed.
-fn harm(mut seeds: impl Iterator<Item = u64>, run: impl Fn(u64) -> Report) -> Option<Violation> {
-    let harms = ["No Task Is Worked Twice In Time", "Who Reports In Time Keeps The Task"];
+/// The first violation in which a worker lost its task although it reported in time.
+fn first_violation(
+    mut seeds: impl Iterator<Item = u64>,
+    run: impl Fn(u64) -> Report,
+) -> Option<Violation> {
+    let invariants = ["No Task Is Worked Twice In Time", "Who Reports In Time Keeps The Task"];
     seeds.find_map(|seed| match run(seed).verdict {
-        Verdict::Violated(violation) if harms.contains(&violation.invariant) => Some(violation),
+        Verdict::Violated(violation) if invariants.contains(&violation.invariant) => {
+            Some(violation)
+        }
         _ => None,
     })
 }
@@ -112,7 +117,8 @@ fn duties_of_a_deposed_leader_that_still_answer_are_found_out() {
         let rules = Without::named(names, &["read_is_confirmed"]).expect("every log has this rule");
         // Nodes that stand still, and do not know for how long.
         let seeds = (0..500).map(|n| 4 * n + 3);
-        let found = harm(seeds, |seed| run::<L, Queue, Watch, _>(seed, rules, Unchecked));
+        let found =
+            first_violation(seeds, |seed| run::<L, Queue, Watch, _>(seed, rules, Unchecked));
         assert!(found.is_some(), "{}", L::NAME);
     }
     deposed::<Raft<Without>>(synod_raft::RULES);
@@ -122,7 +128,8 @@ fn duties_of_a_deposed_leader_that_still_answer_are_found_out() {
 
 #[test]
 fn offers_that_do_not_name_the_attempt_are_found_out() {
-    let found =
-        harm(0..500, |seed| run::<Raft, Nameless, NamelessWatch, _>(seed, Sound, Unchecked));
+    let found = first_violation(0..500, |seed| {
+        run::<Raft, Nameless, NamelessWatch, _>(seed, Sound, Unchecked)
+    });
     assert!(found.is_some());
 }

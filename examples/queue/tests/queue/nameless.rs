@@ -1,5 +1,5 @@
-//! A planted fault: a queue whose offers name the task and not the attempt. Whoever speaks of a task is taken for its
-//! worker.
+//! An injected bug: a queue whose offers name the task and not the attempt. Any worker that reports
+//! on a task counts as its current worker.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use synod_replica::{Duties, Orders};
 pub(crate) struct Nameless(Queue);
 
 impl Nameless {
-    /// The task in the hands of whoever has it now.
+    /// The current offer of `task`.
     fn offer(&self, task: u64) -> Option<&Offer> {
         self.0.offers().find(|offer| offer.task == task)
     }
@@ -56,13 +56,13 @@ impl StateMachine for Nameless {
     }
 }
 
-/// The duties that go with it, as [`Watch`] has them.
+/// The duties of that queue, otherwise like [`Watch`].
 #[derive(Default)]
 pub(crate) struct NamelessWatch {
     silent: BTreeSet<u64>,
 }
 
-fn listen(offer: &Offer, orders: &mut Orders<u64>) {
+fn restart_timer(offer: &Offer, orders: &mut Orders<u64>) {
     orders.set_timer(offer.task, Duration::from_millis(offer.silence_ms));
 }
 
@@ -78,14 +78,14 @@ impl Duties<Nameless> for NamelessWatch {
     }
 
     fn start(queue: &Nameless, orders: &mut Orders<u64>) -> Self {
-        queue.0.offers().for_each(|offer| listen(offer, orders));
+        queue.0.offers().for_each(|offer| restart_timer(offer, orders));
         Self::default()
     }
 
     fn applied(&mut self, response: &Response, orders: &mut Orders<u64>) {
         if let Response::Offered(offer) = response {
             self.silent.remove(&offer.task);
-            listen(offer, orders);
+            restart_timer(offer, orders);
         }
     }
 
@@ -105,7 +105,7 @@ impl Duties<Nameless> for NamelessWatch {
     ) -> Option<Answer> {
         let Query::Working(task) = query else { return None };
         let offer = queue.offer(*task).filter(|_| !self.silent.contains(task));
-        offer.inspect(|offer| listen(offer, orders));
+        offer.inspect(|offer| restart_timer(offer, orders));
         Some(if offer.is_some() { Answer::GoOn } else { Answer::Stop })
     }
 }

@@ -35,12 +35,12 @@ pub(crate) struct Call {
     /// Whether a copy was sent whose outcome is unknown.
     pub(crate) in_doubt: bool,
     /// The call's in-flight permit, released when the call ends.
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Call {
-    pub(crate) fn new(work: Work, deadline: Instant, place: OwnedSemaphorePermit) -> Self {
-        Self { work, deadline, number: None, in_doubt: false, _place: place }
+    pub(crate) fn new(work: Work, deadline: Instant, permit: OwnedSemaphorePermit) -> Self {
+        Self { work, deadline, number: None, in_doubt: false, _permit: permit }
     }
 
     /// The send order: retries by rising number, then new calls in arrival order.
@@ -109,9 +109,9 @@ mod tests {
             (true, WriteError::Unknown(Reason::Closed)),
         ] {
             let (result, mut waiting) = oneshot::channel();
-            let place = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+            let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
             let work = Work::Write { op: op.clone(), result };
-            let mut call = Call::new(work, Instant::now(), place);
+            let mut call = Call::new(work, Instant::now(), permit);
             call.in_doubt = in_doubt;
             call.fail(Reason::Closed);
             assert_eq!(waiting.try_recv(), Ok(Err(expected)));

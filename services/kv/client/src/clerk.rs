@@ -17,7 +17,7 @@ use crate::driver::{Ask, Driver};
 use crate::error::{ConnectError, ReadError, Reason, Trouble, WriteError};
 use crate::options::{Options, bounded};
 use crate::route::{Route, Servers};
-use crate::search::{Search, Whom};
+use crate::search::{Search, SearchTarget};
 use crate::watch::{Happened, Waiting, WatchError, WatchOptions, Watcher};
 use crate::watching::NewWatch;
 
@@ -26,7 +26,7 @@ use crate::watching::NewWatch;
 pub struct Clerk {
     asks: mpsc::UnboundedSender<Ask>,
     aside: Arc<Aside>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// The newest revision that the clerk has received.
     seen: Arc<AtomicU64>,
     limit: Limit,
@@ -75,7 +75,7 @@ pub enum Swap {
     },
     /// The key was not as expected; nothing changed.
     Differs {
-        /// Its modification revision; `None` if there is no such key.
+        /// The key's modification revision; `None` if there is no such key.
         revision: Option<Revision>,
     },
 }
@@ -120,7 +120,7 @@ impl Clerk {
         let options = Arc::new(options);
         let servers = Servers::new(addresses.into_iter().map(Into::into).collect());
         let mut route = Route::new(servers);
-        let mut search = Search::new(Whom::Leader, route.next(), options.clone()).first();
+        let mut search = Search::new(SearchTarget::Leader, route.next(), options.clone()).first();
         match search.found().await {
             Some(connection) => Ok(Self::start(search, connection, route, options)),
             None => Err(ConnectError { attempts: search.into_errors() }),
@@ -129,7 +129,7 @@ impl Clerk {
 
     fn start(search: Search, connection: Connection, route: Route, options: Arc<Options>) -> Self {
         let (asks, asked) = mpsc::unbounded_channel();
-        let places = Arc::new(Semaphore::new(options.max_in_flight()));
+        let permits = Arc::new(Semaphore::new(options.max_in_flight()));
         let limit = Limit { timeout: options.timeout(), deadline: None };
         let seen = Arc::new(AtomicU64::new(0));
         let servers = route.servers().clone();
@@ -141,9 +141,9 @@ impl Clerk {
             asks: made,
             watches,
         };
-        let driver = Driver::new(options, asked, seen.clone(), Whom::Leader, route);
+        let driver = Driver::new(options, asked, seen.clone(), SearchTarget::Leader, route);
         tokio::spawn(Connector::current().scope(driver.connected(search, connection).run()));
-        Self { asks, aside: Arc::new(aside), places, seen, limit, reads: Reads::default() }
+        Self { asks, aside: Arc::new(aside), permits, seen, limit, reads: Reads::default() }
     }
 
     /// Clones the clerk with another read consistency.
@@ -316,17 +316,17 @@ impl Clerk {
             read.map_err(|ReadError(why)| WatchError::not_taken(why))?;
         }
         let asks = self.aside();
-        let (tell, told) = mpsc::unbounded_channel();
+        let (sender, updates) = mpsc::unbounded_channel();
         let waiting = Arc::new(Waiting::default());
         let id = self.aside.watches.fetch_add(1, Ordering::Relaxed);
-        let watch = NewWatch { id, options, told: tell, waiting: waiting.clone() };
+        let watch = NewWatch { id, options, updates: sender, waiting: waiting.clone() };
         asks.send(Ask::Watch(watch)).map_err(|_| WatchError::Closed)?;
-        let (tell, why) = oneshot::channel();
-        let mut watcher = Watcher::new(id, asks.clone(), told, waiting);
+        let (sender, why) = oneshot::channel();
+        let mut watcher = Watcher::new(id, asks.clone(), updates, waiting);
         match timeout_at(deadline, watcher.begun()).await {
             Ok(begun) => begun.map(|from| (watcher, from)),
             Err(_) => {
-                asks.send(Ask::Why(tell)).map_err(|_| WatchError::Closed)?;
+                asks.send(Ask::Why(sender)).map_err(|_| WatchError::Closed)?;
                 Err(why.await.map_or(WatchError::Deadline, WatchError::not_taken))
             }
         }
@@ -368,7 +368,7 @@ impl Clerk {
     async fn ask(&self, work: Work) -> Result<(), Reason> {
         let deadline = self.limit.ends_at();
         let is_read = matches!(work, Work::Read { .. });
-        let call = Call::new(work, deadline, self.place(deadline).await?);
+        let call = Call::new(work, deadline, self.permit(deadline).await?);
         let sent = if is_read && self.reads != Reads::Linearizable {
             self.aside().send(Ask::Call(call))
         } else {
@@ -383,19 +383,19 @@ impl Clerk {
             let (asks, asked) = mpsc::unbounded_channel();
             let (options, seen) = (self.aside.options.clone(), self.seen.clone());
             let route = Route::anywhere(self.aside.servers.clone());
-            let driver = Driver::new(options, asked, seen, Whom::Anyone, route);
+            let driver = Driver::new(options, asked, seen, SearchTarget::Anyone, route);
             tokio::spawn(self.aside.connector.clone().scope(driver.run()));
             asks
         });
         asks.clone()
     }
 
-    async fn place(&self, deadline: Instant) -> Result<OwnedSemaphorePermit, Reason> {
-        if let Ok(place) = self.places.clone().try_acquire_owned() {
-            return Ok(place);
+    async fn permit(&self, deadline: Instant) -> Result<OwnedSemaphorePermit, Reason> {
+        if let Ok(permit) = self.permits.clone().try_acquire_owned() {
+            return Ok(permit);
         }
-        match timeout_at(deadline, self.places.clone().acquire_owned()).await {
-            Ok(place) => place.map_err(|_| Reason::Closed),
+        match timeout_at(deadline, self.permits.clone().acquire_owned()).await {
+            Ok(permit) => permit.map_err(|_| Reason::Closed),
             Err(_) => Err(Reason::Deadline(Trouble::Busy)),
         }
     }
@@ -409,7 +409,7 @@ impl Limit {
     }
 }
 
-const MISFIT: &str = "it answers another question";
+const MISFIT: &str = "the reply does not match the request";
 
 fn stored(written: &Written) -> Result<Revision, WriteError> {
     match written {

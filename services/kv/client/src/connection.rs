@@ -39,7 +39,7 @@ pub enum OpenError {
     #[error("not a server of this protocol: {0}")]
     Garbled(#[from] Garbled),
     /// The server sent an unexpected message, such as a second welcome.
-    #[error("not a server of this protocol: it welcomes at the wrong time")]
+    #[error("not a server of this protocol: it sent its welcome out of order")]
     NoWelcome,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Connection {
     pub(crate) welcome: Welcome,
     pub(crate) address: String,
     /// Time of the last input from the server, or of the first request after an idle period.
-    pub(crate) heard: Instant,
+    pub(crate) last_received: Instant,
 }
 
 impl Connection {
@@ -130,8 +130,8 @@ impl Connection {
         if cluster.is_some_and(|cluster| cluster != welcome.cluster) {
             return Err(OpenError::OtherCluster(welcome.cluster));
         }
-        let heard = Instant::now();
-        Ok(Self { stream, input, output, taken: 0, sent: 0, welcome, address, heard })
+        let last_received = Instant::now();
+        Ok(Self { stream, input, output, taken: 0, sent: 0, welcome, address, last_received })
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -181,7 +181,7 @@ impl Connection {
                 if count? == 0 {
                     return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
                 }
-                self.heard = Instant::now();
+                self.last_received = Instant::now();
                 return Poll::Ready(Ok(()));
             }
             let unsent = &self.output[self.taken..];

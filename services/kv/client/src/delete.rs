@@ -30,7 +30,7 @@ pub struct NotAllDeleted {
 }
 
 impl Clerk {
-    /// Deletes all keys with `prefix` in ascending order, and calls `tell` with the running count
+    /// Deletes all keys with `prefix` in ascending order, and calls `on_progress` with the running count
     /// after each batch. A batch deletes up to a thousand small keys at one revision, so other
     /// clients may see a partial deletion.
     ///
@@ -39,7 +39,7 @@ impl Clerk {
     pub async fn delete_prefix(
         &self,
         prefix: impl Into<Bytes>,
-        mut tell: impl FnMut(u64),
+        mut on_progress: impl FnMut(u64),
     ) -> Result<Deleted, NotAllDeleted> {
         let (mut start, end) = match Span::prefix(prefix.into()) {
             Span::Range { start, end } => (start, end),
@@ -59,7 +59,7 @@ impl Clerk {
             let count = count(&done);
             if count > 0 {
                 deleted = Deleted { count: deleted.count + count, revision: Some(done.revision) };
-                tell(deleted.count);
+                on_progress(deleted.count);
             }
             if !range.more {
                 return Ok(deleted);

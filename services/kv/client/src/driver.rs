@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use synod_kv::wire::{FromServer, Said};
+use synod_kv::wire::{FromServer, WatchMessage};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use crate::call::Call;
+use crate::calls::{CallState, Next};
 use crate::connection::{Connection, OpenError};
-use crate::desk::{Desk, Next};
 use crate::error::{Reason, Trouble};
 use crate::options::Options;
 use crate::route::Route;
-use crate::search::{Search, Whom};
+use crate::search::{Search, SearchTarget};
 use crate::watch::WatchError;
 use crate::watching::{NewWatch, Watching};
 
@@ -53,9 +53,9 @@ pub(crate) enum Ask {
 pub(crate) struct Driver {
     options: Arc<Options>,
     asks: mpsc::UnboundedReceiver<Ask>,
-    desk: Desk,
+    calls: CallState,
     watching: Watching,
-    whom: Whom,
+    target: SearchTarget,
     /// The newest revision that the clerk has received.
     seen: Arc<AtomicU64>,
     route: Route,
@@ -88,16 +88,16 @@ impl Driver {
         options: Arc<Options>,
         asks: mpsc::UnboundedReceiver<Ask>,
         seen: Arc<AtomicU64>,
-        whom: Whom,
+        target: SearchTarget,
         route: Route,
     ) -> Self {
         let now = Instant::now();
         Self {
-            desk: Desk::new(options.lease_ms),
+            calls: CallState::new(options.lease_ms),
             options,
             asks,
             watching: Watching::default(),
-            whom,
+            target,
             seen,
             route,
             link: Link::Down { until: now },
@@ -134,7 +134,7 @@ impl Driver {
             }
         }
         self.watching.end(&WatchError::Closed);
-        self.desk.close_all(self.link.connection());
+        self.calls.close_all(self.link.connection());
         if let Some(done) = self.closing.and_then(|closing| closing.done) {
             done.send(()).ok();
         }
@@ -145,7 +145,7 @@ impl Driver {
         if let Link::Down { until } = self.link {
             if until <= now {
                 let (servers, options) = (self.route.next(), self.options.clone());
-                self.link = Link::Searching(Box::new(Search::new(self.whom, servers, options)));
+                self.link = Link::Searching(Box::new(Search::new(self.target, servers, options)));
             } else {
                 self.wake_by(until);
             }
@@ -158,29 +158,29 @@ impl Driver {
         let Some(closing) = &self.closing else { return true };
         let deadline = closing.deadline;
         self.wake_by(deadline);
-        !self.desk.is_done() && deadline > now
+        !self.calls.is_done() && deadline > now
     }
 
     fn send(&mut self, now: Instant) -> io::Result<()> {
         let Link::Up(connection) = &mut self.link else { return Ok(()) };
-        let was_waiting = self.desk.is_waiting();
-        self.desk.send(connection, now);
+        let was_waiting = self.calls.is_waiting();
+        self.calls.send(connection, now);
         self.watching.send(connection, &self.seen);
-        let mut wake = self.desk.keep_alive(connection, now).unwrap_or(self.wake);
+        let mut wake = self.calls.keep_alive(connection, now).unwrap_or(self.wake);
         if self.closing.is_some() {
-            self.desk.close(connection);
+            self.calls.close(connection);
         }
-        if !self.watching.is_empty() && !self.desk.is_waiting() {
+        if !self.watching.is_empty() && !self.calls.is_waiting() {
             // Only a ping distinguishes a server without events from a dead one.
-            let ping_at = connection.heard + self.options.stall_timeout() / 2;
+            let ping_at = connection.last_received + self.options.stall_timeout() / 2;
             if ping_at <= now {
-                self.desk.ping(connection);
+                self.calls.ping(connection);
             } else {
                 wake = wake.min(ping_at);
             }
         }
-        if !was_waiting && self.desk.is_waiting() {
-            connection.heard = now;
+        if !was_waiting && self.calls.is_waiting() {
+            connection.last_received = now;
             wake = wake.min(now + self.options.stall_timeout().min(ABANDONED));
         }
         let flushed = connection.flush();
@@ -192,13 +192,13 @@ impl Driver {
     fn look_at_deadlines(&mut self, now: Instant) {
         self.wake = now + LONGEST_SLEEP;
         self.learn_trouble();
-        if let Some(deadline) = self.desk.expire(now) {
+        if let Some(deadline) = self.calls.expire(now) {
             self.wake_by(deadline);
         }
         if let Link::Up(connection) = &self.link
-            && self.desk.is_waiting()
+            && self.calls.is_waiting()
         {
-            let until = connection.heard + self.options.stall_timeout();
+            let until = connection.last_received + self.options.stall_timeout();
             if until > now {
                 self.wake_by(until.min(now + ABANDONED));
             } else {
@@ -210,12 +210,12 @@ impl Driver {
     /// Records the search's problem as the reason for timeouts. An earlier "no leader" takes
     /// precedence over unreachable servers while some server may still answer.
     fn learn_trouble(&mut self) {
-        let knew_no_leader = self.desk.why == Reason::Deadline(Trouble::NoLeader);
+        let knew_no_leader = self.calls.why == Reason::Deadline(Trouble::NoLeader);
         if let Link::Searching(search) = &self.link
-            && !(knew_no_leader && search.has_heard_nobody_yet())
+            && !(knew_no_leader && search.has_no_reply_yet())
             && let Some(trouble) = search.trouble()
         {
-            self.desk.why = Reason::Deadline(trouble);
+            self.calls.why = Reason::Deadline(trouble);
         }
     }
 
@@ -237,16 +237,16 @@ impl Driver {
         match ask {
             Ask::Call(call) => {
                 self.wake_by(call.deadline);
-                self.desk.accept(call);
+                self.calls.accept(call);
             }
             Ask::Close { deadline, done } => self.close(deadline, Some(done)),
             Ask::Watch(watch) => self.watching.accept(watch),
             Ask::Resume(id) => self.watching.resume(id),
             Ask::Unwatch(id) => self.watching.forget(id, self.link.connection_mut()),
-            Ask::Why(tell) => {
+            Ask::Why(reply) => {
                 self.learn_trouble();
                 // The requester may have dropped the receiver.
-                tell.send(self.desk.why.clone()).ok();
+                reply.send(self.calls.why.clone()).ok();
             }
         }
     }
@@ -254,7 +254,7 @@ impl Driver {
     fn on_event(&mut self, event: Event) {
         match event {
             Event::Found(found) => {
-                self.desk.why = Reason::Deadline(Trouble::Silence);
+                self.calls.why = Reason::Deadline(Trouble::Silence);
                 self.learn_trouble();
                 match found {
                     Some(connection) => self.link = Link::Up(connection),
@@ -281,15 +281,15 @@ impl Driver {
     fn on_input(&mut self) -> Result<Next, OpenError> {
         let Link::Up(connection) = &mut self.link else { return Ok(Next::GoOn) };
         let mut next = Next::GoOn;
-        let now = connection.heard;
+        let now = connection.last_received;
         while let Some(message) = connection.read()? {
             let reply = match message {
                 FromServer::Reply(reply) => reply,
-                FromServer::Told(id, said) => {
-                    if let Said::Events { through, .. } = &said {
+                FromServer::Told(id, update) => {
+                    if let WatchMessage::Events { through, .. } = &update {
                         self.seen.fetch_max(*through, Ordering::Relaxed);
                     }
-                    self.watching.on_told(id, said, connection);
+                    self.watching.on_message(id, update, connection);
                     continue;
                 }
                 FromServer::Progress(through) => {
@@ -306,7 +306,7 @@ impl Driver {
             if let Some(revision) = reply.outcome.revision() {
                 self.seen.fetch_max(revision, Ordering::Relaxed);
             }
-            match (self.desk.on_reply(reply, now), &next) {
+            match (self.calls.on_reply(reply, now), &next) {
                 (Next::GoOn, _) => self.route.succeeded(),
                 (Next::Pause, Next::GoOn) => next = Next::Pause,
                 (leave @ Next::Leave(Some(_)), _) => next = leave,
@@ -326,7 +326,7 @@ impl Driver {
     fn down(&mut self, pause: Duration) {
         let link = Link::Down { until: Instant::now() + pause };
         if let Link::Up(connection) = std::mem::replace(&mut self.link, link) {
-            self.desk.on_lost(&connection);
+            self.calls.on_lost(&connection);
             self.watching.on_lost();
         }
     }
@@ -335,7 +335,7 @@ impl Driver {
         self.asks.close();
         while let Ok(ask) = self.asks.try_recv() {
             if let Ask::Call(call) = ask {
-                self.desk.accept(call);
+                self.calls.accept(call);
             }
         }
         self.closing = Some(Closing { deadline, done });

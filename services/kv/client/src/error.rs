@@ -98,9 +98,9 @@ impl fmt::Display for Trouble {
                 write!(f, "no server that serves this could be reached ({last})")
             }
             Self::NoLeader => write!(f, "no server knows a leader; is a majority up?"),
-            Self::Busy => write!(f, "too much is under way"),
+            Self::Busy => write!(f, "too many requests are in flight"),
             Self::TooManySessions { max_sessions } => {
-                write!(f, "{max_sessions} sessions are open, which is the bound")
+                write!(f, "{max_sessions} sessions are open, which is the limit")
             }
         }
     }

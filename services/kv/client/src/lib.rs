@@ -46,16 +46,17 @@
 //! at its creation. A call without permission fails with [`Reason::BadRequest`], which names the
 //! missing permission.
 //!
-//! Reading order: [`clerk`](Clerk), `call`, `session`, `route`, `search`, `connection`, `desk`,
+//! Reading order: [`clerk`](Clerk), `call`, `session`, `route`, `search`, `connection`, `calls`,
 //! `driver`; [`watch`](Watcher), `watching`; for operators `operator`, [`survey`], [`Nodes`],
 //! [`Operator`]; for the text syntax of transactions [`script`].
 
 mod admin;
 mod call;
+mod calls;
 mod clerk;
 mod connection;
 mod delete;
-mod desk;
+mod deprecated;
 mod driver;
 mod error;
 mod members;

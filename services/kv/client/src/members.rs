@@ -129,7 +129,7 @@ impl Operator {
 
     /// Sets a callback that receives the lag of a catching-up node, in entries.
     #[must_use]
-    pub fn telling(self, lacks: impl FnMut(NodeId, u64) + Send + Sync + 'static) -> Self {
+    pub fn on_lag(self, lacks: impl FnMut(NodeId, u64) + Send + Sync + 'static) -> Self {
         Self { lacks: Box::new(lacks), ..self }
     }
 
@@ -220,8 +220,8 @@ impl Operator {
     ///
     /// # Errors
     /// [`NotOperated`].
-    pub async fn change(&mut self, wishes: Vec<Change>) -> Result<(), NotOperated> {
-        self.ask(Operation::Change(wishes)).await
+    pub async fn change(&mut self, changes: Vec<Change>) -> Result<(), NotOperated> {
+        self.ask(Operation::Change(changes)).await
     }
 
     /// Waits until every service has adopted the cluster's membership. Services do so whether or
@@ -274,7 +274,7 @@ impl Operator {
                 Err(_) if options.timeout_ms > 0 && begin.elapsed() < BEGINS => sleep(PAUSE).await,
                 Err(error) => {
                     return Err(NotOperated::Unreachable(format!(
-                        "{address} cannot be asked who it is: {error}; nothing was changed; start the node \
+                        "{address} does not report its identity: {error}; nothing was changed; start the node \
                          first (`synod node`, with `join = true` in its configuration)"
                     )));
                 }
@@ -328,13 +328,14 @@ impl Operator {
             }
             sleep(PAUSE).await;
         }
-        let told =
-            |fate: &str| format!("not done in time: {trouble}; {fate}; it is safe to try again");
+        let describe = |effect: &str| {
+            format!("not done in time: {trouble}; {effect}; it is safe to try again")
+        };
         let unchanged = "nothing was changed by this step";
         Err(match (is_unknown, is_unreachable) {
-            (true, _) => NotOperated::Unknown(told("it may or may not have taken effect")),
-            (false, true) => NotOperated::Unreachable(told(unchanged)),
-            (false, false) => NotOperated::NotDone(told(unchanged)),
+            (true, _) => NotOperated::Unknown(describe("it may or may not have taken effect")),
+            (false, true) => NotOperated::Unreachable(describe(unchanged)),
+            (false, false) => NotOperated::NotDone(describe(unchanged)),
         })
     }
 

@@ -54,7 +54,7 @@ impl Nodes {
         let nodes = survey(addresses.iter().cloned(), options).await;
         let nodes = nodes.into_iter().map(Node::from).collect();
         let mut nodes = Self { nodes, members: Arc::default() };
-        nodes.members = nodes.newest().map(|it| it.log.members.clone()).unwrap_or_default();
+        nodes.members = nodes.newest().map(|report| report.log.members.clone()).unwrap_or_default();
         nodes.identify(known);
         nodes
     }
@@ -62,9 +62,10 @@ impl Nodes {
     /// Identifies unresponsive nodes from the membership and the configuration.
     fn identify(&mut self, configured: &[(String, NodeId)]) {
         let members = self.members.iter();
-        let said = members.filter_map(|it| Some((&it.contact.as_ref()?.client_address, it.node)));
+        let advertised = members
+            .filter_map(|member| Some((&member.contact.as_ref()?.client_address, member.node)));
         let configured = configured.iter().map(|(address, node)| (address, *node));
-        let known: Vec<_> = said.chain(configured).collect();
+        let known: Vec<_> = advertised.chain(configured).collect();
         for node in self.nodes.iter_mut().filter(|node| node.id.is_none()) {
             let known = known.iter().find(|(address, _)| **address == node.address);
             node.id = known.map(|(_, id)| *id);
@@ -142,7 +143,7 @@ impl Nodes {
 
     /// Whether the leader is receiving messages from `node`.
     #[must_use]
-    pub fn is_heard(&self, node: NodeId) -> bool {
+    pub fn is_responsive(&self, node: NodeId) -> bool {
         let mut peers = self.reports().flat_map(|report| &report.log.peers);
         peers.any(|peer| peer.node == node && peer.heard)
     }
@@ -177,11 +178,11 @@ impl Nodes {
         let asked = self.nodes.iter().find(|node| node.id == Some(leader));
         let why = match asked.map(|node| (&node.address, &node.report)) {
             Some((address, Err(error))) => format!("cannot be asked at {address}: {error}"),
-            Some((_, Ok(_))) => "says that it does not; an election may be under way".into(),
-            None => "nobody says where it serves clients".into(),
+            Some((_, Ok(_))) => "reports that it does not; an election may be under way".into(),
+            None => "its client address is unknown".into(),
         };
-        let says = newest.log.node.0;
-        let what = format!("node {} leads, says node {says}, but {why}", leader.0);
+        let reporter = newest.log.node.0;
+        let what = format!("node {} leads according to node {reporter}, but {why}", leader.0);
         Err(NotOperated::Unreachable(what))
     }
 }

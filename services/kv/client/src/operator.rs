@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use crate::connection::{Connection, OpenError};
 use crate::error::{ReadError, Reason};
 use crate::options::Options;
-use crate::search::{Search, Whom};
+use crate::search::{Search, SearchTarget};
 
 /// The outcome of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,7 +71,7 @@ pub async fn leader_of<A: Into<String>>(
     options: &Options,
 ) -> Result<String, ReadError> {
     let addresses = addresses.into_iter().map(Into::into).collect();
-    let mut search = Search::new(Whom::Leader, addresses, options.clone().into());
+    let mut search = Search::new(SearchTarget::Leader, addresses, options.clone().into());
     let found = search.found().await;
     match (found, search.trouble()) {
         (Some(connection), None) => Ok(connection.address),
@@ -132,7 +132,8 @@ async fn ask(
 
 /// Connects to `address`, with further attempts in case a packet was lost.
 pub(crate) async fn open(address: &str, options: &Options) -> Result<Connection, OpenError> {
-    let mut search = Search::new(Whom::Anyone, vec![address.to_owned()], options.clone().into());
+    let mut search =
+        Search::new(SearchTarget::Anyone, vec![address.to_owned()], options.clone().into());
     match search.found().await {
         Some(connection) => Ok(connection),
         None => Err(search.into_errors().pop().map_or(OpenError::Timeout, |(_, error)| error)),

@@ -1,11 +1,11 @@
 //! Chooses the next server to try, among the configured servers and the members learned since. A
 //! clerk therefore survives the replacement of all configured servers.
 
-use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_consensus::MAX_MEMBERS;
+use synod_io::sync::lock;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(8);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
@@ -30,12 +30,12 @@ impl Servers {
     pub(crate) fn learn(&self, mut members: Vec<String>) {
         members.retain(|address| !self.given.contains(address));
         members.truncate(MAX_MEMBERS);
-        *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
+        *lock(&self.members) = members;
     }
 
     /// The configured servers, then the learned ones.
     fn all(&self) -> Vec<String> {
-        let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let members = lock(&self.members);
         self.given.iter().chain(members.iter()).cloned().collect()
     }
 }
@@ -112,7 +112,7 @@ impl Route {
 /// A random number between 0 and 1, for jitter: clients that lost the same leader must not
 /// reconnect at once.
 fn random_share() -> f64 {
-    f64::from(RandomState::new().hash_one(0) as u32) / f64::from(u32::MAX)
+    f64::from(synod_io::random::u64() as u32) / f64::from(u32::MAX)
 }
 
 #[cfg(test)]

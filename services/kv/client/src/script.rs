@@ -186,7 +186,7 @@ fn compare(words: &[Word]) -> Result<Compare, String> {
 }
 
 fn action(words: &[Word]) -> Result<Action, String> {
-    let [verb, rest @ ..] = words else { return Err("nothing is to be done".into()) };
+    let [verb, rest @ ..] = words else { return Err("an action is missing".into()) };
     let (mut is_prefix, mut prev, mut limit) = (false, false, None);
     let mut operands = Vec::new();
     let mut rest = rest.iter();
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_told_with_its_line() {
+    fn an_error_names_its_line() {
         for (text, line, what) in [
             ("", 1, "no `then`"),
             ("if\na absent", 2, "no `then`"),

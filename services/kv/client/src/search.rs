@@ -32,7 +32,7 @@ const MOST_AT_A_TIME: usize = 16;
 
 /// The target of a search.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Whom {
+pub(crate) enum SearchTarget {
     /// The leader, once it is known.
     Leader,
     /// Any server. The clerk stays with it for as long as it answers.
@@ -42,7 +42,7 @@ pub(crate) enum Whom {
 /// A search under way. Dropping it ends it.
 #[derive(Debug)]
 pub(crate) struct Search {
-    whom: Whom,
+    target: SearchTarget,
     options: Arc<Options>,
     servers: Vec<Asked>,
     /// Indexes of the servers not yet tried, in order.
@@ -84,11 +84,11 @@ struct Asked {
 
 impl Search {
     /// Asks `servers`, the first of them first, for as long as opening a connection may take.
-    pub(crate) fn new(whom: Whom, servers: Vec<String>, options: Arc<Options>) -> Self {
+    pub(crate) fn new(target: SearchTarget, servers: Vec<String>, options: Arc<Options>) -> Self {
         let began = Instant::now();
         let until = began + options.open_timeout().min(options.timeout());
         Self {
-            whom,
+            target,
             options,
             waiting: (0..servers.len()).collect(),
             servers: servers.into_iter().map(Asked::new).collect(),
@@ -118,11 +118,11 @@ impl Search {
             }
             tokio::select! {
                 Some(ended) = self.attempts.join_next() => {
-                    let (place, result) = match ended {
+                    let (index, result) = match ended {
                         Ok(ended) => ended,
                         Err(panic) => std::panic::resume_unwind(panic.into_panic()),
                     };
-                    if let Some(connection) = self.on_ended(place, result) {
+                    if let Some(connection) = self.on_ended(index, result) {
                         self.outcome = Outcome::Found;
                         return Some(connection);
                     }
@@ -136,26 +136,26 @@ impl Search {
     /// The reason why the target has not been found, if known yet.
     pub(crate) fn trouble(&self) -> Option<Trouble> {
         let is_late = self.began.elapsed() >= NEXT_AFTER;
-        let tell = |asked: &Asked, which: &str| {
+        let describe = |asked: &Asked, which: &str| {
             let error = asked.error.as_ref().or(is_late.then_some(&OpenError::Timeout))?;
             Some(Trouble::Unreachable(format!("{}{which}: {error}", asked.address)))
         };
         match (self.outcome, self.leader) {
             (Outcome::Found, _) => None,
             (_, Some(leader)) if !self.servers[leader].is_there => {
-                tell(&self.servers[leader], ", which leads")
+                describe(&self.servers[leader], ", which leads")
             }
             // No server knows a leader, or the supposed leader denies being one.
             (Outcome::SecondBest, _) => Some(Trouble::NoLeader),
             (Outcome::Nobody, _) => {
                 let failed = self.servers.iter().rfind(|asked| asked.error.is_some());
-                tell(failed.or(self.servers.first())?, "")
+                describe(failed.or(self.servers.first())?, "")
             }
         }
     }
 
     /// Whether some server may yet be the first to answer.
-    pub(crate) fn has_heard_nobody_yet(&self) -> bool {
+    pub(crate) fn has_no_reply_yet(&self) -> bool {
         let is_pending = |asked: &Asked| asked.error.is_none();
         self.outcome == Outcome::Nobody && self.servers.iter().any(is_pending)
     }
@@ -173,8 +173,8 @@ impl Search {
 
     /// The address and error of each server, after a failed search.
     pub(crate) fn into_errors(self) -> Vec<(String, OpenError)> {
-        let tell = |asked: Asked| (asked.address, asked.error.unwrap_or(OpenError::Timeout));
-        self.servers.into_iter().map(tell).collect()
+        let describe = |asked: Asked| (asked.address, asked.error.unwrap_or(OpenError::Timeout));
+        self.servers.into_iter().map(describe).collect()
     }
 
     fn ask_next(&mut self) {
@@ -182,12 +182,12 @@ impl Search {
             self.next_at = Instant::now() + AGAIN_AFTER;
             return;
         }
-        let place = self.waiting.pop_front().unwrap_or_else(|| {
+        let index = self.waiting.pop_front().unwrap_or_else(|| {
             self.again += 1;
             (self.again - 1) % self.servers.len()
         });
-        let (address, options) = (self.servers[place].address.clone(), self.options.clone());
-        let attempt = async move { (place, Connection::open(address, &options).await) };
+        let (address, options) = (self.servers[index].address.clone(), self.options.clone());
+        let attempt = async move { (index, Connection::open(address, &options).await) };
         self.attempts.spawn(Connector::current().scope(attempt));
         let pause = if self.waiting.is_empty() { AGAIN_AFTER } else { NEXT_AFTER };
         self.next_at = Instant::now() + pause;
@@ -196,17 +196,17 @@ impl Search {
     /// Handles the result of one attempt. Returns a connection if that ends the search.
     fn on_ended(
         &mut self,
-        place: usize,
+        index: usize,
         result: Result<Connection, OpenError>,
     ) -> Option<Connection> {
         match result {
             Ok(connection) => {
-                (self.servers[place].is_there, self.servers[place].error) = (true, None);
+                (self.servers[index].is_there, self.servers[index].error) = (true, None);
                 let welcome = &connection.welcome;
                 let leads = welcome.leader.as_ref().is_some_and(|it| it.node == welcome.node);
                 let leader = welcome.leader.as_ref().and_then(|leader| leader.address.clone());
                 let is_here = leader.as_ref() == Some(&connection.address);
-                if self.whom == Whom::Anyone || leads || is_here {
+                if self.target == SearchTarget::Anyone || leads || is_here {
                     return Some(connection);
                 }
                 if let Some(leader) = leader {
@@ -218,7 +218,7 @@ impl Search {
                     self.until = self.until.min(Instant::now() + SETTLED_AFTER);
                 }
             }
-            Err(error) => self.servers[place].error = Some(error),
+            Err(error) => self.servers[index].error = Some(error),
         }
         if !self.waiting.is_empty() {
             self.next_at = Instant::now();
@@ -229,16 +229,16 @@ impl Search {
     /// Records a leader hint. The server at `address` is tried next, unless it was tried already.
     fn turn_to(&mut self, address: String) {
         let known = self.servers.iter().position(|asked| asked.address == address);
-        let place = known.unwrap_or(self.servers.len());
+        let index = known.unwrap_or(self.servers.len());
         if known.is_none() {
             self.servers.push(Asked::new(address));
         }
-        let waits = self.waiting.iter().position(|waiting| *waiting == place);
+        let waits = self.waiting.iter().position(|waiting| *waiting == index);
         if waits.is_some() || known.is_none() {
             waits.and_then(|at| self.waiting.remove(at));
-            self.waiting.push_front(place);
+            self.waiting.push_front(index);
         }
-        self.leader = Some(place);
+        self.leader = Some(index);
     }
 }
 

@@ -16,18 +16,18 @@ pub(crate) struct Session {
     pub(crate) id: SessionId,
     lease: Duration,
     /// Time at which the last command that renews the lease was sent.
-    pub(crate) heard: Instant,
+    pub(crate) last_renewed: Instant,
     numbers: Numbers,
 }
 
 impl Session {
     pub(crate) fn new(id: SessionId, lease: Duration, now: Instant) -> Self {
-        Self { id, lease, heard: now, numbers: Numbers::new() }
+        Self { id, lease, last_renewed: now, numbers: Numbers::new() }
     }
 
     /// Time of the next keepalive. Leaves room for two more attempts before the lease ends.
     pub(crate) fn keep_alive_at(&self) -> Instant {
-        self.heard + self.lease / 3
+        self.last_renewed + self.lease / 3
     }
 
     /// The numbers of its commands.
@@ -65,8 +65,8 @@ impl Numbers {
 
     /// Marks a number as settled: its outcome is known, or its call is abandoned.
     pub(crate) fn settle(&mut self, number: u64) {
-        let place = (number - self.answered_below) as usize;
-        self.settled[place] = true;
+        let position = (number - self.answered_below) as usize;
+        self.settled[position] = true;
         while self.settled.front() == Some(&true) {
             self.settled.pop_front();
             self.answered_below += 1;
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_settled_from_the_front_counts_as_answered() {
+    fn only_a_settled_prefix_counts_as_answered() {
         let mut numbers = Numbers::new();
         assert_eq!([numbers.next(), numbers.next(), numbers.next()], [Some(1), Some(2), Some(3)]);
         numbers.settle(2);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use synod_consensus::{MAX_MEMBERS, Role};
 use synod_engine::NodeId;
 use synod_kv::wire::{
-    FromServer, NodeReport, Outcome, ServiceReport, TELLS_MEMBERS, TELLS_SERVICES, write_services,
-    write_status,
+    FromServer, MEMBERS_PROTOCOL, NodeReport, Outcome, ServiceReport, TELLS_SERVICES,
+    write_services, write_status,
 };
 use synod_tls::Connector;
 use tokio::task::JoinSet;
@@ -63,19 +63,19 @@ pub async fn survey<A: Into<String>>(
 struct Survey<'a> {
     options: &'a Options,
     /// In the order in which they were asked.
-    nodes: Vec<(String, Option<Result<Said, OpenError>>)>,
+    nodes: Vec<(String, Option<Result<Reports, OpenError>>)>,
     asked: JoinSet<Answer>,
     began: Instant,
     /// Time of the last successful answer.
-    heard: Instant,
+    last_reply: Instant,
 }
 
 /// A node's status and services.
-type Said = (NodeReport, Vec<ServiceReport>);
+type Reports = (NodeReport, Vec<ServiceReport>);
 
 struct Answer {
-    place: usize,
-    report: Result<Said, OpenError>,
+    index: usize,
+    report: Result<Reports, OpenError>,
     /// The members' client addresses.
     members: Vec<String>,
 }
@@ -83,29 +83,29 @@ struct Answer {
 impl<'a> Survey<'a> {
     fn new(options: &'a Options) -> Self {
         let now = Instant::now();
-        Self { options, nodes: Vec::new(), asked: JoinSet::new(), began: now, heard: now }
+        Self { options, nodes: Vec::new(), asked: JoinSet::new(), began: now, last_reply: now }
     }
 
     fn ask(&mut self, address: String) {
         if self.nodes.iter().any(|(asked, _)| *asked == address) {
             return;
         }
-        let (place, options) = (self.nodes.len(), self.options.clone());
+        let (index, options) = (self.nodes.len(), self.options.clone());
         self.nodes.push((address.clone(), None));
         let until = self.began + options.timeout();
         self.asked.spawn(Connector::current().scope(async move {
             let mut members = Vec::new();
             let asked = timeout_at(until, introduce(&address, &options, &mut members)).await;
-            Answer { place, report: asked.unwrap_or(Err(OpenError::Timeout)), members }
+            Answer { index, report: asked.unwrap_or(Err(OpenError::Timeout)), members }
         }));
     }
 
     fn on_answer(&mut self, answer: Answer) {
-        let Answer { place, report, members } = answer;
+        let Answer { index, report, members } = answer;
         if report.is_ok() {
-            self.heard = Instant::now();
+            self.last_reply = Instant::now();
         }
-        self.nodes[place].1 = Some(report);
+        self.nodes[index].1 = Some(report);
         for address in members {
             if self.nodes.len() < MOST_NODES {
                 self.ask(address);
@@ -114,8 +114,8 @@ impl<'a> Survey<'a> {
     }
 
     fn reports(&self) -> impl Iterator<Item = &NodeReport> {
-        let said = self.nodes.iter().filter_map(|(_, said)| said.as_ref()?.as_ref().ok());
-        said.map(|(report, _)| report)
+        let reports = self.nodes.iter().filter_map(|(_, reports)| reports.as_ref()?.as_ref().ok());
+        reports.map(|(report, _)| report)
     }
 
     /// The deadline for the next answer; `None` if no request is pending.
@@ -133,13 +133,13 @@ impl<'a> Survey<'a> {
         if heard.any(|peer| !seen.contains(&peer.node)) {
             return Some(most);
         }
-        Some(most.min(self.heard + DOUBTFUL.max(self.heard - self.began)))
+        Some(most.min(self.last_reply + DOUBTFUL.max(self.last_reply - self.began)))
     }
 
     fn end(self) -> Vec<Surveyed> {
         let mut seen = BTreeSet::new();
-        let nodes = self.nodes.into_iter().map(|(address, said)| {
-            let (report, services) = match said.unwrap_or(Err(OpenError::Timeout)) {
+        let nodes = self.nodes.into_iter().map(|(address, reports)| {
+            let (report, services) = match reports.unwrap_or(Err(OpenError::Timeout)) {
                 Ok((report, services)) => (Ok(report), services),
                 Err(error) => (Err(error), Vec::new()),
             };
@@ -159,10 +159,10 @@ async fn introduce(
     address: &str,
     options: &Options,
     members: &mut Vec<String>,
-) -> Result<Said, OpenError> {
+) -> Result<Reports, OpenError> {
     let mut connection = open(address, options).await?;
     let protocol = connection.welcome.protocol;
-    let mut is_told = protocol < TELLS_MEMBERS;
+    let mut has_members = protocol < MEMBERS_PROTOCOL;
     let mut services = (protocol < TELLS_SERVICES).then(Vec::new);
     connection.write(|out| write_status(0, out));
     if services.is_none() {
@@ -174,7 +174,7 @@ async fn introduce(
         match connection.read()? {
             Some(FromServer::Members(addresses)) => {
                 *members = addresses;
-                is_told = true;
+                has_members = true;
             }
             Some(FromServer::Reply(reply)) => match reply.outcome {
                 Outcome::Status(answer) => report = Some(answer),
@@ -187,7 +187,7 @@ async fn introduce(
             }
             None => connection.progress().await?,
         }
-        if is_told
+        if has_members
             && services.is_some()
             && let Some(report) = report.take()
         {

@@ -10,30 +10,30 @@ pub(crate) struct Sent<T> {
 /// Values by id. Slots are reused but ids are not, so a late reply matches nothing.
 #[derive(Debug)]
 pub(crate) struct Table<T> {
-    places: Vec<Place<T>>,
+    slots: Vec<Slot<T>>,
     free: Vec<u32>,
 }
 
 #[derive(Debug)]
-struct Place<T> {
+struct Slot<T> {
     uses: u32,
     sent: Option<Sent<T>>,
 }
 
 impl<T> Table<T> {
     pub(crate) fn new() -> Self {
-        Self { places: Vec::new(), free: Vec::new() }
+        Self { slots: Vec::new(), free: Vec::new() }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.places.len() - self.free.len()
+        self.slots.len() - self.free.len()
     }
 
     /// The id that the next insert will have.
     pub(crate) fn next_id(&self) -> u64 {
         match self.free.last() {
-            Some(&place) => id(place, self.places[place as usize].uses),
-            None => id(self.places.len() as u32, 0),
+            Some(&slot) => id(slot, self.slots[slot as usize].uses),
+            None => id(self.slots.len() as u32, 0),
         }
     }
 
@@ -41,38 +41,38 @@ impl<T> Table<T> {
     pub(crate) fn insert(&mut self, what: T, ends_at: u64) {
         let sent = Some(Sent { what, ends_at });
         match self.free.pop() {
-            Some(place) => self.places[place as usize].sent = sent,
-            None => self.places.push(Place { uses: 0, sent }),
+            Some(slot) => self.slots[slot as usize].sent = sent,
+            None => self.slots.push(Slot { uses: 0, sent }),
         }
     }
 
     /// Removes and returns the value with this id.
     pub(crate) fn take(&mut self, id: u64) -> Option<Sent<T>> {
-        let (place, uses) = (id as u32, (id >> 32) as u32);
-        let slot = self.places.get_mut(place as usize).filter(|slot| slot.uses == uses)?;
+        let (entry, uses) = (id as u32, (id >> 32) as u32);
+        let slot = self.slots.get_mut(entry as usize).filter(|slot| slot.uses == uses)?;
         let sent = slot.sent.take()?;
         slot.uses = slot.uses.wrapping_add(1);
-        self.free.push(place);
+        self.free.push(entry);
         Some(sent)
     }
 
     /// Takes out everything that `gone` selects.
     pub(crate) fn drain(&mut self, mut gone: impl FnMut(&T) -> bool) -> Vec<Sent<T>> {
-        let selected = |(place, slot): (usize, &Place<T>)| {
+        let selected = |(entry, slot): (usize, &Slot<T>)| {
             let sent = slot.sent.as_ref()?;
-            gone(&sent.what).then(|| id(place as u32, slot.uses))
+            gone(&sent.what).then(|| id(entry as u32, slot.uses))
         };
-        let ids: Vec<u64> = self.places.iter().enumerate().filter_map(selected).collect();
+        let ids: Vec<u64> = self.slots.iter().enumerate().filter_map(selected).collect();
         ids.into_iter().filter_map(|id| self.take(id)).collect()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
-        self.places.iter().filter_map(|slot| slot.sent.as_ref()).map(|sent| &sent.what)
+        self.slots.iter().filter_map(|slot| slot.sent.as_ref()).map(|sent| &sent.what)
     }
 }
 
-fn id(place: u32, uses: u32) -> u64 {
-    u64::from(uses) << 32 | u64::from(place)
+fn id(slot: u32, uses: u32) -> u64 {
+    u64::from(uses) << 32 | u64::from(slot)
 }
 
 #[cfg(test)]
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_finds_what_was_put_under_it_once() {
+    fn an_id_finds_its_value_once() {
         let mut table = Table::new();
         let first = table.next_id();
         table.insert("first", 10);

@@ -70,7 +70,7 @@ pub enum WatchError {
 pub struct Watcher {
     pub(crate) id: u64,
     pub(crate) asks: mpsc::UnboundedSender<Ask>,
-    pub(crate) told: mpsc::UnboundedReceiver<Told>,
+    pub(crate) updates: mpsc::UnboundedReceiver<Update>,
     pub(crate) waiting: Arc<Waiting>,
     events: VecDeque<Event>,
     end: Option<WatchError>,
@@ -78,7 +78,7 @@ pub struct Watcher {
 
 /// A message from the driver to a watcher.
 #[derive(Debug)]
-pub(crate) enum Told {
+pub(crate) enum Update {
     /// The watch has started at this revision.
     Begun(Revision),
     /// A batch of events, with its size in bytes.
@@ -131,18 +131,18 @@ impl Watcher {
     pub(crate) fn new(
         id: u64,
         asks: mpsc::UnboundedSender<Ask>,
-        told: mpsc::UnboundedReceiver<Told>,
+        updates: mpsc::UnboundedReceiver<Update>,
         waiting: Arc<Waiting>,
     ) -> Self {
-        Self { id, asks, told, waiting, events: VecDeque::new(), end: None }
+        Self { id, asks, updates, waiting, events: VecDeque::new(), end: None }
     }
 
     /// Waits until a server has accepted the watch. Returns the first revision that it covers.
     pub(crate) async fn begun(&mut self) -> Result<Revision, WatchError> {
-        match self.told.recv().await {
-            Some(Told::Begun(from)) => Ok(from),
-            Some(Told::Ended(error)) => Err(error),
-            Some(Told::Happened(..)) | None => Err(WatchError::Closed),
+        match self.updates.recv().await {
+            Some(Update::Begun(from)) => Ok(from),
+            Some(Update::Ended(error)) => Err(error),
+            Some(Update::Happened(..)) | None => Err(WatchError::Closed),
         }
     }
 
@@ -171,8 +171,8 @@ impl Watcher {
             return Err(end.clone());
         }
         loop {
-            match self.told.recv().await {
-                Some(Told::Happened(happened, bytes)) => {
+            match self.updates.recv().await {
+                Some(Update::Happened(happened, bytes)) => {
                     let Waiting { bytes: waiting, let_go } = &*self.waiting;
                     let took_all = waiting.fetch_sub(bytes, Ordering::SeqCst) == bytes;
                     if took_all && let_go.swap(false, Ordering::SeqCst) {
@@ -181,8 +181,8 @@ impl Watcher {
                     }
                     return Ok(happened);
                 }
-                Some(Told::Begun(_)) => {}
-                Some(Told::Ended(error)) => {
+                Some(Update::Begun(_)) => {}
+                Some(Update::Ended(error)) => {
                     self.end = Some(error.clone());
                     return Err(error);
                 }

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use synod_kv::message::{Event, Revision};
-use synod_kv::wire::{Said, Watch, write_cancel, write_watch};
+use synod_kv::wire::{Watch, WatchMessage, write_cancel, write_watch};
 use tokio::sync::mpsc;
 
 use crate::connection::Connection;
-use crate::watch::{Happened, Told, Waiting, WatchError, WatchOptions};
+use crate::watch::{Happened, Update, Waiting, WatchError, WatchOptions};
 
 /// Backlog of unconsumed bytes above which a watch is paused.
 const MAX_WAITING_BYTES: usize = 8 << 20;
@@ -22,7 +22,7 @@ const MAX_WAITING_BYTES: usize = 8 << 20;
 pub(crate) struct NewWatch {
     pub(crate) id: u64,
     pub(crate) options: WatchOptions,
-    pub(crate) told: mpsc::UnboundedSender<Told>,
+    pub(crate) updates: mpsc::UnboundedSender<Update>,
     pub(crate) waiting: Arc<Waiting>,
 }
 
@@ -115,26 +115,31 @@ impl Watching {
     }
 
     /// Handles a server message for the watch with request id `asked`.
-    pub(crate) fn on_told(&mut self, asked: u64, said: Said, connection: &mut Connection) {
+    pub(crate) fn on_message(
+        &mut self,
+        asked: u64,
+        message: WatchMessage,
+        connection: &mut Connection,
+    ) {
         let Some(id) = self.asked.get(&asked).copied() else { return };
         let Some(live) = self.watches.get_mut(&id) else { return };
-        match said {
-            Said::Begun { from } => {
+        match message {
+            WatchMessage::Begun { from } => {
                 live.asked = Asked::Begun(asked);
                 live.next.get_or_insert(from);
                 if !std::mem::replace(&mut live.has_begun, true) {
-                    live.tell(Told::Begun(from));
+                    live.notify(Update::Begun(from));
                 }
             }
-            Said::Events { through, events } => {
+            WatchMessage::Events { through, events } => {
                 if live.happened(through, events) {
                     live.asked = live.watch.waiting.let_go();
                     self.asked.remove(&asked);
                     connection.write(|out| write_cancel(asked, out));
                 }
             }
-            Said::Ended(ended) => {
-                live.tell(Told::Ended(ended.into()));
+            WatchMessage::Ended(ended) => {
+                live.notify(Update::Ended(ended.into()));
                 self.watches.remove(&id);
                 self.asked.remove(&asked);
             }
@@ -156,7 +161,7 @@ impl Watching {
     /// Ends all watches with this error.
     pub(crate) fn end(&mut self, why: &WatchError) {
         for live in std::mem::take(&mut self.watches).into_values() {
-            live.tell(Told::Ended(why.clone()));
+            live.notify(Update::Ended(why.clone()));
         }
     }
 }
@@ -175,13 +180,13 @@ impl Live {
         }
         waiting.fetch_add(bytes, Ordering::SeqCst);
         self.next = Some(next.max(through.saturating_add(1)));
-        self.tell(Told::Happened(Happened { through, events }, bytes));
+        self.notify(Update::Happened(Happened { through, events }, bytes));
         false
     }
 
-    fn tell(&self, told: Told) {
+    fn notify(&self, update: Update) {
         // A dropped watcher sends its own `Unwatch`.
-        self.watch.told.send(told).ok();
+        self.watch.updates.send(update).ok();
     }
 }
 

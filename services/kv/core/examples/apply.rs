@@ -93,8 +93,8 @@ fn apply(
 
 /// CPU time of this thread, which excludes other load. Falls back to elapsed time outside Linux.
 fn worked() -> Duration {
-    let told = std::fs::read_to_string("/proc/thread-self/schedstat").ok();
-    let nanos = told.and_then(|told| told.split(' ').next()?.parse().ok());
+    let schedstat = std::fs::read_to_string("/proc/thread-self/schedstat").ok();
+    let nanos = schedstat.and_then(|schedstat| schedstat.split(' ').next()?.parse().ok());
     static BEGIN: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
     nanos.map_or_else(|| BEGIN.get_or_init(Instant::now).elapsed(), Duration::from_nanos)
 }

@@ -66,7 +66,7 @@ impl Key {
     pub(crate) fn tag(&self) -> u8 {
         match self {
             Self::Short { len, bytes } => {
-                let words = (0..IN_PLACE_BYTES).step_by(WORD).map(|place| word(bytes, place));
+                let words = (0..IN_PLACE_BYTES).step_by(WORD).map(|offset| word(bytes, offset));
                 let mixed = words.fold(u64::from(*len), |mixed, word| {
                     // The factor of FxHash: odd, and without a pattern.
                     (mixed.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95)
@@ -79,13 +79,13 @@ impl Key {
 }
 
 impl Key {
-    /// The eight bytes from offset `place`, zero-padded, as a big-endian number. Keys that agree
-    /// before `place` sort by this number.
+    /// The eight bytes from offset `offset`, zero-padded, as a big-endian number. Keys that agree
+    /// before `offset` sort by this number.
     #[inline]
-    pub(crate) fn word(&self, place: usize) -> u64 {
+    pub(crate) fn word(&self, offset: usize) -> u64 {
         match self {
-            Self::Short { bytes, .. } if place + WORD <= IN_PLACE_BYTES => word(bytes, place),
-            Self::Short { .. } | Self::Long(_) => padded(self.get(place..).unwrap_or(&[])),
+            Self::Short { bytes, .. } if offset + WORD <= IN_PLACE_BYTES => word(bytes, offset),
+            Self::Short { .. } | Self::Long(_) => padded(self.get(offset..).unwrap_or(&[])),
         }
     }
 }
@@ -100,8 +100,8 @@ impl Ord for Key {
         };
         // Short keys are zero-padded, so they compare eight bytes at a time. If all words are
         // equal, the keys differ at most in trailing zeros, and the length decides.
-        for place in (0..IN_PLACE_BYTES).step_by(WORD) {
-            let (word, other_word) = (word(bytes, place), word(other_bytes, place));
+        for offset in (0..IN_PLACE_BYTES).step_by(WORD) {
+            let (word, other_word) = (word(bytes, offset), word(other_bytes, offset));
             if word != other_word {
                 return word.cmp(&other_word);
             }
@@ -119,12 +119,12 @@ impl Default for Key {
 
 const WORD: usize = 8;
 
-/// Up to eight bytes from offset `place`, zero-padded, as a big-endian number.
+/// Up to eight bytes from offset `offset`, zero-padded, as a big-endian number.
 #[inline]
-fn word(bytes: &[u8; IN_PLACE_BYTES], place: usize) -> u64 {
-    match bytes[place..].first_chunk::<WORD>() {
+fn word(bytes: &[u8; IN_PLACE_BYTES], offset: usize) -> u64 {
+    match bytes[offset..].first_chunk::<WORD>() {
         Some(word) => u64::from_be_bytes(*word),
-        None => padded(&bytes[place..]),
+        None => padded(&bytes[offset..]),
     }
 }
 
@@ -151,10 +151,10 @@ mod tests {
     fn keys_are_ordered_by_their_bytes_wherever_they_are_kept() {
         let texts = [&b""[..], b"\0", b"a", b"a\0", &[b'a'; 38], &[b'a'; 39], b"b", &[b'b'; 40]];
         let keys = texts.map(|text| Key::from(&Bytes::copy_from_slice(text)));
-        for (place, key) in keys.iter().enumerate() {
+        for (offset, key) in keys.iter().enumerate() {
             for (other_place, other) in keys.iter().enumerate() {
-                assert_eq!(key.cmp(other), place.cmp(&other_place), "{key:?} and {other:?}");
-                assert_eq!(key == other, place == other_place);
+                assert_eq!(key.cmp(other), offset.cmp(&other_place), "{key:?} and {other:?}");
+                assert_eq!(key == other, offset == other_place);
                 let differ =
                     key.iter().zip(other.iter()).take_while(|(one, two)| one == two).count();
                 for same in 0..=differ {

@@ -207,12 +207,12 @@ impl Keys {
         let mut events = Vec::<Event>::new();
         let mut size_bytes = 0;
         let mut through = after;
-        for (place, event) in self.history.after(after).enumerate() {
+        for (position, event) in self.history.after(after).enumerate() {
             // Stop only between revisions: the events of one revision are delivered together.
             if event.revision() != through
                 && (events.len() >= limit
                     || size_bytes > MAX_RANGE_BYTES
-                    || place >= MAX_CHANGES_LOOKED_AT)
+                    || position >= MAX_CHANGES_LOOKED_AT)
             {
                 return Answer::Changes { revision, through, events };
             }

@@ -212,10 +212,10 @@ impl fmt::Display for Rejected {
             Self::NoSession => write!(f, "the session is unknown, closed or expired"),
             Self::AlreadyAnswered => write!(f, "this command was answered before"),
             Self::WindowFull { max_unanswered } => {
-                write!(f, "{max_unanswered} commands or more of the session are under way")
+                write!(f, "{max_unanswered} commands or more of the session are in flight")
             }
             Self::TooManySessions { max_sessions } => {
-                write!(f, "{max_sessions} sessions are open, which is the bound")
+                write!(f, "{max_sessions} sessions are open, which is the limit")
             }
             Self::KeySize { max_bytes } => write!(f, "a key has 1 to {max_bytes} bytes"),
             Self::ValueSize { max_bytes } => write!(f, "a value has at most {max_bytes} bytes"),
@@ -233,7 +233,7 @@ impl fmt::Display for Rejected {
             ),
             Self::AnswerSize { max_bytes } => write!(
                 f,
-                "one write answers at most {max_bytes} bytes; ask for less of what was before"
+                "one write answers at most {max_bytes} bytes; request fewer previous values"
             ),
             Self::Malformed => write!(f, "not a command that this version knows"),
         }

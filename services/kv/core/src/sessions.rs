@@ -112,9 +112,9 @@ impl Sessions {
         if surplus == 0 {
             return Vec::new();
         }
-        let heard = |(id, session): (SessionId, &Session)| (session.heard_ms(), id);
-        let is_idle = |(heard_ms, _): &(u64, _)| self.clock_ms - heard_ms >= MIN_IDLE_MS;
-        let mut idle: Vec<_> = self.iter().map(heard).filter(is_idle).collect();
+        let last_used = |(id, session): (SessionId, &Session)| (session.last_used_ms(), id);
+        let is_idle = |(last_used_ms, _): &(u64, _)| self.clock_ms - last_used_ms >= MIN_IDLE_MS;
+        let mut idle: Vec<_> = self.iter().map(last_used).filter(is_idle).collect();
         idle.sort_unstable();
         idle.into_iter().take(surplus).map(|(_, id)| id).collect()
     }
@@ -148,7 +148,7 @@ impl Sessions {
 
 impl Session {
     /// Replicated time at which the session's last command was applied.
-    fn heard_ms(&self) -> u64 {
+    fn last_used_ms(&self) -> u64 {
         self.expires_ms - self.lease_ms
     }
 
@@ -170,8 +170,8 @@ impl Session {
         if number - self.answered_below >= MAX_UNANSWERED {
             return Known::BeyondWindow;
         }
-        match (self.place(number), self.answers.back()) {
-            (Ok(place), _) => Known::Answered(self.answers[place].1.clone()),
+        match (self.position(number), self.answers.back()) {
+            (Ok(position), _) => Known::Answered(self.answers[position].1.clone()),
             (Err(_), Some((latest, outcome)))
                 if number < *latest && !rules.each_number_has_its_own_answer() =>
             {
@@ -188,12 +188,12 @@ impl Session {
     /// Keeps the answer to the command with this number.
     pub(crate) fn keep(&mut self, number: u64, outcome: Outcome) {
         self.kept_bytes += large_bytes(&outcome);
-        match self.place(number) {
-            Ok(place) => {
-                self.kept_bytes -= large_bytes(&self.answers[place].1);
-                self.answers[place].1 = outcome;
+        match self.position(number) {
+            Ok(position) => {
+                self.kept_bytes -= large_bytes(&self.answers[position].1);
+                self.answers[position].1 = outcome;
             }
-            Err(place) => self.answers.insert(place, (number, outcome)),
+            Err(position) => self.answers.insert(position, (number, outcome)),
         }
     }
 
@@ -216,7 +216,7 @@ impl Session {
             })
     }
 
-    fn place(&self, number: u64) -> Result<usize, usize> {
+    fn position(&self, number: u64) -> Result<usize, usize> {
         match self.answers.back() {
             Some((last, _)) if number <= *last => {
                 self.answers.binary_search_by_key(&number, |(number, _)| *number)

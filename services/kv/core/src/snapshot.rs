@@ -250,12 +250,12 @@ impl<R: Rules> Restoring<R> {
 
     fn take_key(&mut self, key: Bytes, entry: Entry) -> Result<(), RestoreError> {
         let records = &mut self.store.keys.records;
-        let place = Key::from(&key);
-        let in_order = records.last().is_none_or(|last| *last < place);
+        let tree_key = Key::from(&key);
+        let in_order = records.last().is_none_or(|last| *last < tree_key);
         if !in_order || check_key(&key).is_err() || !entry.is_possible(self.summary.revision) {
             return Err(refuse(alloc::format!("the key {key:?} is impossible")));
         }
-        records.replace(place, |_| Arc::new(Record { key, entry }));
+        records.replace(tree_key, |_| Arc::new(Record { key, entry }));
         Ok(())
     }
 

@@ -60,8 +60,10 @@ impl<V> Tree<V> {
         let mut node = &*self.root;
         loop {
             match node {
-                Node::Branch(branch) => node = &branch.children[branch.place(key)],
-                Node::Leaf(leaf) => return leaf.find(key).map(|place| &leaf.entries[place].1),
+                Node::Branch(branch) => node = &branch.children[branch.position(key)],
+                Node::Leaf(leaf) => {
+                    return leaf.find(key).map(|position| &leaf.entries[position].1);
+                }
             }
         }
     }
@@ -84,12 +86,12 @@ impl<V> Tree<V> {
         loop {
             match node {
                 Node::Branch(branch) => {
-                    let place = branch.place(start);
-                    iter.above.push(branch.children[place + 1..].iter());
-                    node = &branch.children[place];
+                    let position = branch.position(start);
+                    iter.above.push(branch.children[position + 1..].iter());
+                    node = &branch.children[position];
                 }
                 Node::Leaf(leaf) => {
-                    iter.rest = leaf.entries[leaf.place(start)..].iter();
+                    iter.rest = leaf.entries[leaf.position(start)..].iter();
                     return iter;
                 }
             }
@@ -135,14 +137,16 @@ impl<V: Clone> Node<V> {
     fn replace(node: &mut Arc<Self>, key: Key, make: impl FnOnce(Option<&V>) -> V) -> Inserted<V> {
         match Arc::make_mut(node) {
             Self::Branch(branch) => {
-                let place = branch.place(&key);
-                let Inserted { old, split } = Self::replace(&mut branch.children[place], key, make);
-                let split = split.and_then(|(first, child)| branch.insert(place + 1, first, child));
+                let position = branch.position(&key);
+                let Inserted { old, split } =
+                    Self::replace(&mut branch.children[position], key, make);
+                let split =
+                    split.and_then(|(first, child)| branch.insert(position + 1, first, child));
                 Inserted { old, split }
             }
             Self::Leaf(leaf) => match leaf.find(&key) {
-                Some(place) => {
-                    let held = &mut leaf.entries[place].1;
+                Some(position) => {
+                    let held = &mut leaf.entries[position].1;
                     let value = make(Some(held));
                     Inserted { old: Some(mem::replace(held, value)), split: None }
                 }
@@ -157,16 +161,16 @@ impl<V: Clone> Node<V> {
     fn remove(&mut self, key: &Key) -> Option<V> {
         match self {
             Self::Leaf(leaf) => {
-                let place = leaf.find(key)?;
-                leaf.tags.copy_within(place + 1.., place);
-                Some(leaf.entries.remove(place).1)
+                let position = leaf.find(key)?;
+                leaf.tags.copy_within(position + 1.., position);
+                Some(leaf.entries.remove(position).1)
             }
             Self::Branch(branch) => {
-                let place = branch.place(key);
-                let child = Arc::make_mut(&mut branch.children[place]);
+                let position = branch.position(key);
+                let child = Arc::make_mut(&mut branch.children[position]);
                 let old = Self::remove(child, key)?;
                 if child.len() < child.full() / 4 {
-                    branch.mend(place);
+                    branch.rebalance(position);
                 }
                 Some(old)
             }
@@ -211,9 +215,9 @@ impl<V> Leaf<V> {
             let differs = u64::from_le_bytes(*tags) ^ tag;
             let mut same = differs.wrapping_sub(LOW_BITS) & !differs & (LOW_BITS << 7);
             while same != 0 {
-                let place = first * 8 + same.trailing_zeros() as usize / 8;
-                if self.entries.get(place).is_some_and(|(other, _)| other == key) {
-                    return Some(place);
+                let position = first * 8 + same.trailing_zeros() as usize / 8;
+                if self.entries.get(position).is_some_and(|(other, _)| other == key) {
+                    return Some(position);
                 }
                 same &= same - 1;
             }
@@ -222,20 +226,20 @@ impl<V> Leaf<V> {
     }
 
     /// The index at which `key` is or would be inserted.
-    fn place(&self, key: &Key) -> usize {
+    fn position(&self, key: &Key) -> usize {
         self.entries.partition_point(|(other, _)| other < key)
     }
 
     /// Inserts an absent key. If the leaf splits, returns the new sibling with its first key.
     fn insert(&mut self, key: Key, value: V) -> Option<(Key, Arc<Node<V>>)> {
-        let place = self.place(&key);
+        let position = self.position(&key);
         if self.entries.len() < LEAF {
-            self.tags.copy_within(place..LEAF - 1, place + 1);
-            self.tags[place] = key.tag();
-            self.entries.insert(place, (key, value));
+            self.tags.copy_within(position..LEAF - 1, position + 1);
+            self.tags[position] = key.tag();
+            self.entries.insert(position, (key, value));
             return None;
         }
-        let right = split_for(&mut self.entries, place, (key, value));
+        let right = split_for(&mut self.entries, position, (key, value));
         *self = Self::new(mem::take(&mut self.entries));
         Some((right[0].0.clone(), Arc::new(Node::Leaf(Self::new(right)))))
     }
@@ -319,8 +323,12 @@ mod tests {
             Node::Branch(branch) => {
                 assert_eq!(branch.firsts.len(), branch.children.len());
                 assert!(branch.firsts[1..].is_sorted_by(|one, next| one < next));
-                for (place, first) in branch.firsts.iter().enumerate().skip(1) {
-                    assert_eq!(branch.place(first), place, "a child is found by its first key");
+                for (position, first) in branch.firsts.iter().enumerate().skip(1) {
+                    assert_eq!(
+                        branch.position(first),
+                        position,
+                        "a child is found by its first key"
+                    );
                 }
                 let mut depths = branch.children.iter().map(|child| check(child, false));
                 let depth = depths.next().expect("a branch has children");
@@ -338,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn it_holds_what_a_map_holds_and_its_copies_keep_what_they_held() {
+    fn a_tree_matches_a_map_and_its_copies_are_immutable() {
         let mut random = Random::new(3);
         for keys in [10, 300, 20_000] {
             let (mut tree, mut model) = (Tree::default(), Model::new());

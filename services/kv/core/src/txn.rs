@@ -84,8 +84,9 @@ impl Branch {
             keys.remove(self.revision, &record.key);
         }
         let deleted = gone.len() as u64;
-        let told = gone.iter().filter(|_| prev);
-        let prev: Vec<_> = told.map(|record| (record.key.clone(), record.entry.clone())).collect();
+        let returned = gone.iter().filter(|_| prev);
+        let prev: Vec<_> =
+            returned.map(|record| (record.key.clone(), record.entry.clone())).collect();
         self.answer(size_bytes(&prev))?;
         Ok(Done::Delete { deleted, prev })
     }
@@ -129,12 +130,12 @@ pub(crate) fn check(txn: &Txn) -> Result<(), Rejected> {
 }
 
 fn check_branch(branch: &[Action]) -> Result<(), Rejected> {
-    for (place, action) in branch.iter().enumerate() {
+    for (position, action) in branch.iter().enumerate() {
         match action {
             Action::Put { key, value, .. } => {
                 check_key(key)?;
                 check_value(value.len())?;
-                let others = branch.iter().enumerate().filter(|(other, _)| *other != place);
+                let others = branch.iter().enumerate().filter(|(other, _)| *other != position);
                 let mut others = others.map(|(_, other)| other);
                 if others.any(|other| other.changes(key)) {
                     return Err(Rejected::SetTwice);

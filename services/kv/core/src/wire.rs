@@ -2,7 +2,7 @@
 //!
 //! Each message is a [frame]. The client sends [`Hello`]. The server answers with [`Welcome`], or
 //! sends [`Goodbye`] and closes. The client may then pipeline [`Request`]s. Each gets one [`Reply`]
-//! with its id, in any order. A [`Watch`] instead receives a stream of [`Said`] messages until it
+//! with its id, in any order. A [`Watch`] instead receives a stream of [`WatchMessage`] messages until it
 //! ends. A server that cannot continue sends [`Goodbye`] and closes.
 //!
 //! [`Hello`] and [`Goodbye`] have the same layout in every version, so that incompatible peers can
@@ -24,12 +24,16 @@ use crate::message::{Answer, Command, Query, Response, Revision};
 
 pub mod admin;
 mod command;
+mod deprecated;
 mod watch;
 
 pub(crate) use command::{decode_cluster_command, is_write_of_one_key};
 pub use command::{encode_cluster_command, is_for_hosts, txn_of_ranges};
+#[allow(deprecated, reason = "released names")]
+pub use deprecated::{Said, TELLS_MEMBERS, write_said};
 pub use watch::{
-    Ended, Filter, Said, Watch, write_cancel, write_events, write_progress, write_said, write_watch,
+    Ended, Filter, Watch, WatchMessage, write_cancel, write_events, write_progress, write_watch,
+    write_watch_message,
 };
 
 /// The newest version of the protocol.
@@ -39,7 +43,7 @@ pub const PROTOCOL: u16 = 5;
 pub const OLDEST_PROTOCOL: u16 = 2;
 
 /// The first version in which the server sends the [members](FromServer::Members).
-pub const TELLS_MEMBERS: u16 = 3;
+pub const MEMBERS_PROTOCOL: u16 = 3;
 
 /// The first version in which a client can request the [services](Ask::Services).
 pub const TELLS_SERVICES: u16 = 4;
@@ -262,7 +266,7 @@ pub enum FromServer {
     /// after the welcome and on every change.
     Members(Vec<String>),
     /// A message for the watch with this id.
-    Told(u64, Said),
+    Told(u64, WatchMessage),
     /// All events up to this revision have been sent to every watch of the connection that has
     /// begun and not ended.
     Progress(Revision),
@@ -476,7 +480,7 @@ impl fmt::Display for Goodbye {
                 write!(f, "the server belongs to cluster {:016x}", cluster.0)
             }
             Self::TooManyConnections { max } => {
-                write!(f, "the server has {max} connections, which is its bound (max_connections)")
+                write!(f, "the server has {max} connections, which is its limit (max_connections)")
             }
             Self::Malformed(what) => write!(f, "the server could not understand: {what}"),
             Self::ShuttingDown => write!(f, "the server is being stopped"),

@@ -18,7 +18,7 @@ const PIPELINED: u64 = 8;
 
 /// One client appends the tokens `1.`, `2.`, … to one key; two replicas apply every command, and one
 /// of them is restored now and then.
-struct Story<R: Rules> {
+struct Scenario<R: Rules> {
     random: Random,
     index: u64,
     steady: Store<R>,
@@ -32,7 +32,7 @@ struct Story<R: Rules> {
     acknowledged_tokens: Vec<u64>,
 }
 
-impl<R: Rules + Default> Story<R> {
+impl<R: Rules + Default> Scenario<R> {
     fn new(seed: u64, rules: R) -> Self {
         Self {
             random: Random::new(seed),
@@ -48,7 +48,7 @@ impl<R: Rules + Default> Story<R> {
         }
     }
 
-    fn tell(mut self) -> Result<(), String> {
+    fn run(mut self) -> Result<(), String> {
         self.open()?;
         for _ in 0..1_500 {
             match self.random.below(100) {
@@ -59,7 +59,7 @@ impl<R: Rules + Default> Story<R> {
                 _ => self.pause()?,
             }
         }
-        self.judge()
+        self.check()
     }
 
     fn open(&mut self) -> Result<(), String> {
@@ -83,8 +83,8 @@ impl<R: Rules + Default> Story<R> {
             self.next_number += 1;
             self.next_number - 1
         } else if !self.unanswered.is_empty() {
-            let place = self.random.below(self.unanswered.len() as u64) as usize;
-            *self.unanswered.iter().nth(place).expect("a place below the length")
+            let position = self.random.below(self.unanswered.len() as u64) as usize;
+            *self.unanswered.iter().nth(position).expect("a place below the length")
         } else {
             return;
         };
@@ -97,11 +97,11 @@ impl<R: Rules + Default> Story<R> {
         if self.in_flight.is_empty() {
             return Ok(());
         }
-        let place = self.random.below(self.in_flight.len() as u64) as usize;
+        let position = self.random.below(self.in_flight.len() as u64) as usize;
         let command = if self.random.chance(300_000) {
-            self.in_flight[place].clone()
+            self.in_flight[position].clone()
         } else {
-            self.in_flight.swap_remove(place)
+            self.in_flight.swap_remove(position)
         };
         let response = self.commit(&command)?;
         let Command::Write { session, number, .. } = command else { unreachable!("only writes") };
@@ -144,7 +144,7 @@ impl<R: Rules + Default> Story<R> {
         Ok(steady)
     }
 
-    fn judge(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), String> {
         let Answer::Value { entry: Some(entry), .. } =
             self.steady.read(&Query::Get { key: bytes("k") })
         else {
@@ -167,8 +167,8 @@ impl<R: Rules + Default> Story<R> {
 #[test]
 fn each_command_takes_effect_exactly_once_whatever_the_network_does() {
     for seed in 0..200 {
-        let story = Story::new(seed, Sound);
-        story.tell().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        let scenario = Scenario::new(seed, Sound);
+        scenario.run().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
 
@@ -176,7 +176,7 @@ fn each_command_takes_effect_exactly_once_whatever_the_network_does() {
 fn without_any_one_of_the_rules_some_command_takes_effect_twice_or_is_lost() {
     for rule in RULES {
         let without = Without::named(RULES, &[rule]).unwrap();
-        let found = (0..50).find_map(|seed| Story::new(seed, without).tell().err());
+        let found = (0..50).find_map(|seed| Scenario::new(seed, without).run().err());
         assert!(found.is_some(), "nobody missed the rule {rule}");
     }
 }

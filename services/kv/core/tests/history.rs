@@ -35,17 +35,17 @@ fn forgetful() -> (Log, SessionId, u64) {
 }
 
 #[test]
-fn an_event_tells_what_the_key_holds_and_what_it_held() {
+fn an_event_has_the_new_and_the_previous_value() {
     let (log, _) = log_of([put("a", "1"), append("a", "2"), delete("a"), put("a", "3")]);
     let (through, events) = changes(&log, Span::all(), 0, 10);
-    let told = events.iter().map(|event| {
+    let summaries = events.iter().map(|event| {
         let value = |entry: &synod_kv::message::Entry| entry.value.clone();
         (event.revision(), event.entry().map(value), event.prev().map(value), event.is_create())
     });
     let value = |text: &str| Some(bytes(text));
     assert_eq!(through, 4);
     assert_eq!(
-        told.collect::<Vec<_>>(),
+        summaries.collect::<Vec<_>>(),
         [
             (1, value("1"), None, true),
             (2, value("12"), value("1"), false),
@@ -65,7 +65,7 @@ fn changes_are_those_of_the_keys_after_the_revision() {
     assert_eq!(revisions(Span::prefix("a"), 0), (4, vec![1, 3]));
     assert_eq!(revisions(Span::One(bytes("b")), 2), (4, vec![4]));
     assert_eq!(revisions(Span::all(), 4), (4, vec![]));
-    assert_eq!(revisions(Span::all(), 9), (9, vec![]), "nothing from before the future is told");
+    assert_eq!(revisions(Span::all(), 9), (9, vec![]), "a future revision has no events");
 }
 
 #[test]
@@ -77,25 +77,28 @@ fn a_limit_never_cuts_a_revision() {
         ..Txn::default()
     });
     let (log, _) = log_of([put("a", "0"), both, put("b", "2")]);
-    let told = |after, limit| {
+    let page = |after, limit| {
         let (through, events) = changes(&log, Span::all(), after, limit);
         (through, events.len())
     };
-    assert_eq!(told(0, 1), (1, 1));
-    assert_eq!(told(1, 1), (2, 3));
-    assert_eq!(told(0, 2), (2, 4));
-    assert_eq!(told(2, 0), (3, 1));
+    assert_eq!(page(0, 1), (1, 1));
+    assert_eq!(page(1, 1), (2, 3));
+    assert_eq!(page(0, 2), (2, 4));
+    assert_eq!(page(2, 0), (3, 1));
 }
 
 #[test]
-fn an_event_can_be_silent_about_what_was_before() {
+fn an_event_can_omit_the_previous_value() {
     let (log, _) = log_of([put("a", "1"), delete("a")]);
     for event in log.store.events_after(0) {
         let silent = event.without_prev();
         let mut bytes = Vec::new();
         synod_codec::encode(&silent, &mut bytes);
-        let told: Event = synod_codec::decode(&bytes).unwrap();
-        assert_eq!((told.key(), told.entry(), told.prev()), (event.key(), event.entry(), None));
+        let decoded: Event = synod_codec::decode(&bytes).unwrap();
+        assert_eq!(
+            (decoded.key(), decoded.entry(), decoded.prev()),
+            (event.key(), event.entry(), None)
+        );
         bytes.clear();
         synod_codec::encode(event, &mut bytes);
         assert_eq!(synod_codec::decode::<Event>(&bytes).as_ref(), Ok(event));
@@ -103,7 +106,7 @@ fn an_event_can_be_silent_about_what_was_before() {
 }
 
 #[test]
-fn the_history_is_bounded_and_says_what_it_has_forgotten() {
+fn the_history_is_bounded_and_reports_compaction() {
     let (mut log, session, mut number) = forgetful();
     for _ in 0..50 {
         let remembered: Vec<_> = log.store.events_after(log.store.compacted()).collect();
@@ -124,7 +127,7 @@ fn the_history_is_bounded_and_says_what_it_has_forgotten() {
 /// etcd lost the deletion at the compaction revision to a watcher that was resumed exactly there
 /// (etcd#18089, etcd#19179).
 #[test]
-fn a_delete_event_at_the_compaction_revision_is_told_or_compacted_never_skipped() {
+fn a_delete_event_at_the_compaction_revision_is_never_skipped_silently() {
     let (mut log, session, mut number) = forgetful();
     let mut deleted_at = Vec::new();
     for round in 0..200 {

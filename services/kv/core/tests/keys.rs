@@ -35,7 +35,7 @@ fn range(log: &Log, start: &str, end: Option<&str>, limit: u64) -> (Vec<String>,
 }
 
 #[test]
-fn an_entry_tells_when_it_was_created_and_changed_and_how_often() {
+fn an_entry_has_its_revisions_and_version() {
     let (log, _) = log_of([put("a", "1"), put("b", "1"), put("a", "2"), append("a", "3")]);
     let entry = log.entry("a").unwrap();
     assert_eq!(entry.value, "23");
@@ -44,14 +44,14 @@ fn an_entry_tells_when_it_was_created_and_changed_and_how_often() {
 }
 
 #[test]
-fn a_deleted_key_begins_anew() {
+fn a_deleted_key_restarts_its_version() {
     let (log, _) = log_of([put("a", "1"), put("a", "2"), delete("a"), put("a", "3")]);
     let entry = log.entry("a").unwrap();
     assert_eq!((entry.create_revision, entry.mod_revision, entry.version), (4, 4, 1));
 }
 
 #[test]
-fn what_changes_nothing_has_no_revision() {
+fn a_write_without_effect_has_no_revision() {
     let (log, absent) = log_of([delete("a")]);
     assert_eq!((absent, log.store.revision()), (Response::Written(Written::Absent), 0));
     let (log, differs) = log_of([cas("a", Expect::Value(bytes("x")), "y")]);

@@ -25,7 +25,7 @@ struct Model {
 
 struct Session {
     lease_ms: u64,
-    heard_ms: u64,
+    last_used_ms: u64,
     answered_below: u64,
     answers: BTreeMap<u64, Response>,
 }
@@ -35,15 +35,15 @@ impl Model {
         match command {
             Command::Open { lease_ms } => {
                 let lease_ms = (*lease_ms).clamp(MIN_LEASE_MS, MAX_LEASE_MS);
-                let (heard_ms, answers) = (self.clock_ms, BTreeMap::new());
-                let session = Session { lease_ms, heard_ms, answered_below: 1, answers };
+                let (last_used_ms, answers) = (self.clock_ms, BTreeMap::new());
+                let session = Session { lease_ms, last_used_ms, answered_below: 1, answers };
                 self.sessions.insert(SessionId(index), session);
                 Response::Opened { session: SessionId(index), lease_ms }
             }
             Command::Tick { elapsed_ms } => {
                 self.clock_ms += (*elapsed_ms).min(MAX_TICK_MS);
                 let now = self.clock_ms;
-                self.sessions.retain(|_, session| now < session.heard_ms + session.lease_ms);
+                self.sessions.retain(|_, session| now < session.last_used_ms + session.lease_ms);
                 Response::Ticked
             }
             Command::Close { session } => match self.sessions.remove(session) {
@@ -51,13 +51,13 @@ impl Model {
                 None => Response::Rejected(Rejected::NoSession),
             },
             Command::KeepAlive { session, answered_below } => {
-                match self.heard(*session, *answered_below) {
+                match self.renew(*session, *answered_below) {
                     Some(_) => Response::Kept,
                     None => Response::Rejected(Rejected::NoSession),
                 }
             }
             Command::Write { session: id, number, answered_below, op } => {
-                let Some(session) = self.heard(*id, *answered_below) else {
+                let Some(session) = self.renew(*id, *answered_below) else {
                     return Response::Rejected(Rejected::NoSession);
                 };
                 let lowest = session.answered_below;
@@ -79,9 +79,9 @@ impl Model {
         }
     }
 
-    fn heard(&mut self, id: SessionId, answered_below: u64) -> Option<&mut Session> {
+    fn renew(&mut self, id: SessionId, answered_below: u64) -> Option<&mut Session> {
         let session = self.sessions.get_mut(&id)?;
-        session.heard_ms = self.clock_ms;
+        session.last_used_ms = self.clock_ms;
         session.answered_below = session.answered_below.max(answered_below);
         Some(session)
     }
@@ -166,7 +166,7 @@ impl Model {
                 keys.collect()
             };
             let set = puts(branch);
-            let twice = set.iter().enumerate().any(|(place, key)| set[..place].contains(key));
+            let twice = set.iter().enumerate().any(|(position, key)| set[..position].contains(key));
             let deleted = branch.iter().any(|action| match action {
                 Action::Delete { keys, .. } => set.iter().any(|key| keys.contains(key)),
                 _ => false,
@@ -293,8 +293,8 @@ fn random_op(random: &mut Random, model: &Model) -> Op {
 }
 
 fn random_command(random: &mut Random, model: &Model) -> Command {
-    let place = random.below(model.sessions.len() as u64 + 1) as usize;
-    let session = *model.sessions.keys().nth(place).unwrap_or(&SessionId(random.below(50)));
+    let position = random.below(model.sessions.len() as u64 + 1) as usize;
+    let session = *model.sessions.keys().nth(position).unwrap_or(&SessionId(random.below(50)));
     let lowest = model.sessions.get(&session).map_or(1, |session| session.answered_below);
     let number = random.between(lowest.saturating_sub(3), lowest + 12);
     let answered_below = random.between(lowest.saturating_sub(3), number.max(lowest));

@@ -153,7 +153,7 @@ fn one_tick_moves_time_no_further_than_its_bound() {
 }
 
 #[test]
-fn a_lease_is_clamped_and_the_client_is_told() {
+fn a_lease_is_clamped_and_returned() {
     let mut log = Log::default();
     for (asked, given) in [(0, MIN_LEASE_MS), (20_000, 20_000), (u64::MAX, MAX_LEASE_MS)] {
         let opened = log.apply(&Command::Open { lease_ms: asked });
@@ -177,7 +177,7 @@ fn the_number_of_sessions_is_bounded_and_expiry_makes_room() {
 }
 
 #[test]
-fn where_many_are_open_those_silent_for_the_longest_time_give_way_whatever_their_lease() {
+fn the_longest_idle_sessions_are_evicted_whatever_their_lease() {
     let mut log = Log::default();
     let crashed: Vec<_> = (0..CROWDED_SESSIONS).map(|_| log.open(MAX_LEASE_MS)).collect();
     log.pass_ms(1_000);

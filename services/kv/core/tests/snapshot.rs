@@ -17,8 +17,8 @@ fn restored(pieces: impl IntoIterator<Item = Bytes>) -> Result<Log, RestoreError
 fn busy() -> Log {
     let mut log = Log::default();
     let sessions: Vec<_> = (0..20).map(|more| log.open(MIN_LEASE_MS + more)).collect();
-    for (place, session) in (0..).zip(&sessions) {
-        for number in 1..=place {
+    for (position, session) in (0..).zip(&sessions) {
+        for number in 1..=position {
             log.write(*session, number, append(&format!("k{number}"), "value"));
         }
         log.pass_ms(1);
@@ -175,13 +175,13 @@ fn frames_that_are_missing_repeated_or_out_of_order_are_refused() {
     }
     let whole = frames(&log.store);
     assert!(forged(&whole).is_ok() && whole.len() > 6);
-    for place in 0..whole.len() {
+    for position in 0..whole.len() {
         let mut missing = whole.clone();
-        missing.remove(place);
-        assert!(forged(&missing).is_err(), "nobody missed frame {place}");
+        missing.remove(position);
+        assert!(forged(&missing).is_err(), "nobody missed frame {position}");
         let mut repeated = whole.clone();
-        repeated.insert(place, whole[place].clone());
-        assert!(forged(&repeated).is_err(), "frame {place} was taken twice");
+        repeated.insert(position, whole[position].clone());
+        assert!(forged(&repeated).is_err(), "frame {position} was taken twice");
     }
     let mut swapped = whole.clone();
     swapped.swap(whole.len() - 2, whole.len() - 1);
@@ -199,7 +199,7 @@ fn another_format_and_another_service_are_refused_by_name() {
 }
 
 #[test]
-fn whatever_a_frame_says_it_is_refused_or_makes_a_possible_store() {
+fn an_arbitrary_frame_is_refused_or_yields_a_valid_store() {
     let mut log = Log::default();
     let session = log.open(MIN_LEASE_MS);
     for number in 1..=4 {
@@ -212,8 +212,8 @@ fn whatever_a_frame_says_it_is_refused_or_makes_a_possible_store() {
         let mut frames = whole.clone();
         let payload = &mut frames[random.below(whole.len() as u64) as usize].1;
         for _ in 0..=random.below(3) {
-            let place = random.below(payload.len() as u64) as usize;
-            payload[place] = random.bits() as u8;
+            let position = random.below(payload.len() as u64) as usize;
+            payload[position] = random.bits() as u8;
         }
         match forged(&frames) {
             Err(_) => refused += 1,

@@ -188,7 +188,7 @@ fn a_comparison_of_a_range_is_as_true_as_those_of_its_keys_however_it_is_found_o
 }
 
 #[test]
-fn what_a_transaction_costs_is_known_before_it_is_done() {
+fn the_cost_of_a_transaction_is_known_in_advance() {
     let mut log = Log::default();
     let session = log.open(MIN_LEASE_MS);
     for number in 1..=MAX_COMPARED_KEYS as u64 + 2 {
@@ -272,7 +272,7 @@ fn a_repeated_transaction_is_answered_as_the_first_time() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_by_name_and_changes_nothing() {
+fn an_invalid_transaction_is_refused_by_name_and_changes_nothing() {
     let many = |count| always((0..count).map(|key| set(&key.to_string(), "")).collect());
     let value = "v".repeat(MAX_VALUE_BYTES + 1);
     let cases = [

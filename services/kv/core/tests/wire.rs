@@ -9,9 +9,9 @@ use synod_kv::limits::MIN_LEASE_MS;
 use synod_kv::message::{Command, Op, Query, SessionId, Span};
 use synod_kv::wire::{
     Ask, Ended, Filter, FromClient, FromServer, Garbled, Goodbye, Hello, Leader, Limits, Outcome,
-    PROTOCOL, Reply, Request, Said, Watch, Welcome, is_for_hosts, write_cancel, write_command,
-    write_events, write_members, write_progress, write_query, write_said, write_services,
-    write_stale, write_status, write_watch,
+    PROTOCOL, Reply, Request, Watch, WatchMessage, Welcome, is_for_hosts, write_cancel,
+    write_command, write_events, write_members, write_progress, write_query, write_services,
+    write_stale, write_status, write_watch, write_watch_message,
 };
 
 const MAX: usize = 1 << 16;
@@ -26,7 +26,7 @@ fn buffer(write: impl FnOnce(&mut Vec<u8>)) -> BytesMut {
 }
 
 #[test]
-fn what_a_client_says_is_what_the_server_hears() {
+fn client_messages_round_trip() {
     let hello = Hello { protocol: PROTOCOL, cluster: Some(ClusterId(7)) };
     let op = Op::Delete { key: Bytes::from_static(b"k") };
     let command = Command::Write { session: SessionId(3), number: 1, answered_below: 1, op };
@@ -38,20 +38,20 @@ fn what_a_client_says_is_what_the_server_hears() {
         write_status(3, out);
         write_services(4, out);
     });
-    let mut heard = || FromClient::read(&mut stream, MAX).unwrap();
+    let mut next = || FromClient::read(&mut stream, MAX).unwrap();
     let request = |id, ask| Some(FromClient::Request(Request { id, ask }));
-    assert_eq!(heard(), Some(FromClient::Hello(hello)));
+    assert_eq!(next(), Some(FromClient::Hello(hello)));
     let mut encoded = Vec::new();
     encode(&command, &mut encoded);
-    assert_eq!(heard(), request(1, Ask::Write(encoded.into())));
-    assert_eq!(heard(), request(2, Ask::Read(query)));
-    assert_eq!(heard(), request(3, Ask::Status));
-    assert_eq!(heard(), request(4, Ask::Services));
-    assert_eq!(heard(), None);
+    assert_eq!(next(), request(1, Ask::Write(encoded.into())));
+    assert_eq!(next(), request(2, Ask::Read(query)));
+    assert_eq!(next(), request(3, Ask::Status));
+    assert_eq!(next(), request(4, Ask::Services));
+    assert_eq!(next(), None);
 }
 
 #[test]
-fn what_a_server_says_is_what_the_client_hears() {
+fn server_messages_round_trip() {
     let leader = Some(Leader { node: NodeId(2), address: Some("localhost:7".into()) });
     let limits = Limits { max_request_bytes: 9, max_in_flight: 8 };
     let (protocol, cluster, node) = (PROTOCOL, ClusterId(7), NodeId(1));
@@ -64,12 +64,12 @@ fn what_a_server_says_is_what_the_client_hears() {
         reply.write(out);
         Goodbye::ShuttingDown.write(out);
     });
-    let mut heard = || FromServer::read(&mut stream).unwrap();
-    assert_eq!(heard(), Some(FromServer::Welcome(welcome)));
-    assert_eq!(heard(), Some(FromServer::Members(vec!["localhost:7".into()])));
-    assert_eq!(heard(), Some(FromServer::Reply(reply)));
-    assert_eq!(heard(), Some(FromServer::Goodbye(Goodbye::ShuttingDown)));
-    assert_eq!(heard(), None);
+    let mut next = || FromServer::read(&mut stream).unwrap();
+    assert_eq!(next(), Some(FromServer::Welcome(welcome)));
+    assert_eq!(next(), Some(FromServer::Members(vec!["localhost:7".into()])));
+    assert_eq!(next(), Some(FromServer::Reply(reply)));
+    assert_eq!(next(), Some(FromServer::Goodbye(Goodbye::ShuttingDown)));
+    assert_eq!(next(), None);
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn only_ticks_are_for_hosts() {
 }
 
 #[test]
-fn what_is_no_request_is_refused_by_name() {
+fn an_invalid_request_is_refused_by_name() {
     let read = |kind: u8, payload: &'static [u8]| {
         let mut stream =
             buffer(|out| frame::write(kind, 0, out, |out| out.extend_from_slice(payload)));
@@ -105,7 +105,7 @@ fn what_is_no_request_is_refused_by_name() {
 }
 
 #[test]
-fn what_is_said_of_watches_is_heard() {
+fn watch_messages_round_trip() {
     let keys = Span::prefix("k");
     let (from, filter) = (Some(7), Filter::Puts);
     let watch = Watch { keys, from, seen: 5, filter, prev: true };
@@ -116,10 +116,10 @@ fn what_is_said_of_watches_is_heard() {
         write_stale(2, &query, 9, out);
     });
     let request = |id, ask| Some(FromClient::Request(Request { id, ask }));
-    let mut heard = || FromClient::read(&mut stream, MAX).unwrap();
-    assert_eq!(heard(), request(1, Ask::Watch(watch)));
-    assert_eq!(heard(), request(1, Ask::Cancel));
-    assert_eq!(heard(), request(2, Ask::Stale { query, at_least: 9 }));
+    let mut next = || FromClient::read(&mut stream, MAX).unwrap();
+    assert_eq!(next(), request(1, Ask::Watch(watch)));
+    assert_eq!(next(), request(1, Ask::Cancel));
+    assert_eq!(next(), request(2, Ask::Stale { query, at_least: 9 }));
 
     let mut log = Log::default();
     let session = log.open(MIN_LEASE_MS);
@@ -129,18 +129,18 @@ fn what_is_said_of_watches_is_heard() {
     let events: Vec<_> = log.store.events_after(0).cloned().collect();
     let mut encoded = Vec::new();
     events.iter().for_each(|event| encode(event, &mut encoded));
-    let ended = Said::Ended(Ended::Compacted { compacted: 3 });
+    let ended = WatchMessage::Ended(Ended::Compacted { compacted: 3 });
     let mut stream = buffer(|out| {
-        write_said(1, &Said::Begun { from: 7 }, out);
+        write_watch_message(1, &WatchMessage::Begun { from: 7 }, out);
         write_events(1, 300, events.len(), &encoded, out);
         write_progress(301, out);
-        write_said(1, &ended, out);
+        write_watch_message(1, &ended, out);
     });
-    let mut heard = || FromServer::read(&mut stream).unwrap();
-    assert_eq!(heard(), Some(FromServer::Told(1, Said::Begun { from: 7 })));
-    assert_eq!(heard(), Some(FromServer::Told(1, Said::Events { through: 300, events })));
-    assert_eq!(heard(), Some(FromServer::Progress(301)));
-    assert_eq!(heard(), Some(FromServer::Told(1, ended)));
+    let mut next = || FromServer::read(&mut stream).unwrap();
+    assert_eq!(next(), Some(FromServer::Told(1, WatchMessage::Begun { from: 7 })));
+    assert_eq!(next(), Some(FromServer::Told(1, WatchMessage::Events { through: 300, events })));
+    assert_eq!(next(), Some(FromServer::Progress(301)));
+    assert_eq!(next(), Some(FromServer::Told(1, ended)));
 }
 
 #[test]

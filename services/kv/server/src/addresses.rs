@@ -12,20 +12,20 @@ use synod_engine::NodeId;
 pub(crate) struct Addresses {
     configured: BTreeMap<NodeId, String>,
     members: Box<dyn Fn() -> Arc<Membership> + Send + Sync>,
-    said: Box<Said>,
+    advertised: Box<AdvertisedAddress>,
 }
 
 /// Looks up the client address that a node announces.
-type Said = dyn Fn(NodeId) -> Option<String> + Send + Sync;
+type AdvertisedAddress = dyn Fn(NodeId) -> Option<String> + Send + Sync;
 
 impl Addresses {
-    /// `members` returns the newest membership, and `said` the address that a node announces.
+    /// `members` returns the newest membership, and `advertised` the address that a node announces.
     pub(crate) fn new(
         configured: BTreeMap<NodeId, String>,
         members: impl Fn() -> Arc<Membership> + Send + Sync + 'static,
-        said: impl Fn(NodeId) -> Option<String> + Send + Sync + 'static,
+        advertised: impl Fn(NodeId) -> Option<String> + Send + Sync + 'static,
     ) -> Self {
-        Self { configured, members: Box::new(members), said: Box::new(said) }
+        Self { configured, members: Box::new(members), advertised: Box::new(advertised) }
     }
 
     /// `host:port` of every member with a known address, except hidden members.
@@ -45,7 +45,7 @@ impl Addresses {
             return None;
         }
         let named = || contact.map(|contact| contact.client_address.clone());
-        (self.said)(node).or_else(named).or_else(|| self.configured.get(&node).cloned())
+        (self.advertised)(node).or_else(named).or_else(|| self.configured.get(&node).cloned())
     }
 }
 
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_a_node_says_that_it_is_counts_first_then_the_members_then_the_configuration() {
+    fn an_advertised_address_precedes_the_membership_and_the_configuration() {
         let configured = [1, 2, 5].map(|id| (NodeId(id), format!("configured:{id}")));
         let contact = Contact {
             incarnation: Incarnation(7),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use synod_kv::wire::{
-    self, FromClient, Garbled, Goodbye, Hello, Limits, OLDEST_PROTOCOL, PROTOCOL, TELLS_MEMBERS,
+    self, FromClient, Garbled, Goodbye, Hello, Limits, MEMBERS_PROTOCOL, OLDEST_PROTOCOL, PROTOCOL,
     Welcome,
 };
 use synod_node::{Origin, Place, farewell};
@@ -56,7 +56,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, socket: TcpStream, place: &Place) 
     let end = match timeout_at(hello, welcome(shared, &mut stream, &mut input)).await {
         Ok(Ok((protocol, permit))) => {
             let (Ok(end) | Err(end)) =
-                converse(shared, &mut stream, &mut input, (protocol, permit, place)).await;
+                converse(shared, &mut stream, &mut input, protocol, permit, place).await;
             end
         }
         Ok(Err(end)) => end,
@@ -154,26 +154,26 @@ async fn welcome(
 /// Sends updates of the member addresses to a client.
 struct Members {
     known: watch::Receiver<Arc<[String]>>,
-    is_news: bool,
-    is_told: bool,
+    has_changed: bool,
+    is_supported: bool,
 }
 
 impl Members {
     fn of(shared: &Shared, protocol: u16) -> Self {
-        let is_told = protocol >= TELLS_MEMBERS;
-        Self { known: shared.members(), is_news: is_told, is_told }
+        let is_supported = protocol >= MEMBERS_PROTOCOL;
+        Self { known: shared.members(), has_changed: is_supported, is_supported }
     }
 
-    fn tell(&mut self, output: &mut Vec<u8>) {
-        if std::mem::take(&mut self.is_news) {
+    fn write_updates(&mut self, output: &mut Vec<u8>) {
+        if std::mem::take(&mut self.has_changed) {
             wire::write_members(&self.known.borrow_and_update(), output);
         }
     }
 
     /// Waits until the member addresses change. Safe to cancel.
-    async fn news(&mut self) {
+    async fn changed(&mut self) {
         // The sender is dropped only with the server, so an error needs no update.
-        self.is_news |= self.known.changed().await.is_ok();
+        self.has_changed |= self.known.changed().await.is_ok();
     }
 }
 
@@ -181,18 +181,20 @@ async fn converse(
     shared: &Shared,
     stream: &mut Stream,
     input: &mut BytesMut,
-    (protocol, mut permit, place): (u16, Permit, &Place),
+    protocol: u16,
+    mut permit: Permit,
+    place: &Place,
 ) -> Result<End, End> {
     let outbox = Arc::new(shared.outbox().veiled(permit.veil.clone()));
     let mut stopping = pin!(shared.stopping());
-    let patience = Duration::from_millis(shared.limits.stall_timeout_ms);
+    let stall_timeout = Duration::from_millis(shared.limits.stall_timeout_ms);
     let mut drained_by = None;
     let (mut reader, mut writer) = tokio::io::split(stream);
     let mut watches = Watches::new(shared.feed.clone(), shared.limits);
     let mut members = Members::of(shared, protocol);
     let (mut queue, mut output) = (Queue::default(), Vec::new());
     let (mut sent, mut progress) = (0, Instant::now());
-    submit(shared, &outbox, (&mut permit, &mut watches, &mut queue), input, &mut output)?;
+    submit(shared, &outbox, &mut permit, &mut watches, &mut queue, input, &mut output)?;
     loop {
         if sent == output.len() {
             if output.capacity() > shared.limits.max_unread_bytes {
@@ -206,8 +208,8 @@ async fn converse(
         if output.is_empty() {
             queue.drained(outbox.take(&mut output)?);
             follow_rights(&mut permit, &mut watches, &mut output);
-            watches.tell(&mut output);
-            members.tell(&mut output);
+            watches.write_updates(&mut output);
+            members.write_updates(&mut output);
         }
         hand_over(shared, &outbox, &mut queue);
         let unsent = &output[sent..];
@@ -219,7 +221,7 @@ async fn converse(
             && unsent.len().max(queue.size_bytes()) < shared.limits.max_unread_bytes;
         let rests = in_flight == 0 && unsent.is_empty() && watches.is_empty();
         place.rests(rests);
-        let (wake, is_owed) = (drained_by.unwrap_or(progress + patience), !unsent.is_empty());
+        let (wake, is_owed) = (drained_by.unwrap_or(progress + stall_timeout), !unsent.is_empty());
         input.reserve(READ_BYTES);
         tokio::select! {
             count = writer.write(unsent), if !unsent.is_empty() => {
@@ -230,18 +232,17 @@ async fn converse(
                 if count? == 0 {
                     return Ok(End::Gone);
                 }
-                submit(shared, &outbox, (&mut permit, &mut watches, &mut queue), input, &mut output)?;
+                submit(shared, &outbox, &mut permit, &mut watches, &mut queue, input, &mut output)?;
             }
             () = place.wanted(), if rests => {
                 return Ok(End::Part(Goodbye::TooManyConnections { max: shared.limits.max_connections }));
             }
             () = outbox.filled() => {}
             () = permit.caller.changed(), if unsent.is_empty() && !watches.is_empty() => {}
-            () = members.news(), if unsent.is_empty() && members.is_told => {}
+            () = members.changed(), if unsent.is_empty() && members.is_supported => {}
             () = watches.filled(), if unsent.is_empty() && !watches.is_empty() => {}
             () = &mut stopping, if drained_by.is_none() => {
-                let drain = Duration::from_millis(shared.limits.drain_ms);
-                drained_by = Some(Instant::now() + drain);
+                drained_by = Some(Instant::now() + Duration::from_millis(shared.limits.drain_ms));
             }
             () = sleep_until(wake), if drained_by.is_some() || !unsent.is_empty() => {
                 return Ok(match drained_by {

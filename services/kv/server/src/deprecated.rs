@@ -1,5 +1,6 @@
 //! Released items that have a replacement.
 
+use synod_node::HttpServer;
 use synod_runtime::Call;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
@@ -8,6 +9,12 @@ use crate::ticks::{TICK_INTERVAL, evictions, tick};
 use crate::{ReplyTo, Server, Watched};
 
 impl Server {
+    /// The former name of [`report_services_of`](Self::report_services_of).
+    #[deprecated(note = "renamed to `report_services_of`")]
+    pub fn tells_of(&self, shown: HttpServer) {
+        self.report_services_of(shown);
+    }
+
     /// Advances the store's time while this node leads and sessions are open, unless the group has
     /// the duties [`SessionClock`](crate::SessionClock). Never returns.
     #[deprecated(note = "start the group with the duties `SessionClock`")]
@@ -15,9 +22,9 @@ impl Server {
         let (handle, feed) = (&self.shared.handle, &self.shared.feed);
         let leadership = handle.leader_changes();
         loop {
-            let (epoch, start) = (leadership.borrow().reign(), Instant::now());
+            let (epoch, start) = (leadership.borrow().leading_epoch(), Instant::now());
             sleep(TICK_INTERVAL).await;
-            let still_leads = epoch.is_some() && epoch == leadership.borrow().reign();
+            let still_leads = epoch.is_some() && epoch == leadership.borrow().leading_epoch();
             if !still_leads || feed.sessions() == 0 || feed.has_session_clock() {
                 continue;
             }

@@ -10,10 +10,11 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use prometheus_client::metrics::counter::Counter;
 use synod_codec::encode;
+use synod_io::sync::lock;
 use synod_kv::Store;
 use synod_kv::message::{Event, Revision};
 use tokio::sync::watch;
@@ -140,12 +141,12 @@ impl Feed {
         if after < shown.compacted {
             return Err(Compacted(shown.compacted));
         }
-        let place = shown.blocks.partition_point(|block| block.last() <= after);
-        Ok(shown.blocks.get(place).cloned())
+        let position = shown.blocks.partition_point(|block| block.last() <= after);
+        Ok(shown.blocks.get(position).cloned())
     }
 
     fn lock(&self) -> MutexGuard<'_, Shown> {
-        self.shown.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shown)
     }
 }
 
@@ -171,8 +172,8 @@ impl Block {
 
     /// The events after revision `after`.
     pub(crate) fn after(&self, after: Revision) -> &[Shared] {
-        let place = self.events.partition_point(|shared| shared.event.revision() <= after);
-        &self.events[place..]
+        let position = self.events.partition_point(|shared| shared.event.revision() <= after);
+        &self.events[position..]
     }
 }
 
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_comes_from_a_snapshot_goes_on_where_the_feed_was_or_says_that_it_cannot() {
+    fn a_restored_store_continues_the_feed_or_reports_compaction() {
         let (mut store, feed) = (store(), Feed::default());
         let behind = Feed::default();
         let mut number = 0;
@@ -277,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_once_says_what_the_event_says() {
+    fn the_shared_encoding_matches_the_event() {
         let (mut store, feed) = (store(), Feed::default());
         write(&mut store, 1, put(1));
         write(&mut store, 2, put(2));

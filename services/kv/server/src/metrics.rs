@@ -26,11 +26,15 @@ impl Metrics {
         };
         counter(
             "synod_client_connections_refused",
-            "Connections turned away at the bound",
+            "Connections refused at the limit",
             &places.refused,
         );
         counter("synod_client_requests", "Requests of clients", &metrics.requests);
-        counter("synod_client_garbled", "Connections closed for what they sent", &metrics.garbled);
+        counter(
+            "synod_client_garbled",
+            "Connections closed because of invalid input",
+            &metrics.garbled,
+        );
         counter(
             "synod_client_stalled",
             "Connections closed because they did not read their answers",
@@ -38,7 +42,7 @@ impl Metrics {
         );
         counter(
             "synod_client_sessions_closed_early",
-            "Silent sessions that this node closed since too many were open",
+            "Idle sessions that this node closed because too many were open",
             &feed.evicted_sessions,
         );
         registry.register(

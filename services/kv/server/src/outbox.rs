@@ -1,10 +1,11 @@
 //! The buffer of replies to one client. Any thread can write to it.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::vec::Drain;
 
 use synod_consensus::Refusal;
+use synod_io::sync::lock;
 use synod_kv::message::{Answer as KvAnswer, Query, Response, Revision};
 use synod_kv::wire::{self, Leader};
 use synod_node::{Question, Veil};
@@ -25,7 +26,7 @@ pub(crate) struct Outbox {
     /// Whether `max_unread_bytes` is reached. Reads are postponed while it is.
     is_full: AtomicBool,
     /// Total weight of the in-flight requests from the connection's queue.
-    under_way: AtomicU32,
+    active_weight: AtomicU32,
     addresses: Arc<Addresses>,
     /// The mapping that hides the real session ids from the client.
     veil: Option<Veil>,
@@ -60,7 +61,7 @@ impl Outbox {
             max_unread_bytes,
             max_bytes,
             is_full: AtomicBool::new(false),
-            under_way: AtomicU32::new(0),
+            active_weight: AtomicU32::new(0),
             addresses,
             veil: None,
         }
@@ -100,8 +101,8 @@ impl Outbox {
     }
 
     /// Total weight of the in-flight requests from the connection's queue.
-    pub(crate) fn under_way(&self) -> u32 {
-        self.under_way.load(Ordering::Relaxed)
+    pub(crate) fn active_weight(&self) -> u32 {
+        self.active_weight.load(Ordering::Relaxed)
     }
 
     /// Requests without an answer.
@@ -173,7 +174,7 @@ impl Outbox {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting)
     }
 }
 
@@ -206,7 +207,7 @@ impl ReplyTo {
 
     /// A client that wants an answer of this revision or a later one, to a request of this weight.
     pub(crate) fn weighty(outbox: Arc<Outbox>, id: u64, at_least: Revision, weight: u32) -> Self {
-        outbox.under_way.fetch_add(weight, Ordering::Relaxed);
+        outbox.active_weight.fetch_add(weight, Ordering::Relaxed);
         Self(To::Client { outbox, id, at_least, weight })
     }
 
@@ -221,7 +222,7 @@ impl ReplyTo {
     /// Releases the weight of a request that proved cheap, so that others can start.
     pub(crate) fn lighten(&mut self) {
         if let To::Client { outbox, weight, .. } = &mut self.0 {
-            outbox.under_way.fetch_sub(std::mem::take(weight), Ordering::Relaxed);
+            outbox.active_weight.fetch_sub(std::mem::take(weight), Ordering::Relaxed);
             outbox.wake.notify_one();
         }
     }
@@ -242,7 +243,7 @@ impl ReplyTo {
     fn deliver(self, answer: Answer<Watched>) -> Option<Arc<Outbox>> {
         match self.0 {
             To::Client { outbox, id, at_least, weight } => {
-                outbox.under_way.fetch_sub(weight, Ordering::Relaxed);
+                outbox.active_weight.fetch_sub(weight, Ordering::Relaxed);
                 let outcome = match answer {
                     Answer::Written(Outcome::Done(response)) => wire::Outcome::Written(response),
                     Answer::Read(Outcome::Done(answer)) if answer.revision() < at_least => {
@@ -299,7 +300,7 @@ impl Reply<Watched> for ReplyTo {
 
     fn postponed(self, query: Query) {
         if let To::Client { outbox, id, at_least, weight } = self.0 {
-            outbox.under_way.fetch_sub(weight, Ordering::Relaxed);
+            outbox.active_weight.fetch_sub(weight, Ordering::Relaxed);
             let ask = Ask::Read { query, at_least, is_local: true };
             if outbox.postpone(Asked { id, ask }) {
                 outbox.wake.notify_one();
@@ -341,7 +342,7 @@ mod tests {
     use bytes::BytesMut;
     use synod_engine::NodeId;
     use synod_kv::message::Entry;
-    use synod_kv::wire::{FromServer, Outcome as Told};
+    use synod_kv::wire::{FromServer, Outcome as WireOutcome};
 
     use super::*;
 
@@ -351,7 +352,7 @@ mod tests {
         Arc::new(Outbox::new(max_bytes / 2, max_bytes, Arc::new(addresses)))
     }
 
-    fn heard(outbox: &Outbox) -> Vec<(u64, Told)> {
+    fn replies(outbox: &Outbox) -> Vec<(u64, WireOutcome)> {
         let mut bytes = Vec::new();
         outbox.take(&mut bytes).unwrap();
         let mut bytes = BytesMut::from(&bytes[..]);
@@ -363,13 +364,13 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_tells_where_the_leader_is() {
+    fn a_refusal_names_the_leader() {
         let outbox = outbox(1_000);
         outbox.expect(1);
         let refusal = Refusal::NotLeader { leader: Some(NodeId(2)) };
         ReplyTo::client(outbox.clone(), 7).written(Outcome::Refused(refusal));
         let leader = Some(Leader { node: NodeId(2), address: Some("there:1".into()) });
-        assert_eq!(heard(&outbox), [(7, Told::Refused { refusal, leader })]);
+        assert_eq!(replies(&outbox), [(7, WireOutcome::Refused { refusal, leader })]);
         assert_eq!(outbox.in_flight(), 0);
     }
 
@@ -377,9 +378,9 @@ mod tests {
     fn a_batch_of_answers_wakes_a_connection_once() {
         let outbox = outbox(1_000);
         outbox.expect(4);
-        let push = |id| outbox.push(id, Told::Unknown);
+        let push = |id| outbox.push(id, WireOutcome::Unknown);
         assert_eq!([push(1), push(2), push(3)], [true, false, false]);
-        assert_eq!(heard(&outbox).len(), 3);
+        assert_eq!(replies(&outbox).len(), 3);
         assert!(push(4), "what was taken does not wake for what comes next");
     }
 
@@ -393,11 +394,11 @@ mod tests {
         };
         outbox.expect(3);
         let [first, second] = [read(1), read(2)];
-        assert_eq!((first.has_room(), outbox.under_way()), (true, 10));
+        assert_eq!((first.has_room(), outbox.active_weight()), (true, 10));
         first.read(value(600));
         assert!(!second.has_room());
         second.postponed(Query::Get { key: "k".into() });
-        assert_eq!((outbox.under_way(), outbox.in_flight()), (0, 2));
+        assert_eq!((outbox.active_weight(), outbox.in_flight()), (0, 2));
         let mut bytes = Vec::new();
         let postponed = outbox.take(&mut bytes).unwrap();
         assert!(matches!(postponed[..], [Asked { id: 2, ask: Ask::Read { is_local: true, .. } }]));
@@ -405,11 +406,11 @@ mod tests {
     }
 
     #[test]
-    fn answers_beyond_the_bound_are_dropped_and_the_connection_is_told() {
+    fn answers_beyond_the_bound_are_dropped_and_the_connection_is_notified() {
         let outbox = outbox(100);
         outbox.expect(100);
         for id in 0..100 {
-            outbox.push(id, Told::Unknown);
+            outbox.push(id, WireOutcome::Unknown);
         }
         let mut bytes = Vec::new();
         assert!(outbox.take(&mut bytes).is_err());

@@ -174,11 +174,12 @@ mod tests {
                 Command::Write { session: SessionId(u64::MAX), number: 300, answered_below: 1, op };
             synod_codec::encode(&write, &mut command);
             assert_eq!(key_of_blind_write(&command), is_blind.then_some(&key[..]));
-            for (place, byte) in (0..20).flat_map(|place| (0..=255).map(move |byte| (place, byte)))
+            for (offset, byte) in
+                (0..20).flat_map(|offset| (0..=255).map(move |byte| (offset, byte)))
             {
                 let (mut changed, mut longer) = (command.clone(), command.clone());
-                changed[place] = byte;
-                longer.insert(place, byte);
+                changed[offset] = byte;
+                longer.insert(offset, byte);
                 for command in [changed, longer] {
                     let (Some(checked), Ok(decoded)) =
                         (key_of_blind_write(&command), synod_codec::decode(&command))

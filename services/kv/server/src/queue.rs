@@ -74,10 +74,11 @@ impl Queue {
         self.bytes
     }
 
-    /// Pops the next request if it fits into the window beside the weight `under_way`. A single
+    /// Pops the next request if it fits into the window beside the weight `active_weight`. A single
     /// request always fits.
-    pub(crate) fn next(&mut self, under_way: u32) -> Option<Asked> {
-        let fits = |asked: &mut Asked| under_way == 0 || under_way + asked.weight() <= self.window;
+    pub(crate) fn next(&mut self, active_weight: u32) -> Option<Asked> {
+        let fits =
+            |asked: &mut Asked| active_weight == 0 || active_weight + asked.weight() <= self.window;
         let asked = self.waiting.pop_front_if(fits)?;
         self.bytes -= asked.size_bytes();
         Some(asked)
@@ -110,10 +111,10 @@ mod tests {
 
     /// Pops all requests that can start before any is answered.
     fn go(queue: &mut Queue) -> Vec<Asked> {
-        let mut under_way = 0;
+        let mut active_weight = 0;
         let next = || {
-            let asked = queue.next(under_way)?;
-            under_way += asked.weight();
+            let asked = queue.next(active_weight)?;
+            active_weight += asked.weight();
             Some(asked)
         };
         std::iter::from_fn(next).collect()
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_back_goes_first_and_fewer_at_a_time_until_there_is_room() {
+    fn postponed_reads_go_first_and_shrink_the_window() {
         let mut queue = Queue::default();
         (0..8_000).for_each(|id| queue.push(get(id)));
         let (mut answered, mut asked) = (Vec::new(), 0);

@@ -10,7 +10,9 @@ use synod_kv::Cost;
 use synod_kv::limits::{MAX_COMMAND_BYTES, MAX_COMPARED_KEYS, MAX_KEY_BYTES};
 use synod_kv::message::Txn;
 use synod_kv::wire::admin::{Message, read_from_client};
-use synod_kv::wire::{self, Ended, FromClient, Goodbye, Outcome, Request, Said, write_said};
+use synod_kv::wire::{
+    self, Ended, FromClient, Goodbye, Outcome, Request, WatchMessage, write_watch_message,
+};
 use synod_runtime::{Call, Operation};
 
 use crate::admin;
@@ -36,7 +38,9 @@ pub(crate) fn follow_rights(permit: &mut Permit, watches: &mut Watches, output: 
 pub(crate) fn submit(
     shared: &Shared,
     outbox: &Arc<Outbox>,
-    (permit, watches, queue): (&mut Permit, &mut Watches, &mut Queue),
+    permit: &mut Permit,
+    watches: &mut Watches,
+    queue: &mut Queue,
     input: &mut BytesMut,
     output: &mut Vec<u8>,
 ) -> Result<(), End> {
@@ -66,7 +70,7 @@ pub(crate) fn submit(
         }
         match ask {
             wire::Ask::Write(command) if wire::is_for_hosts(&command) => {
-                let what = "clients do not move the store's time".to_owned();
+                let what = "clients may not send ticks".to_owned();
                 others.push((id, Outcome::BadRequest(what)));
             }
             wire::Ask::Write(command) => match wire::txn_of_ranges(&command) {
@@ -89,7 +93,8 @@ pub(crate) fn submit(
             wire::Ask::Watch(watch) => match permit.watch(&watch.keys) {
                 Ok(()) => watches.begin(id, watch, output),
                 Err(denial) => {
-                    write_said(id, &Said::Ended(Ended::BadRequest(denial.to_string())), output);
+                    let ended = WatchMessage::Ended(Ended::BadRequest(denial.to_string()));
+                    write_watch_message(id, &ended, output);
                 }
             },
             wire::Ask::Cancel => watches.cancel(id, output),
@@ -113,7 +118,7 @@ pub(crate) fn submit(
 pub(crate) fn hand_over(shared: &Shared, outbox: &Arc<Outbox>, queue: &mut Queue) {
     let mut calls = Vec::new();
     while outbox.has_room()
-        && let Some(asked) = queue.next(outbox.under_way())
+        && let Some(asked) = queue.next(outbox.active_weight())
     {
         let weight = asked.weight();
         let Asked { id, ask } = asked;
@@ -161,7 +166,7 @@ fn transact(shared: &Shared, command: Bytes, txn: Txn, reply: ReplyTo) -> Call<W
 
 fn operate(outbox: &Arc<Outbox>, id: u64, operation: wire::Operation) -> Call<Watched, ReplyTo> {
     let operation = match operation {
-        wire::Operation::Change(wishes) => Operation::Change(wishes),
+        wire::Operation::Change(changes) => Operation::Change(changes),
         wire::Operation::Transfer(to) => Operation::Transfer(to),
     };
     Call::Operate { operation, reply: ReplyTo::client(outbox.clone(), id) }

@@ -28,7 +28,7 @@ use crate::shown::Shown;
 use crate::watched::Watched;
 
 /// Interval between checks for membership changes to send to clients.
-const LOOK_AT_MEMBERS: Duration = Duration::from_millis(50);
+const MEMBERS_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Idle time after which a connection may be evicted, in milliseconds.
 const MIN_REST_MS: u64 = 10_000;
@@ -92,7 +92,7 @@ impl Server {
             let handle = handle.clone();
             move || handle.status().log.members
         };
-        let said = {
+        let advertised = {
             let handle = handle.clone();
             move |node| handle.client_address(node)
         };
@@ -131,7 +131,7 @@ impl Server {
             metrics,
             contact,
             members: watch::Sender::default(),
-            addresses: Arc::new(Addresses::new(clients, members, said)),
+            addresses: Arc::new(Addresses::new(clients, members, advertised)),
             hosted,
             http,
             shown: OnceLock::new(),
@@ -161,7 +161,7 @@ impl Server {
 
     /// Reports the services of `shown` to operators. Until this is called, only the store is
     /// reported.
-    pub fn tells_of(&self, shown: HttpServer) {
+    pub fn report_services_of(&self, shown: HttpServer) {
         self.shared.shown.get_or_init(|| shown);
     }
 
@@ -184,17 +184,17 @@ impl Server {
     /// clients a goodbye.
     pub async fn stop(&self) {
         let Shared { http, places, limits, .. } = &*self.shared;
-        let patience = Duration::from_millis(2 * limits.drain_ms);
+        let limit = Duration::from_millis(2 * limits.drain_ms);
         // Connections that remain after the timeout end with the process.
-        let (_, _) = tokio::join!(http.stop(), timeout(patience, places.all_free()));
+        let (_, _) = tokio::join!(http.stop(), timeout(limit, places.all_free()));
     }
 
     /// Notifies connections of membership changes. Never returns.
     async fn watch_members(&self) {
-        let mut beat = tokio::time::interval(LOOK_AT_MEMBERS);
+        let mut beat = tokio::time::interval(MEMBERS_INTERVAL);
         loop {
             beat.tick().await;
-            self.shared.look_at_members();
+            self.shared.update_members();
             self.shared.metrics.sessions.set(self.shared.feed.sessions() as i64);
             self.shared.hosted.ask_again();
         }
@@ -218,9 +218,9 @@ impl Protocol for Clerks {
         tracing::warn!(
             "all {max} connections are taken (max_connections): clients are turned away"
         );
-        let mut words = Vec::new();
-        Goodbye::TooManyConnections { max }.write(&mut words);
-        self.0.http.security().turn_away(stream, &words).await;
+        let mut goodbye = Vec::new();
+        Goodbye::TooManyConnections { max }.write(&mut goodbye);
+        self.0.http.security().turn_away(stream, &goodbye).await;
     }
 }
 
@@ -237,18 +237,18 @@ impl Shared {
 
     /// Subscribes to the members' client addresses.
     pub(crate) fn members(&self) -> watch::Receiver<Arc<[String]>> {
-        self.look_at_members();
+        self.update_members();
         self.members.subscribe()
     }
 
-    fn look_at_members(&self) {
+    fn update_members(&self) {
         let found = self.addresses.all();
         self.members.send_if_modified(|known| {
-            let is_news = **known != *found;
-            if is_news {
+            let has_changed = **known != *found;
+            if has_changed {
                 *known = found.into();
             }
-            is_news
+            has_changed
         });
     }
 

@@ -12,7 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_kv::limits::MAX_KEY_BYTES;
 use synod_kv::message::{Event, Revision, Span};
-use synod_kv::wire::{Ended, Filter, Said, Watch, write_events, write_progress, write_said};
+use synod_kv::wire::{
+    Ended, Filter, Watch, WatchMessage, write_events, write_progress, write_watch_message,
+};
 use synod_node::Denial;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -33,7 +35,7 @@ pub(crate) struct Watches {
     feed: Arc<Feed>,
     newest: watch::Receiver<Revision>,
     limits: Limits,
-    watches: BTreeMap<u64, Told>,
+    watches: BTreeMap<u64, Subscription>,
     bytes: usize,
     /// The watches that advance as a group, indexed by key.
     together: Together,
@@ -47,7 +49,7 @@ pub(crate) struct Watches {
 
 /// One watch.
 #[derive(Debug)]
-struct Told {
+struct Subscription {
     keys: Span,
     from: Revision,
     filter: Filter,
@@ -105,8 +107,8 @@ impl Watches {
                 self.progress = (Instant::now(), revision);
             }
             self.bytes += bytes;
-            self.watches.insert(id, Told { keys, from, filter, prev });
-            write_said(id, &Said::Begun { from }, out);
+            self.watches.insert(id, Subscription { keys, from, filter, prev });
+            write_watch_message(id, &WatchMessage::Begun { from }, out);
             if after < self.together.through {
                 self.behind.push_back((id, after));
                 self.is_behind = true;
@@ -115,7 +117,7 @@ impl Watches {
             }
             return;
         };
-        write_said(id, &Said::Ended(ended), out);
+        write_watch_message(id, &WatchMessage::Ended(ended), out);
     }
 
     /// Ends a watch that the client does not want any more, if there is one.
@@ -125,8 +127,10 @@ impl Watches {
 
     /// Ends the watches whose keys fail the permission check `may`.
     pub(crate) fn retain(&mut self, may: impl Fn(&Span) -> Result<(), Denial>, out: &mut Vec<u8>) {
-        let denied =
-            self.watches.iter().filter_map(|(id, told)| Some((*id, may(&told.keys).err()?)));
+        let denied = self
+            .watches
+            .iter()
+            .filter_map(|(id, subscription)| Some((*id, may(&subscription.keys).err()?)));
         for (id, denial) in denied.collect::<Vec<_>>() {
             self.end(id, Ended::BadRequest(denial.to_string()), out);
         }
@@ -147,7 +151,7 @@ impl Watches {
     }
 
     /// Writes pending events to `out`, up to the limits of one turn.
-    pub(crate) fn tell(&mut self, out: &mut Vec<u8>) {
+    pub(crate) fn write_updates(&mut self, out: &mut Vec<u8>) {
         if self.is_empty() {
             return;
         }
@@ -155,8 +159,8 @@ impl Watches {
         self.is_behind = true;
         let full = out.len() + MAX_TOLD_BYTES;
         for _ in 0..MAX_BLOCKS {
-            let told = self.tell_behind(out) | self.tell_together(out);
-            if !told {
+            let has_written = self.write_behind(out) | self.write_together(out);
+            if !has_written {
                 self.is_behind = false;
                 break;
             }
@@ -164,16 +168,16 @@ impl Watches {
                 break;
             }
         }
-        self.tell_progress(out);
+        self.write_progress_if_due(out);
     }
 
     /// Sends the next block to the group. Returns false if there is none.
-    fn tell_together(&mut self, out: &mut Vec<u8>) -> bool {
+    fn write_together(&mut self, out: &mut Vec<u8>) -> bool {
         let through = self.together.through;
         match self.feed.next(through) {
             Ok(None) => false,
             Ok(Some(block)) => {
-                self.together.tell(&self.watches, &block, out);
+                self.together.write_updates(&self.watches, &block, out);
                 true
             }
             Err(Compacted(compacted)) => {
@@ -188,9 +192,9 @@ impl Watches {
 
     /// Sends the next block to the first catching-up watch. Returns false if there is no such
     /// watch.
-    fn tell_behind(&mut self, out: &mut Vec<u8>) -> bool {
+    fn write_behind(&mut self, out: &mut Vec<u8>) -> bool {
         let Some((id, after)) = self.behind.pop_front() else { return false };
-        let Some(told) = self.watches.get(&id) else { return true };
+        let Some(subscription) = self.watches.get(&id) else { return true };
         match self.feed.next(after) {
             Err(Compacted(compacted)) => self.end(id, Ended::Compacted { compacted }, out),
             Ok(None) => self.join(id),
@@ -199,9 +203,9 @@ impl Watches {
                 let through = block.last().min(self.together.through);
                 let mut batch = Batch::default();
                 for shared in block.after(after) {
-                    if shared.event.revision() <= through && told.wants(&shared.event) {
+                    if shared.event.revision() <= through && subscription.wants(&shared.event) {
                         batch.count += 1;
-                        shared.write(told.prev, &mut batch.events);
+                        shared.write(subscription.prev, &mut batch.events);
                     }
                 }
                 batch.write(id, through, out);
@@ -217,50 +221,59 @@ impl Watches {
 
     /// Sends a progress notification if one is due. Watches without events resume from that
     /// revision.
-    fn tell_progress(&mut self, out: &mut Vec<u8>) {
-        let (told_at, told) = self.progress;
+    fn write_progress_if_due(&mut self, out: &mut Vec<u8>) {
+        let (reported_at, reported) = self.progress;
         let through = self.together.through;
-        let is_due = told_at.elapsed() >= Duration::from_millis(self.limits.watch_progress_ms)
-            || through.saturating_sub(told) >= self.limits.watch_progress_revisions;
-        if is_due && through > told && self.behind.is_empty() && !self.is_empty() {
+        let is_due = reported_at.elapsed() >= Duration::from_millis(self.limits.watch_progress_ms)
+            || through.saturating_sub(reported) >= self.limits.watch_progress_revisions;
+        if is_due && through > reported && self.behind.is_empty() && !self.is_empty() {
             self.progress = (Instant::now(), through);
             write_progress(through, out);
         }
     }
 
     fn join(&mut self, id: u64) {
-        let Some(told) = self.watches.get(&id) else { return };
-        match &told.keys {
+        let Some(subscription) = self.watches.get(&id) else { return };
+        match &subscription.keys {
             Span::One(key) => self.together.of_one.entry(key.clone()).or_default().push(id),
             Span::Range { .. } => self.together.of_ranges.push(id),
         }
     }
 
     fn end(&mut self, id: u64, ended: Ended, out: &mut Vec<u8>) {
-        let Some(told) = self.watches.remove(&id) else { return };
-        self.bytes -= WATCH_BYTES + size_bytes(&told.keys);
+        let Some(subscription) = self.watches.remove(&id) else { return };
+        self.bytes -= WATCH_BYTES + size_bytes(&subscription.keys);
         self.behind.retain(|(behind, _)| *behind != id);
-        self.together.leave(id, &told.keys);
-        write_said(id, &Said::Ended(ended), out);
+        self.together.leave(id, &subscription.keys);
+        write_watch_message(id, &WatchMessage::Ended(ended), out);
     }
 
     fn ranges(&self) -> usize {
-        self.watches.values().filter(|told| matches!(told.keys, Span::Range { .. })).count()
+        self.watches
+            .values()
+            .filter(|subscription| matches!(subscription.keys, Span::Range { .. }))
+            .count()
     }
 }
 
 impl Together {
     /// Sends each watch its matching events of `block`.
-    fn tell(&mut self, watches: &BTreeMap<u64, Told>, block: &Block, out: &mut Vec<u8>) {
+    fn write_updates(
+        &mut self,
+        watches: &BTreeMap<u64, Subscription>,
+        block: &Block,
+        out: &mut Vec<u8>,
+    ) {
         let mut batches = BTreeMap::<u64, Batch>::new();
         for shared in block.after(self.through) {
             let of_one = self.of_one.get(shared.event.key()).into_iter().flatten();
             for id in of_one.chain(&self.of_ranges) {
-                let told = watches.get(id).filter(|told| told.wants(&shared.event));
-                if let Some(told) = told {
+                let subscription =
+                    watches.get(id).filter(|subscription| subscription.wants(&shared.event));
+                if let Some(subscription) = subscription {
                     let batch = batches.entry(*id).or_default();
                     batch.count += 1;
-                    shared.write(told.prev, &mut batch.events);
+                    shared.write(subscription.prev, &mut batch.events);
                 }
             }
         }
@@ -289,7 +302,7 @@ impl Together {
     }
 }
 
-impl Told {
+impl Subscription {
     fn wants(&self, event: &Event) -> bool {
         event.revision() >= self.from
             && self.filter.admits(event)

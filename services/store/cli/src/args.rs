@@ -13,11 +13,11 @@ pub struct StoreArgs {
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
     #[command(subcommand)]
-    pub(crate) what: What,
+    pub(crate) command: Command,
 }
 
 #[derive(Subcommand, Debug)]
-pub(crate) enum What {
+pub(crate) enum Command {
     /// Write a key
     Put {
         #[command(flatten)]
@@ -54,7 +54,7 @@ pub(crate) enum What {
     Where {
         /// The key
         key: OsString,
-        /// Its keyspace
+        /// The keyspace
         #[arg(long, short, default_value = DEFAULT_KEYSPACE)]
         keyspace: String,
     },
@@ -75,7 +75,7 @@ pub(crate) enum Keyspaces {
     Create {
         /// Letters, digits, `-` and `_`
         name: String,
-        /// How many copies each key has
+        /// Number of copies of each key
         #[arg(long, short, default_value_t = 3)]
         n: u8,
         /// Of writes that did not know of each other, keep the latest by the clock instead of all
@@ -102,7 +102,7 @@ pub(crate) struct WriteArgs {
     pub(crate) tuning: TuningArgs,
 }
 
-/// Where a request goes, and whom it waits for.
+/// The keyspace and the quorums of a request.
 #[derive(Args, Clone, Debug)]
 pub struct TuningArgs {
     /// The keyspace

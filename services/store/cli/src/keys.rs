@@ -39,7 +39,8 @@ pub(crate) async fn write(
 
 pub(crate) async fn get(
     store: &Client,
-    (key, args): (OsString, &TuningArgs),
+    key: OsString,
+    args: &TuningArgs,
     raw: bool,
     json: bool,
 ) -> Result<Exit, Error> {
@@ -66,7 +67,8 @@ pub(crate) async fn get(
 
 pub(crate) async fn scan(
     store: &Client,
-    (prefix, args): (OsString, &TuningArgs),
+    prefix: OsString,
+    args: &TuningArgs,
     limit: Option<usize>,
     json: bool,
 ) -> Result<Exit, Error> {
@@ -80,7 +82,7 @@ pub(crate) async fn scan(
                 false => entry
                     .values
                     .iter()
-                    .for_each(|it| write_bytes(&[&entry.key[..], it].join(&b'\t'))),
+                    .for_each(|value| write_bytes(&[&entry.key[..], value].join(&b'\t'))),
             }
         }
         left = left.saturating_sub(page.entries.len());

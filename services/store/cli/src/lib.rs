@@ -14,14 +14,14 @@ use synod_cli::place::Target;
 use synod_store::{Error, MAX_VALUE_BYTES};
 use synod_store_client::Client;
 
-use args::What;
+use args::Command;
 pub use args::{StoreArgs, TuningArgs};
 pub use ring::drain;
 
 /// Runs the command.
-pub async fn run(StoreArgs { cluster, mut what }: StoreArgs) -> Result<Exit> {
+pub async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> {
     let json = cluster.json;
-    if let What::Put { value, .. } = &mut what
+    if let Command::Put { value, .. } = &mut command
         && value == "-"
     {
         let read = synod_cli::input::stdin(MAX_VALUE_BYTES).map_err(|why| {
@@ -32,20 +32,20 @@ pub async fn run(StoreArgs { cluster, mut what }: StoreArgs) -> Result<Exit> {
     }
     let target = cluster.target()?;
     let store = client(&target);
-    let done = match what {
-        What::Put { write, value } => keys::write(&store, write, Some(value), json).await,
-        What::Delete(write) => keys::write(&store, write, None, json).await,
-        What::Get { key, raw, tuning } => keys::get(&store, (key, &tuning), raw, json).await,
-        What::Scan { prefix, limit, tuning } => {
-            keys::scan(&store, (prefix.unwrap_or_default(), &tuning), limit, json).await
+    let done = match command {
+        Command::Put { write, value } => keys::write(&store, write, Some(value), json).await,
+        Command::Delete(write) => keys::write(&store, write, None, json).await,
+        Command::Get { key, raw, tuning } => keys::get(&store, key, &tuning, raw, json).await,
+        Command::Scan { prefix, limit, tuning } => {
+            keys::scan(&store, prefix.unwrap_or_default(), &tuning, limit, json).await
         }
-        What::Where { key, keyspace } => ring::locate(&store, &keyspace, key, json).await,
-        What::Status { wait } => {
-            let patience =
+        Command::Where { key, keyspace } => ring::locate(&store, &keyspace, key, json).await,
+        Command::Status { wait } => {
+            let timeout =
                 wait.then(|| cluster.timeout_ms.map_or(Duration::MAX, Duration::from_millis));
-            ring::status(&store, addresses(&target), patience, json).await
+            ring::status(&store, addresses(&target), timeout, json).await
         }
-        What::Keyspace(what) => ring::keyspaces(&store, what, json).await,
+        Command::Keyspace(command) => ring::keyspaces(&store, command, json).await,
     };
     done.map_err(|error| failure(&store, error).in_json(json))
 }

@@ -23,12 +23,12 @@ const OWN_REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) async fn status(
     store: &Client,
     addresses: Vec<String>,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
     json: bool,
 ) -> Result<Exit, Error> {
     let mut view = store.status().await?;
-    if let Some(patience) = patience {
-        view = store.within(patience).until(View::is_settled).await?;
+    if let Some(timeout) = timeout {
+        view = store.within(timeout).until(View::is_settled).await?;
     }
     add_own_reports(&mut view, addresses).await;
     if json {
@@ -42,8 +42,8 @@ pub(crate) async fn status(
             ring.nodes.contains_key(node) && !ring.lost.contains(node),
             ring.next.contains_key(node),
         );
-        let counts =
-            holdings.map(|it| [it.keys, it.tombstones, it.hints].map(|count| count.to_string()));
+        let counts = holdings
+            .map(|held| [held.keys, held.tombstones, held.hints].map(|count| count.to_string()));
         let [keys, tombstones, hints] = counts.unwrap_or(["-"; 3].map(String::from));
         table.add_row([node.0.to_string(), part.into(), keys, tombstones, hints, state(it)]);
     }
@@ -84,7 +84,7 @@ fn part(is_old: bool, is_new: bool) -> &'static str {
 }
 
 fn state(node: &NodeView) -> String {
-    node.trouble.as_deref().map_or("up", |it| it.trim_start_matches("is ")).into()
+    node.trouble.as_deref().map_or("up", |trouble| trouble.trim_start_matches("is ")).into()
 }
 
 pub(crate) async fn locate(
@@ -110,8 +110,12 @@ pub(crate) async fn locate(
     Ok(Exit::Done)
 }
 
-pub(crate) async fn keyspaces(store: &Client, what: Keyspaces, json: bool) -> Result<Exit, Error> {
-    match what {
+pub(crate) async fn keyspaces(
+    store: &Client,
+    command: Keyspaces,
+    json: bool,
+) -> Result<Exit, Error> {
+    match command {
         Keyspaces::Create { name, n, last_writer_wins } => {
             let conflicts =
                 if last_writer_wins { Conflicts::LastWriterWins } else { Conflicts::Siblings };
@@ -150,24 +154,29 @@ pub async fn drain(
     successor: Option<&str>,
 ) -> exit::Result<()> {
     let (nodes, number) = (operator.nodes(Duration::MAX).await, node.0);
-    let witnesses = nodes.iter().filter(|it| {
-        it.services.iter().any(|it| it.name == "store" && it.log.members.contains(node))
+    let witnesses = nodes.iter().filter(|witness| {
+        witness
+            .services
+            .iter()
+            .any(|service| service.name == "store" && service.log.members.contains(node))
     });
-    let witnesses: Vec<_> = witnesses.filter_map(|it| it.id).collect();
-    let Some(member) =
-        nodes.members.member(node).filter(|it| it.seat != Seat::Arbiter && !witnesses.is_empty())
+    let witnesses: Vec<_> = witnesses.filter_map(|witness| witness.id).collect();
+    let Some(member) = nodes
+        .members
+        .member(node)
+        .filter(|member| member.seat != Seat::Arbiter && !witnesses.is_empty())
     else {
         return Ok(());
     };
     // A node that replaces itself has moved, or was repaired and is not connected to its peers.
     if let Some(address) = successor
-        && status_of(address, &target.options).await.is_ok_and(|it| it.log.node == node)
+        && status_of(address, &target.options).await.is_ok_and(|report| report.log.node == node)
     {
         return Ok(());
     }
     if !witnesses.contains(&node) {
         note!(
-            "node {number} does not answer: the store gives up its copies, and makes them anew from the others"
+            "node {number} does not answer: the store gives up its copies, and rebuilds them from the others"
         );
         return Ok(());
     }
@@ -179,7 +188,7 @@ pub async fn drain(
     }
     if member.seat == Seat::Voter {
         if let Some(address) = successor {
-            let hidden = member.contact.as_ref().is_some_and(|it| !it.serves_clients());
+            let hidden = member.contact.as_ref().is_some_and(|contact| !contact.serves_clients());
             operator.add(address, Joining::Voter, hidden).await?;
         }
         operator.change(vec![Change::Demote(node)]).await?;
@@ -189,14 +198,14 @@ pub async fn drain(
             "node {number} hands over its rows, which takes every node: see `synod store status`"
         );
     }
-    let patience =
+    let timeout =
         args.timeout_ms.map_or(Duration::MAX, |_| target.deadline - std::time::Instant::now());
     let is_out = |view: &View| {
-        view.ring.life(node).is_none()
-            && view.ring.life(view.node).is_some()
+        view.ring.incarnation(node).is_none()
+            && view.ring.incarnation(view.node).is_some()
             && !view.ring.is_moving()
     };
-    crate::client(target).within(patience).until(is_out).await.map(drop).map_err(|_| {
+    crate::client(target).within(timeout).until(is_out).await.map(drop).map_err(|_| {
         let what = format!(
             "node {number} is a learner now, and has not handed over all its rows yet; the same command goes on; to give \
              them up, stop the node first"

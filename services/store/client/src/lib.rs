@@ -21,15 +21,16 @@
 
 mod node;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_io::sync::lock;
+use synod_net::{Failover, Outcome, Retry};
 pub use synod_store::{
     Answer, Call, Conflicts, Entry, Error, Guarantee, Keyspace, Level, Operation, Tuning, View,
 };
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use node::{DROP_PATH, Node};
 
@@ -40,8 +41,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub struct Client {
     nodes: Arc<[Arc<Node>]>,
-    /// The node that is asked first.
-    turn: Arc<AtomicUsize>,
+    failover: Arc<Failover>,
     keyspace: String,
     tuning: Tuning,
     timeout: Duration,
@@ -53,9 +53,10 @@ impl Client {
     /// use, within a tokio runtime, through the [`Connector`](synod_tls::Connector) that is current
     /// now.
     pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let addresses: Vec<String> = addresses.into_iter().map(Into::into).collect();
         Self {
-            nodes: addresses.into_iter().map(|address| Node::at(address.into())).collect(),
-            turn: Arc::default(),
+            nodes: addresses.iter().cloned().map(Node::at).collect(),
+            failover: Arc::new(Failover::new(addresses)),
             keyspace: synod_store::DEFAULT_KEYSPACE.into(),
             tuning: Tuning::default(),
             timeout: Duration::from_secs(5),
@@ -80,7 +81,7 @@ impl Client {
         Self { timeout: timeout.min(Duration::from_hours(24)), ..self.clone() }
     }
 
-    /// Reads a key. One that is absent has no values.
+    /// Reads a key. An absent key has no values.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Entry, Error> {
         let entry = self.perform(Operation::Get(key.into())).await?.entries.pop();
         entry.ok_or_else(|| Error::Unavailable("the answer is empty".into()))
@@ -129,12 +130,12 @@ impl Client {
     pub async fn call(&self, call: &Call) -> Result<Answer, Error> {
         let size_bytes = call.check()?;
         let is_read = !matches!(call.operation, Operation::Put { .. });
-        self.insist(is_read, |node| node.call(call.clone(), size_bytes)).await
+        self.try_nodes(is_read, |node| node.call(call.clone(), size_bytes)).await
     }
 
     /// The store's status, according to the first node that answers.
     pub async fn status(&self) -> Result<View, Error> {
-        self.insist(true, |node| node.json("/store/status", None)).await
+        self.try_nodes(true, |node| node.json("/store/status", None)).await
     }
 
     /// Creates a keyspace, unless an identical one exists. Requires a majority of the nodes.
@@ -142,7 +143,7 @@ impl Client {
         self.until(|view| view.ring.epoch > 0).await?;
         let body = serde_json::json!(keyspace).to_string();
         let created =
-            self.insist(false, |node| node.json("/store/keyspaces", Some(body.clone().into())));
+            self.try_nodes(false, |node| node.json("/store/keyspaces", Some(body.clone().into())));
         created.await.and_then(|created: Result<(), String>| created.map_err(Error::Invalid))?;
         // The keyspace exists even if no node confirms it in time.
         self.until(|view| view.ring.keyspace(&keyspace.name).is_some()).await.ok();
@@ -152,19 +153,19 @@ impl Client {
     /// Drops a keyspace with all its keys. That takes a majority of the nodes, and feature level 1.
     pub async fn drop_keyspace(&self, name: &str) -> Result<(), Error> {
         let body = serde_json::json!({ "name": name }).to_string();
-        let dropped = self.insist(false, |node| node.json(DROP_PATH, Some(body.clone().into())));
+        let dropped = self.try_nodes(false, |node| node.json(DROP_PATH, Some(body.clone().into())));
         dropped.await.and_then(|dropped: Result<(), String>| dropped.map_err(Error::Invalid))?;
         // The keyspace is gone even if no node confirms it in time.
         self.until(|view| view.ring.keyspace(name).is_none()).await.ok();
         Ok(())
     }
 
-    /// Waits until a node's view satisfies `is_so`, for example [settled](View::is_settled).
-    pub async fn until(&self, is_so: impl Fn(&View) -> bool) -> Result<View, Error> {
-        let is_so = &is_so;
-        self.insist(true, |node| async move {
+    /// Waits until a node's view satisfies `condition`, for example [settled](View::is_settled).
+    pub async fn until(&self, condition: impl Fn(&View) -> bool) -> Result<View, Error> {
+        let condition = &condition;
+        self.try_nodes(true, |node| async move {
             let view = node.json("/store/status", None).await?;
-            if is_so(&view) {
+            if condition(&view) {
                 Ok(view)
             } else {
                 Err(Error::Unavailable(format!("the store is not so far: {view}")))
@@ -174,7 +175,7 @@ impl Client {
     }
 
     /// Tries one node after the other, until one succeeds, the call may have changed something, or time is over.
-    async fn insist<T, F>(
+    async fn try_nodes<T, F>(
         &self,
         is_read: bool,
         attempt: impl Fn(Arc<Node>) -> F,
@@ -183,37 +184,33 @@ impl Client {
         F: Future<Output = Result<T, Error>>,
     {
         let deadline = Instant::now() + self.timeout;
-        let (count, first) = (self.nodes.len(), self.turn.load(Ordering::Relaxed));
-        let mut reasons = Vec::new();
-        for (tried, (turn, node)) in self.nodes.iter().enumerate().cycle().skip(first).enumerate() {
-            if tried > 0 && tried % count == 0 {
-                // An attempt that the deadline cuts off would turn a refusal into doubt.
-                let is_late = Instant::now() + PAUSE + (self.timeout / 5).min(5 * PAUSE) > deadline;
-                if is_late || self.nodes.iter().all(|node| node.is_refused()) {
-                    break;
-                }
-                reasons.clear();
-                sleep(PAUSE).await;
-            }
-            let ended = timeout_at(deadline, attempt(node.clone())).await;
-            let error = match ended.unwrap_or_else(|_| Err(node.silence())) {
-                ended @ (Ok(_) | Err(Error::Invalid(_))) => return ended,
-                Err(error) => error,
-            };
-            self.turn.store((turn + 1) % count, Ordering::Relaxed);
-            match error {
-                Error::Unknown(_) if !is_read => return Err(error),
-                Error::Unknown(why) | Error::Unavailable(why) | Error::Invalid(why) => {
-                    reasons.push((node.is_reached(), why));
-                }
-            }
-            if Instant::now() >= deadline {
-                break;
-            }
-        }
+        // No attempt starts shortly before the deadline, which would turn its refusal into doubt.
+        let retry = Retry::within(self.timeout - (self.timeout / 5).min(5 * PAUSE), PAUSE);
         // An error from a reachable node is more informative than a connection failure.
-        let reason = reasons.into_iter().min_by_key(|(is_reached, _)| !is_reached);
-        Err(Error::Unavailable(reason.map_or("the client has no address".into(), |(_, why)| why)))
+        let (attempt, reported) = (&attempt, &Mutex::new(None));
+        let result = self.failover.run(retry, |address| async move {
+            let node = self.nodes.iter().find(|node| node.address == address);
+            let node = node.expect("the failover knows only these nodes");
+            let ended = timeout_at(deadline, attempt(node.clone())).await;
+            match ended.unwrap_or_else(|_| Err(node.silence())) {
+                Err(Error::Unknown(why)) if !is_read => {
+                    Err(synod_net::Error::new(Outcome::Unknown, "", why))
+                }
+                Err(Error::Unknown(why) | Error::Unavailable(why)) => {
+                    if node.is_reached() {
+                        *lock(reported) = Some(why.clone());
+                    }
+                    let is_denied = self.nodes.iter().all(|node| node.is_refused());
+                    let outcome = if is_denied { Outcome::Denied } else { Outcome::Unavailable };
+                    Err(synod_net::Error::new(outcome, "", why))
+                }
+                ended @ (Ok(_) | Err(Error::Invalid(_))) => Ok(ended),
+            }
+        });
+        result.await.unwrap_or_else(|error| match error.outcome {
+            Outcome::Unknown => Err(Error::Unknown(error.reason)),
+            _ => Err(Error::Unavailable(lock(reported).take().unwrap_or(error.reason))),
+        })
     }
 
     /// Whether any node answered when it was last asked.

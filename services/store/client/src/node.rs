@@ -1,22 +1,18 @@
-//! The transport to one node: a connection pool, and batching of calls into requests.
+//! The transport to one node: HTTP requests, and batching of calls into them.
 
 use std::collections::VecDeque;
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::{Method, Request, StatusCode, header};
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use synod_io::sync::lock;
+use synod_net::Outcome;
+use synod_net::http::{self, Request, StatusCode, Timeouts};
 use synod_store::{Answer, Call, Error};
-use synod_tls::{Connector, refusal_behind};
+use synod_tls::Connector;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::timeout;
 
 pub(crate) const DROP_PATH: &str = "/store/keyspaces/drop";
 
@@ -33,36 +29,29 @@ const MAX_CONNECTIONS: usize = 32;
 const FULL_BYTES: usize = 256 << 10;
 const MAX_ANSWER_BYTES: usize = 512 << 20;
 
-type Connection = SendRequest<Full<Bytes>>;
 type Waiting = (Call, usize, oneshot::Sender<Result<Answer, Error>>);
 
 pub(crate) struct Node {
-    address: String,
-    connector: Connector,
+    pub(crate) address: String,
+    http: http::Client,
     is_reached: AtomicBool,
     /// Whether the last attempt was refused by TLS, on either side.
     is_refused: AtomicBool,
-    idle: Mutex<Vec<(Connection, Instant)>>,
-    places: Semaphore,
+    connections: Semaphore,
     /// The queued calls. While there are any, one task is scheduled to send them.
     waiting: Mutex<VecDeque<Waiting>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Node {
     pub(crate) fn at(address: String) -> Arc<Self> {
-        let (is_reached, is_refused, idle, waiting) = Default::default();
+        let timeouts = Timeouts::new(CONNECT, ANSWER).keep_idle(IDLE);
         Arc::new(Self {
             address,
-            connector: Connector::current(),
-            is_reached,
-            is_refused,
-            idle,
-            places: Semaphore::new(MAX_CONNECTIONS),
-            waiting,
+            http: http::Client::new(Connector::current(), timeouts),
+            is_reached: AtomicBool::new(false),
+            is_refused: AtomicBool::new(false),
+            connections: Semaphore::new(MAX_CONNECTIONS),
+            waiting: Mutex::default(),
         })
     }
 
@@ -72,13 +61,6 @@ impl Node {
 
     pub(crate) fn is_refused(&self) -> bool {
         self.is_refused.load(Ordering::Relaxed)
-    }
-
-    /// Returns the TLS refusal that caused `error`, if any.
-    fn refusal(&self, error: &(dyn std::error::Error + 'static)) -> Option<Error> {
-        let cause = refusal_behind(error)?;
-        self.is_refused.store(true, Ordering::Relaxed);
-        Some(Error::Unavailable(format!("{}: {cause}", self.address)))
     }
 
     pub(crate) fn silence(&self) -> Error {
@@ -111,7 +93,7 @@ impl Node {
     }
 
     async fn send(self: Arc<Self>) {
-        let _place = self.places.acquire().await;
+        let _permit = self.connections.acquire().await;
         let (mut calls, mut callers, mut size_bytes) = (Vec::new(), Vec::new(), 0);
         {
             let mut waiting = lock(&self.waiting);
@@ -133,7 +115,7 @@ impl Node {
         synod_codec::encode(&calls, &mut body);
         let answers = self.request("/store/v1/calls", Some(body.into())).await;
         let answers =
-            answers.and_then(|it| synod_codec::decode(&it).map_err(|why| self.doubt(why)));
+            answers.and_then(|body| synod_codec::decode(&body).map_err(|why| self.doubt(why)));
         let answers = answers.unwrap_or_else(|error| vec![Err(error); calls.len()]);
         for (caller, answer) in callers.into_iter().zip(answers) {
             // The caller may have given up.
@@ -151,80 +133,37 @@ impl Node {
 
     /// Posts a body, or gets without one.
     async fn request(&self, path: &str, body: Option<Bytes>) -> Result<Bytes, Error> {
-        let answered = timeout(ANSWER, self.exchange(path, body))
-            .await
-            .unwrap_or_else(|_| Err(self.silence()));
-        self.is_reached.store(answered.is_ok(), Ordering::Relaxed);
-        let ((status, body), address) = (answered?, &self.address);
-        let why = || {
-            let said: Value = serde_json::from_slice(&body).unwrap_or_default();
-            let said = said["error"].as_str().and_then(|it| it.split(';').next());
-            format!("{address}: {}", said.unwrap_or(&status.to_string()))
-        };
-        match status {
-            StatusCode::OK => Ok(body),
+        let request = body.map_or_else(|| Request::get(path), |body| Request::post(path, body));
+        let response = self.http.send(&self.address, &request).await;
+        let is_refused = response.as_ref().is_err_and(|error| error.outcome == Outcome::Denied);
+        self.is_reached.store(response.is_ok(), Ordering::Relaxed);
+        self.is_refused.store(is_refused, Ordering::Relaxed);
+        // Without a response, `Refused` means a malformed address. Another node may still work.
+        let response = response.map_err(|error| match error.outcome {
+            Outcome::Refused => Error::Unavailable(error.to_string()),
+            _ => convert(&error),
+        })?;
+        let address = &self.address;
+        match response.status() {
+            StatusCode::OK => {
+                response.bytes(MAX_ANSWER_BYTES).await.map_err(|error| convert(&error))
+            }
             StatusCode::NOT_FOUND if path == DROP_PATH => Err(Error::Unavailable(format!(
                 "{address} does not run the store, or is not upgraded: this needs feature level 1"
             ))),
             StatusCode::NOT_FOUND => Err(Error::Unavailable(format!(
                 "{address} does not run the store, as `synod up store` would"
             ))),
-            StatusCode::SERVICE_UNAVAILABLE => Err(Error::Unavailable(why())),
-            _ if status.is_client_error() => Err(Error::Invalid(why())),
-            _ => Err(Error::Unknown(why())),
+            _ => Err(convert(&response.into_error().await)),
         }
     }
+}
 
-    async fn exchange(
-        &self,
-        path: &str,
-        body: Option<Bytes>,
-    ) -> Result<(StatusCode, Bytes), Error> {
-        let address = &self.address;
-        let unsent = |why: &dyn std::fmt::Display| Error::Unavailable(format!("{address}: {why}"));
-        self.is_refused.store(false, Ordering::Relaxed);
-        let mut request =
-            Request::builder().method(if body.is_some() { Method::POST } else { Method::GET });
-        if let Some(credential) = self.connector.credential() {
-            request = request.header(header::AUTHORIZATION, credential.to_header());
-        }
-        let request = request
-            .uri(path)
-            .header(header::HOST, address)
-            .body(Full::new(body.unwrap_or_default()));
-        let request = request.map_err(|why| unsent(&why))?;
-        let mut connection = self
-            .connection()
-            .await
-            .map_err(|why| self.refusal(&why).unwrap_or_else(|| unsent(&why)))?;
-        let answer = connection.try_send_request(request).await.map_err(|mut error| {
-            let (is_unsent, error) = (error.take_message().is_some(), error.into_error());
-            match self.refusal(&error) {
-                Some(refusal) => refusal,
-                None if is_unsent => unsent(&error),
-                None if self.is_reached() => self.doubt(error),
-                None => self.doubt(format!("{error} (is this a node's address for HTTP?)")),
-            }
-        })?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), MAX_ANSWER_BYTES).collect().await;
-        let body = body.map_err(|why| self.doubt(why))?;
-        lock(&self.idle).push((connection, Instant::now()));
-        Ok((status, body.to_bytes()))
-    }
-
-    async fn connection(&self) -> io::Result<Connection> {
-        let kept = || lock(&self.idle).pop();
-        while let Some((mut connection, since)) = kept() {
-            if since.elapsed() < IDLE && connection.ready().await.is_ok() {
-                return Ok(connection);
-            }
-        }
-        let stream = timeout(CONNECT, self.connector.connect(&self.address)).await??;
-        let (connection, driver) =
-            handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        // The task ends with the connection.
-        tokio::spawn(driver);
-        Ok(connection)
+fn convert(error: &synod_net::Error) -> Error {
+    let why = error.to_string();
+    match error.outcome {
+        Outcome::NotSent | Outcome::Unavailable | Outcome::Denied => Error::Unavailable(why),
+        Outcome::Refused => Error::Invalid(why),
+        Outcome::Unknown => Error::Unknown(why),
     }
 }

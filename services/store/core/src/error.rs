@@ -59,8 +59,8 @@ impl fmt::Display for Refusal {
         f.write_str(match self {
             Self::Down => "is down",
             Self::OtherEpoch => "has an older or newer ring",
-            Self::OtherRing => "has another idea of the ring: its rows are of another store",
-            Self::OtherLife => "has lost its rows, and gets them anew",
+            Self::OtherRing => "has a conflicting ring: its rows are of another store",
+            Self::OtherLife => "has lost its rows, which are being rebuilt",
             Self::NotReady => "is not ready yet",
             Self::Busy => "is overloaded",
             Self::DiskLow => "has a disk that is nearly full",

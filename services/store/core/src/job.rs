@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_gossip::tree::{Digest, Span};
 
-use crate::{Address, Backlog, Clock, Layout, Life, Range, Refusal, Row, Write};
+use crate::{Address, Backlog, Clock, DiskIncarnation, Layout, Range, Refusal, Row, Write};
 
 /// A job for a replica. All jobs are idempotent except the two that create a version.
 #[derive(Clone, Hash, Debug, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub enum Job {
     Write(Address, Write),
     /// Like `Write`, on a stand-in: create the version in a hint, under the given new incarnation
     /// unless the hint already has one.
-    WriteHint(Address, Write, Life),
+    WriteHint(Address, Write, DiskIncarnation),
     /// Merge these rows into the local ones.
     Merge(Vec<(Address, Row)>),
     /// Keep this row until all its owners have it.
@@ -92,7 +92,7 @@ pub struct Done {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Holdings {
     /// The replica's incarnation.
-    pub life: Life,
+    pub life: DiskIncarnation,
     /// Keys with values. After a start this grows until all rows were read once.
     pub keys: u64,
     /// Deletions that are still remembered.

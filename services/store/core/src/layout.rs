@@ -11,7 +11,7 @@ use bytes::Bytes;
 use synod_engine::NodeId;
 use synod_gossip::tree::Span;
 
-use crate::{Address, Conflicts, Level, Life, MAX_N, Ring};
+use crate::{Address, Conflicts, DiskIncarnation, Level, MAX_N, Ring};
 
 /// The points of each node.
 const VIRTUAL_NODES: u32 = 256;
@@ -53,7 +53,7 @@ impl Layout {
         layout
     }
 
-    fn walk(&self, nodes: &BTreeMap<NodeId, Life>) -> Vec<[Nodes; MAX_N as usize]> {
+    fn walk(&self, nodes: &BTreeMap<NodeId, DiskIncarnation>) -> Vec<[Nodes; MAX_N as usize]> {
         let mut circle = Vec::new();
         for node in nodes.keys() {
             let point = |number: u32| synod_codec::hash_chained(node.0, &number.to_le_bytes());
@@ -98,7 +98,7 @@ impl Layout {
     pub fn keyspaces_without_quorum(&self, nodes: &BTreeSet<NodeId>) -> Vec<&str> {
         let nodes = self.set(nodes.iter().copied());
         self.keyspaces_where(|keyspace, owners| {
-            self.shortfall((keyspace, Level::Quorum), owners, nodes).is_some()
+            self.shortfall(keyspace, Level::Quorum, owners, nodes).is_some()
         })
     }
 
@@ -151,7 +151,8 @@ impl Layout {
     /// new) that lacks a quorum.
     pub(crate) fn shortfall(
         &self,
-        (keyspace, level): (u8, Level),
+        keyspace: u8,
+        level: Level,
         owners: Owners,
         nodes: Nodes,
     ) -> Option<(usize, usize)> {
@@ -162,7 +163,11 @@ impl Layout {
     }
 
     pub(crate) fn conflicts(&self, keyspace: u8) -> Conflicts {
-        self.ring.keyspaces.get(usize::from(keyspace)).map(|it| it.conflicts).unwrap_or_default()
+        self.ring
+            .keyspaces
+            .get(usize::from(keyspace))
+            .map(|settings| settings.conflicts)
+            .unwrap_or_default()
     }
 
     /// The set with only `node`; empty if it is not in the ring.
@@ -237,7 +242,7 @@ mod tests {
 
     fn growing(to: u64) -> Layout {
         let [nodes, next] =
-            [to - 1, to].map(|to| (1..=to).map(|id| (NodeId(id), Life(id))).collect());
+            [to - 1, to].map(|to| (1..=to).map(|id| (NodeId(id), DiskIncarnation(id))).collect());
         let keyspaces =
             [Keyspace { name: "k".into(), n: 3, conflicts: Conflicts::Siblings }].into();
         Layout::of(Ring { partition_bits: 10, nodes, next, keyspaces, ..Ring::default() })

@@ -58,6 +58,7 @@ extern crate alloc;
 mod address;
 mod call;
 mod config;
+mod deprecated;
 mod error;
 mod job;
 mod layout;
@@ -81,7 +82,11 @@ pub use message::{Hello, Message};
 pub use node::Store;
 pub use proposer::RingProposer;
 pub use replica::{Backlog, Disk, Fault, Replica, Space, Visitor};
-pub use ring::{Command, Conflicts, DEFAULT_KEYSPACE, Keyspace, Life, Members, Ring, RingChange};
+#[doc(hidden)]
+pub use ring::DiskIncarnation as Life;
+pub use ring::{
+    Command, Conflicts, DEFAULT_KEYSPACE, DiskIncarnation, Keyspace, Members, Ring, RingChange,
+};
 pub use row::{Clock, GRACE_ROUNDS, Row, Write};
 pub use rules::{MEANINGS, RULES, Rules};
 pub use user::{Event, Request};

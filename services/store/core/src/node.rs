@@ -101,7 +101,7 @@ impl<R: Rules> Engine for Store<R> {
             // A cancelled call soon ends by its timeout.
             Input::Cancel(_) | Input::Applied(_) => {}
         }
-        self.cluster.speak(step);
+        self.cluster.flush_outputs(step);
     }
 
     fn fingerprint<H: Hasher>(&self, now: Instant, hasher: &mut H) {
@@ -126,7 +126,7 @@ impl<R: Rules> Store<R> {
                 self.members = members;
             }
             Request::Surroundings { wall_us, is_disk_low } => {
-                self.cluster.sense(wall_us, is_disk_low);
+                self.cluster.set_surroundings(wall_us, is_disk_low);
             }
         }
     }
@@ -179,18 +179,20 @@ impl<R: Rules> Store<R> {
     }
 
     fn done(&mut self, step: &mut Step<'_, R>, done: Option<Done>) {
-        let askers = self.cluster.queue.finish(done.as_ref().is_some_and(|done| done.has_chores));
+        let requesters =
+            self.cluster.queue.finish(done.as_ref().is_some_and(|done| done.has_chores));
         self.cluster.hold(done.as_ref().map(|done| done.holdings));
         self.cluster.backlog = done.as_ref().map_or(Backlog::Clear, |done| done.backlog);
         if let Some(done) = &done {
+            assert_eq!(done.outcomes.len(), requesters.len(), "a batch has one outcome per job");
             self.trust(&done.layout.ring);
         }
         let mut outcomes = done.into_iter().flat_map(|done| done.outcomes);
-        for (asker, id) in askers {
+        for (requester, id) in requesters {
             let outcome = outcomes.next().unwrap_or(Outcome::Refused(Refusal::DiskFailed));
-            match asker == self.cluster.config.node {
-                true => self.replied(asker, id, outcome),
-                false => self.cluster.reply(asker, id, outcome),
+            match requester == self.cluster.config.node {
+                true => self.replied(requester, id, outcome),
+                false => self.cluster.reply(requester, id, outcome),
             }
         }
         if !core::mem::replace(&mut self.is_awake, true) {

@@ -76,7 +76,8 @@ mod tests {
         let mut leader = Replica::<Ring, RingProposer>::new(ring(3), Index::ZERO);
         leader.lead(Some(Epoch(1)));
         let mut offer = |epoch, now_ms| {
-            let (now, mut commands) = (Instant::START + Duration::from_millis(now_ms), Vec::new());
+            let now = Instant::START + Duration::from_millis(now_ms);
+            let mut commands: Vec<Command> = Vec::new();
             leader.set_time(now);
             leader.receive(leader.run().unwrap(), ring(epoch)).unwrap();
             leader.attend(now, |command| commands.push(synod_codec::decode(&command).unwrap()));

@@ -22,8 +22,8 @@ use synod_gossip::tree::{Span, Tree};
 
 use crate::layout::Nodes;
 use crate::{
-    Address, Batch, Config, Done, GRACE_ROUNDS, Holdings, Keyspace, Layout, Life, Outcome, Refusal,
-    Ring, Row, Rules,
+    Address, Batch, Config, DiskIncarnation, Done, GRACE_ROUNDS, Holdings, Keyspace, Layout,
+    Outcome, Refusal, Ring, Row, Rules,
 };
 pub use disk::{Backlog, Disk, Fault, Space, Visitor};
 use disk::{FORMAT, GRAVES, HINTS, META, ROWS, load, save};
@@ -69,7 +69,7 @@ pub struct Replica<D, R = Sound> {
 #[derive(Debug, Serialize, Deserialize)]
 struct Meta {
     node: NodeId,
-    life: Life,
+    incarnation: DiskIncarnation,
     /// Upper bound on the numbers of all assigned dots.
     reserved: u64,
     ring: Ring,
@@ -86,7 +86,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
     ///
     /// # Errors
     /// If the disk fails, belongs to another node, or has another format.
-    pub fn open(config: Config<R>, mut disk: D, fresh: Life) -> Result<Self, Fault> {
+    pub fn open(config: Config<R>, mut disk: D, fresh: DiskIncarnation) -> Result<Self, Fault> {
         match load::<u32>(&disk, FORMAT)? {
             None => save(&mut disk, FORMAT, &1_u32)?,
             Some(1) => {}
@@ -96,7 +96,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         }
         let meta = load(&disk, META)?.unwrap_or_else(|| {
             let (ring, held, stale) = Default::default();
-            Meta { node: config.node, life: fresh, reserved: 0, ring, held, stale }
+            Meta { node: config.node, incarnation: fresh, reserved: 0, ring, held, stale }
         });
         if meta.node != config.node {
             return Err(Fault::Broken(format!("these are the rows of node {}", meta.node.0)));
@@ -119,7 +119,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             number: meta.reserved,
             trees: BTreeMap::new(),
             indexed: Address::FIRST,
-            holdings: Holdings { life: meta.life, keys: 0, tombstones: 0, hints },
+            holdings: Holdings { life: meta.incarnation, keys: 0, tombstones: 0, hints },
             row_bytes: 0,
             hint_bytes: hint_bytes as u64,
             space: Space::UNLIMITED,
@@ -182,16 +182,20 @@ impl<D: Disk, R: Rules> Replica<D, R> {
 
     /// The set with only this node; empty if the ring does not name this incarnation.
     fn me(&self) -> Nodes {
-        let Meta { node, life, ring, .. } = &self.meta;
-        if ring.life(*node) == Some(*life) { self.layout.one(*node) } else { Nodes::default() }
+        let Meta { node, incarnation, ring, .. } = &self.meta;
+        if ring.incarnation(*node) == Some(*incarnation) {
+            self.layout.one(*node)
+        } else {
+            Nodes::default()
+        }
     }
 
     fn adopt(&mut self, layout: Arc<Layout>) -> Result<(), Fault> {
-        let (Meta { node, life, ring: old, .. }, new) = (&self.meta, &layout.ring);
+        let (Meta { node, incarnation, ring: old, .. }, new) = (&self.meta, &layout.ring);
         // No round ends without every data holder. This node took part in later rounds, so its disk
         // is an old copy.
         if old.round + 1 < new.round
-            && new.nodes.get(node) == Some(life)
+            && new.nodes.get(node) == Some(incarnation)
             && !new.lost.contains(node)
         {
             return Err(Fault::Broken(

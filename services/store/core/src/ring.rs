@@ -19,19 +19,19 @@ pub const DEFAULT_KEYSPACE: &str = "default";
 
 const MAX_KEYSPACES: usize = 64;
 /// Maximum number of slots in [`Ring::keyspaces`], including those of dropped keyspaces.
-const MAX_PLACES: usize = 192;
+const MAX_SLOTS: usize = 192;
 const MAX_NAME_BYTES: usize = 64;
 
 /// The incarnation of a node's rows, chosen at random when its disk is empty. A node that lost its
 /// rows returns with a new incarnation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Life(pub u64);
+pub struct DiskIncarnation(pub u64);
 
 /// The nodes and keyspaces of a store in one epoch. The default is that of a store which has not begun.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Ring {
     /// The incarnation of the founding node, which identifies this store.
-    pub founder: Option<Life>,
+    pub founder: Option<DiskIncarnation>,
     /// Grows with every change.
     pub epoch: u64,
     /// The number of completed repair rounds.
@@ -39,12 +39,12 @@ pub struct Ring {
     /// Base-2 logarithm of the number of partitions. Never changes.
     pub partition_bits: u8,
     /// The nodes that hold the data.
-    pub nodes: BTreeMap<NodeId, Life>,
+    pub nodes: BTreeMap<NodeId, DiskIncarnation>,
     /// The subset of `nodes` whose data is gone. They count in no quorum, and no round waits for
     /// them.
     pub lost: BTreeSet<NodeId>,
     /// The nodes that will hold the data after this round.
-    pub next: BTreeMap<NodeId, Life>,
+    pub next: BTreeMap<NodeId, DiskIncarnation>,
     /// The keyspaces, which rows reference by index. A dropped keyspace keeps its slot until that
     /// is reused; the ring that clients get omits it.
     pub keyspaces: Vec<Keyspace>,
@@ -150,7 +150,7 @@ impl Ring {
 
     /// The incarnation with which `node` takes part, if it does.
     #[must_use]
-    pub fn life(&self, node: NodeId) -> Option<Life> {
+    pub fn incarnation(&self, node: NodeId) -> Option<DiskIncarnation> {
         let old = self.nodes.get(&node).filter(|_| !self.lost.contains(&node));
         self.next.get(&node).or(old).copied()
     }
@@ -179,7 +179,7 @@ impl Ring {
                 *self = ring;
                 Ok(())
             }
-            RingChange::Follow(_) => Err("another ring was sooner".into()),
+            RingChange::Follow(_) => Err("another ring was committed first".into()),
             RingChange::Create(keyspace) => self.create(keyspace),
             RingChange::Drop(name) => self.drop_keyspace(&name),
         }
@@ -189,9 +189,9 @@ impl Ring {
         if name == DEFAULT_KEYSPACE {
             return Err(format!("the keyspace {DEFAULT_KEYSPACE} cannot be dropped"));
         }
-        let (place, _) =
+        let (slot, _) =
             self.keyspace(name).ok_or_else(|| format!("there is no keyspace {name:?}"))?;
-        let keyspace = &mut self.keyspaces[usize::from(place)];
+        let keyspace = &mut self.keyspaces[usize::from(slot)];
         (keyspace.name, keyspace.n) = (self.round.to_string(), 0);
         self.epoch += 1;
         Ok(())
@@ -214,10 +214,10 @@ impl Ring {
                 Err(format!("a store has at most {MAX_KEYSPACES} keyspaces"))
             }
             None => {
-                let is_free = |place: &Keyspace| place.is_free_for(&keyspace, self.round);
+                let is_free = |slot: &Keyspace| slot.is_free_for(&keyspace, self.round);
                 match self.keyspaces.iter().position(is_free) {
-                    Some(place) => self.keyspaces[place] = keyspace,
-                    None if self.keyspaces.len() < MAX_PLACES => self.keyspaces.push(keyspace),
+                    Some(slot) => self.keyspaces[slot] = keyspace,
+                    None if self.keyspaces.len() < MAX_SLOTS => self.keyspaces.push(keyspace),
                     None => {
                         return Err("too many keyspaces were dropped recently: try again after \
                                     two rounds of repair"
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn places_of_dropped_keyspaces_are_bounded_and_reused_after_two_rounds() {
         let mut ring = Ring { epoch: 1, ..Ring::default() };
-        for _ in 0..MAX_PLACES {
+        for _ in 0..MAX_SLOTS {
             ring.obey(create("k")).unwrap();
             ring.change(RingChange::Drop("k".into())).unwrap();
         }

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{MAX_ROW_BYTES, MAX_SIBLINGS};
-use crate::{Conflicts, Life, Rules};
+use crate::{Conflicts, DiskIncarnation, Rules};
 
 /// A deletion of round g is forgotten in round g plus this.
 ///
@@ -28,7 +28,7 @@ pub const GRACE_ROUNDS: u64 = 5;
 /// The pseudo-incarnation under which a clock holds its cutoff, in microseconds. Older programs
 /// carry it along like any dot, and learn of the deleted versions from rows that no longer have
 /// them.
-const CUTOFF: Life = Life(u64::MAX);
+const CUTOFF: DiskIncarnation = DiskIncarnation(u64::MAX);
 
 /// A version vector: the highest number seen of each incarnation that wrote the key, sorted by
 /// incarnation.
@@ -37,7 +37,7 @@ pub struct Clock(Vec<Dot>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub(crate) struct Dot {
-    pub(crate) life: Life,
+    pub(crate) incarnation: DiskIncarnation,
     pub(crate) number: u64,
 }
 
@@ -70,16 +70,16 @@ pub struct Write {
 }
 
 impl Clock {
-    fn of(&self, life: Life) -> u64 {
-        self.0.iter().find(|dot| dot.life == life).map_or(0, |dot| dot.number)
+    fn of(&self, incarnation: DiskIncarnation) -> u64 {
+        self.0.iter().find(|dot| dot.incarnation == incarnation).map_or(0, |dot| dot.number)
     }
 
     fn covers(&self, dot: Dot) -> bool {
-        dot.number <= self.of(dot.life)
+        dot.number <= self.of(dot.incarnation)
     }
 
     fn see(&mut self, dot: Dot) {
-        match self.0.binary_search_by_key(&dot.life, |seen| seen.life) {
+        match self.0.binary_search_by_key(&dot.incarnation, |seen| seen.incarnation) {
             Ok(at) => self.0[at] = self.0[at].max(dot),
             Err(at) => self.0.insert(at, dot),
         }
@@ -87,7 +87,7 @@ impl Clock {
 
     /// Deletes every version that was stamped before `wall_us`.
     pub(crate) fn cut_off(&mut self, wall_us: u64) {
-        self.see(Dot { life: CUTOFF, number: wall_us });
+        self.see(Dot { incarnation: CUTOFF, number: wall_us });
     }
 
     pub(crate) fn join(&mut self, other: &Self) {
@@ -97,7 +97,7 @@ impl Clock {
     /// Encodes the clock as a client context. The context is bound to its row, because on another
     /// row it would replace unread versions.
     pub(crate) fn context(&self, row: u64) -> String {
-        let dots = self.0.iter().map(|dot| format!("{:x}.{:x}-", dot.life.0, dot.number));
+        let dots = self.0.iter().map(|dot| format!("{:x}.{:x}-", dot.incarnation.0, dot.number));
         let dots: String = dots.collect();
         format!("{dots}{:08x}", synod_codec::hash_chained(row, dots.as_bytes()) >> 32)
     }
@@ -107,11 +107,15 @@ impl Clock {
         const MAX_DOTS: usize = 1_024;
         let mut clock = Self::default();
         for dot in context.rsplit('-').skip(1).take(MAX_DOTS) {
-            let (life, number) = dot.split_once('.')?;
-            let [life, number] = [life, number].map(|hex| u64::from_str_radix(hex, 16).ok());
+            let (incarnation, number) = dot.split_once('.')?;
+            let [incarnation, number] =
+                [incarnation, number].map(|hex| u64::from_str_radix(hex, 16).ok());
             // Real counters never get this high, and accepting such a number could exhaust the
             // counter.
-            clock.see(Dot { life: Life(life?), number: number.filter(|it| it >> 60 == 0)? });
+            clock.see(Dot {
+                incarnation: DiskIncarnation(incarnation?),
+                number: number.filter(|number| number >> 60 == 0)?,
+            });
         }
         (clock.context(row) == context).then_some(clock)
     }
@@ -120,11 +124,11 @@ impl Clock {
 impl Row {
     /// Merges another copy into this row.
     pub(crate) fn merge(&mut self, other: &Self, rules: impl Rules) {
-        let has = |dot| other.versions.iter().any(|it| it.dot == dot);
-        self.versions.retain(|it| has(it.dot) || !other.seen.covers(it.dot));
-        let news = other.versions.iter().filter(|it| !self.seen.covers(it.dot));
+        let has = |dot| other.versions.iter().any(|version| version.dot == dot);
+        self.versions.retain(|version| has(version.dot) || !other.seen.covers(version.dot));
+        let news = other.versions.iter().filter(|version| !self.seen.covers(version.dot));
         self.versions.extend(news.cloned());
-        self.versions.sort_by_key(|it| (it.stamp_us, it.dot));
+        self.versions.sort_by_key(|version| (version.stamp_us, version.dot));
         self.seen.join(&other.seen);
         self.apply_cutoff();
         if !rules.merge_keeps_siblings() {
@@ -137,10 +141,11 @@ impl Row {
     pub(crate) fn write(&mut self, write: Write, dot: Dot, round: u64) {
         let Write { value, replaces, is_blind, wall_us } = write;
         self.seen.join(&replaces);
-        let dot = Dot { number: dot.number.max(self.seen.of(dot.life) + 1), ..dot };
+        let dot = Dot { number: dot.number.max(self.seen.of(dot.incarnation) + 1), ..dot };
         self.seen.see(dot);
-        let stamp_us = self.versions.last().map_or(wall_us, |it| wall_us.max(it.stamp_us + 1));
-        self.versions.retain(|it| !is_blind && !replaces.covers(it.dot));
+        let stamp_us =
+            self.versions.last().map_or(wall_us, |version| wall_us.max(version.stamp_us + 1));
+        self.versions.retain(|version| !is_blind && !replaces.covers(version.dot));
         self.apply_cutoff();
         let stamp_us = stamp_us.max(self.seen.of(CUTOFF));
         self.versions.push(Version { stamp_us, dot, round, value });
@@ -157,12 +162,12 @@ impl Row {
             Conflicts::Siblings => 0,
             Conflicts::LastWriterWins => self.versions.len().saturating_sub(1),
         };
-        self.versions[losers..].iter().filter_map(|it| it.value.as_ref())
+        self.versions[losers..].iter().filter_map(|version| version.value.as_ref())
     }
 
     /// The round in which the row was deleted; `None` if it has a visible value.
     pub(crate) fn deleted_in(&self, conflicts: Conflicts) -> Option<u64> {
-        let newest = self.versions.iter().map(|it| it.round).max();
+        let newest = self.versions.iter().map(|version| version.round).max();
         self.values(conflicts).next().is_none().then(|| newest.unwrap_or(0))
     }
 
@@ -185,9 +190,9 @@ impl Row {
 
     /// Equal for equal rows of a key. A dot stands for its value, which need not be read.
     pub(crate) fn checksum(&self) -> u64 {
-        let dots = self.seen.0.iter().chain(self.versions.iter().map(|it| &it.dot));
+        let dots = self.seen.0.iter().chain(self.versions.iter().map(|version| &version.dot));
         dots.fold(self.versions.len() as u64, |sum, dot| {
-            let dot = u128::from(dot.life.0) << 64 | u128::from(dot.number);
+            let dot = u128::from(dot.incarnation.0) << 64 | u128::from(dot.number);
             synod_codec::hash_chained(sum, &dot.to_le_bytes())
         })
     }
@@ -199,10 +204,10 @@ mod tests {
 
     use super::*;
 
-    fn write(row: &mut Row, (life, number): (u64, u64), replaces: &Clock, wall_us: u64) {
+    fn write(row: &mut Row, (incarnation, number): (u64, u64), replaces: &Clock, wall_us: u64) {
         let value = Some(format!("{number}").into());
         let write = Write { value, replaces: replaces.clone(), is_blind: false, wall_us };
-        row.write(write, Dot { life: Life(life), number }, 0);
+        row.write(write, Dot { incarnation: DiskIncarnation(incarnation), number }, 0);
     }
 
     fn merged(one: &Row, other: &Row) -> Row {

@@ -1,7 +1,7 @@
 //! The rules that the store would lose or resurrect data without.
 
 synod_engine::rules! {
-    /// What the store's promises rest on.
+    /// The safety rules of the store.
     pub trait Rules {
         /// A deletion is remembered until repair has brought it to every owner, and no hint has what it deleted.
         fn deletion_outlives_repair;

@@ -37,8 +37,10 @@ impl View {
     /// Whether all nodes are well and repaired, no data moves and no hint waits.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        let is_well = |it: &NodeView| {
-            it.trouble.is_none() && it.is_repaired && it.holdings.is_some_and(|it| it.hints == 0)
+        let is_well = |node: &NodeView| {
+            node.trouble.is_none()
+                && node.is_repaired
+                && node.holdings.is_some_and(|holdings| holdings.hints == 0)
         };
         self.ring.epoch > 0 && !self.ring.is_moving() && self.nodes.iter().all(is_well)
     }
@@ -47,10 +49,10 @@ impl View {
 impl fmt::Display for View {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "epoch {}, round {}", self.ring.epoch, self.ring.round)?;
-        self.nodes.iter().try_for_each(|it| match &it.trouble {
-            Some(trouble) => write!(f, "; node {} {trouble}", it.node.0),
-            None if it.is_repaired => Ok(()),
-            None => write!(f, "; node {} repairs", it.node.0),
+        self.nodes.iter().try_for_each(|node| match &node.trouble {
+            Some(trouble) => write!(f, "; node {} {trouble}", node.node.0),
+            None if node.is_repaired => Ok(()),
+            None => write!(f, "; node {} repairs", node.node.0),
         })
     }
 }

@@ -131,7 +131,7 @@ impl Rows {
 /// Rows are independent of each other, so those of a partly saved keyspace are written too.
 async fn write_back(client: &Client, source: Source<'_>) -> Result<(), String> {
     let Source { chunks, refused, .. } = source;
-    let judge = |what: &str, done| match done {
+    let check = |what: &str, done| match done {
         Err(Error::Invalid(why)) if !why.contains(DENIED) => {
             refused(what, &why);
             Ok(())
@@ -142,7 +142,7 @@ async fn write_back(client: &Client, source: Source<'_>) -> Result<(), String> {
     for chunk in chunks {
         let Page { keyspace, rows } = Page::decode(&chunk)?;
         if created.as_ref() != Some(&keyspace) {
-            judge(&keyspace.name, client.create(&keyspace).await)?;
+            check(&keyspace.name, client.create(&keyspace).await)?;
         }
         let name = &created.insert(keyspace).name;
         let client = client.keyspace(name);
@@ -151,7 +151,7 @@ async fn write_back(client: &Client, source: Source<'_>) -> Result<(), String> {
             while matches!(done, Err(Error::Unknown(_))) && repeats.next().is_some() {
                 done = put(&client, key.clone(), &values).await;
             }
-            judge(&format!("{name}/{}", String::from_utf8_lossy(&key)), done)
+            check(&format!("{name}/{}", String::from_utf8_lossy(&key)), done)
         };
         stream::iter(rows).map(Ok).try_for_each_concurrent(PARALLEL, |row| write(row)).await?;
     }

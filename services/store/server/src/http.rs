@@ -101,21 +101,21 @@ async fn one(
     let is_scan = matches!(call.operation, Operation::Scan { .. });
     let Answer { entries, cursor, guarantee } = server.call(call).await.map_err(Refused)?;
     let mut headers = HeaderMap::new();
-    let mut say = |name, text: &str| {
+    let mut set_header = |name, text: &str| {
         headers.insert(name, HeaderValue::from_str(text).expect("these are our own words"));
     };
-    say("synod-guarantee", &guarantee.to_string());
-    guarantee.caveat().into_iter().for_each(|caveat| say("synod-caveat", caveat));
+    set_header("synod-guarantee", &guarantee.to_string());
+    guarantee.caveat().into_iter().for_each(|caveat| set_header("synod-caveat", caveat));
     let response = match entries.first() {
         _ if is_scan => {
             let entries: Value = entries.iter().map(entry).collect();
-            page(&json!({ "entries": entries, "cursor": cursor.map(|it| it.to_string()) }))
+            page(&json!({ "entries": entries, "cursor": cursor.map(|cursor| cursor.to_string()) }))
         }
         None => StatusCode::NO_CONTENT.into_response(),
         Some(read) => {
-            say("synod-context", &read.context);
+            set_header("synod-context", &read.context);
             // A browser must not execute stored content.
-            say("x-content-type-options", "nosniff");
+            set_header("x-content-type-options", "nosniff");
             match &read.values[..] {
                 [] => refuse(StatusCode::NOT_FOUND, "there is no such key"),
                 [value] => value.clone().into_response(),
@@ -132,10 +132,11 @@ async fn many(
     Extension(caller): Extension<Caller>,
     body: Bytes,
 ) -> Result<Vec<u8>, Refused> {
-    let calls =
-        synod_codec::decode::<Vec<Call>>(&body).ok().filter(|it| it.len() <= Call::MAX_AT_ONCE);
+    let calls = synod_codec::decode::<Vec<Call>>(&body)
+        .ok()
+        .filter(|calls| calls.len() <= Call::MAX_AT_ONCE);
     let calls = calls.ok_or_else(|| {
-        invalid(format!("this is no list of at most {} calls", Call::MAX_AT_ONCE))
+        invalid(format!("the body is not a list of at most {} calls", Call::MAX_AT_ONCE))
     })?;
     let begin = |call| permit(&caller, &call).map(|()| server.call(call));
     let begun: Vec<_> = calls.into_iter().map(begin).collect();

@@ -73,7 +73,8 @@ impl History {
 /// The nodes that can be read from, and have the rows that the ring expects of them.
 fn readable(view: &View) -> BTreeSet<NodeId> {
     let has_rows = |node: &&NodeView| {
-        node.holdings.is_some_and(|holdings| view.ring.life(node.node) == Some(holdings.life))
+        node.holdings
+            .is_some_and(|holdings| view.ring.incarnation(node.node) == Some(holdings.life))
     };
     view.nodes.iter().filter(has_rows).map(|node| node.node).collect()
 }

@@ -20,8 +20,8 @@ const COUNTERS: [(&str, &str); 3] = [
 
 const GAUGES: [(&str, &str); 5] = [
     ("synod_store_keys", "Keys of which this node has a copy"),
-    ("synod_store_tombstones", "Deletions that it still remembers"),
-    ("synod_store_hints", "Rows that it has yet to hand off"),
+    ("synod_store_tombstones", "Tombstones on this node"),
+    ("synod_store_hints", "Rows that this node has yet to hand off"),
     ("synod_store_round", "Rounds of repair that have ended"),
     ("synod_store_nodes_in_trouble", "Nodes that are down, or whose disk, clock or ring is wrong"),
 ];
@@ -47,13 +47,16 @@ impl Metrics {
 
     pub(crate) fn show(&self, View { node, ring, nodes }: &View) {
         let [keys, tombstones, hints, round, in_trouble] = &self.gauges;
-        if let Some(own) = nodes.iter().find(|it| it.node == *node).and_then(|it| it.holdings) {
+        if let Some(own) =
+            nodes.iter().find(|view| view.node == *node).and_then(|view| view.holdings)
+        {
             keys.set(own.keys as i64);
             tombstones.set(own.tombstones as i64);
             hints.set(own.hints as i64);
         }
         round.set(ring.round as i64);
-        in_trouble
-            .set(nodes.iter().filter(|it| it.trouble.is_some() && ring.epoch > 0).count() as i64);
+        in_trouble.set(
+            nodes.iter().filter(|view| view.trouble.is_some() && ring.epoch > 0).count() as i64,
+        );
     }
 }

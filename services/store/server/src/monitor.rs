@@ -2,7 +2,7 @@
 //! engine's view. The views feed the metrics, the health history and the operator's log.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use synod_runtime::Disk;
 use synod_store::{Request, View};
@@ -17,7 +17,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) async fn run(server: &Server, rings: &Rings) {
     let mut logged = BTreeSet::new();
     loop {
-        let wall_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+        let wall_us = synod_io::clock::now_us();
         let is_disk_low = rings.status().disk == Disk::Low || server.mail.lock().condition.is_full;
         server.notify(Request::Surroundings { wall_us, is_disk_low });
         if let Ok(view) = server.view().await {

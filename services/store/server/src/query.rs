@@ -17,7 +17,9 @@ pub(crate) fn call(method: &Method, uri: &Uri, body: Bytes) -> Result<Call, Stri
         (_, None) => Operation::Scan { prefix: Bytes::new(), cursor: 0 },
     };
     let (mut w, mut r, mut is_sloppy) = (None, None, false);
-    for parameter in uri.query().unwrap_or_default().split('&').filter(|it| !it.is_empty()) {
+    for parameter in
+        uri.query().unwrap_or_default().split('&').filter(|parameter| !parameter.is_empty())
+    {
         let (name, value) = parameter.split_once('=').unwrap_or((parameter, "true"));
         let value = decoded(&value.replace('+', " "));
         let text = String::from_utf8_lossy(&value);
@@ -30,11 +32,11 @@ pub(crate) fn call(method: &Method, uri: &Uri, body: Bytes) -> Result<Call, Stri
             ("context", Operation::Put { context, .. }) => *context = Some(text.into()),
             ("prefix", Operation::Scan { prefix, .. }) => *prefix = value,
             ("cursor", Operation::Scan { cursor, .. }) => {
-                *cursor = text.parse().or(Err("no page gave that cursor"))?;
+                *cursor = text.parse().or(Err("the cursor is invalid"))?;
             }
             _ => {
                 return Err(format!(
-                    "{name:?} means nothing here: there are w, r and sloppy, context for a write, prefix and cursor for a scan"
+                    "{name:?} is not a parameter: there are w, r and sloppy, context for a write, prefix and cursor for a scan"
                 ));
             }
         }
@@ -57,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_any_bytes_and_what_makes_no_sense_is_named() {
+    fn a_key_is_any_bytes_and_invalid_parameters_are_named() {
         let call = get("/keys/k/a/b+%20%ff?W=ALL&r=1").unwrap();
         assert_eq!(call.operation, Operation::Get(b"a/b+ \xff"[..].into()));
         assert_eq!(call.tuning, Tuning { w: Level::All, r: Level::ONE, is_sloppy: false });

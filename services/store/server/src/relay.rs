@@ -89,13 +89,13 @@ pub(crate) fn members(log: &Status, cluster: &ClusterState) -> Option<Members> {
     if log.role != Role::Leader || !log.members_settled || log.members.is_joint() {
         return None;
     }
-    let seated = |seat| {
+    let with_role = |seat| {
         log.members.iter().filter(move |member| member.seat == seat).map(|member| member.node)
     };
     // The survivor of `synod recover` may have been draining.
-    let is_alone = seated(Seat::Voter).count() == 1;
+    let is_alone = with_role(Seat::Voter).count() == 1;
     let (holders, mut others): (BTreeSet<_>, _) =
-        seated(Seat::Voter).partition(|node| is_alone || !cluster.draining.contains(node));
-    others.extend(seated(Seat::Learner));
+        with_role(Seat::Voter).partition(|node| is_alone || !cluster.draining.contains(node));
+    others.extend(with_role(Seat::Learner));
     Some(Members { holders, others })
 }

@@ -1,9 +1,10 @@
 //! Starts the store's engine, and routes requests and events to and from it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 
 use synod_engine::{GroupId, Sound, TaskId, Token};
+use synod_io::sync::lock;
 use synod_lifecycle::ClusterState;
 use synod_node::Hosted;
 use synod_runtime::solo::User;
@@ -130,7 +131,7 @@ impl Mail {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -1,13 +1,12 @@
 //! The thread that owns the replica. It runs one batch after the other, and maintains the tables.
 
-use std::hash::{BuildHasher, RandomState};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use synod_engine::TaskId;
 use synod_lifecycle::DiskUsage;
 use synod_runtime::EngineHandle;
-use synod_store::{Backlog, Batch, Config, Disk, Done, Fault, Life, Replica, Store};
+use synod_store::{Backlog, Batch, Config, Disk, DiskIncarnation, Done, Fault, Replica, Store};
 
 use crate::server::Mail;
 use crate::space::{Allowance, Volume};
@@ -72,8 +71,7 @@ impl Worker {
 
     fn run_batch(&mut self, batch: Batch) -> Result<Option<Done>, Fault> {
         if self.open_at.take_if(|at| *at <= Instant::now()).is_some() {
-            // The standard library seeds `RandomState` from the system's random source.
-            let fresh = Life(RandomState::new().hash_one(self.config.node));
+            let fresh = DiskIncarnation(synod_io::random::u64());
             let tables = Tables::open(&self.volume.store_dir())?;
             self.replica = Some(Replica::open(self.config, tables, fresh)?);
         }

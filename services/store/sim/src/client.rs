@@ -17,11 +17,11 @@ pub struct Client {
     pub keyspace: &'static str,
     /// The prefix of the client's keys.
     prefix: String,
-    /// Its usual tuning, with W + R > N.
+    /// The usual tuning, with W + R > N.
     pub strict: Tuning,
     /// The tuning of one call in three.
     pub other: Tuning,
-    /// Its last value.
+    /// The last value written.
     value: u64,
     /// Of each key that it has read, the context and the values.
     read: BTreeMap<u64, (String, Vec<u64>)>,
@@ -43,15 +43,15 @@ impl Client {
     }
 
     /// Chooses the next call for a key.
-    pub fn draw(&mut self, key: u64, dice: &mut Dice) -> Asked {
-        let tuning = if dice.below(3) == 0 { self.other } else { self.strict };
+    pub fn draw(&mut self, key: u64, rng: &mut Dice) -> Asked {
+        let tuning = if rng.below(3) == 0 { self.other } else { self.strict };
         let (context, replaces) = self.read.remove(&key).unzip();
         let (operation, act) =
-            if context.is_none() && (key.is_multiple_of(2) || dice.chance(500_000)) {
+            if context.is_none() && (key.is_multiple_of(2) || rng.chance(500_000)) {
                 (Operation::Get(self.name(key).into()), Act::Read)
             } else {
                 self.value += 1;
-                let number = dice.chance(700_000).then_some(self.value);
+                let number = rng.chance(700_000).then_some(self.value);
                 let value = number.map(|it| it.to_string().into());
                 (
                     Operation::Put { key: self.name(key).into(), value, context },

@@ -45,7 +45,8 @@ impl Cluster {
     pub(crate) fn new(
         plan: Plan,
         config: Config<Without>,
-        (nodes, holders): (u64, u64),
+        nodes: u64,
+        holders: u64,
         clients: Vec<Client>,
     ) -> Self {
         let [holders, others] =
@@ -152,7 +153,7 @@ impl Workload<Node, Machine> for Clients {
     fn finish(&mut self) -> Verdict {
         let regular = judge(&Vec::from_iter(self.history.values().cloned()))
             .map_err(|detail| Violation { invariant: "reads are regular", detail });
-        let deleted = deletions::judge(&self.history, &self.guarantees)
+        let deleted = deletions::check(&self.history, &self.guarantees)
             .map_err(|detail| Violation { invariant: "weak deletions take effect", detail });
         regular.and(deleted).map_or_else(Verdict::Violated, |()| Verdict::Sound)
     }

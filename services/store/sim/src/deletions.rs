@@ -10,7 +10,7 @@ use synod_store::Guarantee;
 
 /// Fails if a final read shows a value that was acknowledged before a weak deletion without a
 /// context began. Both maps are keyed by call; `guarantees` has the acknowledged calls.
-pub(crate) fn judge(
+pub(crate) fn check(
     history: &BTreeMap<u64, Recorded>,
     guarantees: &BTreeMap<u64, Guarantee>,
 ) -> Result<(), String> {
@@ -63,7 +63,7 @@ mod tests {
                 let input = Input { key: 0, act, overlaps: false };
                 (call, Operation::returned(0, at..=at + 1, input, Output(shown.into())))
             });
-            judge(&history.collect(), &[(0, Guarantee::Regular), (1, Guarantee::Eventual)].into())
+            check(&history.collect(), &[(0, Guarantee::Regular), (1, Guarantee::Eventual)].into())
         };
         assert!(verdict(20, &[7]).unwrap_err().contains("survived"));
         assert_eq!(verdict(20, &[]), Ok(()));

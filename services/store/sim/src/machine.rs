@@ -9,8 +9,8 @@ use std::time::Duration;
 use synod_engine::{Input, NodeId, TaskId, Token, Without};
 use synod_sim::{App, Caller, ClientId, Desk};
 use synod_store::{
-    Answer, Backlog, Batch, Call, Command, Config, Disk, Error, Event, Fault, Life, Members,
-    Replica, Request, Ring, Space, Store, Visitor,
+    Answer, Backlog, Batch, Call, Command, Config, Disk, DiskIncarnation, Error, Event, Fault,
+    Members, Replica, Request, Ring, Space, Store, Visitor,
 };
 
 /// The engine, with all rules or without some: one type for both is compiled once.
@@ -35,10 +35,10 @@ pub(crate) type Shared = Rc<RefCell<World>>;
 
 /// A disk. Clones are the same one.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Memory(Rc<RefCell<Platter>>);
+pub(crate) struct Memory(Rc<RefCell<DiskState>>);
 
 #[derive(Clone, Default, Debug)]
-struct Platter {
+struct DiskState {
     map: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The value that each change since the last sync has replaced.
     undo: Vec<(Vec<u8>, Option<Vec<u8>>)>,
@@ -47,7 +47,7 @@ struct Platter {
     room_bytes: Option<u64>,
 }
 
-impl Platter {
+impl DiskState {
     fn set(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) -> Option<Vec<u8>> {
         match value {
             Some(value) => self.map.insert(key, value),
@@ -78,12 +78,12 @@ impl Memory {
     }
 
     /// Loses some of the last changes that were not synced.
-    fn crash(&self, dice: &mut synod_sim::Dice) {
-        let mut platter = self.0.borrow_mut();
-        let undo = std::mem::take(&mut platter.undo);
-        let lost = dice.below(undo.len() as u64 + 1) as usize;
+    fn crash(&self, rng: &mut synod_sim::Dice) {
+        let mut state = self.0.borrow_mut();
+        let undo = std::mem::take(&mut state.undo);
+        let lost = rng.below(undo.len() as u64 + 1) as usize;
         for (key, old) in undo.into_iter().rev().take(lost) {
-            platter.set(key, old);
+            state.set(key, old);
         }
     }
 }
@@ -103,18 +103,18 @@ impl Disk for Memory {
     }
 
     fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), Fault> {
-        let mut platter = self.0.borrow_mut();
-        let old = platter.set(key.into(), value.map(Vec::from));
-        platter.undo.push((key.into(), old));
+        let mut state = self.0.borrow_mut();
+        let old = state.set(key.into(), value.map(Vec::from));
+        state.undo.push((key.into(), old));
         Ok(())
     }
 
     fn sync(&mut self) -> Result<(), Fault> {
-        let mut platter = self.0.borrow_mut();
-        if platter.fails {
+        let mut state = self.0.borrow_mut();
+        if state.fails {
             return Err(Fault::Full);
         }
-        platter.undo.clear();
+        state.undo.clear();
         Ok(())
     }
 
@@ -129,51 +129,52 @@ pub(crate) struct Machine {
     batch: Option<(TaskId, Batch)>,
 }
 
-type Here<'a> = Desk<'a, Node, Machine>;
+type Context<'a> = Desk<'a, Node, Machine>;
 
 /// The ids of the node's timers.
-const LOOK: u64 = 0;
+const REPORT: u64 = 0;
 const WORK: u64 = 1;
 
 impl Machine {
-    fn look_around(&self, desk: &mut Here<'_>) {
+    fn report_surroundings(&self, context: &mut Context<'_>) {
         let world = self.world.borrow();
-        let wall = desk.now() + world.clocks_ahead.get(&desk.node()).copied().unwrap_or_default();
-        let (wall_us, is_disk_low) = (wall.as_micros() as u64, desk.disk_is_full());
-        desk.request(Token(0), Request::Surroundings { wall_us, is_disk_low });
+        let wall =
+            context.now() + world.clocks_ahead.get(&context.node()).copied().unwrap_or_default();
+        let (wall_us, is_disk_low) = (wall.as_micros() as u64, context.disk_is_full());
+        context.request(Token(0), Request::Surroundings { wall_us, is_disk_low });
         // The ring arrives late, and any nodes may believe that they lead at the same time.
         let mut leading = None;
         if let Some(members) = &world.members {
-            match desk.dice().below(3) {
-                0 => desk.request(Token(0), Request::Ring(world.ring.clone())),
+            match context.dice().below(3) {
+                0 => context.request(Token(0), Request::Ring(world.ring.clone())),
                 1 => leading = Some(members.clone()),
                 _ => {}
             }
         }
-        desk.request(Token(0), Request::Leading(leading));
-        desk.alarm(Duration::from_millis(world.config.tick_ms), LOOK);
+        context.request(Token(0), Request::Leading(leading));
+        context.alarm(Duration::from_millis(world.config.tick_ms), REPORT);
     }
 
-    fn work(&mut self, desk: &mut Here<'_>) {
+    fn work(&mut self, context: &mut Context<'_>) {
         let (id, batch) = self.batch.take().expect("the alarm was set for a batch");
-        let (mut world, node) = (self.world.borrow_mut(), desk.node());
+        let (mut world, node) = (self.world.borrow_mut(), context.node());
         let disk = world.disks.entry(node).or_default().clone();
-        disk.0.borrow_mut().fails = desk.dice().chance(world.failing_ppm);
+        disk.0.borrow_mut().fails = context.dice().chance(world.failing_ppm);
         let room_bytes = disk.0.borrow().room_bytes;
         let replica = self.replica.get_or_insert_with(|| {
-            disk.crash(desk.dice());
-            let fresh = Life((desk.now().as_nanos() as u64) << 8 | node.0);
+            disk.crash(context.dice());
+            let fresh = DiskIncarnation((context.now().as_nanos() as u64) << 8 | node.0);
             Replica::open(Config { node, ..world.config }, disk, fresh)
                 .expect("the disk is its own")
         });
         replica.set_space(room_bytes.map_or(Space::UNLIMITED, |room| Space::new(room, true)));
         let output = replica.run(batch).ok();
         if output.is_none() {
-            desk.reached("a batch was torn");
+            context.reached("a batch was torn");
             self.replica = None;
         }
-        let sync = desk.dice().duration(Duration::ZERO, world.sync);
-        desk.submit_after(sync, Input::TaskDone { id, output });
+        let sync = context.dice().duration(Duration::ZERO, world.sync);
+        context.submit_after(sync, Input::TaskDone { id, output });
     }
 }
 
@@ -182,39 +183,40 @@ impl App<Node> for Machine {
     type Call = Call;
     type Answer = Result<Answer, Error>;
 
-    fn start(world: &Shared, desk: &mut Here<'_>) -> Self {
-        desk.alarm(Duration::ZERO, LOOK);
+    fn start(world: &Shared, context: &mut Context<'_>) -> Self {
+        context.alarm(Duration::ZERO, REPORT);
         Self { world: world.clone(), replica: None, batch: None }
     }
 
-    fn event(&mut self, desk: &mut Here<'_>, event: Event) {
+    fn event(&mut self, context: &mut Context<'_>, event: Event) {
         match event {
             Event::Answered(Token(token), answer) => {
-                desk.answer(Caller { client: ClientId(token as u32), call: token >> 32 }, answer);
+                context
+                    .answer(Caller { client: ClientId(token as u32), call: token >> 32 }, answer);
             }
             Event::Propose(_) if self.world.borrow().members.is_none() => {}
             Event::Propose(ring) => {
                 let log = &mut self.world.borrow_mut().ring;
                 let has_moved = log.is_moving() && !ring.is_moving();
                 if log.obey(Command::Follow(ring)).is_ok() && has_moved {
-                    desk.reached("data moved");
+                    context.reached("data moved");
                 }
             }
             Event::Status(..) => {}
         }
     }
 
-    fn task(&mut self, desk: &mut Here<'_>, id: TaskId, batch: Batch) {
+    fn task(&mut self, context: &mut Context<'_>, id: TaskId, batch: Batch) {
         assert!(self.batch.replace((id, batch)).is_none(), "one batch at a time");
-        let wait = desk.dice().duration(Duration::from_micros(1), self.world.borrow().sync);
-        desk.alarm(wait, WORK);
+        let wait = context.dice().duration(Duration::from_micros(1), self.world.borrow().sync);
+        context.alarm(wait, WORK);
     }
 
-    fn call(&mut self, desk: &mut Here<'_>, caller: Caller, call: Call) {
-        desk.request(Token(caller.call << 32 | u64::from(caller.client.0)), Request::Call(call));
+    fn call(&mut self, context: &mut Context<'_>, caller: Caller, call: Call) {
+        context.request(Token(caller.call << 32 | u64::from(caller.client.0)), Request::Call(call));
     }
 
-    fn alarm(&mut self, desk: &mut Here<'_>, tag: u64) {
-        if tag == LOOK { self.look_around(desk) } else { self.work(desk) }
+    fn alarm(&mut self, context: &mut Context<'_>, tag: u64) {
+        if tag == REPORT { self.report_surroundings(context) } else { self.work(context) }
     }
 }

@@ -57,7 +57,7 @@ pub struct Staleness {
 pub fn measure([n, w, r]: [u8; 3], pairs: u32, seed: u64) -> Staleness {
     let config = Config { partition_bits: 4, ..Config::new(NodeId(0), Without::default()) };
     let plan = Plan { seed, mix: MIX, ..Plan::default() };
-    let mut cluster = Cluster::new(plan, config, (NODES, NODES), Vec::new());
+    let mut cluster = Cluster::new(plan, config, NODES, NODES, Vec::new());
     cluster.sim.run_for(Duration::from_secs(10));
     let keyspace = Keyspace { name: "k".into(), n, conflicts: Conflicts::Siblings };
     cluster.world.borrow_mut().ring.obey(Command::Create(keyspace)).expect("the store has begun");

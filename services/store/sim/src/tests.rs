@@ -63,7 +63,7 @@ fn only_quorums_that_do_not_overlap_read_stale_values_and_not_for_long() {
     assert_eq!(staleness::measure([3, 2, 2], 300, 1).stale, [0; 4]);
 }
 
-type Story = Cluster;
+type Scenario = Cluster;
 
 fn config() -> Config<Without> {
     Config {
@@ -74,11 +74,11 @@ fn config() -> Config<Without> {
     }
 }
 
-fn story(nodes: u64, config: Config<Without>, seed: u64) -> Story {
+fn scenario(nodes: u64, config: Config<Without>, seed: u64) -> Scenario {
     let plan = Plan { seed, mix: Mix::CALM, ..Plan::default() };
-    let mut story = Cluster::new(plan, config, (nodes, nodes), Vec::new());
-    story.settle();
-    story
+    let mut scenario = Cluster::new(plan, config, nodes, nodes, Vec::new());
+    scenario.settle();
+    scenario
 }
 
 fn call(operation: Operation, copies: u8) -> Call {
@@ -97,7 +97,7 @@ fn get(copies: u8) -> Call {
     call(Operation::Get("k".into()), copies)
 }
 
-impl Story {
+impl Scenario {
     fn wait(&mut self, seconds: u64) {
         self.sim.run_for(Duration::from_secs(seconds));
         assert_eq!(*self.sim.verdict(), Verdict::Sound);
@@ -123,109 +123,112 @@ impl Story {
 
 #[test]
 fn with_two_of_three_dead_one_copy_is_written_and_handed_off_and_two_are_refused() {
-    let mut story = story(3, Config { repair_ms: 1 << 30, round_ms: 1 << 30, ..config() }, 1);
-    story.world.borrow_mut().members = None;
-    story.sim.isolate(&[NodeId(1)]);
-    story.wait(2);
-    let why = story.refusal(1, put("other", Some("two"), 2));
+    let mut scenario = scenario(3, Config { repair_ms: 1 << 30, round_ms: 1 << 30, ..config() }, 1);
+    scenario.world.borrow_mut().members = None;
+    scenario.sim.isolate(&[NodeId(1)]);
+    scenario.wait(2);
+    let why = scenario.refusal(1, put("other", Some("two"), 2));
     assert_eq!(
         why,
         "W = 2, but only 1 of the copies can be reached; node 2 is down; node 3 is down"
     );
-    assert_eq!(story.call(1, put("k", Some("one"), 1)).unwrap().guarantee, Guarantee::Eventual);
-    story.wait(1);
-    assert_eq!(story.holdings(1).hints, 1);
-    story.sim.heal();
-    story.wait(3);
+    assert_eq!(scenario.call(1, put("k", Some("one"), 1)).unwrap().guarantee, Guarantee::Eventual);
+    scenario.wait(1);
+    assert_eq!(scenario.holdings(1).hints, 1);
+    scenario.sim.heal();
+    scenario.wait(3);
     assert_eq!(
-        [1, 2, 3].map(|node| (story.holdings(node).keys, story.holdings(node).hints)),
+        [1, 2, 3].map(|node| (scenario.holdings(node).keys, scenario.holdings(node).hints)),
         [(1, 0); 3]
     );
 }
 
 #[test]
 fn a_read_repairs_the_owner_that_is_behind() {
-    let mut story =
-        story(3, Config { repair_ms: 1 << 30, round_ms: 1 << 30, max_hints: 0, ..config() }, 1);
-    story.sim.fill_disk(NodeId(3), Duration::from_secs(3));
-    story.wait(1);
+    let mut scenario =
+        scenario(3, Config { repair_ms: 1 << 30, round_ms: 1 << 30, max_hints: 0, ..config() }, 1);
+    scenario.sim.fill_disk(NodeId(3), Duration::from_secs(3));
+    scenario.wait(1);
     assert!(
-        story.refusal(1, put("k", Some("v"), 3)).ends_with("node 3 has a disk that is nearly full")
+        scenario
+            .refusal(1, put("k", Some("v"), 3))
+            .ends_with("node 3 has a disk that is nearly full")
     );
-    story.call(3, put("k", Some("v"), 2)).unwrap();
-    story.wait(10);
-    assert_eq!(story.holdings(3).keys, 0);
-    story.call(1, get(1)).unwrap();
-    story.wait(1);
-    assert_eq!(story.holdings(3).keys, 1);
+    scenario.call(3, put("k", Some("v"), 2)).unwrap();
+    scenario.wait(10);
+    assert_eq!(scenario.holdings(3).keys, 0);
+    scenario.call(1, get(1)).unwrap();
+    scenario.wait(1);
+    assert_eq!(scenario.holdings(3).keys, 1);
 }
 
 #[test]
 fn a_deletion_waits_for_a_dead_node_and_is_not_undone_by_one_that_was_removed_and_returns() {
-    let mut story = story(3, config(), 1);
-    story.call(1, put("k", Some("old"), 3)).unwrap();
-    story.kill(3);
-    story.call(1, put("k", None, 2)).unwrap();
-    story.wait(600);
-    assert_eq!(story.holdings(1).tombstones, 1);
-    story.world.borrow_mut().members.as_mut().unwrap().holders.remove(&NodeId(3));
-    story.wait(60);
-    assert_eq!(story.holdings(1).tombstones, 0);
-    story.toggle(NodeId(3));
-    story.settle();
-    assert!(story.call(3, get(3)).unwrap().entries[0].values.is_empty());
+    let mut scenario = scenario(3, config(), 1);
+    scenario.call(1, put("k", Some("old"), 3)).unwrap();
+    scenario.kill(3);
+    scenario.call(1, put("k", None, 2)).unwrap();
+    scenario.wait(600);
+    assert_eq!(scenario.holdings(1).tombstones, 1);
+    scenario.world.borrow_mut().members.as_mut().unwrap().holders.remove(&NodeId(3));
+    scenario.wait(60);
+    assert_eq!(scenario.holdings(1).tombstones, 0);
+    scenario.toggle(NodeId(3));
+    scenario.settle();
+    assert!(scenario.call(3, get(3)).unwrap().entries[0].values.is_empty());
 }
 
 #[test]
 fn a_scan_shows_each_key_once_though_a_node_is_dead() {
-    let mut story = story(5, config(), 1);
+    let mut scenario = scenario(5, config(), 1);
     for number in 0..200 {
-        story.call(1, put(&number.to_string(), Some("v"), 2)).unwrap();
+        scenario.call(1, put(&number.to_string(), Some("v"), 2)).unwrap();
     }
-    story.call(1, put("17", None, 2)).unwrap();
-    story.kill(2);
+    scenario.call(1, put("17", None, 2)).unwrap();
+    scenario.kill(2);
     let (mut keys, mut next) = (BTreeSet::new(), Some(0));
     while let Some(cursor) = next {
-        let page = story.call(4, call(Operation::Scan { prefix: "1".into(), cursor }, 2)).unwrap();
+        let page =
+            scenario.call(4, call(Operation::Scan { prefix: "1".into(), cursor }, 2)).unwrap();
         assert!(page.entries.into_iter().all(|entry| keys.insert(entry.key)));
         next = page.cursor;
     }
     assert_eq!(keys.len(), 1 + 9 + 100);
-    let why = story.refusal(4, call(Operation::Scan { prefix: "".into(), cursor: 0 }, 3));
+    let why = scenario.refusal(4, call(Operation::Scan { prefix: "".into(), cursor: 0 }, 3));
     assert!(why.ends_with("node 2 is down"), "{why}");
 }
 
 #[test]
 fn siblings_are_bounded_and_one_write_replaces_them_all() {
-    let mut story = story(3, config(), 1);
-    let context = Some(story.call(1, get(2)).unwrap().entries.remove(0).context);
+    let mut scenario = scenario(3, config(), 1);
+    let context = Some(scenario.call(1, get(2)).unwrap().entries.remove(0).context);
     let sibling = call(Operation::Put { key: "k".into(), value: Some("v".into()), context }, 3);
-    (0..MAX_SIBLINGS).for_each(|_| drop(story.call(1, sibling.clone()).unwrap()));
-    assert!(story.refusal(2, sibling).contains("more than 32 siblings"));
-    assert_eq!(story.call(3, get(2)).unwrap().entries[0].values.len(), MAX_SIBLINGS);
-    story.call(2, put("k", Some("one"), 2)).unwrap();
-    assert_eq!(story.call(3, get(2)).unwrap().entries[0].values, ["one"]);
+    (0..MAX_SIBLINGS).for_each(|_| drop(scenario.call(1, sibling.clone()).unwrap()));
+    assert!(scenario.refusal(2, sibling).contains("more than 32 siblings"));
+    assert_eq!(scenario.call(3, get(2)).unwrap().entries[0].values.len(), MAX_SIBLINGS);
+    scenario.call(2, put("k", Some("one"), 2)).unwrap();
+    assert_eq!(scenario.call(3, get(2)).unwrap().entries[0].values, ["one"]);
 }
 
 #[test]
 fn a_node_whose_clock_is_ahead_or_behind_refuses_only_what_clocks_decide() {
     for ahead in [&[3][..], &[1, 2]] {
-        let mut story = story(3, config(), 1);
+        let mut scenario = scenario(3, config(), 1);
         let keyspace = Keyspace { name: "lww".into(), n: 3, conflicts: Conflicts::LastWriterWins };
-        story.world.borrow_mut().ring.obey(Command::Create(keyspace)).unwrap();
-        story
+        scenario.world.borrow_mut().ring.obey(Command::Create(keyspace)).unwrap();
+        scenario
             .world
             .borrow_mut()
             .clocks_ahead
             .extend(ahead.iter().map(|id| (NodeId(*id), Duration::from_secs(60))));
-        story.wait(5);
+        scenario.wait(5);
         let lww = |call| Call { keyspace: "lww".into(), ..call };
-        let why = story.refusal(3, lww(put("k", Some("wrong"), 2)));
+        let why = scenario.refusal(3, lww(put("k", Some("wrong"), 2)));
         assert!(why.contains("node 3 has a clock that is about 60 s off most others"), "{why}");
-        story.call(3, put("k", Some("siblings need no clock"), 2)).unwrap();
-        story.call(1, lww(put("k", Some("first"), 2))).unwrap();
-        story.call(2, lww(put("k", Some("last"), 2))).unwrap();
-        let read = story.call(3, lww(get(2))).unwrap();
+        scenario.call(3, put("k", Some("siblings need no clock"), 2)).unwrap();
+        scenario.call(1, lww(put("k", Some("first"), 2))).unwrap();
+        scenario.call(2, lww(put("k", Some("last"), 2))).unwrap();
+        let read = scenario.call(3, lww(get(2))).unwrap();
         assert_eq!(
             (&read.entries[0].values[..], read.guarantee),
             (&["last".into()][..], Guarantee::LastWriterWins)
@@ -235,67 +238,67 @@ fn a_node_whose_clock_is_ahead_or_behind_refuses_only_what_clocks_decide() {
 
 #[test]
 fn a_node_with_the_rows_of_another_store_is_named_and_changes_nothing() {
-    let (mut other, mut story) = (story(3, config(), 2), story(3, config(), 1));
+    let (mut other, mut scenario) = (scenario(3, config(), 2), scenario(3, config(), 1));
     other.call(1, put("k", Some("theirs"), 3)).unwrap();
     other.wait(30);
-    story.call(1, put("k", Some("ours"), 3)).unwrap();
-    story.kill(3);
+    scenario.call(1, put("k", Some("ours"), 3)).unwrap();
+    scenario.kill(3);
     let foreign = other.world.borrow().disks[&NodeId(3)].clone();
-    story.world.borrow_mut().disks.insert(NodeId(3), foreign);
-    story.sim.restart(NodeId(3));
-    story.wait(10);
+    scenario.world.borrow_mut().disks.insert(NodeId(3), foreign);
+    scenario.sim.restart(NodeId(3));
+    scenario.wait(10);
     for (node, copies) in [(3, 1), (1, 3)] {
-        let why = story.refusal(node, get(copies));
+        let why = scenario.refusal(node, get(copies));
         assert!(why.contains("node 3 has another idea of the ring"), "{why}");
     }
     assert_eq!(other.call(3, get(3)).unwrap().entries[0].values, ["theirs"]);
-    story.wipe(NodeId(3));
-    story.settle();
-    assert_eq!(story.call(3, get(3)).unwrap().entries[0].values, ["ours"]);
+    scenario.wipe(NodeId(3));
+    scenario.settle();
+    assert_eq!(scenario.call(3, get(3)).unwrap().entries[0].values, ["ours"]);
 }
 
 #[test]
 fn an_old_copy_of_a_disk_brings_no_deleted_key_back() {
-    let mut story = story(3, config(), 1);
-    story.call(1, put("k", Some("old"), 3)).unwrap();
-    let backup = story.world.borrow().disks[&NodeId(3)].backup();
-    story.call(1, put("k", None, 3)).unwrap();
-    story.wait(60);
-    story.kill(3);
-    story.world.borrow_mut().disks.insert(NodeId(3), backup);
-    story.sim.restart(NodeId(3));
-    story.wait(30);
-    assert!(story.call(3, get(2)).unwrap().entries[0].values.is_empty());
-    assert!(story.refusal(1, get(3)).contains("node 3 has a disk that"));
+    let mut scenario = scenario(3, config(), 1);
+    scenario.call(1, put("k", Some("old"), 3)).unwrap();
+    let backup = scenario.world.borrow().disks[&NodeId(3)].backup();
+    scenario.call(1, put("k", None, 3)).unwrap();
+    scenario.wait(60);
+    scenario.kill(3);
+    scenario.world.borrow_mut().disks.insert(NodeId(3), backup);
+    scenario.sim.restart(NodeId(3));
+    scenario.wait(30);
+    assert!(scenario.call(3, get(2)).unwrap().entries[0].values.is_empty());
+    assert!(scenario.refusal(1, get(3)).contains("node 3 has a disk that"));
 }
 
 #[test]
 fn a_node_whose_disk_is_full_can_leave() {
-    let mut story = story(3, config(), 1);
-    story.sim.fill_disk(NodeId(3), Duration::from_secs(600));
-    story.wait(1);
-    story.call(1, put("k", Some("v"), 2)).unwrap();
-    story.wait(1);
-    story.toggle(NodeId(3));
-    story.wait(30);
-    assert_eq!(story.world.borrow().ring.life(NodeId(3)), None);
+    let mut scenario = scenario(3, config(), 1);
+    scenario.sim.fill_disk(NodeId(3), Duration::from_secs(600));
+    scenario.wait(1);
+    scenario.call(1, put("k", Some("v"), 2)).unwrap();
+    scenario.wait(1);
+    scenario.toggle(NodeId(3));
+    scenario.wait(30);
+    assert_eq!(scenario.world.borrow().ring.incarnation(NodeId(3)), None);
 }
 
 #[test]
 fn a_stand_in_takes_any_number_of_writes_and_keeps_them_over_a_restart() {
-    let mut story = story(5, config(), 1);
-    let [owners, _] = synod_store::Layout::of(story.world.borrow().ring.clone())
+    let mut scenario = scenario(5, config(), 1);
+    let [owners, _] = synod_store::Layout::of(scenario.world.borrow().ring.clone())
         .locate("default", "k".into())
         .unwrap();
-    owners.iter().for_each(|owner| story.kill(owner.0));
+    owners.iter().for_each(|owner| scenario.kill(owner.0));
     let stand_in = (1..=5).find(|id| !owners.contains(&NodeId(*id))).unwrap();
     let mut sloppy = put("k", Some("v"), 1);
     sloppy.tuning.is_sloppy = true;
     for _ in 0..2_000 {
-        assert_eq!(story.call(stand_in, sloppy.clone()).unwrap().guarantee, Guarantee::Sloppy);
+        assert_eq!(scenario.call(stand_in, sloppy.clone()).unwrap().guarantee, Guarantee::Sloppy);
     }
-    story.kill(stand_in);
-    story.settle();
-    let read = story.call(1, get(2)).unwrap().entries.remove(0);
+    scenario.kill(stand_in);
+    scenario.settle();
+    let read = scenario.call(1, get(2)).unwrap().entries.remove(0);
     assert!(read.values == ["v"] && read.context.len() < 40, "{read:?}");
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use synod_check::Operation;
 use synod_engine::{Engine, NodeId, Random, Without};
 use synod_sim::{Mix, Plan, Run, Transport};
-use synod_store::{Command, Config, Conflicts, Keyspace, Layout, Level, Life, Tuning};
+use synod_store::{Command, Config, Conflicts, DiskIncarnation, Keyspace, Layout, Level, Tuning};
 
 use crate::cluster::{Cluster, Nodes, PATIENCE};
 use crate::{Client, shown};
@@ -50,7 +50,7 @@ pub fn run(plan: Plan, rules: Without) -> Run {
     let (nodes, loses_disks) = (random.between(3, 6), random.chance(500_000));
     let least = if loses_disks { 3 } else { 1 };
     let clients = clients(&mut random, loses_disks);
-    let mut cluster = Cluster::new(plan, config, (nodes, random.between(3, nodes)), clients);
+    let mut cluster = Cluster::new(plan, config, nodes, random.between(3, nodes), clients);
     cluster.world.borrow_mut().sync = Duration::from_micros(100 << random.below(8));
     cluster.world.borrow_mut().failing_ppm = [0, 5_000][random.below(2) as usize];
     let (churn_ppm, mut wiped) = ([0, 100_000, 400_000][random.below(3) as usize], None);
@@ -72,7 +72,7 @@ pub fn run(plan: Plan, rules: Without) -> Run {
         if view
             .iter()
             .flat_map(|view| &view.nodes)
-            .any(|it| it.holdings.is_some_and(|it| it.hints > 0))
+            .any(|node| node.holdings.is_some_and(|holdings| holdings.hints > 0))
         {
             cluster.sim.reached("a hint waited");
         }
@@ -100,11 +100,11 @@ fn clients(random: &mut Random, loses_disks: bool) -> Vec<Client> {
 
 /// Destroys a node's disk, provided that the copies of the last `wiped` incarnation have been
 /// rebuilt.
-fn wipe(cluster: &mut Cluster, node: NodeId, wiped: &mut Option<Life>) {
+fn wipe(cluster: &mut Cluster, node: NodeId, wiped: &mut Option<DiskIncarnation>) {
     let ring = cluster.world.borrow().ring.clone();
-    let is_mended = !ring.nodes.values().chain(ring.next.values()).any(|it| Some(*it) == *wiped);
-    if is_mended && let Some(life) = ring.life(node) {
-        *wiped = Some(life);
+    let is_restored = !ring.nodes.values().chain(ring.next.values()).any(|it| Some(*it) == *wiped);
+    if is_restored && let Some(incarnation) = ring.incarnation(node) {
+        *wiped = Some(incarnation);
         cluster.wipe(node);
         cluster.sim.reached("a disk was lost");
     }
@@ -136,8 +136,8 @@ fn conclude(cluster: &mut Cluster) {
         let time = asked.as_nanos() as u64..=cluster.sim.now().as_nanos() as u64;
         let history = &mut cluster.sim.workload_mut().history;
         let mut reads =
-            history.values().filter(|it| it.input.key == key).flat_map(|it| &it.returned);
-        let was_there = reads.any(|it| !it.output.0.is_empty());
+            history.values().filter(|read| read.input.key == key).flat_map(|read| &read.returned);
+        let was_there = reads.any(|read| !read.output.0.is_empty());
         history.insert(u64::MAX - key, Operation::returned(0, time, input, shown(&answer)));
         if was_there && !answer.entries[0].context.contains('.') {
             cluster.sim.reached("a deletion was forgotten");

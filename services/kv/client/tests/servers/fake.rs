@@ -17,8 +17,8 @@ use synod_kv::Store;
 use synod_kv::limits::MAX_COMMAND_BYTES;
 use synod_kv::message::{Command, Event, Response};
 use synod_kv::wire::{
-    Ask, Ended, FromClient, Goodbye, Hello, Leader, Limits, NodeReport, Outcome, PROTOCOL, Reply,
-    Request, Said, TELLS_MEMBERS, Watch, Welcome, write_members, write_said,
+    Ask, Ended, FromClient, Goodbye, Hello, Leader, Limits, MEMBERS_PROTOCOL, NodeReport, Outcome,
+    PROTOCOL, Reply, Request, Watch, WatchMessage, Welcome, write_members, write_watch_message,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -92,7 +92,7 @@ struct Script {
     lease_ms: Option<u64>,
     no_session: Option<Refusal>,
     /// Number of watch events after which a connection breaks.
-    tells: Option<usize>,
+    max_events: Option<usize>,
     /// The newest version that it speaks.
     speaks: u16,
     /// The advertised member addresses.
@@ -117,7 +117,7 @@ struct Watched {
 pub(crate) const CLUSTER: ClusterId = ClusterId(77);
 
 impl Fake {
-    /// A server that answers everything until told otherwise.
+    /// A server that answers everything by default.
     pub(crate) async fn start(world: &World) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -126,7 +126,7 @@ impl Fake {
             then: Act::Answer,
             lease_ms: None,
             no_session: None,
-            tells: None,
+            max_events: None,
             speaks: PROTOCOL,
             members: Vec::new(),
             leader: None,
@@ -159,7 +159,7 @@ impl Fake {
     }
 
     /// Sets the lease reported to clients, whatever they request.
-    pub(crate) fn tells_lease_ms(&self, lease_ms: u64) {
+    pub(crate) fn grant_lease_ms(&self, lease_ms: u64) {
         self.script.lock().unwrap().lease_ms = Some(lease_ms);
     }
 
@@ -169,8 +169,8 @@ impl Fake {
     }
 
     /// Breaks each connection after this many watch events.
-    pub(crate) fn tells_at_most(&self, events: usize) {
-        self.script.lock().unwrap().tells = Some(events);
+    pub(crate) fn send_at_most(&self, events: usize) {
+        self.script.lock().unwrap().max_events = Some(events);
     }
 
     /// Speaks no newer version than this.
@@ -223,7 +223,7 @@ impl Fake {
         let mut input = BytesMut::new();
         let mut output = Vec::new();
         let mut watched = Vec::new();
-        let mut told = 0;
+        let mut sent_events = 0;
         loop {
             while let Ok(Some(message)) = FromClient::read(&mut input, MAX_COMMAND_BYTES) {
                 let goes_on = match message {
@@ -231,7 +231,7 @@ impl Fake {
                     FromClient::Request(Request { id, ask: Ask::Watch(watch) }) => {
                         let seen = self.world.0.lock().unwrap().0.revision().max(watch.seen);
                         let next = watch.from.unwrap_or(seen + 1);
-                        write_said(id, &Said::Begun { from: next }, &mut output);
+                        write_watch_message(id, &WatchMessage::Begun { from: next }, &mut output);
                         watched.push(Watched { id, watch, next });
                         true
                     }
@@ -254,12 +254,12 @@ impl Fake {
                     return;
                 }
             }
-            told += self.tell(&mut watched, &mut output);
+            sent_events += self.send_events(&mut watched, &mut output);
             if stream.write_all(&output).await.is_err() {
                 return;
             }
             output.clear();
-            if self.script.lock().unwrap().tells.is_some_and(|most| told >= most) {
+            if self.script.lock().unwrap().max_events.is_some_and(|most| sent_events >= most) {
                 return;
             }
             let pause = if watched.is_empty() { 3_600_000 } else { 2 };
@@ -271,26 +271,26 @@ impl Fake {
     }
 
     /// Sends each watch some of its pending events. Returns their number.
-    fn tell(&self, watched: &mut [Watched], output: &mut Vec<u8>) -> usize {
+    fn send_events(&self, watched: &mut [Watched], output: &mut Vec<u8>) -> usize {
         const MOST: usize = 3;
-        let mut told = 0;
+        let mut sent_events = 0;
         for watched in watched {
             let (store, _) = &*self.world.0.lock().unwrap();
             if watched.next <= store.compacted() {
                 let ended = Ended::Compacted { compacted: store.compacted() };
-                write_said(watched.id, &Said::Ended(ended), output);
+                write_watch_message(watched.id, &WatchMessage::Ended(ended), output);
                 watched.next = u64::MAX;
             }
             let events = store.events_after(watched.next - 1).take(MOST);
             let events: Vec<_> = events.cloned().collect();
             let Some(through) = events.last().map(Event::revision) else { continue };
-            told += events.len();
+            sent_events += events.len();
             watched.next = through + 1;
             let wanted = |event: &Event| watched.watch.keys.contains(event.key());
             let events: Vec<_> = events.into_iter().filter(wanted).collect();
-            write_said(watched.id, &Said::Events { through, events }, output);
+            write_watch_message(watched.id, &WatchMessage::Events { through, events }, output);
         }
-        told
+        sent_events
     }
 
     fn on_hello(&self, hello: Hello, output: &mut Vec<u8>) -> bool {
@@ -316,7 +316,7 @@ impl Fake {
         let is_led = script.is_led && !(script.acts.is_empty() && script.then == NO_LEADER);
         let leader = is_led.then(|| script.leader.clone().unwrap_or_else(me));
         Welcome { protocol, cluster, node, leader, limits }.write(output);
-        if protocol >= TELLS_MEMBERS {
+        if protocol >= MEMBERS_PROTOCOL {
             write_members(&script.members, output);
         }
         true
@@ -373,9 +373,11 @@ impl Fake {
         match ask {
             Ask::Write(command) => {
                 let mut response = self.world.apply(command);
-                let told = self.script.lock().unwrap().lease_ms;
-                if let (Response::Opened { lease_ms, .. }, Some(told)) = (&mut response, told) {
-                    *lease_ms = told;
+                let granted_ms = self.script.lock().unwrap().lease_ms;
+                if let (Response::Opened { lease_ms, .. }, Some(granted_ms)) =
+                    (&mut response, granted_ms)
+                {
+                    *lease_ms = granted_ms;
                 }
                 Outcome::Written(response)
             }

@@ -146,15 +146,18 @@ async fn a_leader_that_has_no_room_is_named_with_the_reason() {
     let servers = [follower.address.clone()];
     let options = Options { timeout_ms: 800, ..Options::default() };
     let clerk = Clerk::connect(servers.clone(), options.clone()).await.unwrap();
-    let told = [
+    let messages = [
         clerk.put("k", "v").await.unwrap_err().to_string(),
         clerk.get("k").await.unwrap_err().to_string(),
         leader_of(servers, &options).await.unwrap_err().to_string(),
     ];
     // A search cut short by the deadline has not yet learned the leader again.
     let named = format!("{}: the server has 7 connections", leader.address);
-    assert!(told.iter().all(|it| it.replace(", which leads", "").contains(&named)), "{told:?}");
-    assert!(told.iter().any(|it| it.contains(", which leads")), "{told:?}");
+    assert!(
+        messages.iter().all(|message| message.replace(", which leads", "").contains(&named)),
+        "{messages:?}"
+    );
+    assert!(messages.iter().any(|message| message.contains(", which leads")), "{messages:?}");
 }
 
 #[tokio::test]
@@ -179,7 +182,7 @@ async fn a_survey_finds_all_members_through_one_and_waits_for_none_that_is_gone(
 }
 
 #[tokio::test]
-async fn a_watch_that_nobody_takes_says_why() {
+async fn a_watch_that_no_server_accepts_reports_the_reason() {
     let server = Fake::start(&World::default()).await;
     let clerk = clerk(&[&server]).await.with_timeout(Duration::from_millis(800));
     clerk.put("k", "v").await.unwrap();

@@ -44,7 +44,7 @@ async fn a_thousand_calls_at_once_are_each_done_once_whatever_is_lost() {
 }
 
 #[tokio::test]
-async fn a_clerk_goes_on_at_members_of_whom_it_was_told() {
+async fn a_clerk_fails_over_to_members_that_it_learned() {
     let world = World::default();
     let (given, member) = (Fake::start(&world).await, Fake::start(&world).await);
     given.names(&[&given, &member]);
@@ -121,7 +121,7 @@ async fn extreme_options_do_no_harm() {
 #[tokio::test]
 async fn an_idle_session_is_kept_alive() {
     let server = Fake::start(&World::default()).await;
-    server.tells_lease_ms(60);
+    server.grant_lease_ms(60);
     let clerk = clerk(&[&server]).await;
     clerk.put("k", "v").await.unwrap();
     let keeps = || {

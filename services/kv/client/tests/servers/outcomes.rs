@@ -181,7 +181,7 @@ async fn a_write_ends_soon_where_no_session_can_be_opened() {
 }
 
 #[tokio::test]
-async fn one_server_without_a_leader_is_more_to_tell_than_others_that_are_gone() {
+async fn a_missing_leader_is_reported_before_unreachable_servers() {
     let (gone, lonely) = ("127.0.0.1:1".to_owned(), Fake::start(&World::default()).await);
     lonely.will([], NO_LEADER);
     let options = Options { timeout_ms: 60_000, open_timeout_ms: 60_000, ..Options::default() };
@@ -226,7 +226,7 @@ async fn a_session_that_expired_after_an_unanswered_copy_leaves_the_write_unknow
 }
 
 #[tokio::test]
-async fn what_the_store_rejects_is_not_done_even_when_a_copy_was_lost() {
+async fn a_rejected_write_is_not_done_even_when_a_copy_was_lost() {
     let world = World::default();
     let server = Fake::start(&world).await;
     server.will([Act::LoseAnswer], Act::Answer);

@@ -26,7 +26,7 @@ async fn revisions(watcher: &mut Watcher, count: usize) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn a_watch_is_told_what_happens_from_its_revision_on() {
+async fn a_watch_receives_events_from_its_revision_on() {
     let world = World::default();
     let clerk = clerk(&[&Fake::start(&world).await]).await;
     put(&clerk, 3).await;
@@ -45,7 +45,7 @@ async fn a_watch_survives_its_servers_without_a_gap_or_a_repeat() {
     let world = World::default();
     let servers = [Fake::start(&world).await, Fake::start(&world).await];
     for server in &servers {
-        server.tells_at_most(4);
+        server.send_at_most(4);
     }
     let clerk = clerk(&[&servers[0], &servers[1]]).await;
     let mut watcher = watch(&clerk, 1).await;
@@ -54,7 +54,7 @@ async fn a_watch_survives_its_servers_without_a_gap_or_a_repeat() {
 }
 
 #[tokio::test]
-async fn a_watch_that_is_told_nothing_goes_on_elsewhere_when_its_server_falls_silent() {
+async fn an_idle_watch_fails_over_when_its_server_falls_silent() {
     let world = World::default();
     let clerk = clerk(&[&Fake::start(&world).await, &Fake::start(&world).await]).await;
     let mut watcher = watch(&clerk, 1).await;
@@ -65,7 +65,7 @@ async fn a_watch_that_is_told_nothing_goes_on_elsewhere_when_its_server_falls_si
 }
 
 #[tokio::test]
-async fn a_watch_of_what_is_forgotten_is_told_so() {
+async fn a_watch_of_compacted_revisions_fails() {
     let world = World::default();
     let clerk = clerk(&[&Fake::start(&world).await]).await;
     let value = vec![0; MAX_VALUE_BYTES];
@@ -79,7 +79,7 @@ async fn a_watch_of_what_is_forgotten_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_slow_program_is_told_everything_once_it_has_time() {
+async fn a_slow_consumer_receives_every_event() {
     let world = World::default();
     let clerk = clerk(&[&Fake::start(&world).await]).await;
     let mut watcher = watch(&clerk, 1).await;
@@ -119,8 +119,8 @@ async fn changes_can_be_asked_for_in_single_steps() {
     else {
         panic!("nothing is forgotten")
     };
-    let told: Vec<_> = happened.events.iter().map(Event::revision).collect();
-    assert_eq!((told, happened.through), (vec![3, 4], 4));
+    let revisions: Vec<_> = happened.events.iter().map(Event::revision).collect();
+    assert_eq!((revisions, happened.through), (vec![3, 4], 4));
 }
 
 #[tokio::test]

@@ -26,7 +26,7 @@ pub struct Event {
     revision: Revision,
     size_bytes: u32,
     /// Whether the previous entry is exposed. If not, `prev` may still be set, to supply the key.
-    tells_prev: bool,
+    has_prev: bool,
     now: Option<Arc<Record>>,
     prev: Option<Arc<Record>>,
 }
@@ -48,7 +48,7 @@ impl Event {
         let values = [&now, &prev].into_iter().flatten().map(|record| record.entry.value.len());
         let key = now.as_ref().or(prev.as_ref()).map_or(0, |record| record.key.len());
         let size_bytes = (OVERHEAD_BYTES + key + values.sum::<usize>()) as u32;
-        Self { revision, size_bytes, tells_prev: true, now, prev }
+        Self { revision, size_bytes, has_prev: true, now, prev }
     }
 
     /// The revision of the change. All events of one transaction have the same revision.
@@ -73,13 +73,13 @@ impl Event {
     /// The previous entry, if the key existed and the watch requested it.
     #[must_use]
     pub fn prev(&self) -> Option<&Entry> {
-        self.prev.as_ref().filter(|_| self.tells_prev).map(|record| &record.entry)
+        self.prev.as_ref().filter(|_| self.has_prev).map(|record| &record.entry)
     }
 
     /// Returns a copy that hides the previous entry.
     #[must_use]
     pub fn without_prev(&self) -> Self {
-        Self { tells_prev: false, ..self.clone() }
+        Self { has_prev: false, ..self.clone() }
     }
 
     /// Whether this change created the key.
@@ -125,9 +125,9 @@ impl<'de> Deserialize<'de> for Event {
         if now.as_ref().is_some_and(|entry| entry.mod_revision != revision) {
             return Err(D::Error::custom("an event has the revision of what it stored"));
         }
-        let tells_prev = prev.is_some() || now.is_some();
+        let has_prev = prev.is_some() || now.is_some();
         let record = |entry| Arc::new(Record { key: key.clone(), entry });
         let prev = prev.or_else(|| now.is_none().then(Entry::default));
-        Ok(Self { tells_prev, ..Self::new(revision, now.map(record), prev.map(record)) })
+        Ok(Self { has_prev, ..Self::new(revision, now.map(record), prev.map(record)) })
     }
 }

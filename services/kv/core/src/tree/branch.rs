@@ -49,7 +49,7 @@ impl<V> Branch<V> {
     }
 
     /// The child in which `key` is, or would be.
-    pub(super) fn place(&self, key: &Key) -> usize {
+    pub(super) fn position(&self, key: &Key) -> usize {
         let Some(first) = self.firsts.get(1) else { return 0 };
         match key.iter().take(self.shared).cmp(first.iter().take(self.shared)) {
             Ordering::Less => return 0,
@@ -57,26 +57,26 @@ impl<V> Branch<V> {
             Ordering::Equal => {}
         }
         let head = key.word(self.shared);
-        let place = self.heads.partition_point(|other| *other < head);
+        let position = self.heads.partition_point(|other| *other < head);
         // Keys with the same head, if there are any, have to be looked at.
-        let same = self.heads[place..].partition_point(|other| *other == head);
-        place + self.firsts[place + 1..][..same].partition_point(|first| first <= key)
+        let same = self.heads[position..].partition_point(|other| *other == head);
+        position + self.firsts[position + 1..][..same].partition_point(|first| first <= key)
     }
 
     /// Inserts a child. If the branch splits, returns the new sibling with its first key.
     pub(super) fn insert(
         &mut self,
-        place: usize,
+        position: usize,
         first: Key,
         child: Arc<Node<V>>,
     ) -> Option<(Key, Arc<Node<V>>)> {
         let split = if self.children.len() < BRANCH {
-            self.firsts.insert(place, first);
-            self.children.insert(place, child);
+            self.firsts.insert(position, first);
+            self.children.insert(position, child);
             None
         } else {
-            let firsts = split_for(&mut self.firsts, place, first);
-            let children = split_for(&mut self.children, place, child);
+            let firsts = split_for(&mut self.firsts, position, first);
+            let children = split_for(&mut self.children, position, child);
             Some((firsts[0].clone(), Arc::new(Node::Branch(Self::new(firsts, children)))))
         };
         self.index();
@@ -87,13 +87,13 @@ impl<V> Branch<V> {
 impl<V: Clone> Branch<V> {
     /// Merges a small child with a neighbour if both fit into one node with room to spare. Removes
     /// an empty child.
-    pub(super) fn mend(&mut self, place: usize) {
-        if self.children[place].len() == 0 {
-            self.firsts.remove(place);
-            self.children.remove(place);
+    pub(super) fn rebalance(&mut self, position: usize) {
+        if self.children[position].len() == 0 {
+            self.firsts.remove(position);
+            self.children.remove(position);
             return self.index();
         }
-        let left = place.saturating_sub(1);
+        let left = position.saturating_sub(1);
         let Some(right) = self.children.get(left + 1) else { return };
         if self.children[left].len() + right.len() > right.full() * 3 / 4 {
             return;
@@ -119,18 +119,18 @@ impl<V: Clone> Branch<V> {
     }
 }
 
-/// Inserts `item` at index `place` of the full `items` and returns the second half. An item added
+/// Inserts `item` at index `position` of the full `items` and returns the second half. An item added
 /// at the end is returned alone, so sequential inserts leave full nodes.
-pub(super) fn split_for<T>(items: &mut Vec<T>, place: usize, item: T) -> Vec<T> {
-    if place == items.len() {
+pub(super) fn split_for<T>(items: &mut Vec<T>, position: usize, item: T) -> Vec<T> {
+    if position == items.len() {
         return alloc::vec![item];
     }
     let half = items.len() / 2;
     let mut right = items.split_off(half);
-    if place <= half {
-        items.insert(place, item);
+    if position <= half {
+        items.insert(position, item);
     } else {
-        right.insert(place - half, item);
+        right.insert(position - half, item);
     }
     right
 }

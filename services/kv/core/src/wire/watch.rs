@@ -44,7 +44,7 @@ pub enum Filter {
 
 /// A message from the server to one watch.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Said {
+pub enum WatchMessage {
     /// The watch has started. Sent once, first.
     Begun {
         /// The first revision that the watch covers.
@@ -103,16 +103,16 @@ pub fn write_cancel(id: u64, out: &mut Vec<u8>) {
 }
 
 /// Appends a message for watch `id` to `out`.
-pub fn write_said(id: u64, said: &Said, out: &mut Vec<u8>) {
+pub fn write_watch_message(id: u64, message: &WatchMessage, out: &mut Vec<u8>) {
     frame::write(kind::TOLD, 0, out, |out| {
         out.extend_from_slice(&id.to_le_bytes());
-        encode(said, out);
+        encode(message, out);
     });
 }
 
-/// Appends [`Said::Events`] of `count` events that are encoded already to `out`.
+/// Appends [`WatchMessage::Events`] of `count` events that are encoded already to `out`.
 pub fn write_events(id: u64, through: Revision, count: usize, events: &[u8], out: &mut Vec<u8>) {
-    /// The variant index of [`Said::Events`].
+    /// The variant index of [`WatchMessage::Events`].
     const EVENTS: u8 = 1;
     frame::write(kind::TOLD, 0, out, |out| {
         out.extend_from_slice(&id.to_le_bytes());

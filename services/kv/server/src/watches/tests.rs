@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
-use synod_check::watch::{self as judge, Watched as Judged, check_history, check_watch};
+use synod_check::watch::{self as check, Watched as Checked, check_history, check_watch};
 use synod_codec::encode;
 use synod_consensus::{Index, StateMachine};
 use synod_engine::Random;
@@ -20,11 +20,11 @@ struct Node {
     store: Store,
     feed: Arc<Feed>,
     index: u64,
-    happened: Vec<judge::Event>,
+    happened: Vec<check::Event>,
 }
 
-fn judged(event: &Event) -> judge::Event {
-    judge::Event {
+fn checked(event: &Event) -> check::Event {
+    check::Event {
         revision: event.revision(),
         key: event.key().clone(),
         value: event.entry().map(|entry| entry.value.clone()),
@@ -50,7 +50,7 @@ impl Node {
         encode(&command, &mut bytes);
         let before = self.store.revision();
         self.store.apply(Index(self.index), &bytes);
-        self.happened.extend(self.store.events_after(before).map(judged));
+        self.happened.extend(self.store.events_after(before).map(checked));
     }
 
     fn put(&mut self, key: &str, size_bytes: usize) {
@@ -89,30 +89,34 @@ fn one(key: &'static str, from: Revision) -> Watch {
 
 /// The messages that a client has received.
 #[derive(Default)]
-struct Heard {
+struct Received {
     begun: BTreeMap<u64, Revision>,
-    told: BTreeMap<u64, Vec<judge::Told>>,
+    deliveries: BTreeMap<u64, Vec<check::Told>>,
     ended: BTreeMap<u64, Ended>,
     progress: Vec<Revision>,
 }
 
-impl Heard {
-    fn hear(&mut self, bytes: &mut Vec<u8>) {
+impl Received {
+    fn parse(&mut self, bytes: &mut Vec<u8>) {
         let mut stream = BytesMut::from(&bytes[..]);
         bytes.clear();
         while let Some(message) = FromServer::read(&mut stream).unwrap() {
             match message {
-                FromServer::Told(id, Said::Begun { from }) => drop(self.begun.insert(id, from)),
-                FromServer::Told(id, Said::Ended(ended)) => drop(self.ended.insert(id, ended)),
-                FromServer::Told(id, Said::Events { through, events }) => {
-                    let events = events.iter().map(judged).collect();
-                    self.told.entry(id).or_default().push(judge::Told { through, events });
+                FromServer::Told(id, WatchMessage::Begun { from }) => {
+                    self.begun.insert(id, from);
+                }
+                FromServer::Told(id, WatchMessage::Ended(ended)) => {
+                    self.ended.insert(id, ended);
+                }
+                FromServer::Told(id, WatchMessage::Events { through, events }) => {
+                    let events = events.iter().map(checked).collect();
+                    self.deliveries.entry(id).or_default().push(check::Told { through, events });
                 }
                 FromServer::Progress(through) => {
                     self.progress.push(through);
                     for id in self.begun.keys().filter(|id| !self.ended.contains_key(id)) {
-                        let told = judge::Told { through, events: vec![] };
-                        self.told.entry(*id).or_default().push(told);
+                        let delivery = check::Told { through, events: vec![] };
+                        self.deliveries.entry(*id).or_default().push(delivery);
                     }
                 }
                 other => panic!("{other:?}"),
@@ -121,87 +125,87 @@ impl Heard {
     }
 
     fn revisions(&self, id: u64) -> Vec<Revision> {
-        let told = self.told.get(&id).into_iter().flatten();
-        told.flat_map(|told| &told.events).map(|event| event.revision).collect()
+        let deliveries = self.deliveries.get(&id).into_iter().flatten();
+        deliveries.flat_map(|deliveries| &deliveries.events).map(|event| event.revision).collect()
     }
 }
 
 /// Delivers events until `watches` has none pending.
-fn drain(watches: &mut Watches, heard: &mut Heard) {
+fn drain(watches: &mut Watches, received: &mut Received) {
     let mut out = Vec::new();
     loop {
-        watches.tell(&mut out);
-        heard.hear(&mut out);
+        watches.write_updates(&mut out);
+        received.parse(&mut out);
         if !watches.is_behind {
             return;
         }
     }
 }
 
-fn begin(watches: &mut Watches, heard: &mut Heard, id: u64, watch: Watch) {
+fn begin(watches: &mut Watches, received: &mut Received, id: u64, watch: Watch) {
     let mut out = Vec::new();
     watches.begin(id, watch, &mut out);
-    heard.hear(&mut out);
+    received.parse(&mut out);
 }
 
 #[tokio::test]
-async fn a_watch_is_told_what_happens_to_its_keys_from_its_revision_on() {
+async fn a_watch_receives_the_events_of_its_keys_from_its_revision_on() {
     let mut node = Node::new();
     for key in ["a", "b", "a", "c"] {
         node.put(key, 1);
     }
     node.show();
-    let (mut watches, mut heard) = (node.watches(), Heard::default());
-    begin(&mut watches, &mut heard, 1, one("a", 2));
-    begin(&mut watches, &mut heard, 2, all(None));
-    begin(&mut watches, &mut heard, 3, Watch { filter: Filter::Deletes, ..all(Some(1)) });
-    begin(&mut watches, &mut heard, 4, Watch { seen: 5, ..all(None) });
-    drain(&mut watches, &mut heard);
+    let (mut watches, mut received) = (node.watches(), Received::default());
+    begin(&mut watches, &mut received, 1, one("a", 2));
+    begin(&mut watches, &mut received, 2, all(None));
+    begin(&mut watches, &mut received, 3, Watch { filter: Filter::Deletes, ..all(Some(1)) });
+    begin(&mut watches, &mut received, 4, Watch { seen: 5, ..all(None) });
+    drain(&mut watches, &mut received);
     node.put("a", 1);
     node.delete("b");
     node.show();
-    drain(&mut watches, &mut heard);
-    assert_eq!(heard.begun, BTreeMap::from([(1, 2), (2, 5), (3, 1), (4, 6)]));
-    assert_eq!(heard.revisions(1), [3, 5]);
-    assert_eq!(heard.revisions(2), [5, 6]);
-    assert_eq!(heard.revisions(3), [6]);
-    assert_eq!(heard.revisions(4), [6]);
+    drain(&mut watches, &mut received);
+    assert_eq!(received.begun, BTreeMap::from([(1, 2), (2, 5), (3, 1), (4, 6)]));
+    assert_eq!(received.revisions(1), [3, 5]);
+    assert_eq!(received.revisions(2), [5, 6]);
+    assert_eq!(received.revisions(3), [6]);
+    assert_eq!(received.revisions(4), [6]);
     let mut out = Vec::new();
     watches.cancel(2, &mut out);
-    heard.hear(&mut out);
+    received.parse(&mut out);
     node.put("a", 1);
     node.show();
-    drain(&mut watches, &mut heard);
-    assert_eq!((heard.revisions(2), &heard.ended[&2]), (vec![5, 6], &Ended::Cancelled));
-    assert_eq!(heard.revisions(1), [3, 5, 7]);
+    drain(&mut watches, &mut received);
+    assert_eq!((received.revisions(2), &received.ended[&2]), (vec![5, 6], &Ended::Cancelled));
+    assert_eq!(received.revisions(1), [3, 5, 7]);
 }
 
 /// Regression test for etcd#20221: a watch from a future revision received older events.
 #[tokio::test]
-async fn a_watch_from_a_future_revision_is_told_nothing_from_before() {
+async fn a_watch_from_a_future_revision_receives_no_earlier_event() {
     let mut node = Node::new();
     node.put("a", 1);
     node.show();
-    let (mut watches, mut heard) = (node.watches(), Heard::default());
-    begin(&mut watches, &mut heard, 1, all(Some(4)));
-    begin(&mut watches, &mut heard, 2, all(Some(2)));
+    let (mut watches, mut received) = (node.watches(), Received::default());
+    begin(&mut watches, &mut received, 1, all(Some(4)));
+    begin(&mut watches, &mut received, 2, all(Some(2)));
     for _ in 0..4 {
         node.put("a", 1);
         node.show();
-        drain(&mut watches, &mut heard);
+        drain(&mut watches, &mut received);
     }
-    assert_eq!(heard.revisions(1), [4, 5]);
-    assert_eq!(heard.revisions(2), [2, 3, 4, 5]);
+    assert_eq!(received.revisions(1), [4, 5]);
+    assert_eq!(received.revisions(2), [2, 3, 4, 5]);
 }
 
 /// A progress notification named a revision whose events were still to come (etcd#15220).
 #[tokio::test]
-async fn progress_is_never_ahead_of_what_was_told() {
+async fn progress_is_never_ahead_of_the_delivered_events() {
     let mut node = Node::new();
     let limits = Limits { watch_progress_ms: 0, ..Limits::default() };
     let mut watches = Watches::new(node.feed.clone(), limits);
-    let (mut heard, mut random, mut told) = (Heard::default(), Random::new(1), 0);
-    begin(&mut watches, &mut heard, 0, one("k0", 1));
+    let (mut received, mut random, mut progress_reports) = (Received::default(), Random::new(1), 0);
+    begin(&mut watches, &mut received, 0, one("k0", 1));
     let mut out = Vec::new();
     for round in 1..400u64 {
         for _ in 0..random.below(40) {
@@ -212,103 +216,108 @@ async fn progress_is_never_ahead_of_what_was_told() {
         }
         if random.chance(100_000) {
             let from = random.between(1, node.store.revision() + 3);
-            begin(&mut watches, &mut heard, round, one("k1", from));
+            begin(&mut watches, &mut received, round, one("k1", from));
         }
         // One turn only: more may be at hand.
-        watches.tell(&mut out);
-        heard.hear(&mut out);
-        if let Some(through) = heard.progress.pop() {
-            told += 1;
-            for (id, from) in &heard.begun {
+        watches.write_updates(&mut out);
+        received.parse(&mut out);
+        if let Some(through) = received.progress.pop() {
+            progress_reports += 1;
+            for (id, from) in &received.begun {
                 let key = if *id == 0 { "k0" } else { "k1" };
                 let due = node.happened.iter().filter(|event| {
                     event.key == key && (*from..=through).contains(&event.revision)
                 });
-                let revisions = heard.revisions(*id);
-                let heard = revisions.iter().filter(|revision| **revision <= through);
-                assert_eq!(heard.count(), due.count(), "watch {id} through {through}");
+                let revisions = received.revisions(*id);
+                let delivered = revisions.iter().filter(|revision| **revision <= through);
+                assert_eq!(delivered.count(), due.count(), "watch {id} through {through}");
             }
         }
     }
-    assert!(told > 10 && heard.begun.len() > 20, "{told} of {}", heard.begun.len());
+    assert!(
+        progress_reports > 10 && received.begun.len() > 20,
+        "{progress_reports} of {}",
+        received.begun.len()
+    );
 }
 
 /// A watcher that was starved lost events (etcd#17529); the catching up of many held the store's lock
 /// (etcd#22264).
 #[tokio::test]
-async fn a_slow_connection_holds_nobody_up_and_is_told_that_it_is_too_late_not_less() {
+async fn a_slow_connection_blocks_no_other_and_ends_as_compacted() {
     let mut node = Node::new();
     let (mut slow, mut quick) = (node.watches(), node.watches());
-    let (mut slow_heard, mut quick_heard) = (Heard::default(), Heard::default());
-    begin(&mut slow, &mut slow_heard, 1, all(Some(1)));
-    begin(&mut slow, &mut slow_heard, 2, one("never", 1));
-    begin(&mut quick, &mut quick_heard, 1, all(Some(1)));
+    let (mut slow_received, mut quick_received) = (Received::default(), Received::default());
+    begin(&mut slow, &mut slow_received, 1, all(Some(1)));
+    begin(&mut slow, &mut slow_received, 2, one("never", 1));
+    begin(&mut quick, &mut quick_received, 1, all(Some(1)));
     while node.store.compacted() == 0 {
         node.put("k", 1 << 20);
         node.show();
-        drain(&mut quick, &mut quick_heard);
+        drain(&mut quick, &mut quick_received);
     }
-    assert_eq!(quick_heard.revisions(1), (1..=node.store.revision()).collect::<Vec<_>>());
-    drain(&mut slow, &mut slow_heard);
+    assert_eq!(quick_received.revisions(1), (1..=node.store.revision()).collect::<Vec<_>>());
+    drain(&mut slow, &mut slow_received);
     let compacted = node.store.compacted();
-    assert_eq!(slow_heard.revisions(1), [0; 0]);
-    assert_eq!(slow_heard.ended[&1], Ended::Compacted { compacted });
-    assert_eq!(slow_heard.ended[&2], Ended::Compacted { compacted });
-    begin(&mut slow, &mut slow_heard, 3, all(Some(compacted)));
-    assert_eq!(slow_heard.ended[&3], Ended::Compacted { compacted });
-    begin(&mut slow, &mut slow_heard, 4, all(Some(compacted + 1)));
-    drain(&mut slow, &mut slow_heard);
+    assert_eq!(slow_received.revisions(1), [0; 0]);
+    assert_eq!(slow_received.ended[&1], Ended::Compacted { compacted });
+    assert_eq!(slow_received.ended[&2], Ended::Compacted { compacted });
+    begin(&mut slow, &mut slow_received, 3, all(Some(compacted)));
+    assert_eq!(slow_received.ended[&3], Ended::Compacted { compacted });
+    begin(&mut slow, &mut slow_received, 4, all(Some(compacted + 1)));
+    drain(&mut slow, &mut slow_received);
     assert_eq!(
-        slow_heard.revisions(4),
+        slow_received.revisions(4),
         (compacted + 1..=node.store.revision()).collect::<Vec<_>>()
     );
 }
 
 #[tokio::test]
-async fn one_turn_tells_no_more_than_its_share() {
+async fn one_turn_writes_no_more_than_its_share() {
     let mut node = Node::new();
     for _ in 0..2_000 {
         node.put("k", 1_000);
     }
     node.show();
-    let (mut watches, mut heard) = (node.watches(), Heard::default());
-    begin(&mut watches, &mut heard, 1, all(Some(1)));
+    let (mut watches, mut received) = (node.watches(), Received::default());
+    begin(&mut watches, &mut received, 1, all(Some(1)));
     let mut out = Vec::new();
-    watches.tell(&mut out);
+    watches.write_updates(&mut out);
     assert!(out.len() < 2 * MAX_TOLD_BYTES, "{} bytes", out.len());
-    heard.hear(&mut out);
+    received.parse(&mut out);
     assert!(watches.is_behind);
-    drain(&mut watches, &mut heard);
-    assert_eq!(heard.revisions(1).len(), 2_000);
+    drain(&mut watches, &mut received);
+    assert_eq!(received.revisions(1).len(), 2_000);
 }
 
 #[tokio::test]
 async fn watches_beyond_the_bounds_end_at_once() {
     let node = Node::new();
     let limits = Limits { max_range_watches: 2, max_watch_bytes: 1_000, ..Limits::default() };
-    let (mut watches, mut heard) = (Watches::new(node.feed.clone(), limits), Heard::default());
+    let (mut watches, mut received) =
+        (Watches::new(node.feed.clone(), limits), Received::default());
     for id in 1..=3 {
-        begin(&mut watches, &mut heard, id, all(None));
+        begin(&mut watches, &mut received, id, all(None));
     }
     for id in 4..=20 {
-        begin(&mut watches, &mut heard, id, one("k", 1));
+        begin(&mut watches, &mut received, id, one("k", 1));
     }
-    begin(&mut watches, &mut heard, 1, one("k", 1));
+    begin(&mut watches, &mut received, 1, one("k", 1));
     let longest = Bytes::from(vec![0; MAX_KEY_BYTES + 1]);
-    begin(&mut watches, &mut heard, 30, Watch { keys: Span::One(longest), ..all(None) });
-    assert_eq!(heard.ended[&3], Ended::TooMany);
-    assert_eq!(heard.ended[&20], Ended::TooMany);
-    assert!(matches!(heard.ended[&1], Ended::BadRequest(_)), "the id is in use");
-    assert!(matches!(heard.ended[&30], Ended::BadRequest(_)));
+    begin(&mut watches, &mut received, 30, Watch { keys: Span::One(longest), ..all(None) });
+    assert_eq!(received.ended[&3], Ended::TooMany);
+    assert_eq!(received.ended[&20], Ended::TooMany);
+    assert!(matches!(received.ended[&1], Ended::BadRequest(_)), "the id is in use");
+    assert!(matches!(received.ended[&30], Ended::BadRequest(_)));
     let mut out = Vec::new();
     watches.cancel(2, &mut out);
-    begin(&mut watches, &mut heard, 31, all(None));
-    assert!(!heard.ended.contains_key(&31), "a place is given back");
+    begin(&mut watches, &mut received, 31, all(None));
+    assert!(!received.ended.contains_key(&31), "a place is given back");
 }
 
 /// Random writes at two nodes that apply the same log, one of which lags and is restored from snapshots;
 /// clients watch at one, break off anywhere, and go on at the other.
-struct Story {
+struct Scenario {
     random: Random,
     nodes: [Node; 2],
     log: Vec<Op>,
@@ -319,12 +328,12 @@ struct Story {
 struct Client {
     watch: Watch,
     next: Revision,
-    told: Vec<judge::Told>,
-    at: Option<(usize, Watches, Heard)>,
+    deliveries: Vec<check::Told>,
+    at: Option<(usize, Watches, Received)>,
     compacted: bool,
 }
 
-impl Story {
+impl Scenario {
     fn op(&mut self) -> Op {
         let random = &mut self.random;
         let key = |random: &mut Random| Bytes::from(format!("k{}", random.below(5)));
@@ -381,30 +390,31 @@ impl Story {
         let feed = &self.nodes[node].feed;
         let limits = Limits { watch_progress_ms: 0, ..Limits::default() };
         let mut out = Vec::new();
-        let (at, watches, heard) = client.at.get_or_insert_with(|| {
+        let (at, watches, received) = client.at.get_or_insert_with(|| {
             let mut watches = Watches::new(feed.clone(), limits);
             watches.begin(1, Watch { from: Some(client.next), ..client.watch.clone() }, &mut out);
-            (node, watches, Heard::default())
+            (node, watches, Received::default())
         });
         assert!(*at < 2);
-        watches.tell(&mut out);
-        heard.hear(&mut out);
-        let told = heard.told.remove(&1).unwrap_or_default();
-        client.next = told.last().map_or(client.next, |last| client.next.max(last.through + 1));
-        client.told.extend(told);
-        client.compacted |= heard.ended.contains_key(&1);
+        watches.write_updates(&mut out);
+        received.parse(&mut out);
+        let deliveries = received.deliveries.remove(&1).unwrap_or_default();
+        client.next =
+            deliveries.last().map_or(client.next, |last| client.next.max(last.through + 1));
+        client.deliveries.extend(deliveries);
+        client.compacted |= received.ended.contains_key(&1);
         if breaks || client.compacted {
             client.at = None;
         }
         if client.compacted {
-            self.judge(self.clients.iter().position(|client| client.compacted).unwrap());
+            self.check(self.clients.iter().position(|client| client.compacted).unwrap());
         }
     }
 
     /// Checks the client's events against the history, then restarts its watch.
-    fn judge(&mut self, client: usize) {
+    fn check(&mut self, client: usize) {
         let watch = self.clients[client].watch.clone();
-        let wants = |event: &judge::Event| {
+        let wants = |event: &check::Event| {
             watch.keys.contains(&event.key)
                 && match watch.filter {
                     Filter::All => true,
@@ -413,12 +423,12 @@ impl Story {
                 }
         };
         let history = &self.nodes[usize::from(self.applied[1] > self.applied[0])].happened;
-        let told = std::mem::take(&mut self.clients[client].told);
+        let deliveries = std::mem::take(&mut self.clients[client].deliveries);
         let next = self.clients[client].next;
         let from = watch.from.unwrap();
-        assert!(told.last().is_none_or(|last| last.through < next));
-        let judged = Judged { from, wants: &wants, prev: watch.prev, told };
-        check_watch(history, &judged).unwrap_or_else(|broken| panic!("{broken}"));
+        assert!(deliveries.last().is_none_or(|last| last.through < next));
+        let checked = Checked { from, wants: &wants, prev: watch.prev, told: deliveries };
+        check_watch(history, &checked).unwrap_or_else(|broken| panic!("{broken}"));
         let from = self.nodes[0].store.revision().max(self.nodes[1].store.revision()) + 1;
         let client = &mut self.clients[client];
         (client.next, client.watch.from, client.compacted) = (from, Some(from), false);
@@ -439,18 +449,18 @@ async fn watches_that_break_off_go_on_anywhere_without_a_gap_or_a_repeat() {
             };
             let filter = [Filter::All, Filter::Puts, Filter::Deletes][random.below(3) as usize];
             let watch = Watch { keys, from: Some(1), seen: 0, filter, prev: place % 2 == 0 };
-            Client { watch, next: 1, told: vec![], at: None, compacted: false }
+            Client { watch, next: 1, deliveries: vec![], at: None, compacted: false }
         });
         let clients = clients.collect();
         let nodes = [Node::new(), Node::new()];
-        let mut story = Story { random, nodes, log: vec![], applied: [0; 2], clients };
+        let mut scenario = Scenario { random, nodes, log: vec![], applied: [0; 2], clients };
         for _ in 0..3_000 {
-            story.step();
+            scenario.step();
         }
-        for client in 0..story.clients.len() {
-            story.judge(client);
+        for client in 0..scenario.clients.len() {
+            scenario.check(client);
         }
-        for node in &story.nodes {
+        for node in &scenario.nodes {
             check_history(0, &node.happened, &[]).unwrap_or_else(|broken| panic!("{broken}"));
             compacted += node.store.compacted();
         }

@@ -17,8 +17,8 @@ use super::read::Reading;
 use super::write::Writing;
 use crate::job::OVERHEAD_BYTES;
 use crate::{
-    Address, Answer, Call, Entry, Error, Layout, Life, Operation, Outcome, Refusal, Ring, Rules,
-    Tuning,
+    Address, Answer, Call, DiskIncarnation, Entry, Error, Layout, Operation, Outcome, Refusal,
+    Ring, Rules, Tuning,
 };
 
 /// Memory limit for calls. Beyond it, answered calls are ended first, and then new calls are
@@ -89,7 +89,9 @@ impl Caller {
 
 /// A hash that binds a context to its key, keyspace and store.
 pub(super) fn seal(layout: &Layout, address: &Address) -> u64 {
-    address.hash ^ u64::from(address.keyspace) ^ layout.ring.founder.map_or(0, |life| life.0)
+    address.hash
+        ^ u64::from(address.keyspace)
+        ^ layout.ring.founder.map_or(0, |incarnation| incarnation.0)
 }
 
 impl Calls {
@@ -142,7 +144,7 @@ impl Calls {
                 Work::Read(Reading::scan(keyspace, prefix, cursor))
             }
             Operation::Put { key, value, context } => {
-                let (address, spare) = (Address::of(keyspace, key), Life(random.bits()));
+                let (address, spare) = (Address::of(keyspace, key), DiskIncarnation(random.bits()));
                 Work::Write(Writing::new(cluster, address, value, context.as_deref(), spare)?)
             }
         };

@@ -129,7 +129,7 @@ impl<R: Rules> Cluster<R> {
         self.answers.push(Event::Answered(token, answer));
     }
 
-    pub(super) fn speak(&mut self, step: &mut Step<'_, R>) {
+    pub(super) fn flush_outputs(&mut self, step: &mut Step<'_, R>) {
         self.messages.drain(..).for_each(|(to, message)| step.send(to, message));
         self.answers.drain(..).for_each(|answer| step.emit(answer));
     }
@@ -142,13 +142,13 @@ impl<R: Rules> Cluster<R> {
 
     pub(super) fn hold(&mut self, holdings: Option<Holdings>) {
         if core::mem::replace(&mut self.holdings, holdings).is_some() != holdings.is_some() {
-            self.survey();
+            self.update_all_health();
         }
     }
 
-    pub(super) fn sense(&mut self, wall_us: u64, is_disk_low: bool) {
+    pub(super) fn set_surroundings(&mut self, wall_us: u64, is_disk_low: bool) {
         (self.wall, self.is_disk_low) = (Some((wall_us, self.now)), is_disk_low);
-        self.survey();
+        self.update_all_health();
     }
 
     pub(super) fn wall_us(&self) -> Option<u64> {
@@ -164,11 +164,11 @@ impl<R: Rules> Cluster<R> {
 
     pub(super) fn unlink(&mut self, peer: NodeId) {
         self.peers.remove(&peer);
-        self.survey();
+        self.update_all_health();
     }
 
     pub(super) fn greet_all(&mut self) {
-        self.survey();
+        self.update_all_health();
         Vec::from_iter(self.peers.keys().copied()).into_iter().for_each(|peer| self.greet(peer));
     }
 
@@ -190,7 +190,7 @@ impl<R: Rules> Cluster<R> {
         let lead_us = clocks.map_or(0, |(theirs, ours)| theirs.saturating_sub(ours));
         if let Some(peer) = self.peers.get_mut(&from) {
             *peer = Peer { hello: Some(hello), lead_us };
-            self.judge(from);
+            self.update_health(from);
         }
     }
 
@@ -211,14 +211,16 @@ impl<R: Rules> Cluster<R> {
         match holdings {
             _ if is_foreign => Some(Refusal::OtherRing),
             None => Some(Refusal::DiskFailed),
-            Some(it) if ring.life(node).is_some_and(|life| life != it.life) => {
+            Some(it)
+                if ring.incarnation(node).is_some_and(|incarnation| incarnation != it.life) =>
+            {
                 Some(Refusal::OtherLife)
             }
             Some(_) => is_disk_low.then_some(Refusal::DiskLow),
         }
     }
 
-    fn judge(&mut self, node: NodeId) {
+    fn update_health(&mut self, node: NodeId) {
         // A node whose data is lost may still run and send hellos.
         let one = self.layout.one(node) & self.layout.everybody.all();
         let trouble = self.trouble(node);
@@ -227,10 +229,10 @@ impl<R: Rules> Cluster<R> {
         self.writable = with(self.writable, trouble.is_none());
     }
 
-    fn survey(&mut self) {
+    fn update_all_health(&mut self) {
         (self.up, self.writable) = Default::default();
         let layout = self.layout.clone();
-        layout.each(layout.everybody.all()).for_each(|node| self.judge(node));
+        layout.each(layout.everybody.all()).for_each(|node| self.update_health(node));
     }
 
     /// A node's holdings and whether it has finished the round, if it reported them under the
@@ -252,11 +254,12 @@ impl<R: Rules> Cluster<R> {
     pub(super) fn skew(&self, node: NodeId) -> Option<String> {
         let (skew_ms, whose) = if node == self.config.node {
             let nodes = self.layout.each(self.layout.everybody.all());
-            let mut skews: Vec<_> = nodes.filter_map(|it| self.peers.get(&it)?.skew_ms()).collect();
+            let mut skews: Vec<_> =
+                nodes.filter_map(|peer| self.peers.get(&peer)?.skew_ms()).collect();
             skews.sort_unstable();
             (skews[skews.len().checked_sub(1)? / 2], "most others")
         } else {
-            (self.peers.get(&node)?.skew_ms()?, "that of the node which says this")
+            (self.peers.get(&node)?.skew_ms()?, "that of the reporting node")
         };
         let bound = self.config.max_skew_ms;
         (skew_ms > bound).then(|| {

@@ -51,7 +51,7 @@ impl Handoff {
     pub(super) fn tick<R: Rules>(&mut self, cluster: &mut Cluster<R>) {
         self.offered = self.offered & cluster.writable;
         self.pass.take_if(|pass| pass.deadline <= cluster.now);
-        let has_work = !self.is_done || cluster.holdings.is_some_and(|it| it.hints > 0);
+        let has_work = !self.is_done || cluster.holdings.is_some_and(|holdings| holdings.hints > 0);
         // While a node is away, its hints are not read again and again.
         let has_hope =
             cluster.writable != self.offered || cluster.writable == cluster.layout.everybody.all();

@@ -66,17 +66,18 @@ impl Poll {
         (name, (needed, there)): (char, (usize, usize)),
         missing: Nodes,
     ) -> String {
-        let mut words = format!("{name} = {needed}, but only {there} of the copies can be reached");
+        let mut message =
+            format!("{name} = {needed}, but only {there} of the copies can be reached");
         for node in cluster.layout.each(missing) {
             let refusal = self.refusals.iter().find(|(who, _)| *who == node).map(|(_, why)| *why);
-            words += &match refusal.or(cluster.trouble(node)) {
+            message += &match refusal.or(cluster.trouble(node)) {
                 Some(why) => format!("; node {} {why}", node.0),
                 None => format!("; node {} did not answer", node.0),
             };
         }
         for node in &cluster.layout.ring.lost {
-            words += &format!("; the copies of node {} are being made anew", node.0);
+            message += &format!("; the copies of node {} are being rebuilt", node.0);
         }
-        words
+        message
     }
 }

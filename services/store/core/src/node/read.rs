@@ -133,7 +133,7 @@ impl Subject {
     fn shortfall(&self, layout: &Layout, caller: &Caller, nodes: Nodes) -> Option<(usize, usize)> {
         let keyspace = caller.keyspace;
         let of = |span| {
-            layout.shortfall((keyspace, caller.tuning.r), layout.owners(keyspace, span), nodes)
+            layout.shortfall(keyspace, caller.tuning.r, layout.owners(keyspace, span), nodes)
         };
         match self {
             Self::Key { address, .. } => of(layout.partition(address)),

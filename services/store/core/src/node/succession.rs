@@ -22,8 +22,9 @@ pub(super) fn next<R: Rules>(
 ) -> Option<Ring> {
     let (Cluster { layout, config, .. }, Members { holders, others }) = (cluster, members);
     let old = &layout.ring;
-    let life = |node| cluster.report(node).map(|(holdings, _)| holdings.life).or(old.life(node));
-    let next = holders.iter().filter_map(|&node| Some((node, life(node)?))).collect();
+    let incarnation =
+        |node| cluster.report(node).map(|(holdings, _)| holdings.life).or(old.incarnation(node));
+    let next = holders.iter().filter_map(|&node| Some((node, incarnation(node)?))).collect();
     let mut ring = Ring { epoch: old.epoch + 1, next, ..old.clone() };
     if cluster.is_astray || ring.next.is_empty() {
         return None;
@@ -31,12 +32,13 @@ pub(super) fn next<R: Rules>(
     if old.epoch == 0 {
         let name = DEFAULT_KEYSPACE.into();
         ring.keyspaces.push(Keyspace { name, n: 3, conflicts: Conflicts::Siblings });
-        (ring.founder, ring.partition_bits) = (Some(life(config.node)?), config.partition_bits);
+        (ring.founder, ring.partition_bits) =
+            (Some(incarnation(config.node)?), config.partition_bits);
         ring.nodes = ring.next.clone();
         return (ring.nodes.len() == holders.len()).then_some(ring);
     }
     for (node, was) in &old.nodes {
-        if !holders.contains(node) && !others.contains(node) || life(*node) != Some(*was) {
+        if !holders.contains(node) && !others.contains(node) || incarnation(*node) != Some(*was) {
             ring.lost.insert(*node);
         }
     }

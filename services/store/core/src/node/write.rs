@@ -20,7 +20,8 @@ use super::cluster::Cluster;
 use super::poll::Poll;
 use crate::layout::{Nodes, Owners};
 use crate::{
-    Address, Clock, Conflicts, Error, Guarantee, Job, Life, Outcome, Refusal, Row, Rules, Write,
+    Address, Clock, Conflicts, DiskIncarnation, Error, Guarantee, Job, Outcome, Refusal, Row,
+    Rules, Write,
 };
 
 #[derive(Clone, Debug)]
@@ -28,7 +29,7 @@ pub(super) struct Writing {
     address: Address,
     write: Write,
     /// The incarnation for the write's dot if the author is a stand-in.
-    spare: Life,
+    spare: DiskIncarnation,
     phase: Phase,
     poll: Poll,
 }
@@ -61,12 +62,14 @@ impl Writing {
         address: Address,
         value: Option<Bytes>,
         context: Option<&str>,
-        spare: Life,
+        spare: DiskIncarnation,
     ) -> Result<Self, Error> {
         let replaces = match context {
             None => Clock::default(),
             Some(context) => Clock::of_context(context, seal(&cluster.layout, &address))
-                .ok_or_else(|| Error::Invalid("no read of this key gave that context".into()))?,
+                .ok_or_else(|| {
+                    Error::Invalid("the context does not come from a read of this key".into())
+                })?,
         };
         let is_by_clock = cluster.layout.conflicts(address.keyspace) == Conflicts::LastWriterWins;
         if is_by_clock && let Some(why) = clock_trouble(cluster) {
@@ -205,7 +208,7 @@ impl Writing {
         let (owners, voters) = self.electorate(cluster, caller);
         let Caller { keyspace, tuning, .. } = *caller;
         let able = self.acceptors(cluster) - self.poll.failed;
-        if let Some(short) = cluster.layout.shortfall((keyspace, tuning.w), voters, able) {
+        if let Some(short) = cluster.layout.shortfall(keyspace, tuning.w, voters, able) {
             return Err(self.poll.explain(cluster, ('W', short), owners.all() - able));
         }
         let owner = self.choose(cluster, owners.old & able);
@@ -213,7 +216,7 @@ impl Writing {
         // The author counts towards R, because its write replaces its own versions.
         let author = cluster.layout.one(node);
         let lacks = |cluster: &Cluster<R>, nodes| {
-            cluster.layout.shortfall((keyspace, tuning.r), owners, nodes | author)
+            cluster.layout.shortfall(keyspace, tuning.r, owners, nodes | author)
         };
         let peeks = self.write.is_blind && cluster.config.rules.blind_write_reads_first();
         let is_weak_deletion = peeks && self.is_weak_deletion(cluster, caller);
@@ -261,11 +264,14 @@ impl Writing {
 
     /// Phase 3.
     fn spread<R: Rules>(&mut self, cluster: &mut Cluster<R>, caller: &mut Caller, up: Nodes) {
-        let Phase::Spread(row) = &self.phase else { unreachable!("only a row is spread") };
+        let Phase::Spread(row) = &self.phase else {
+            unreachable!("only the spread phase has a row")
+        };
         let ((owners, voters), able) =
             (self.electorate(cluster, caller), up & self.acceptors(cluster));
-        let level = (caller.keyspace, caller.tuning.w);
-        let lacks = |cluster: &Cluster<R>, nodes| cluster.layout.shortfall(level, voters, nodes);
+        let (keyspace, level) = (caller.keyspace, caller.tuning.w);
+        let lacks =
+            |cluster: &Cluster<R>, nodes| cluster.layout.shortfall(keyspace, level, voters, nodes);
         let merge = |_| Job::Merge([(self.address.clone(), row.clone())].into());
         let hint = |_| Job::Hint(self.address.clone(), row.clone());
         self.poll.ask(cluster, caller.id, owners.all() & able, merge);

@@ -12,7 +12,7 @@ use super::disk::{HINTS, PAGE_BYTES, load, page};
 use super::{Disk, Fault, Replica};
 use crate::config::MAX_HINT_BYTES;
 use crate::row::Dot;
-use crate::{Address, Life, Outcome, Refusal, Row, Rules, Write};
+use crate::{Address, DiskIncarnation, Outcome, Refusal, Row, Rules, Write};
 
 /// A row that waits to be handed off.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ struct Hint {
     /// The round of its last change.
     round: u64,
     /// The incarnation under which this node created versions in this hint. Used nowhere else.
-    life: Option<Life>,
+    incarnation: Option<DiskIncarnation>,
     row: Row,
 }
 
@@ -46,17 +46,17 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         self.set_hint(address, Some(hint))
     }
 
-    /// Creates a version as a stand-in, under the new incarnation `life`. A stand-in does not
+    /// Creates a version as a stand-in, under the new `incarnation`. A stand-in does not
     /// remember its earlier writes to this key, and a dot of its own incarnation would cover them
     /// all.
     pub(super) fn write_hint(
         &mut self,
         address: &Address,
         write: Write,
-        life: Life,
+        incarnation: DiskIncarnation,
     ) -> Result<Outcome, Fault> {
         let mut hint = self.hint(address)?.unwrap_or_default();
-        let dot = Dot { life: *hint.life.get_or_insert(life), number: 1 };
+        let dot = Dot { incarnation: *hint.incarnation.get_or_insert(incarnation), number: 1 };
         hint.row.write(write, dot, self.meta.ring.round);
         if hint.row.is_crowded() {
             return Ok(Outcome::Refused(Refusal::Crowded));

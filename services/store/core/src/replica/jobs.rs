@@ -50,7 +50,9 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             Job::Read(address) => Outcome::Row(self.row(&address)?.unwrap_or_default()),
             Job::Peek(address) => Outcome::Clock(self.row(&address)?.unwrap_or_default().seen),
             Job::Write(address, write) => self.write(&address, write)?,
-            Job::WriteHint(address, write, life) => self.write_hint(&address, write, life)?,
+            Job::WriteHint(address, write, incarnation) => {
+                self.write_hint(&address, write, incarnation)?
+            }
             Job::Merge(rows) => {
                 rows.into_iter().try_for_each(|(address, row)| self.merge(&address, row))?;
                 Outcome::Stored
@@ -106,14 +108,14 @@ impl<D: Disk, R: Rules> Replica<D, R> {
 
     /// Numbers count over all keys, so that none is used again for a key whose deletion was forgotten.
     fn write(&mut self, address: &Address, write: Write) -> Result<Outcome, Fault> {
-        let (old, life) = (self.row(address)?, self.meta.life);
+        let (old, incarnation) = (self.row(address)?, self.meta.incarnation);
         let mut row = old.clone().unwrap_or_default();
         self.number += 1;
         if self.number > self.meta.reserved {
             self.meta.reserved = self.number + NUMBERS_AT_ONCE;
             save(&mut self.disk, META, &self.meta)?;
         }
-        row.write(write, Dot { life, number: self.number }, self.meta.ring.round);
+        row.write(write, Dot { incarnation, number: self.number }, self.meta.ring.round);
         if row.is_crowded() {
             return Ok(Outcome::Refused(Refusal::Crowded));
         }

@@ -15,7 +15,7 @@ pub(super) fn of(
     gets_rows: bool,
 ) -> Option<Departure> {
     let NodeId(number) = node;
-    if view.ring.life(node).is_none() {
+    if view.ring.incarnation(node).is_none() {
         let undrained = Departure::new(1, format!("node {number} is not draining"), Vec::new());
         return Some(if gets_rows { undrained } else { Departure::default() });
     }
@@ -35,7 +35,7 @@ pub(super) fn of(
         )
         .affecting(keyspaces.len() as u64, &keyspaces)
     });
-    let takes_part = |other: &&NodeView| view.ring.life(other.node).is_some();
+    let takes_part = |other: &&NodeView| view.ring.incarnation(other.node).is_some();
     let has_begun = !view.ring.next.contains_key(&node);
     let unfinished = view.nodes.iter().filter(takes_part);
     let unfinished = Vec::from_iter(unfinished.filter(|other| !(has_begun && other.is_repaired)));

@@ -49,7 +49,7 @@ pub(super) fn of_store(view: &View, history: &History, cluster: &ClusterState) -
         let problem = Problem::error("not_started", "the store has not begun", advice);
         return Vec::from_iter((history.ring_age() >= START_DELAY).then_some(problem));
     }
-    let in_ring = view.nodes.iter().filter(|node| view.ring.life(node.node).is_some());
+    let in_ring = view.nodes.iter().filter(|node| view.ring.incarnation(node.node).is_some());
     let troubled =
         Vec::from_iter(in_ring.filter(|node| history.is_troubled_for(node, TROUBLE_DELAY)));
     let problems =

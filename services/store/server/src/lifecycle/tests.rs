@@ -1,14 +1,14 @@
 //! Tests of problems and departures, on views of three nodes.
 
 use synod_lifecycle::{ClusterCommand, Problem, Severity};
-use synod_store::{Conflicts, Holdings, Keyspace, Life, Ring};
+use synod_store::{Conflicts, DiskIncarnation, Holdings, Keyspace, Ring};
 
 use super::*;
 use crate::worker::Condition;
 
 /// Node 1's view, with the nodes in `down` down for 20 s.
 fn view(down: &[u64]) -> (View, History) {
-    let nodes = BTreeMap::from_iter((1..=3).map(|id| (NodeId(id), Life(id))));
+    let nodes = BTreeMap::from_iter((1..=3).map(|id| (NodeId(id), DiskIncarnation(id))));
     let keyspaces = [("default", 3), ("single", 1)]
         .map(|(name, n)| Keyspace { name: name.into(), n, conflicts: Conflicts::Siblings })
         .into();
@@ -16,7 +16,7 @@ fn view(down: &[u64]) -> (View, History) {
     let ring = Ring { epoch: 1, partition_bits: 6, nodes, next, keyspaces, ..Ring::default() };
     let node = |id| {
         let is_up = !down.contains(&id);
-        let holdings = Holdings { life: Life(id), keys: 0, tombstones: 0, hints: 0 };
+        let holdings = Holdings { life: DiskIncarnation(id), keys: 0, tombstones: 0, hints: 0 };
         let (trouble, holdings) = ((!is_up).then(|| "is down".into()), is_up.then_some(holdings));
         NodeView { node: NodeId(id), trouble, holdings, is_repaired: is_up }
     };

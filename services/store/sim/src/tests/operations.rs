@@ -16,7 +16,7 @@ fn without_repair() -> Config<Without> {
     Config { repair_ms: 1 << 30, round_ms: 1 << 30, ..config() }
 }
 
-impl Story {
+impl Scenario {
     fn disk(&self, node: u64) -> Memory {
         self.world.borrow().disks[&NodeId(node)].clone()
     }
@@ -33,150 +33,150 @@ impl Story {
 
 #[test]
 fn a_weak_deletion_removes_an_earlier_value_on_dead_nodes_but_no_later_one() {
-    let mut story = story(3, config(), 1);
-    story.kill(3);
-    story.call(1, put("k", Some("secret"), 2)).unwrap();
-    story.kill(1);
-    story.kill(2);
-    story.sim.restart(NodeId(3));
-    story.wait(1);
-    story.call(3, put("k", None, 1)).unwrap();
-    story.call(3, put("later", None, 1)).unwrap();
-    story.kill(3);
-    story.sim.restart(NodeId(1));
-    story.wait(1);
-    story.call(1, put("later", Some("kept"), 1)).unwrap();
-    story.settle();
-    assert!(story.is_absent(1, get(3)));
-    let later = story.call(1, call(Operation::Get("later".into()), 3)).unwrap();
+    let mut scenario = scenario(3, config(), 1);
+    scenario.kill(3);
+    scenario.call(1, put("k", Some("secret"), 2)).unwrap();
+    scenario.kill(1);
+    scenario.kill(2);
+    scenario.sim.restart(NodeId(3));
+    scenario.wait(1);
+    scenario.call(3, put("k", None, 1)).unwrap();
+    scenario.call(3, put("later", None, 1)).unwrap();
+    scenario.kill(3);
+    scenario.sim.restart(NodeId(1));
+    scenario.wait(1);
+    scenario.call(1, put("later", Some("kept"), 1)).unwrap();
+    scenario.settle();
+    assert!(scenario.is_absent(1, get(3)));
+    let later = scenario.call(1, call(Operation::Get("later".into()), 3)).unwrap();
     assert_eq!(later.entries[0].values, ["kept"]);
 }
 
 #[test]
 fn a_weak_deletion_needs_a_good_clock_only_if_an_owner_is_missing() {
-    let mut story = story(3, without_repair(), 1);
-    story.world.borrow_mut().clocks_ahead.insert(NodeId(3), Duration::from_secs(60));
-    story.wait(5);
-    story.call(1, put("k", Some("v"), 1)).unwrap();
-    let deleted = story.call(3, put("k", None, 1)).unwrap();
+    let mut scenario = scenario(3, without_repair(), 1);
+    scenario.world.borrow_mut().clocks_ahead.insert(NodeId(3), Duration::from_secs(60));
+    scenario.wait(5);
+    scenario.call(1, put("k", Some("v"), 1)).unwrap();
+    let deleted = scenario.call(3, put("k", None, 1)).unwrap();
     assert_eq!(deleted.guarantee, Guarantee::Eventual);
-    assert!(story.is_absent(1, get(3)));
-    story.kill(2);
-    assert!(story.refusal(3, put("k", None, 1)).contains("has a clock"));
+    assert!(scenario.is_absent(1, get(3)));
+    scenario.kill(2);
+    assert!(scenario.refusal(3, put("k", None, 1)).contains("has a clock"));
 }
 
 #[test]
 fn an_owner_stores_a_hinted_row_once_and_hands_it_off() {
-    let mut story = story(3, Config { page_rows: 1_000, ..without_repair() }, 1);
-    story.kill(3);
-    (0..120).for_each(|key| drop(story.call(1, put_large(key)).unwrap()));
-    story.wait(1);
-    assert_eq!(story.holdings(1).hints, 120);
-    assert!(story.disk(1).size_bytes() < 125 * LARGE_BYTES);
-    story.sim.restart(NodeId(3));
-    story.wait(5);
-    assert_eq!((story.holdings(1).hints, story.holdings(3).keys), (0, 120));
+    let mut scenario = scenario(3, Config { page_rows: 1_000, ..without_repair() }, 1);
+    scenario.kill(3);
+    (0..120).for_each(|key| drop(scenario.call(1, put_large(key)).unwrap()));
+    scenario.wait(1);
+    assert_eq!(scenario.holdings(1).hints, 120);
+    assert!(scenario.disk(1).size_bytes() < 125 * LARGE_BYTES);
+    scenario.sim.restart(NodeId(3));
+    scenario.wait(5);
+    assert_eq!((scenario.holdings(1).hints, scenario.holdings(3).keys), (0, 120));
 }
 
 #[test]
 fn hints_take_a_quarter_of_the_room_at_most_and_repair_brings_the_rest() {
-    let mut story = story(5, config(), 1);
-    story.kill(3);
-    story.disk(1).set_room(20 * LARGE_BYTES as u64);
-    (0..100).for_each(|key| drop(story.call(1, put_large(key)).unwrap()));
-    story.wait(1);
-    let owned_bytes = story.holdings(1).keys as usize * LARGE_BYTES;
-    assert!(story.disk(1).size_bytes() < owned_bytes + 7 * LARGE_BYTES);
-    story.sim.restart(NodeId(3));
-    story.wait(30);
-    assert_eq!((1..=5).map(|node| story.holdings(node).keys).sum::<u64>(), 300);
+    let mut scenario = scenario(5, config(), 1);
+    scenario.kill(3);
+    scenario.disk(1).set_room(20 * LARGE_BYTES as u64);
+    (0..100).for_each(|key| drop(scenario.call(1, put_large(key)).unwrap()));
+    scenario.wait(1);
+    let owned_bytes = scenario.holdings(1).keys as usize * LARGE_BYTES;
+    assert!(scenario.disk(1).size_bytes() < owned_bytes + 7 * LARGE_BYTES);
+    scenario.sim.restart(NodeId(3));
+    scenario.wait(30);
+    assert_eq!((1..=5).map(|node| scenario.holdings(node).keys).sum::<u64>(), 300);
 }
 
 #[test]
 fn full_disks_take_deletions_but_no_values() {
-    let mut story = story(3, config(), 1);
-    story.call(1, put("k", Some("v"), 3)).unwrap();
-    (1..=3).for_each(|node| story.sim.fill_disk(NodeId(node), Duration::from_secs(600)));
-    story.wait(1);
-    assert!(story.refusal(1, put("other", Some("v"), 1)).contains("nearly full"));
-    story.call(1, put("k", None, 3)).unwrap();
-    assert!(story.is_absent(2, get(1)));
+    let mut scenario = scenario(3, config(), 1);
+    scenario.call(1, put("k", Some("v"), 3)).unwrap();
+    (1..=3).for_each(|node| scenario.sim.fill_disk(NodeId(node), Duration::from_secs(600)));
+    scenario.wait(1);
+    assert!(scenario.refusal(1, put("other", Some("v"), 1)).contains("nearly full"));
+    scenario.call(1, put("k", None, 3)).unwrap();
+    assert!(scenario.is_absent(2, get(1)));
 }
 
 #[test]
 fn a_stalled_disk_refuses_writes_serves_reads_and_is_not_settled() {
-    let mut story = story(3, config(), 1);
-    story.call(1, put("k", Some("v"), 3)).unwrap();
-    story.disk(3).set_backlog(Backlog::Stalled);
-    let error = story.call(3, put("other", Some("v"), 3)).unwrap_err();
+    let mut scenario = scenario(3, config(), 1);
+    scenario.call(1, put("k", Some("v"), 3)).unwrap();
+    scenario.disk(3).set_backlog(Backlog::Stalled);
+    let error = scenario.call(3, put("other", Some("v"), 3)).unwrap_err();
     assert!(error.to_string().contains("node 3 is overloaded"), "{error}");
-    assert!(!story.is_absent(3, get(3)));
-    story.wait(1);
-    let view = |node| story.sim.engine(NodeId(node)).unwrap().view();
+    assert!(!scenario.is_absent(3, get(3)));
+    scenario.wait(1);
+    let view = |node| scenario.sim.engine(NodeId(node)).unwrap().view();
     assert!(view(3).to_string().contains("node 3 has a stalled flush"));
     assert!(!view(1).is_settled());
-    story.disk(3).set_backlog(Backlog::Clear);
-    story.settle();
-    story.call(3, put("other", Some("v"), 3)).unwrap();
+    scenario.disk(3).set_backlog(Backlog::Clear);
+    scenario.settle();
+    scenario.call(3, put("other", Some("v"), 3)).unwrap();
 }
 
 #[test]
 fn a_dropped_keyspace_leaves_no_row_even_on_a_node_that_was_dead() {
-    let mut story = story(3, config(), 1);
+    let mut scenario = scenario(3, config(), 1);
     let keyspace = Keyspace { name: "old".into(), n: 3, conflicts: Conflicts::Siblings };
     let old = |call| Call { keyspace: "old".into(), ..call };
-    story.change(RingChange::Create(keyspace.clone()));
-    story.call(1, old(put("k", Some("v"), 3))).unwrap();
-    story.call(1, put("k", Some("stays"), 3)).unwrap();
-    story.kill(3);
-    story.call(1, old(put("hinted", Some("v"), 2))).unwrap();
-    story.change(RingChange::Drop("old".into()));
-    assert!(story.refusal(1, old(get(1))).contains("no keyspace"));
-    assert_eq!((story.holdings(1).keys, story.holdings(1).hints), (1, 0));
+    scenario.change(RingChange::Create(keyspace.clone()));
+    scenario.call(1, old(put("k", Some("v"), 3))).unwrap();
+    scenario.call(1, put("k", Some("stays"), 3)).unwrap();
+    scenario.kill(3);
+    scenario.call(1, old(put("hinted", Some("v"), 2))).unwrap();
+    scenario.change(RingChange::Drop("old".into()));
+    assert!(scenario.refusal(1, old(get(1))).contains("no keyspace"));
+    assert_eq!((scenario.holdings(1).keys, scenario.holdings(1).hints), (1, 0));
     // The first takes a new place, the second the place of the dropped keyspace.
     for place in [2, 1] {
-        story.change(RingChange::Create(keyspace.clone()));
-        assert_eq!(story.world.borrow().ring.keyspace("old").unwrap().0, place);
-        story.settle();
-        assert!(story.is_absent(3, old(get(3))));
-        story.call(1, old(put("k", Some("v"), 3))).unwrap();
-        story.change(RingChange::Drop("old".into()));
-        story.wait(30);
+        scenario.change(RingChange::Create(keyspace.clone()));
+        assert_eq!(scenario.world.borrow().ring.keyspace("old").unwrap().0, place);
+        scenario.settle();
+        assert!(scenario.is_absent(3, old(get(3))));
+        scenario.call(1, old(put("k", Some("v"), 3))).unwrap();
+        scenario.change(RingChange::Drop("old".into()));
+        scenario.wait(30);
     }
-    assert_eq!([1, 2, 3].map(|node| story.holdings(node).keys), [1; 3]);
+    assert_eq!([1, 2, 3].map(|node| scenario.holdings(node).keys), [1; 3]);
 }
 
 #[test]
 fn a_survivor_serves_alone_and_takes_back_nodes_with_rings_that_it_never_saw() {
-    let mut story = story(3, without_repair(), 1);
-    story.call(1, put("k", Some("old"), 3)).unwrap();
-    story.kill(3);
-    let known = story.world.borrow().ring.clone();
+    let mut scenario = scenario(3, without_repair(), 1);
+    scenario.call(1, put("k", Some("old"), 3)).unwrap();
+    scenario.kill(3);
+    let known = scenario.world.borrow().ring.clone();
     for name in ["a", "b", "c", "d", "e", "f"] {
         let keyspace = Keyspace { name: name.into(), n: 1, conflicts: Conflicts::Siblings };
-        story.change(RingChange::Create(keyspace));
+        scenario.change(RingChange::Create(keyspace));
     }
-    story.kill(1);
-    story.kill(2);
-    story.world.borrow_mut().ring = known;
-    story.world.borrow_mut().members =
+    scenario.kill(1);
+    scenario.kill(2);
+    scenario.world.borrow_mut().ring = known;
+    scenario.world.borrow_mut().members =
         Some(Members { holders: [NodeId(3)].into(), ..Members::default() });
-    story.sim.restart(NodeId(3));
-    story.wait(10);
-    assert!(!story.is_absent(3, get(1)));
-    story.call(3, put("k", Some("new"), 1)).unwrap();
-    story.toggle(NodeId(1));
-    story.toggle(NodeId(2));
-    story.settle();
-    assert_eq!(story.call(1, get(3)).unwrap().entries[0].values, ["new"]);
+    scenario.sim.restart(NodeId(3));
+    scenario.wait(10);
+    assert!(!scenario.is_absent(3, get(1)));
+    scenario.call(3, put("k", Some("new"), 1)).unwrap();
+    scenario.toggle(NodeId(1));
+    scenario.toggle(NodeId(2));
+    scenario.settle();
+    assert_eq!(scenario.call(1, get(3)).unwrap().entries[0].values, ["new"]);
 }
 
 #[test]
 fn a_node_is_needed_by_the_keyspaces_that_may_have_a_write_nowhere_else() {
-    let mut story = story(3, config(), 1);
+    let mut scenario = scenario(3, config(), 1);
     let keyspace = Keyspace { name: "single".into(), n: 1, conflicts: Conflicts::Siblings };
-    story.change(RingChange::Create(keyspace));
-    let layout = Layout::of(story.world.borrow().ring.clone());
+    scenario.change(RingChange::Create(keyspace));
+    let layout = Layout::of(scenario.world.borrow().ring.clone());
     let [owners, _] = layout.locate("single", "k".into()).unwrap();
     let mut up: BTreeSet<_> = (1..=3).map(NodeId).filter(|node| *node != owners[0]).collect();
     assert_eq!(layout.keyspaces_that_need(owners[0], &up), ["single"]);

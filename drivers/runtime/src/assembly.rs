@@ -21,25 +21,25 @@ use tokio::runtime::{self, Runtime};
 use tokio::sync::{Notify, watch};
 use tracing::{error, info};
 
-use crate::acquaintances::Acquaintances;
-use crate::admissions::{Admissions, Lives};
+use crate::admissions::{Admissions, Incarnations};
 use crate::apply::{Lane, Pool};
 use crate::budget::Budget;
 use crate::core::{Clock, Core};
 use crate::directory::Home;
-use crate::disk::Watch;
-use crate::door::{Bell, Face};
-use crate::followers::{Bearings, Followers};
+use crate::disk::DiskMonitor;
+use crate::followers::{Followers, Freshness};
 use crate::group::Group;
-use crate::groups::{Groups, Place};
+use crate::groups::{GroupSlot, Groups};
 use crate::inbox::{Arrivals, Inbox, Stop};
+use crate::known_peers::KnownPeers;
 use crate::links::Dial;
 use crate::marks::{Mark, Marks};
 use crate::metrics::Metrics;
 use crate::old_log::{Counted, OldLog};
-use crate::outlets::{Own, Shared};
+use crate::outlets::{GroupState, Shared};
 use crate::recovery::{Recovered, Recovery};
-use crate::service::Surroundings;
+use crate::request_queue::{Published, RequestSignal};
+use crate::service::NodeResources;
 use crate::snapshots::Snapshots;
 use crate::stall::Stall;
 use crate::sync::Journal;
@@ -55,7 +55,7 @@ use crate::{
 };
 
 /// The parts of a node.
-pub(crate) struct Plant {
+pub(crate) struct NodeParts {
     registry: Registry,
     metrics: Arc<Metrics>,
     runtime: Runtime,
@@ -67,7 +67,7 @@ pub(crate) struct Plant {
     random: Random,
 }
 
-impl Plant {
+impl NodeParts {
     pub(crate) fn build(
         config: &NodeConfig,
         identity: Identity,
@@ -90,11 +90,11 @@ impl Plant {
         let inbox = Arc::new(Inbox::new(wake.clone(), config.limits.max_inbox_bytes));
         let mut hints: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let numbers = config.peers.iter().map(|(node, address)| (*node, address.to_string()));
-        for (node, place) in peers.into_iter().chain(numbers) {
-            let places = hints.entry(node).or_default();
+        for (node, address) in peers.into_iter().chain(numbers) {
+            let addresses = hints.entry(node).or_default();
             // A peer may be listed both by name and by address.
-            if !places.contains(&place) {
-                places.push(place);
+            if !addresses.contains(&address) {
+                addresses.push(address);
             }
         }
         let peers = Peers::new(config.node, hints, config.limits.max_outbox_bytes);
@@ -106,11 +106,14 @@ impl Plant {
                 seeds
                     .iter()
                     .map(|seed| {
-                        seed.log.status().map(|log| Lives::of(&log.members)).unwrap_or_default()
+                        seed.log
+                            .status()
+                            .map(|log| Incarnations::of(&log.members))
+                            .unwrap_or_default()
                     })
                     .collect(),
             ),
-            acquaintances: Acquaintances::new(config.dir.clone(), identity.clone()),
+            known_peers: KnownPeers::new(config.dir.clone(), identity.clone()),
             identity,
             store: recovery.store.clone(),
             peers,
@@ -127,10 +130,10 @@ impl Plant {
             sessions: AtomicU64::new(1),
             disk_low: AtomicBool::new(false),
             stopped: Arc::default(),
-            process: (crate::directory::random_u64().map_err(io)? as u32).max(1),
+            process: (synod_io::random::u64() as u32).max(1),
             twins: Arc::default(),
         };
-        let random = Random::new(crate::directory::random_u64().map_err(io)?);
+        let random = Random::new(synod_io::random::u64());
         let net = Arc::new(net);
         let listeners = listen.into_iter().map(Reserved::listen).collect::<Result<_, _>>();
         let listeners = listeners.map_err(io)?;
@@ -149,19 +152,19 @@ impl Plant {
         let listener = self.listeners.first().expect("a node listens somewhere");
         let peer_address = listener.local_addr().map_err(io)?;
         let watch = self.watch(config).map_err(io)?;
-        let disk = watch.look(Disk::Ample);
+        let disk = watch.measure_state(Disk::Ample);
         let metrics = std::mem::take(&mut self.registry);
         let runtime = self.runtime.handle().clone();
         self.connections().map_err(io)?;
         let (net, inbox) = (self.net.clone(), self.inbox.clone());
-        let surroundings = self.surroundings(&config.limits);
-        let mut grown = self.grow(seeds, (identity.incarnation, disk), &surroundings);
-        let handles = net.groups.iter().zip(std::mem::take(&mut grown.handles)).collect();
+        let resources = self.resources(&config.limits);
+        let mut built = self.build_groups(seeds, (identity.incarnation, disk), &resources);
+        let handles = net.groups.iter().zip(std::mem::take(&mut built.handles)).collect();
         let (core_runtime, core, workers) = self
-            .assemble(config, identity.incarnation, (watch, disk), grown, surroundings)
+            .assemble(config, identity.incarnation, watch, disk, built, resources)
             .map_err(io)?;
         let weak_net = Arc::downgrade(&net);
-        let (said, stopped) = watch::channel(None);
+        let (stop_reason, stopped) = watch::channel(None);
         let thread = spawn("synod-core", move || {
             let stop = core_runtime.block_on(async { tokio::spawn(core.run()).await });
             let stop = stop.unwrap_or_else(|error| {
@@ -171,14 +174,14 @@ impl Plant {
             core_runtime.shutdown_background();
             // Stop all writers before the directory is unlocked.
             net.transfers.end();
-            net.acquaintances.close();
+            net.known_peers.close();
             workers.end(stop != Stop::Gracefully);
             drop(lock);
             match &stop {
                 Stop::Damaged(why) | Stop::Fatal(why) => error!("stopped: {why}"),
                 Stop::Gracefully | Stop::Abruptly => info!("stopped"),
             }
-            said.send_replace(Some(stop.into()));
+            stop_reason.send_replace(Some(stop.into()));
         });
         Ok(AnyNode {
             metrics,
@@ -194,15 +197,15 @@ impl Plant {
     }
 
     /// Builds the resources that all state machines share.
-    fn surroundings(&self, limits: &Limits) -> Surroundings {
+    fn resources(&self, limits: &Limits) -> NodeResources {
         let count = self.net.groups.len();
-        Surroundings {
+        NodeResources {
             common: Common {
                 inbox: self.inbox.clone(),
                 metrics: self.metrics.clone(),
                 unanswered: Arc::new(Budget::new(limits.max_unanswered_requests, count)),
             },
-            bell: Arc::new(Bell::new(limits, count, self.wake.clone())),
+            signal: Arc::new(RequestSignal::new(limits, count, self.wake.clone())),
             store: self.recovery.store.clone(),
             stopped: self.net.stopped.clone(),
             twins: self.net.twins.clone(),
@@ -211,57 +214,62 @@ impl Plant {
     }
 
     /// Makes groups of the seeds.
-    fn grow(
+    fn build_groups(
         &mut self,
         seeds: Vec<AnySeed>,
         now: (Incarnation, Disk),
-        surroundings: &Surroundings,
-    ) -> Grown {
-        let mut grown = Grown::default();
+        resources: &NodeResources,
+    ) -> BuiltGroups {
+        let mut built = BuiltGroups::default();
         let recovered = std::mem::take(&mut self.recovery.groups);
-        for (place, (seed, recovered)) in seeds.into_iter().zip(recovered).enumerate() {
+        for (slot, (seed, recovered)) in seeds.into_iter().zip(recovered).enumerate() {
             let AnySeed { group, log, service, names: _, follows } = seed;
-            let follows = follows.and_then(|other| self.net.groups.place(other));
-            grown.followers.extend(follows.map(|other| (Place(place), other)));
+            let follows = follows.and_then(|other| self.net.groups.slot(other));
+            built.followers.extend(follows.map(|other| (GroupSlot(slot), other)));
             let (before, decoder) = (recovered.before(), log.decoder());
-            grown.counted.push(Counted { group, before, decoder });
+            built.counted.push(Counted { group, before, decoder });
             let (incarnation, disk) = now;
             let status = log.status().map(|log| {
-                self.metrics.looks(Place(place), None, &log);
+                self.metrics.update_gauges(GroupSlot(slot), None, &log);
                 NodeStatus { log, incarnation, disk, peers: Vec::new(), lease: None }
             });
-            let opened = service.open(Place(place), status.clone(), surroundings);
-            grown.lanes.push(opened.lane);
-            grown.handles.push(opened.handle);
-            let own = self.own(Place(place), recovered, (status.as_ref(), opened.face));
-            let (own, position) = own;
-            let own = Own { follows: follows.is_some(), ..own };
-            let others = match own.members.is_empty() {
-                true => self.net.peers.hinted().collect(),
+            let opened = service.open(GroupSlot(slot), status.clone(), resources);
+            built.lanes.push(opened.lane);
+            built.handles.push(opened.handle);
+            let (group_state, position) = self.group_state(
+                GroupSlot(slot),
+                recovered,
+                status.as_ref(),
+                opened.published_state,
+            );
+            let group_state = GroupState { follows: follows.is_some(), ..group_state };
+            let others = match group_state.members.is_empty() {
+                true => self.net.peers.configured().collect(),
                 false => Vec::new(),
             };
             let name = Some(group).filter(|_| self.net.groups.len() > 1);
             let log = log.host(self.net.me, others, name, self.random.fork());
-            grown.groups.push(Group::new(log, opened.user, own, status, position));
+            built.groups.push(Group::new(log, opened.user, group_state, status, position));
         }
-        grown
+        built
     }
 
-    /// Builds the core's state for the group at `place`. Also returns the position of its last
+    /// Builds the core's state for the group at `slot`. Also returns the position of its last
     /// record.
-    fn own(
+    fn group_state(
         &self,
-        place: Place,
+        slot: GroupSlot,
         Recovered { ledger, position, is_behind, .. }: Recovered,
-        (status, face): (Option<&NodeStatus>, Option<Arc<Face>>),
-    ) -> (Own, u64) {
+        status: Option<&NodeStatus>,
+        published_state: Option<Arc<Published>>,
+    ) -> (GroupState, u64) {
         let members = status.map(|status| status.log.members.clone()).unwrap_or_default();
-        let own = Own {
-            group: self.net.groups.name(place),
-            place,
+        let group_state = GroupState {
+            group: self.net.groups.name(slot),
+            slot,
             blobs: ledger,
-            face,
-            lives: Lives::of(&members),
+            published_state,
+            incarnations: Incarnations::of(&members),
             members,
             strange: BTreeSet::new(),
             leader: None,
@@ -269,9 +277,9 @@ impl Plant {
             is_behind,
             is_urgent: false,
             follows: false,
-            bearings: Bearings::default(),
+            freshness: Freshness::default(),
         };
-        (own, position)
+        (group_state, position)
     }
 
     /// Makes the core, and starts the threads that work for it.
@@ -279,17 +287,18 @@ impl Plant {
         mut self,
         config: &NodeConfig,
         incarnation: Incarnation,
-        (watch, disk): (Watch, Disk),
-        Grown { groups, lanes, counted, followers, .. }: Grown,
-        surroundings: Surroundings,
+        watch: DiskMonitor,
+        disk: Disk,
+        BuiltGroups { groups, lanes, counted, followers, .. }: BuiltGroups,
+        resources: NodeResources,
     ) -> io::Result<(Runtime, Core, Workers)> {
         let (limits, count) = (&config.limits, groups.len());
         let pool = Arc::new(Pool::new(lanes, limits.max_unapplied, self.inbox.clone()));
         let log = self.recovery.log;
         let (reader, old_log) = (log.reader(), Arc::new(OldLog::default()));
         let journal = Journal::new(log.batch(), vec![log.batch(), log.batch()]);
-        let told = (self.inbox.clone(), self.metrics.clone());
-        let workers = Workers::start(journal.desk(), log, pool.clone(), told)?;
+        let (inbox, metrics) = (self.inbox.clone(), self.metrics.clone());
+        let workers = Workers::start(journal.handover(), log, pool.clone(), inbox, metrics)?;
         let marks = groups.iter().map(|group| (group.own.group, group.mark.0.clone()));
         let absent = self.recovery.marks.into_iter().map(|(group, (committed, position))| {
             (group, Arc::new(Mark::new(committed, position)))
@@ -303,25 +312,25 @@ impl Plant {
             persisted: Position::default(),
             links: BTreeMap::new(),
             // All memberships are new to the core.
-            regrouped: (0..count).map(Place).collect(),
+            regrouped: (0..count).map(GroupSlot).collect(),
             is_leader_news: false,
             net: self.net,
             pool,
             snapshots: Snapshots::default(),
             old_log,
-            unanswered: surroundings.common.unanswered,
+            unanswered: resources.common.unanswered,
             metrics: self.metrics.clone(),
         };
         shared.disk_low(disk == Disk::Low);
         let (net, mut random) = (shared.net.clone(), self.random.fork());
         let dial: Dial = Box::new(move |peer| {
-            tokio::spawn(dial::keep(net.clone(), peer, random.fork()));
+            tokio::spawn(dial::maintain(net.clone(), peer, random.fork()));
         });
         let core = Core {
             groups,
             shared,
             inbox: self.inbox,
-            bell: surroundings.bell,
+            signal: resources.signal,
             wake: self.wake,
             limits: limits.clone(),
             metrics: self.metrics,
@@ -347,8 +356,8 @@ impl Plant {
         Ok((self.runtime, core, workers))
     }
 
-    fn watch(&self, config: &NodeConfig) -> io::Result<Watch> {
-        Ok(Watch {
+    fn watch(&self, config: &NodeConfig) -> io::Result<DiskMonitor> {
+        Ok(DiskMonitor {
             dir: config.dir.clone(),
             home: Home::of(&config.dir)?,
             free: config.free_space.clone(),
@@ -373,11 +382,11 @@ impl Plant {
 
 /// The groups built from the seeds, in index order.
 #[derive(Default)]
-struct Grown {
+struct BuiltGroups {
     groups: Vec<Group>,
     lanes: Vec<Arc<dyn Lane>>,
     handles: Vec<Box<dyn Any + Send + Sync>>,
     counted: Vec<Counted>,
     /// Pairs of a following group and the group that it follows.
-    followers: Vec<(Place, Place)>,
+    followers: Vec<(GroupSlot, GroupSlot)>,
 }

@@ -26,12 +26,12 @@ const COMMAND_OVERHEAD_BYTES: u64 = 64;
 
 /// All calls of a clerk, and its session.
 #[derive(Debug)]
-pub(crate) struct Desk {
+pub(crate) struct CallState {
     lease_ms: u64,
     /// Waiting to be sent: those with a number first, in the order of their numbers.
     writes: VecDeque<Call>,
     reads: VecDeque<Call>,
-    under_way: Table<UnderWay>,
+    in_flight: Table<InFlight>,
     session: SessionState,
     /// The reason reported to calls that time out.
     pub(crate) why: Reason,
@@ -40,7 +40,7 @@ pub(crate) struct Desk {
 }
 
 #[derive(Debug)]
-enum UnderWay {
+enum InFlight {
     Call(Call),
     Open,
     KeepAlive(SessionId),
@@ -59,13 +59,13 @@ enum SessionState {
     Closing,
 }
 
-impl Desk {
+impl CallState {
     pub(crate) fn new(lease_ms: u64) -> Self {
         Self {
             lease_ms,
             writes: VecDeque::new(),
             reads: VecDeque::new(),
-            under_way: Table::new(),
+            in_flight: Table::new(),
             session: SessionState::Absent,
             why: Reason::Deadline(Trouble::default()),
             doubt: Doubt::default(),
@@ -75,12 +75,12 @@ impl Desk {
 
     /// The number of queued and in-flight requests.
     pub(crate) fn len(&self) -> usize {
-        self.writes.len() + self.reads.len() + self.under_way.len()
+        self.writes.len() + self.reads.len() + self.in_flight.len()
     }
 
     /// Whether any request is in flight.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.under_way.len() > 0
+        self.in_flight.len() > 0
     }
 
     /// Queues a new call.
@@ -95,7 +95,7 @@ impl Desk {
     pub(crate) fn send(&mut self, connection: &mut Connection, now: Instant) {
         if self.doubt == Doubt::Raised {
             self.doubt = Doubt::Asked;
-            self.send_status(connection, UnderWay::WhoLeads);
+            self.send_status(connection, InFlight::WhoLeads);
         }
         while connection.has_room() && self.doubt == Doubt::None {
             let sent_read = self.send_read(connection, now);
@@ -132,7 +132,7 @@ impl Desk {
             SessionState::Absent => {
                 self.session = SessionState::Opening;
                 let open = Command::Open { lease_ms: self.lease_ms };
-                self.send_command(connection, UnderWay::Open, &open);
+                self.send_command(connection, InFlight::Open, &open);
                 return false;
             }
             SessionState::Opening | SessionState::Closing => return false,
@@ -141,7 +141,7 @@ impl Desk {
         if is_new && !session.numbers().has_room() {
             return false;
         }
-        session.heard = now;
+        session.last_renewed = now;
         let Some(mut call) = self.writes.pop_front() else { return false };
         let Work::Write { op, .. } = &call.work else { return true };
         let op = op.clone();
@@ -169,15 +169,15 @@ impl Desk {
         call: Call,
         write: impl FnOnce(u64, &Call, &mut Vec<u8>),
     ) {
-        let id = self.under_way.next_id();
+        let id = self.in_flight.next_id();
         let ends_at = connection.write(|out| write(id, &call, out));
-        self.under_way.insert(UnderWay::Call(call), ends_at);
+        self.in_flight.insert(InFlight::Call(call), ends_at);
     }
 
-    fn send_command(&mut self, connection: &mut Connection, what: UnderWay, command: &Command) {
-        let id = self.under_way.next_id();
+    fn send_command(&mut self, connection: &mut Connection, what: InFlight, command: &Command) {
+        let id = self.in_flight.next_id();
         let ends_at = connection.write(|out| wire::write_command(id, command, out));
-        self.under_way.insert(what, ends_at);
+        self.in_flight.insert(what, ends_at);
     }
 
     /// Sends a keepalive if one is due. Returns the time of the next one.
@@ -188,10 +188,10 @@ impl Desk {
     ) -> Option<Instant> {
         let SessionState::Open(session) = &mut self.session else { return None };
         if session.keep_alive_at() <= now {
-            session.heard = now;
+            session.last_renewed = now;
             let (session, answered_below) = (session.id, session.numbers().answered_below());
             let command = Command::KeepAlive { session, answered_below };
-            self.send_command(connection, UnderWay::KeepAlive(session), &command);
+            self.send_command(connection, InFlight::KeepAlive(session), &command);
         }
         match &self.session {
             SessionState::Open(session) => Some(session.keep_alive_at()),
@@ -201,13 +201,13 @@ impl Desk {
 
     /// Sends a liveness probe.
     pub(crate) fn ping(&mut self, connection: &mut Connection) {
-        self.send_status(connection, UnderWay::Ping);
+        self.send_status(connection, InFlight::Ping);
     }
 
-    fn send_status(&mut self, connection: &mut Connection, what: UnderWay) {
-        let id = self.under_way.next_id();
+    fn send_status(&mut self, connection: &mut Connection, what: InFlight) {
+        let id = self.in_flight.next_id();
         let ends_at = connection.write(|out| wire::write_status(id, out));
-        self.under_way.insert(what, ends_at);
+        self.in_flight.insert(what, ends_at);
     }
 
     /// Ends the session once no call is left.
@@ -217,7 +217,7 @@ impl Desk {
         {
             let command = Command::Close { session: session.id };
             self.session = SessionState::Closing;
-            self.send_command(connection, UnderWay::Close, &command);
+            self.send_command(connection, InFlight::Close, &command);
         }
     }
 
@@ -229,15 +229,15 @@ impl Desk {
     /// Requeues the in-flight calls of a lost connection.
     pub(crate) fn on_lost(&mut self, connection: &Connection) {
         self.doubt = Doubt::None;
-        for Sent { what, ends_at } in self.under_way.drain(|_| true) {
+        for Sent { what, ends_at } in self.in_flight.drain(|_| true) {
             match what {
-                UnderWay::Call(mut call) => {
+                InFlight::Call(mut call) => {
                     let is_write = matches!(call.work, Work::Write { .. });
                     call.in_doubt |= is_write && connection.has_sent(ends_at);
                     self.requeue(call);
                 }
-                UnderWay::Open | UnderWay::Close => self.session = SessionState::Absent,
-                UnderWay::KeepAlive(_) | UnderWay::Ping | UnderWay::WhoLeads => {}
+                InFlight::Open | InFlight::Close => self.session = SessionState::Absent,
+                InFlight::KeepAlive(_) | InFlight::Ping | InFlight::WhoLeads => {}
             }
         }
     }
@@ -253,25 +253,25 @@ impl Desk {
                 over.extend::<VecDeque<_>>(gone);
             }
         }
-        let is_call_over = |what: &UnderWay| matches!(what, UnderWay::Call(call) if is_over(call));
-        for Sent { what, .. } in self.under_way.drain(is_call_over) {
-            if let UnderWay::Call(mut call) = what {
+        let is_call_over = |what: &InFlight| matches!(what, InFlight::Call(call) if is_over(call));
+        for Sent { what, .. } in self.in_flight.drain(is_call_over) {
+            if let InFlight::Call(mut call) = what {
                 // The connection stays open, so buffered bytes may still be sent.
                 call.in_doubt = true;
                 over.push(call);
             }
         }
         over.into_iter().for_each(|call| self.end(call));
-        let under_way = self.under_way.iter().filter_map(|what| match what {
-            UnderWay::Call(call) => Some(call),
-            UnderWay::Open
-            | UnderWay::KeepAlive(_)
-            | UnderWay::Close
-            | UnderWay::Ping
-            | UnderWay::WhoLeads => None,
+        let in_flight = self.in_flight.iter().filter_map(|what| match what {
+            InFlight::Call(call) => Some(call),
+            InFlight::Open
+            | InFlight::KeepAlive(_)
+            | InFlight::Close
+            | InFlight::Ping
+            | InFlight::WhoLeads => None,
         });
         let waiting = self.writes.iter().chain(&self.reads);
-        waiting.chain(under_way).map(|call| call.deadline).min()
+        waiting.chain(in_flight).map(|call| call.deadline).min()
     }
 
     /// Ends a timed-out or abandoned call.
@@ -307,8 +307,8 @@ impl Desk {
         }
         match call.work {
             Work::Write { .. } => {
-                let place = self.writes.partition_point(|other| other.order() < call.order());
-                self.writes.insert(place, call);
+                let position = self.writes.partition_point(|other| other.order() < call.order());
+                self.writes.insert(position, call);
             }
             Work::Read { .. } | Work::Status { .. } => self.reads.push_back(call),
         }

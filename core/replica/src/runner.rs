@@ -28,7 +28,7 @@ impl Run {
 }
 
 /// The leader duties on this node.
-pub(crate) struct Reign<S: StateMachine, D: Duties<S>> {
+pub(crate) struct DutyRunner<S: StateMachine, D: Duties<S>> {
     phase: Phase<S, D>,
     /// The number of runs that have started.
     runs: u64,
@@ -44,7 +44,7 @@ enum Phase<S: StateMachine, D: Duties<S>> {
     On { duties: D, orders: Orders<D::Timer> },
 }
 
-impl<S: StateMachine, D: Duties<S>> Reign<S, D> {
+impl<S: StateMachine, D: Duties<S>> DutyRunner<S, D> {
     pub(crate) fn new() -> Self {
         Self { phase: Phase::Over, runs: 0, now: Instant::START }
     }

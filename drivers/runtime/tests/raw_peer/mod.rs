@@ -10,7 +10,7 @@ use synod_engine::{ClusterId, Incarnation, NodeId};
 use synod_runtime::Operation;
 use tempfile::TempDir;
 
-use crate::story::{self, LineNode, PATIENCE, addresses, config, write};
+use crate::harness::{self, LineNode, TIMEOUT, addresses, config, write};
 
 pub(crate) const HELLO: u8 = 1;
 pub(crate) const WELCOME: u8 = 2;
@@ -21,19 +21,19 @@ pub(crate) const MESSAGES: u8 = 18;
 pub(crate) const CONTACTS: u8 = 19;
 
 /// A cluster of one, whose configuration lists a second node that never comes.
-pub(crate) fn lonely() -> (TempDir, LineNode, SocketAddr) {
+pub(crate) fn leaderless() -> (TempDir, LineNode, SocketAddr) {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(2);
-    let node = lonely_in(&dir, &addresses);
+    let node = leaderless_in(&dir, &addresses);
     (dir, node, addresses[1])
 }
 
-/// Like `lonely`, in this directory.
-pub(crate) fn lonely_in(dir: &TempDir, addresses: &[SocketAddr]) -> LineNode {
+/// Like `leaderless`, in this directory.
+pub(crate) fn leaderless_in(dir: &TempDir, addresses: &[SocketAddr]) -> LineNode {
     let config = config(2, dir.path(), addresses);
-    let mut raft = story::patient(story::raft(&config));
+    let mut raft = harness::slow_elections(harness::raft(&config));
     raft.part.initial_voters = synod_raft::Config::new(NodeId(2), [NodeId(2)]).part.initial_voters;
-    story::begin_with(&config, raft).unwrap()
+    harness::begin_with(&config, raft).unwrap()
 }
 
 /// Adds node 1 under the incarnation of this module's hello. It is a learner, so no quorum needs
@@ -65,7 +65,7 @@ pub(crate) fn hello(version: u16, cluster: ClusterId, from: u64, to: u64) -> Vec
 
 /// The hello of a node with this incarnation.
 pub(crate) fn hello_of(
-    life: Incarnation,
+    incarnation: Incarnation,
     version: u16,
     cluster: ClusterId,
     from: u64,
@@ -76,17 +76,17 @@ pub(crate) fn hello_of(
         out.extend_from_slice(b"synod/p2");
         out.extend_from_slice(&version.to_le_bytes());
         let purpose = 0u8;
-        let hello = (cluster, NodeId(from), NodeId(to), life, purpose);
+        let hello = (cluster, NodeId(from), NodeId(to), incarnation, purpose);
         synod_codec::encode(&hello, out);
     });
     out
 }
 
 /// Sends `bytes` and returns what comes back until the node closes the connection; `None` if it has
-/// not closed it within [`PATIENCE`].
-pub(crate) fn say(address: SocketAddr, bytes: &[u8]) -> Option<Vec<Frame>> {
+/// not closed it within [`TIMEOUT`].
+pub(crate) fn exchange(address: SocketAddr, bytes: &[u8]) -> Option<Vec<Frame>> {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     // The node may have closed it already.
     drop(stream.write_all(bytes));
     let mut answer = Vec::new();

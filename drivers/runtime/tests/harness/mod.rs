@@ -13,10 +13,10 @@ use synod_raft::{Config, Raft};
 use synod_runtime::{Node, NodeConfig, Oneshot, Operation, Outcome, StartError, start};
 
 /// Timeout for expected events, long enough for a slow and busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A state machine with an odd number of these lines panics when its snapshot is written.
-#[allow(dead_code, reason = "not every story has one")]
+#[allow(dead_code, reason = "not every test program uses it")]
 pub(crate) const POISON: &str = "poison";
 
 /// A state machine that keeps every command as a line, and answers how many there are.
@@ -94,12 +94,12 @@ pub(crate) fn raft(config: &NodeConfig) -> Config {
     raft.timing.election_timeout_min_ms = 150;
     raft.timing.election_timeout_max_ms = 300;
     raft.timing.heartbeat_ms = 30;
-    if config.peers.len() == 1 { patient(raft) } else { raft }
+    if config.peers.len() == 1 { slow_elections(raft) } else { raft }
 }
 
 /// Sets election timeouts that outlast a pause of the machine, so that no election starts by
 /// itself.
-pub(crate) fn patient(mut raft: Config) -> Config {
+pub(crate) fn slow_elections(mut raft: Config) -> Config {
     raft.timing.election_timeout_min_ms = 3_000;
     raft.timing.election_timeout_max_ms = 6_000;
     raft
@@ -114,14 +114,15 @@ pub(crate) fn begin_with(config: &NodeConfig, raft: Config) -> Result<LineNode, 
 }
 
 /// Starts a cluster whose leader stays until it hands over. Nobody waits for a long timeout: the first node
-/// is elected with short ones, hands over to the second, and comes back as [`patient`] as the others.
+/// is elected with short ones, hands over to the second, and comes back as [`slow_elections`] as the others.
 pub(crate) async fn steady(configs: &[NodeConfig]) -> Vec<LineNode> {
-    let begin_patient = |config: &NodeConfig| begin_with(config, patient(raft(config))).unwrap();
-    let mut nodes: Vec<LineNode> = configs[1..].iter().map(begin_patient).collect();
+    let begin_slow =
+        |config: &NodeConfig| begin_with(config, slow_elections(raft(config))).unwrap();
+    let mut nodes: Vec<LineNode> = configs[1..].iter().map(begin_slow).collect();
     nodes.insert(0, begin(&configs[0]).unwrap());
     lead(&nodes.iter().collect::<Vec<_>>(), &nodes[1]).await;
     nodes.remove(0).shutdown().await;
-    nodes.insert(0, begin_patient(&configs[0]));
+    nodes.insert(0, begin_slow(&configs[0]));
     until("all are linked and led", || {
         nodes.iter().all(|node| {
             let status = node.handle().status();
@@ -138,20 +139,20 @@ pub(crate) fn leads(node: &LineNode) -> bool {
 
 /// Waits until one of them leads; its place among them.
 pub(crate) async fn leader(nodes: &[&LineNode]) -> usize {
-    let mut place = None;
+    let mut position = None;
     until("a leader", || {
-        place = nodes.iter().position(|node| leads(node));
-        place.is_some()
+        position = nodes.iter().position(|node| leads(node));
+        position.is_some()
     })
     .await;
-    place.unwrap()
+    position.unwrap()
 }
 
 /// Hands leadership to this one.
 pub(crate) async fn lead(nodes: &[&LineNode], to: &LineNode) {
     let (id, begin) = (to.identity().node, Instant::now());
     while !leads(to) {
-        assert!(begin.elapsed() < PATIENCE, "{id} never leads");
+        assert!(begin.elapsed() < TIMEOUT, "{id} never leads");
         let old = nodes[leader(nodes).await].handle();
         match old.operate(Operation::Transfer(Some(id))).await {
             Outcome::Done(()) | Outcome::Refused(_) | Outcome::Unknown => {}
@@ -177,7 +178,7 @@ pub(crate) async fn write(nodes: &[&LineNode], line: &str) -> usize {
                 }
             }
         }
-        assert!(begin.elapsed() < PATIENCE, "nobody takes {line:?}");
+        assert!(begin.elapsed() < TIMEOUT, "nobody takes {line:?}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -192,16 +193,16 @@ pub(crate) async fn lines(nodes: &[&LineNode]) -> Vec<String> {
                 return lines.iter().map(text).collect();
             }
         }
-        assert!(begin.elapsed() < PATIENCE, "nobody answers");
+        assert!(begin.elapsed() < TIMEOUT, "nobody answers");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
-/// Waits until `holds`, for at most [`PATIENCE`].
+/// Waits until `holds`, for at most [`TIMEOUT`].
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begin = Instant::now();
     while !holds() {
-        assert!(begin.elapsed() < PATIENCE, "never: {what}");
+        assert!(begin.elapsed() < TIMEOUT, "never: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

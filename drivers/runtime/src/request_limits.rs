@@ -4,12 +4,12 @@
 use synod_consensus::{BadChange, Change, Membership, Refusal};
 use synod_engine::{Incarnation, NodeId};
 
-use crate::outlets::{Own, Shared};
+use crate::outlets::{GroupState, Shared};
 use crate::{Disk, PeerVersion};
 
 /// The kind of a request.
 #[derive(Clone, Copy)]
-pub(crate) enum Asks<'a> {
+pub(crate) enum RequestKind<'a> {
     /// A command.
     Write,
     /// A membership change.
@@ -19,7 +19,7 @@ pub(crate) enum Asks<'a> {
 }
 
 /// The state of a group that the admission checks need.
-pub(crate) struct Terms<'a> {
+pub(crate) struct RequestLimits<'a> {
     shared: &'a Shared,
     members: &'a Membership,
     leads: bool,
@@ -29,45 +29,45 @@ pub(crate) struct Terms<'a> {
     pub(crate) is_behind: bool,
 }
 
-impl<'a> Terms<'a> {
+impl<'a> RequestLimits<'a> {
     /// Collects the state of the group `own`.
-    pub(crate) fn of(shared: &'a Shared, own: &'a Own, disk: Disk) -> Self {
+    pub(crate) fn of(shared: &'a Shared, own: &'a GroupState, disk: Disk) -> Self {
         Self {
             shared,
             members: &own.members,
             leads: own.leader == Some(shared.net.me),
             disk,
-            has_room: shared.pool.has_room(own.place),
+            has_room: shared.pool.has_room(own.slot),
             is_behind: own.is_behind,
         }
     }
 
     /// The reason to refuse a request, if any. `wait` is the group's number of unanswered requests.
-    pub(crate) fn refuse(&self, asks: Asks<'_>, wait: usize) -> Option<Refusal> {
+    pub(crate) fn refuse(&self, asks: RequestKind<'_>, wait: usize) -> Option<Refusal> {
         let limits = &self.shared.net.limits;
         if !self.has_room || !self.shared.unanswered.has_room(wait, 1) {
             return Some(Refusal::Busy);
         }
         match asks {
-            Asks::Write if self.disk == Disk::Low => {
+            RequestKind::Write if self.disk == Disk::Low => {
                 let reserve_bytes = limits.disk_reserve_bytes;
                 Some(Refusal::DiskFull { node: self.shared.net.me, reserve_bytes })
             }
-            Asks::Write => {
+            RequestKind::Write => {
                 let is_flooded = self.shared.journal.undurable_bytes() > limits.max_undurable_bytes;
                 is_flooded.then_some(Refusal::Busy)
             }
-            Asks::Change(wishes) => self.judge(wishes).map(Refusal::BadChange),
-            Asks::Else => None,
+            RequestKind::Change(changes) => self.check_changes(changes).map(Refusal::BadChange),
+            RequestKind::Else => None,
         }
     }
 
-    fn judge(&self, wishes: &[Change]) -> Option<BadChange> {
-        let known = |node| self.shared.net.first_life(node);
-        if let Some(node) = emptied(wishes, self.members, known) {
+    fn check_changes(&self, changes: &[Change]) -> Option<BadChange> {
+        let known = |node| self.shared.net.first_incarnation(node);
+        if let Some(node) = emptied(changes, self.members, known) {
             return Some(BadChange::Founder(node));
         }
-        let adds_arbiter = wishes.iter().any(Change::adds_arbiter);
+        let adds_arbiter = changes.iter().any(Change::adds_arbiter);
         adds_arbiter.then(|| self.too_old_for_arbiters()).flatten().map(BadChange::TooOld)
     }
 
@@ -79,7 +79,7 @@ impl<'a> Terms<'a> {
             node == shared.net.me || version.is_some_and(PeerVersion::knows_arbiters)
         };
         let mut readers =
-            members.iter().map(|it| it.node).filter(|node| !members.is_arbiter(*node));
+            members.iter().map(|member| member.node).filter(|node| !members.is_arbiter(*node));
         readers.find(|node| !knows(*node)).filter(|_| self.leads)
     }
 }
@@ -88,12 +88,12 @@ impl<'a> Terms<'a> {
 /// member, because its directory was emptied. `known` gives the first incarnation seen of a node. A
 /// founding member in `members` must have one.
 fn emptied(
-    wishes: &[Change],
+    changes: &[Change],
     members: &Membership,
     known: impl Fn(NodeId) -> Option<Incarnation>,
 ) -> Option<NodeId> {
     let is_founder = |node| members.member(node).is_some_and(|member| member.contact.is_none());
-    wishes.iter().find_map(|wish| match wish {
+    changes.iter().find_map(|change| match change {
         Change::Add { node, contact } | Change::AddArbiter { node, contact }
             if !contact.incarnation.is_newcomer() =>
         {

@@ -18,47 +18,48 @@ const BEATS: u32 = 4;
 
 /// Whether a session received or sent data since the last keepalive interval.
 #[derive(Default)]
-pub(crate) struct Pulse {
-    heard: AtomicBool,
-    said: AtomicBool,
-    is_deaf: AtomicBool,
+pub(crate) struct Keepalive {
+    received: AtomicBool,
+    sent: AtomicBool,
+    is_paused: AtomicBool,
 }
 
-impl Pulse {
+impl Keepalive {
     /// Records that data was received.
-    pub(crate) fn heard(&self) {
-        self.heard.store(true, Ordering::Relaxed);
+    pub(crate) fn received(&self) {
+        self.received.store(true, Ordering::Relaxed);
     }
 
     /// Records that data was sent.
-    pub(crate) fn said(&self) {
-        self.said.store(true, Ordering::Relaxed);
+    pub(crate) fn sent(&self) {
+        self.sent.store(true, Ordering::Relaxed);
     }
 
     /// Sets whether reading is paused, in which case silence does not count.
-    pub(crate) fn deaf(&self, is_deaf: bool) {
-        self.is_deaf.store(is_deaf, Ordering::Relaxed);
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.store(is_paused, Ordering::Relaxed);
     }
 
-    /// Sends keepalives, and fails after `patience` without received data. Intervals are counted
+    /// Sends keepalives, and fails after `timeout` without received data. Intervals are counted
     /// instead of elapsed time, so a node that was itself paused first reads what has arrived.
     pub(crate) async fn beat(
         &self,
         outbox: &Outbox,
         session: u64,
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<()> {
         let mut silent = 0;
         while silent < BEATS {
-            sleep(patience / BEATS).await;
-            let heard = self.heard.swap(false, Ordering::Relaxed);
-            silent = if heard || self.is_deaf.load(Ordering::Relaxed) { 0 } else { silent + 1 };
-            let said = self.said.swap(false, Ordering::Relaxed);
-            if !said {
+            sleep(timeout / BEATS).await;
+            let received = self.received.swap(false, Ordering::Relaxed);
+            silent =
+                if received || self.is_paused.load(Ordering::Relaxed) { 0 } else { silent + 1 };
+            let sent = self.sent.swap(false, Ordering::Relaxed);
+            if !sent {
                 outbox.beat(session);
             }
         }
-        Err(io::Error::new(io::ErrorKind::TimedOut, format!("silent for {patience:?}")))
+        Err(io::Error::new(io::ErrorKind::TimedOut, format!("silent for {timeout:?}")))
     }
 }
 
@@ -70,7 +71,7 @@ mod tests {
     use super::super::version::PeerVersion;
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(80);
+    const TIMEOUT: Duration = Duration::from_millis(80);
 
     fn opened() -> Outbox {
         let outbox = Outbox::new(1 << 10);
@@ -79,39 +80,39 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_session_in_which_nothing_is_heard_ends() {
-        let (outbox, pulse) = (opened(), Pulse::default());
-        let ended = pulse.beat(&outbox, 1, PATIENCE).await.unwrap_err();
+    async fn a_silent_session_ends() {
+        let (outbox, keepalive) = (opened(), Keepalive::default());
+        let ended = keepalive.beat(&outbox, 1, TIMEOUT).await.unwrap_err();
         assert_eq!(ended.kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test]
-    async fn a_session_goes_on_while_something_is_heard_or_nobody_listens() {
-        let (outbox, pulse) = (opened(), Pulse::default());
+    async fn a_session_continues_while_data_arrives_or_reading_is_paused() {
+        let (outbox, keepalive) = (opened(), Keepalive::default());
         let listens = async {
             for _ in 0..20 {
-                sleep(PATIENCE / 8).await;
-                pulse.heard();
+                sleep(TIMEOUT / 8).await;
+                keepalive.received();
             }
-            pulse.deaf(true);
-            sleep(3 * PATIENCE).await;
+            keepalive.set_paused(true);
+            sleep(3 * TIMEOUT).await;
         };
         tokio::select! {
-            ended = pulse.beat(&outbox, 1, PATIENCE) => panic!("{ended:?}"),
+            ended = keepalive.beat(&outbox, 1, TIMEOUT) => panic!("{ended:?}"),
             () = listens => {}
         }
     }
 
     #[tokio::test]
-    async fn who_has_nothing_to_say_says_that_it_is_there() {
-        let (outbox, pulse) = (opened(), Pulse::default());
+    async fn an_idle_session_sends_keepalives() {
+        let (outbox, keepalive) = (opened(), Keepalive::default());
         let (mut load, mut written) = (Load::default(), 0);
         tokio::select! {
-            ended = pulse.beat(&outbox, 1, PATIENCE) => panic!("{ended:?}"),
+            ended = keepalive.beat(&outbox, 1, TIMEOUT) => panic!("{ended:?}"),
             more = outbox.take(1, &mut load, &mut written) => assert!(more),
         }
         assert_eq!(load.control.len(), frame::OVERHEAD_BYTES);
-        let _ended = pulse.beat(&outbox, 1, PATIENCE).await;
+        let _ended = keepalive.beat(&outbox, 1, TIMEOUT).await;
         assert!(!outbox.is_empty(), "what is being written counts");
     }
 }

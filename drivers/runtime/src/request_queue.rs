@@ -1,32 +1,33 @@
-//! The bounded request queue (`Door`) between a group's handles and the core, and the signal
-//! (`Bell`) that lists the groups with requests.
+//! The bounded request queue (`RequestQueue`) between a group's handles and the core, and the signal
+//! (`RequestSignal`) that lists the groups with requests.
 //!
 //! Next: [`crate::core`], which takes the requests.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use synod_consensus::{Refusal, StateMachine, Status};
+use synod_io::sync::lock;
 use tokio::sync::{Notify, watch};
 
 use crate::budget::Budget;
-use crate::groups::Place;
+use crate::groups::GroupSlot;
 use crate::{Answer, Call, Leadership, Limits, NodeStatus};
 
 /// Wakes the core when a request enters an empty queue of any group.
-pub(crate) struct Bell {
-    rung: Mutex<Vec<Place>>,
+pub(crate) struct RequestSignal {
+    ready: Mutex<Vec<GroupSlot>>,
     wake: Arc<Notify>,
     requests: Budget,
     bytes: Budget,
     max_command_bytes: usize,
 }
 
-impl Bell {
+impl RequestSignal {
     /// The bell of `groups` groups; it wakes the core through `wake`.
     pub(crate) fn new(limits: &Limits, groups: usize, wake: Arc<Notify>) -> Self {
         Self {
-            rung: Mutex::default(),
+            ready: Mutex::default(),
             wake,
             requests: Budget::new(limits.max_queued_requests, groups),
             bytes: Budget::new(limits.max_queued_request_bytes, groups),
@@ -34,29 +35,29 @@ impl Bell {
         }
     }
 
-    /// Reports that the group at `place` has requests.
-    pub(crate) fn ring(&self, place: Place) {
-        self.rung.lock().unwrap_or_else(PoisonError::into_inner).push(place);
+    /// Reports that the group at `slot` has requests.
+    pub(crate) fn ring(&self, slot: GroupSlot) {
+        lock(&self.ready).push(slot);
         self.wake.notify_one();
     }
 
     /// Moves the groups that have callers to the end of `calling`. A group may come up twice.
-    pub(crate) fn take(&self, calling: &mut VecDeque<Place>) {
-        let mut rung = self.rung.lock().unwrap_or_else(PoisonError::into_inner);
-        calling.extend(rung.drain(..));
+    pub(crate) fn take(&self, calling: &mut VecDeque<GroupSlot>) {
+        let mut ready = lock(&self.ready);
+        calling.extend(ready.drain(..));
     }
 }
 
 /// The queue of one group's requests for the core.
-pub(crate) struct Door<S: StateMachine, R> {
+pub(crate) struct RequestQueue<S: StateMachine, R> {
     waiting: Mutex<Waiting<S, R>>,
-    place: Place,
-    bell: Arc<Bell>,
-    face: Arc<Face>,
+    slot: GroupSlot,
+    signal: Arc<RequestSignal>,
+    published_state: Arc<Published>,
 }
 
 /// The published status and leadership of a group.
-pub(crate) struct Face {
+pub(crate) struct Published {
     status: watch::Sender<NodeStatus>,
     leadership: watch::Sender<Leadership>,
 }
@@ -67,39 +68,44 @@ struct Waiting<S: StateMachine, R> {
     closed: bool,
 }
 
-impl<S: StateMachine, R> Door<S, R> {
-    /// Creates the queue of the group at `place` and publishes `status`.
-    pub(crate) fn new(place: Place, bell: Arc<Bell>, status: NodeStatus) -> Self {
+impl<S: StateMachine, R> RequestQueue<S, R> {
+    /// Creates the queue of the group at `slot` and publishes `status`.
+    pub(crate) fn new(slot: GroupSlot, signal: Arc<RequestSignal>, status: NodeStatus) -> Self {
         let waiting = Waiting { calls: VecDeque::new(), bytes: 0, closed: false };
-        Self { waiting: Mutex::new(waiting), place, bell, face: Arc::new(Face::new(status)) }
+        Self {
+            waiting: Mutex::new(waiting),
+            slot,
+            signal,
+            published_state: Arc::new(Published::new(status)),
+        }
     }
 
     /// The group's published state.
-    pub(crate) fn face(&self) -> &Arc<Face> {
-        &self.face
+    pub(crate) fn published_state(&self) -> &Arc<Published> {
+        &self.published_state
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting<S, R>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting)
     }
 
     /// Queues what it can; returns the rest, refused.
     pub(crate) fn enter(&self, calls: impl IntoIterator<Item = Call<S, R>>) -> Vec<(R, Answer<S>)> {
         let mut refused = Vec::new();
-        let bell = &*self.bell;
+        let signal = &*self.signal;
         let mut waiting = self.lock();
         let was_empty = waiting.calls.is_empty();
         for call in calls {
             let bytes = call.size_bytes();
             let refusal = if waiting.closed {
                 Refusal::NotLeader { leader: None }
-            } else if bytes > bell.max_command_bytes {
-                Refusal::TooLarge { max_bytes: bell.max_command_bytes as u64 }
-            } else if bell.requests.has_room(waiting.calls.len(), 1)
-                && bell.bytes.has_room(waiting.bytes, bytes)
+            } else if bytes > signal.max_command_bytes {
+                Refusal::TooLarge { max_bytes: signal.max_command_bytes as u64 }
+            } else if signal.requests.has_room(waiting.calls.len(), 1)
+                && signal.bytes.has_room(waiting.bytes, bytes)
             {
-                bell.requests.take(1);
-                bell.bytes.take(bytes);
+                signal.requests.take(1);
+                signal.bytes.take(bytes);
                 waiting.bytes += bytes;
                 waiting.calls.push_back(call);
                 continue;
@@ -111,7 +117,7 @@ impl<S: StateMachine, R> Door<S, R> {
         let ring = was_empty && !waiting.calls.is_empty();
         drop(waiting);
         if ring {
-            bell.ring(self.place);
+            signal.ring(self.slot);
         }
         refused
     }
@@ -120,8 +126,8 @@ impl<S: StateMachine, R> Door<S, R> {
     /// where it is bounded.
     pub(crate) fn take(&self, calls: &mut VecDeque<Call<S, R>>) {
         let mut waiting = self.lock();
-        self.bell.requests.give_back(waiting.calls.len());
-        self.bell.bytes.give_back(std::mem::take(&mut waiting.bytes));
+        self.signal.requests.give_back(waiting.calls.len());
+        self.signal.bytes.give_back(std::mem::take(&mut waiting.bytes));
         std::mem::swap(&mut waiting.calls, calls);
     }
 
@@ -131,7 +137,7 @@ impl<S: StateMachine, R> Door<S, R> {
     }
 }
 
-impl Face {
+impl Published {
     fn new(status: NodeStatus) -> Self {
         let Status { role, leader, epoch, .. } = status.log;
         let leadership = watch::Sender::new(Leadership { role, leader, epoch });
@@ -182,16 +188,17 @@ mod tests {
         fn all(_: Drain<'_, (Self, Answer<()>)>) {}
     }
 
-    fn doors(groups: usize) -> (Vec<Door<(), Silent>>, Arc<Bell>) {
+    fn queues(groups: usize) -> (Vec<RequestQueue<(), Silent>>, Arc<RequestSignal>) {
         let limits = Limits {
             max_queued_requests: 12,
             max_queued_request_bytes: 100,
             max_command_bytes: 50,
             ..Limits::default()
         };
-        let bell = Arc::new(Bell::new(&limits, groups, Arc::default()));
-        let doors = (0..groups).map(|place| Door::new(Place(place), bell.clone(), status()));
-        (doors.collect(), bell)
+        let signal = Arc::new(RequestSignal::new(&limits, groups, Arc::default()));
+        let queues =
+            (0..groups).map(|slot| RequestQueue::new(GroupSlot(slot), signal.clone(), status()));
+        (queues.collect(), signal)
     }
 
     fn status() -> NodeStatus {
@@ -206,9 +213,9 @@ mod tests {
         }
     }
 
-    fn ask(door: &Door<(), Silent>, bytes: usize) -> Option<Refusal> {
+    fn ask(request_queue: &RequestQueue<(), Silent>, bytes: usize) -> Option<Refusal> {
         let command = vec![0; bytes].into();
-        let refused = door.enter([Call::Propose { command, reply: Silent }]).pop()?.1;
+        let refused = request_queue.enter([Call::Propose { command, reply: Silent }]).pop()?.1;
         match refused {
             Answer::Written(Outcome::Refused(refusal)) => Some(refusal),
             Answer::Written(_) | Answer::Read(_) | Answer::Operated(_) => {
@@ -218,33 +225,35 @@ mod tests {
     }
 
     #[test]
-    fn requests_at_the_door_are_bounded_in_number_and_bytes() {
-        let (doors, bell) = doors(1);
-        let door = &doors[0];
-        assert_eq!(ask(door, 51), Some(Refusal::TooLarge { max_bytes: 50 }));
-        assert_eq!((ask(door, 50), ask(door, 49)), (None, None));
-        assert_eq!(ask(door, 2), Some(Refusal::Busy));
-        assert_eq!((0..20).filter(|_| ask(door, 0).is_none()).count(), 10);
+    fn queued_requests_are_bounded_in_number_and_bytes() {
+        let (queues, signal) = queues(1);
+        let request_queue = &queues[0];
+        assert_eq!(ask(request_queue, 51), Some(Refusal::TooLarge { max_bytes: 50 }));
+        assert_eq!((ask(request_queue, 50), ask(request_queue, 49)), (None, None));
+        assert_eq!(ask(request_queue, 2), Some(Refusal::Busy));
+        assert_eq!((0..20).filter(|_| ask(request_queue, 0).is_none()).count(), 10);
         let mut calling = VecDeque::new();
-        bell.take(&mut calling);
-        assert_eq!(calling, [Place(0)], "it rings for the first of many");
+        signal.take(&mut calling);
+        assert_eq!(calling, [GroupSlot(0)], "it rings for the first of many");
         let mut calls = VecDeque::new();
-        door.take(&mut calls);
+        request_queue.take(&mut calls);
         assert_eq!(calls.len(), 12);
-        assert_eq!(ask(door, 50), None, "there is room again");
-        door.close();
-        assert_eq!(ask(door, 1), Some(Refusal::NotLeader { leader: None }));
+        assert_eq!(ask(request_queue, 50), None, "there is room again");
+        request_queue.close();
+        assert_eq!(ask(request_queue, 1), Some(Refusal::NotLeader { leader: None }));
     }
 
     #[test]
-    fn a_crowd_at_one_door_leaves_room_at_the_others() {
-        let (doors, bell) = doors(3);
-        let admitted = |door: usize| (0..20).filter(|_| ask(&doors[door], 0).is_none()).count();
+    fn one_full_queue_leaves_room_in_the_others() {
+        let (queues, signal) = queues(3);
+        let admitted = |request_queue: usize| {
+            (0..20).filter(|_| ask(&queues[request_queue], 0).is_none()).count()
+        };
         assert_eq!((admitted(0), admitted(1), admitted(2)), (6, 3, 2));
         let mut calling = VecDeque::new();
-        bell.take(&mut calling);
-        assert_eq!(calling, [Place(0), Place(1), Place(2)]);
-        doors[0].take(&mut VecDeque::new());
+        signal.take(&mut calling);
+        assert_eq!(calling, [GroupSlot(0), GroupSlot(1), GroupSlot(2)]);
+        queues[0].take(&mut VecDeque::new());
         assert!(admitted(2) > 0);
     }
 }

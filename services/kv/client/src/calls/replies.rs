@@ -11,7 +11,7 @@ use synod_kv::message::{Rejected, Response};
 use synod_kv::wire::{NodeReport, Outcome, Reply};
 use tokio::time::Instant;
 
-use super::{Desk, SessionState, UnderWay};
+use super::{CallState, InFlight, SessionState};
 use crate::call::{Call, Work};
 use crate::error::{Reason, Trouble, is_final};
 use crate::session::Session;
@@ -51,31 +51,31 @@ pub(super) struct Low {
     last: Instant,
 }
 
-impl Desk {
+impl CallState {
     /// Handles the reply to one request.
     pub(crate) fn on_reply(&mut self, reply: Reply, now: Instant) -> Next {
-        let Some(Sent { what, .. }) = self.under_way.take(reply.id) else { return Next::GoOn };
+        let Some(Sent { what, .. }) = self.in_flight.take(reply.id) else { return Next::GoOn };
         match (what, reply.outcome) {
-            (UnderWay::Call(call), outcome) => self.on_answer(call, outcome, now),
-            (UnderWay::Open, Outcome::Written(Response::Opened { session, lease_ms })) => {
+            (InFlight::Call(call), outcome) => self.on_answer(call, outcome, now),
+            (InFlight::Open, Outcome::Written(Response::Opened { session, lease_ms })) => {
                 let session = Session::new(session, Duration::from_millis(lease_ms), now);
                 self.session = SessionState::Open(session);
                 Next::GoOn
             }
-            (UnderWay::Open, outcome) => {
+            (InFlight::Open, outcome) => {
                 self.session = SessionState::Absent;
                 self.on_no_session(outcome, now)
             }
-            (UnderWay::KeepAlive(id), Outcome::Written(Response::Rejected(_))) => {
+            (InFlight::KeepAlive(id), Outcome::Written(Response::Rejected(_))) => {
                 self.lose_session(id);
                 Next::GoOn
             }
-            (UnderWay::KeepAlive(_), outcome) => self.on_refused(&outcome),
-            (UnderWay::Close, _) => {
+            (InFlight::KeepAlive(_), outcome) => self.on_refused(&outcome),
+            (InFlight::Close, _) => {
                 self.session = SessionState::Absent;
                 Next::GoOn
             }
-            (UnderWay::WhoLeads, outcome) => {
+            (InFlight::WhoLeads, outcome) => {
                 self.doubt = Doubt::None;
                 match outcome {
                     Outcome::Status(report) if report.log.leader != Some(report.log.node) => {
@@ -85,10 +85,10 @@ impl Desk {
                 }
             }
             // A server without a leader may be partitioned, and its state may become stale.
-            (UnderWay::Ping, Outcome::Status(report)) if report.log.leader.is_none() => {
+            (InFlight::Ping, Outcome::Status(report)) if report.log.leader.is_none() => {
                 Next::Leave(None)
             }
-            (UnderWay::Ping, _) => Next::GoOn,
+            (InFlight::Ping, _) => Next::GoOn,
         }
     }
 
@@ -111,7 +111,9 @@ impl Desk {
             | Outcome::Status(_)
             | Outcome::Services(_)
             | Outcome::Operated
-            | Outcome::Behind { .. } => Reason::BadRequest("it answers another question".into()),
+            | Outcome::Behind { .. } => {
+                Reason::BadRequest("the reply does not match the request".into())
+            }
         };
         for call in self.writes.drain(..) {
             call.fail(reason.clone());
@@ -165,7 +167,9 @@ impl Desk {
                     | Outcome::Operated => {
                         self.settle(&call);
                         call.in_doubt |= matches!(call.work, Work::Write { .. });
-                        call.fail(Reason::BadRequest("it answers another question".into()));
+                        call.fail(Reason::BadRequest(
+                            "the reply does not match the request".into(),
+                        ));
                     }
                 }
                 self.on_refused(&outcome)

@@ -6,15 +6,16 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use synod_engine::{Incarnation, NodeId};
+use synod_io::sync::lock;
 
 use crate::Identity;
 
 /// The peers that this node has met.
 #[derive(Debug)]
-pub(crate) struct Acquaintances {
+pub(crate) struct KnownPeers {
     dir: PathBuf,
     /// The contents of the file. Never locked during disk I/O.
     known: Mutex<Identity>,
@@ -22,9 +23,9 @@ pub(crate) struct Acquaintances {
     writing: Mutex<bool>,
 }
 
-/// The result of [`Acquaintances::meet`].
+/// The result of [`KnownPeers::meet`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Acquaintance {
+pub(crate) enum PeerMatch {
     /// The peer has its recorded incarnation, or is new and was just recorded.
     Known,
     /// The peer's incarnation changed: its directory was replaced.
@@ -34,7 +35,7 @@ pub(crate) enum Acquaintance {
     },
 }
 
-impl Acquaintances {
+impl KnownPeers {
     /// Starts with the peers in `identity`, which was read from `dir`.
     pub(crate) fn new(dir: PathBuf, identity: Identity) -> Self {
         Self { dir, known: Mutex::new(identity), writing: Mutex::new(false) }
@@ -42,21 +43,21 @@ impl Acquaintances {
 
     /// Compares `peer` with its recorded incarnation. A new peer is recorded durably, which may
     /// block.
-    pub(crate) fn meet(&self, peer: NodeId, incarnation: Incarnation) -> io::Result<Acquaintance> {
-        if let Some(acquaintance) = self.recall(peer, incarnation) {
-            return Ok(acquaintance);
+    pub(crate) fn meet(&self, peer: NodeId, incarnation: Incarnation) -> io::Result<PeerMatch> {
+        if let Some(peer_match) = self.recall(peer, incarnation) {
+            return Ok(peer_match);
         }
-        let closed = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let closed = lock(&self.writing);
         if *closed {
             return Err(io::Error::other("the node stops"));
         }
-        if let Some(acquaintance) = self.recall(peer, incarnation) {
-            return Ok(acquaintance);
+        if let Some(peer_match) = self.recall(peer, incarnation) {
+            return Ok(peer_match);
         }
         let next = self.known().with_peer(peer, incarnation);
         next.write(&self.dir)?;
         *self.known() = next;
-        Ok(Acquaintance::Known)
+        Ok(PeerMatch::Known)
     }
 
     /// The first incarnation of `peer` that this node saw. Does not block.
@@ -66,17 +67,17 @@ impl Acquaintances {
 
     /// Waits for a running write and forbids further ones. Called before the directory is unlocked.
     pub(crate) fn close(&self) {
-        *self.writing.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *lock(&self.writing) = true;
     }
 
-    fn recall(&self, peer: NodeId, incarnation: Incarnation) -> Option<Acquaintance> {
+    fn recall(&self, peer: NodeId, incarnation: Incarnation) -> Option<PeerMatch> {
         let known = self.known().peer(peer)?;
         let same = known == incarnation;
-        Some(if same { Acquaintance::Known } else { Acquaintance::Replaced { known } })
+        Some(if same { PeerMatch::Known } else { PeerMatch::Replaced { known } })
     }
 
     fn known(&self) -> MutexGuard<'_, Identity> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.known)
     }
 }
 
@@ -87,31 +88,31 @@ mod tests {
     use super::*;
     use crate::Lock;
 
-    fn acquaintances(dir: &std::path::Path) -> (Lock, Acquaintances) {
+    fn known_peers(dir: &std::path::Path) -> (Lock, KnownPeers) {
         let lock = Lock::take(dir).unwrap();
         let identity = lock.identity(ClusterId(1), NodeId(1), None, false).unwrap();
-        (lock, Acquaintances::new(dir.to_owned(), identity))
+        (lock, KnownPeers::new(dir.to_owned(), identity))
     }
 
     #[test]
-    fn who_is_known_need_not_wait_for_who_is_being_written_down() {
+    fn a_known_peer_does_not_wait_for_the_disk() {
         let dir = tempfile::tempdir().unwrap();
-        let (_lock, acquaintances) = acquaintances(dir.path());
-        assert_eq!(acquaintances.meet(NodeId(2), Incarnation(7)).unwrap(), Acquaintance::Known);
-        let slow_disk = acquaintances.writing.lock().unwrap();
-        assert_eq!(acquaintances.meet(NodeId(2), Incarnation(7)).unwrap(), Acquaintance::Known);
-        let replaced = Acquaintance::Replaced { known: Incarnation(7) };
-        assert_eq!(acquaintances.meet(NodeId(2), Incarnation(8)).unwrap(), replaced);
+        let (_lock, known_peers) = known_peers(dir.path());
+        assert_eq!(known_peers.meet(NodeId(2), Incarnation(7)).unwrap(), PeerMatch::Known);
+        let slow_disk = known_peers.writing.lock().unwrap();
+        assert_eq!(known_peers.meet(NodeId(2), Incarnation(7)).unwrap(), PeerMatch::Known);
+        let replaced = PeerMatch::Replaced { known: Incarnation(7) };
+        assert_eq!(known_peers.meet(NodeId(2), Incarnation(8)).unwrap(), replaced);
         drop(slow_disk);
     }
 
     #[test]
-    fn nobody_is_written_down_once_the_directory_is_given_up() {
+    fn no_peer_is_recorded_after_the_directory_is_released() {
         let dir = tempfile::tempdir().unwrap();
-        let (_lock, acquaintances) = acquaintances(dir.path());
+        let (_lock, known_peers) = known_peers(dir.path());
         let before = std::fs::read(dir.path().join("identity.toml")).unwrap();
-        acquaintances.close();
-        assert!(acquaintances.meet(NodeId(2), Incarnation(7)).is_err());
+        known_peers.close();
+        assert!(known_peers.meet(NodeId(2), Incarnation(7)).is_err());
         assert_eq!(std::fs::read(dir.path().join("identity.toml")).unwrap(), before);
     }
 }

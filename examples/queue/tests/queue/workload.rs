@@ -1,4 +1,4 @@
-//! Clients who push, workers who take, report and sometimes die, and a judge of what they were told.
+//! Simulated producers and workers, and the checks of the answers that they receive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,87 +7,87 @@ use synod_check::{DEFAULT_MAX_STEPS, Operation, check};
 use synod_consensus::{Outcome, Refusal};
 use synod_engine::{Engine, Instant, Violation};
 use synod_queue::{Answer, Client, Command, Hold, Model, Query, Response, Step};
-use synod_sim::replicated::{Answer as Told, Call};
+use synod_sim::replicated::{Answer as Reply, Call};
 use synod_sim::{App, ClientId, Outside, Verdict, Workload};
 
-/// How long a request is given before it is sent again.
-const PATIENCE: Duration = Duration::from_millis(300);
+/// Time after which an unanswered request is sent again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 /// All clients of a run.
-pub(crate) struct Crowd {
+pub(crate) struct Clients {
     actors: Vec<Actor>,
     pushes: u64,
-    /// Who was told last that a task is its own, by task.
+    /// The newest lease of each task.
     promises: BTreeMap<u64, Promise>,
     history: Vec<Operation<(u64, Step), ()>>,
 }
 
 struct Actor {
     client: Client,
-    lives: u64,
+    incarnation: u64,
     is_worker: bool,
-    /// Which node it asks.
+    /// The index of the node that receives its requests.
     target: usize,
-    asks: Option<Asks>,
+    pending: Option<Pending>,
     at: Option<Work>,
 }
 
-/// What a worker is at.
+/// A worker's current task.
 struct Work {
     hold: Hold,
-    /// When it will be done.
+    /// The time at which the worker finishes.
     done: Instant,
-    /// It sleeps over it: it says nothing until it is done, and does not see when it must stop.
+    /// Whether the worker stalls: it sends no reports and ignores the end of its lease.
     sleeps: bool,
 }
 
-/// What an actor asks until it is answered.
-struct Asks {
-    what: What,
-    /// When it was first sent.
+/// A request that is repeated until it is answered.
+struct Pending {
+    request: Request,
+    /// The time of the first attempt.
     since: Instant,
-    /// When it was sent last, unless somebody knew better whom to ask.
+    /// The time of the last attempt. `None` after a redirect, so that the next is immediate.
     last: Option<Instant>,
-    /// By which calls, and when.
+    /// The number and time of each call.
     calls: Vec<(u64, Instant)>,
 }
 
 #[derive(Clone)]
-enum What {
-    Request(Command),
+enum Request {
+    Write(Command),
     Working(u64),
 }
 
-/// Nobody else has a task until then.
+/// A lease: no other worker may get the task before `until`.
 struct Promise {
     attempt: u64,
-    /// When its worker was told of it.
-    told: Instant,
+    /// The time at which the worker received the lease.
+    given_at: Instant,
     until: Instant,
 }
 
-impl Crowd {
-    /// Two who push so many tasks, and some who work.
+impl Clients {
+    /// Creates two producers that push `pushes` tasks in all, and `workers` workers.
     pub(crate) fn new(pushes: u64, workers: u64) -> Self {
         let actor = |id| Actor {
             client: Client::new(id),
-            lives: 1,
+            incarnation: 1,
             is_worker: id >= 2,
             target: id as usize,
-            asks: None,
+            pending: None,
             at: None,
         };
         let actors = (0..2 + workers).map(actor).collect();
         Self { actors, pushes, promises: BTreeMap::new(), history: Vec::new() }
     }
 
-    /// What has not come to its end.
+    /// Describes the unfinished work, if any.
     pub(crate) fn missing(&self) -> Option<String> {
-        let pushes = self.actors.iter().any(|actor| !actor.is_worker && actor.asks.is_some());
+        let pushes = self.actors.iter().any(|actor| !actor.is_worker && actor.pending.is_some());
         (pushes || self.pushes > 0).then(|| "tasks are not pushed yet".to_owned())
     }
 
-    /// An operation has ended, or will never be heard of again.
+    /// Records an operation in the history. Without `ended`, its outcome is unknown.
     fn record(&mut self, actor: usize, step: (u64, Step), since: Instant, ended: Option<Instant>) {
         let (client, since) = (actor as u64, since.as_nanos());
         self.history.push(match ended {
@@ -96,9 +96,10 @@ impl Crowd {
         });
     }
 
-    /// Nobody waits for the answer any more, if there will be one.
+    /// Abandons the pending request, whose outcome stays unknown.
     fn give_up(&mut self, id: usize) {
-        let Some(Asks { what: What::Request(command), since, .. }) = self.actors[id].asks.take()
+        let Some(Pending { request: Request::Write(command), since, .. }) =
+            self.actors[id].pending.take()
         else {
             return;
         };
@@ -117,7 +118,8 @@ impl Crowd {
     /// Whether a worker must stop, since another may have its task.
     fn stops_in_time(&mut self, id: usize, now: Instant) -> bool {
         let at = &self.actors[id].at;
-        let stops = at.as_ref().is_some_and(|it| it.hold.until() <= now && !it.sleeps);
+        let stops =
+            at.as_ref().is_some_and(|current| current.hold.until() <= now && !current.sleeps);
         if stops {
             self.give_up(id);
             self.actors[id].at = None;
@@ -125,10 +127,10 @@ impl Crowd {
         stops
     }
 
-    /// A worker is told, asked when it asked, that this task is its own.
+    /// Records a lease, and checks that it overlaps no other lease of the task.
     fn promise(&mut self, hold: &Hold, now: Instant) -> Result<(), Violation> {
         let (attempt, until) = (hold.offer.attempt, hold.until());
-        let new = Promise { attempt, told: now, until };
+        let new = Promise { attempt, given_at: now, until };
         let Some(known) = self.promises.get_mut(&hold.offer.task) else {
             self.promises.insert(hold.offer.task, new);
             return Ok(());
@@ -139,14 +141,14 @@ impl Crowd {
         } else if attempt > known.attempt {
             std::mem::replace(known, new).until > now
         } else {
-            until > known.told
+            until > known.given_at
         };
         let detail = || format!("attempt {attempt} of task {}, and another", hold.offer.task);
         let invariant = "No Task Is Worked Twice In Time";
         if is_broken { Err(Violation { invariant, detail: detail() }) } else { Ok(()) }
     }
 
-    /// A worker is told that its attempt is over.
+    /// Ends a worker's attempt, and checks that its lease had run out.
     fn over(&mut self, id: usize, now: Instant) -> Result<(), Violation> {
         match self.actors[id].at.take() {
             Some(Work { hold, .. }) if hold.until() > now => {
@@ -157,18 +159,21 @@ impl Crowd {
         }
     }
 
-    /// What the answer to a request came to; whether a task came too late.
+    /// Handles the response to a request. Returns a coverage point.
     fn responded(
         &mut self,
         id: usize,
         response: Response,
-        (since, now): (Instant, Instant),
-        (work, sleeps): (Duration, bool),
+        since: Instant,
+        now: Instant,
+        work: Duration,
+        sleeps: bool,
     ) -> Result<&'static str, Violation> {
-        let Some(Asks { what: What::Request(command), .. }) = self.actors[id].asks.take() else {
+        let Some(Pending { request: Request::Write(command), .. }) = self.actors[id].pending.take()
+        else {
             return Ok("answered twice");
         };
-        let held = self.actors[id].at.as_ref().map(|it| name(&it.hold.offer.work));
+        let held = self.actors[id].at.as_ref().map(|current| name(&current.hold.offer.work));
         match (command, response) {
             (Command::Push(push), Response::Pushed(_)) => {
                 self.record(id, (name(&push.work), Step::Pushed), since, Some(now));
@@ -186,16 +191,16 @@ impl Crowd {
                 Ok("task taken")
             }
             (Command::Done(done), Response::Done) => {
-                let work = held.expect("who is done had something to do");
+                let work = held.expect("a finished worker had a task");
                 self.record(id, (work, Step::Done(done.attempt)), since, Some(now));
                 self.actors[id].at = None;
                 Ok("task done")
             }
             (Command::Done(done), Response::Over) => {
-                let work = held.expect("who is done had something to do");
+                let work = held.expect("a finished worker had a task");
                 self.record(id, (work, Step::Over(done.attempt)), since, Some(now));
                 self.over(id, now)?;
-                Ok("told that it is over")
+                Ok("attempt expired")
             }
             (Command::Take(_), Response::Empty) => Ok("nothing to do"),
             (command, response) => {
@@ -216,28 +221,28 @@ fn now<E: Engine, A: App<E>>(world: &Outside<'_, E, A>) -> Instant {
 }
 
 impl Actor {
-    /// What it asks next.
-    fn decide(&mut self, pushes: &mut u64, silence: Duration, now: Instant) -> Option<What> {
+    /// Chooses the next request.
+    fn decide(&mut self, pushes: &mut u64, silence: Duration, now: Instant) -> Option<Request> {
         if !self.is_worker {
             *pushes = pushes.checked_sub(1)?;
             let push = self.client.push(pushes.to_string());
-            return Some(What::Request(Command::Push(push)));
+            return Some(Request::Write(Command::Push(push)));
         }
         match &self.at {
-            None => Some(What::Request(Command::Take(self.client.take(silence)))),
+            None => Some(Request::Write(Command::Take(self.client.take(silence)))),
             Some(Work { hold, done, .. }) if *done <= now => {
-                Some(What::Request(Command::Done(self.client.done(hold.offer.attempt))))
+                Some(Request::Write(Command::Done(self.client.done(hold.offer.attempt))))
             }
             Some(Work { sleeps: true, .. }) => None,
-            Some(Work { hold, .. }) => Some(What::Working(hold.offer.attempt)),
+            Some(Work { hold, .. }) => Some(Request::Working(hold.offer.attempt)),
         }
     }
 }
 
-impl<E, A> Workload<E, A> for Crowd
+impl<E, A> Workload<E, A> for Clients
 where
     E: Engine,
-    A: App<E, Call = Call<Query>, Answer = Told<Response, Answer>>,
+    A: App<E, Call = Call<Query>, Answer = Reply<Response, Answer>>,
 {
     fn begin(&mut self, world: &mut Outside<'_, E, A>) {
         let clients = 0..self.actors.len() as u32;
@@ -256,30 +261,35 @@ where
             world.reached("worker dies");
             self.give_up(id);
             let actor = &mut self.actors[id];
-            (actor.at, actor.lives) = (None, actor.lives + 1);
-            actor.client = Client::new(actor.lives << 32 | u64::from(client.0));
+            (actor.at, actor.incarnation) = (None, actor.incarnation + 1);
+            actor.client = Client::new(actor.incarnation << 32 | u64::from(client.0));
             return;
         }
         let actor = &mut self.actors[id];
-        if actor.asks.is_none() {
-            let what = actor.decide(&mut self.pushes, silence, now);
-            actor.asks = what.map(|what| Asks { what, since: now, last: None, calls: Vec::new() });
+        if actor.pending.is_none() {
+            let request = actor.decide(&mut self.pushes, silence, now);
+            actor.pending = request.map(|request| Pending {
+                request,
+                since: now,
+                last: None,
+                calls: Vec::new(),
+            });
         }
-        let Some(asks) = &mut actor.asks else { return };
+        let Some(pending) = &mut actor.pending else { return };
         // Half of the workers report to the node that they know, and to no other.
-        let is_loyal = id % 2 == 1 && matches!(asks.what, What::Working(_));
-        match asks.last {
-            Some(last) if now.since(last) < PATIENCE => return,
-            Some(_) => actor.target += usize::from(!is_loyal),
+        let is_sticky = id % 2 == 1 && matches!(pending.request, Request::Working(_));
+        match pending.last {
+            Some(last) if now.since(last) < RETRY_INTERVAL => return,
+            Some(_) => actor.target += usize::from(!is_sticky),
             None => {}
         }
-        let call = match &asks.what {
-            What::Request(command) => Call::Write(command.encode()),
-            What::Working(attempt) => Call::Read(Query::Working(*attempt)),
+        let call = match &pending.request {
+            Request::Write(command) => Call::Write(command.encode()),
+            Request::Working(attempt) => Call::Read(Query::Working(*attempt)),
         };
         let node = world.nodes()[actor.target % world.nodes().len()];
-        asks.last = Some(now);
-        asks.calls.push((world.call(client, node, call), now));
+        pending.last = Some(now);
+        pending.calls.push((world.call(client, node, call), now));
     }
 
     fn answered(
@@ -294,36 +304,36 @@ where
             world.reached("worker stops in time");
         }
         let actor = &mut self.actors[id];
-        let Some(asks) = &mut actor.asks else { return };
-        let Some((_, asked)) = asks.calls.iter().find(|(it, _)| *it == call) else { return };
-        let (since, asked) = (asks.since, *asked);
+        let Some(pending) = &mut actor.pending else { return };
+        let Some((_, asked)) = pending.calls.iter().find(|(it, _)| *it == call) else { return };
+        let (since, asked) = (pending.since, *asked);
         let result = match answer {
-            Told::Written(Outcome::Done(response)) => {
+            Reply::Written(Outcome::Done(response)) => {
                 let work = Duration::from_millis(world.dice().below(6_000));
                 let sleeps = world.dice().chance(100_000);
-                self.responded(id, response, (since, now), (work, sleeps))
+                self.responded(id, response, since, now, work, sleeps)
             }
-            Told::Read(Outcome::Done(Answer::GoOn)) => {
-                actor.asks = None;
+            Reply::Read(Outcome::Done(Answer::GoOn)) => {
+                actor.pending = None;
                 let Some(Work { hold, .. }) = &mut actor.at else { return };
                 hold.go_on(asked);
                 let hold = hold.clone();
                 self.promise(&hold, now).map(|()| "worker goes on")
             }
-            Told::Read(Outcome::Done(Answer::Stop)) => {
-                actor.asks = None;
+            Reply::Read(Outcome::Done(Answer::Stop)) => {
+                actor.pending = None;
                 self.over(id, now).map(|()| "worker is stopped")
             }
-            Told::Written(Outcome::Refused(Refusal::NotLeader { leader }))
-            | Told::Read(Outcome::Refused(Refusal::NotLeader { leader })) => {
+            Reply::Written(Outcome::Refused(Refusal::NotLeader { leader }))
+            | Reply::Read(Outcome::Refused(Refusal::NotLeader { leader })) => {
                 let place = |leader| world.nodes().iter().position(|node| *node == leader);
                 actor.target = leader.and_then(place).unwrap_or(actor.target + 1);
-                asks.last = None;
+                pending.last = None;
                 Ok("sent elsewhere")
             }
-            Told::Read(Outcome::Done(Answer::AskLeader)) => {
+            Reply::Read(Outcome::Done(Answer::AskLeader)) => {
                 actor.target += 1;
-                actor.asks = None;
+                actor.pending = None;
                 Ok("sent to the leader")
             }
             _ => Ok("not answered"),
@@ -334,10 +344,10 @@ where
         }
     }
 
-    /// One order must explain all that was said of a task.
+    /// Checks that the history of each task is linearizable.
     fn finish(&mut self) -> Verdict {
         (0..self.actors.len()).for_each(|id| self.give_up(id));
-        match check(&OneByOne, &self.history, DEFAULT_MAX_STEPS) {
+        match check(&PerTask, &self.history, DEFAULT_MAX_STEPS) {
             synod_check::Verdict::Ok => Verdict::Sound,
             illegal => Verdict::Violated(Violation {
                 invariant: "Linearizability",
@@ -347,10 +357,10 @@ where
     }
 }
 
-/// Each task by itself.
-struct OneByOne;
+/// The model, partitioned by task.
+struct PerTask;
 
-impl synod_check::Model for OneByOne {
+impl synod_check::Model for PerTask {
     type Input = (u64, Step);
     type Output = ();
     type State = Model;
