@@ -82,7 +82,8 @@ impl Topic {
         match module.split("::").last().unwrap_or_default() {
             "recovery" | "disk" | "sync" | "old_log" => Self::Disk,
             "replica" | "send" | "receive" | "store" => Self::Snapshots,
-            "plant" | "node" | "timeline" => Self::Faults,
+            // Older releases log the stop of a node under `plant`.
+            "assembly" | "plant" | "node" | "timeline" => Self::Faults,
             "server" | "connection" => Self::Clients,
             "outlets" | "links" | "session" | "dial" | "listen" => Self::Links,
             _ => Self::Other,
@@ -186,6 +187,7 @@ mod tests {
         let of = |module| Topic::of(Some(module), "refused n3: its incarnation changed");
         assert_eq!(of("synod_runtime::transport::dial"), Topic::Links);
         assert_eq!(of("synod_runtime::recovery"), Topic::Disk);
+        assert_eq!(of("synod_runtime::assembly"), Topic::Faults);
         assert_eq!(of("hyper::proto"), Topic::Other);
         assert_eq!(of(STEPS), Topic::Clients, "an event that somebody was refused");
     }
