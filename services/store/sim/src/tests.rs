@@ -249,7 +249,7 @@ fn a_node_with_the_rows_of_another_store_is_named_and_changes_nothing() {
     scenario.wait(10);
     for (node, copies) in [(3, 1), (1, 3)] {
         let why = scenario.refusal(node, get(copies));
-        assert!(why.contains("node 3 has another idea of the ring"), "{why}");
+        assert!(why.contains("node 3 has a conflicting ring"), "{why}");
     }
     assert_eq!(other.call(3, get(3)).unwrap().entries[0].values, ["theirs"]);
     scenario.wipe(NodeId(3));
