@@ -66,6 +66,6 @@ mod tests {
         let scan = Operation::Scan { prefix: "a b".into(), cursor: 7 };
         assert_eq!(get("/keys/k?prefix=a+b&cursor=7").unwrap().operation, scan);
         assert!(get("/keys/k/a?r=0").unwrap_err().contains("one, quorum, all"));
-        assert!(get("/keys/k/a?prefix=b").unwrap_err().contains("\"prefix\" means nothing"));
+        assert!(get("/keys/k/a?prefix=b").unwrap_err().contains("\"prefix\" is not a parameter"));
     }
 }
