@@ -34,7 +34,7 @@ pub trait Duties<S: StateMachine>: Sized {
     const EXIST: bool = true;
 
     /// Whether the duties' proposals may use the disk reserve. If false, they are dropped while the
-    /// node refuses the writes of clients for lack of space.
+    /// node refuses the writes of clients, for lack of space or because it is overloaded.
     const USES_DISK_RESERVE: bool = true;
 
     /// The names of the duties' timers.

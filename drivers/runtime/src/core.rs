@@ -28,6 +28,7 @@ use crate::links::Dial;
 use crate::log::LogInput;
 use crate::metrics::Metrics;
 use crate::outlets::{Session, Shared};
+use crate::request_limits::{RequestKind, RequestLimits};
 use crate::request_queue::RequestSignal;
 use crate::stall::Stall;
 use crate::timers::Wheel;
@@ -305,11 +306,13 @@ impl Core {
                     self.input(slot).freeze(now, freeze_reply);
                 }
                 Some(Control::Duties { slot, mut requests, after }) => {
-                    if self.disk == Disk::Low && !requests.uses_disk_reserve {
-                        requests.commands.clear();
-                    }
                     self.input(slot);
                     let group = &mut self.groups[slot.0];
+                    let limits = RequestLimits::of(&self.shared, &group.own, self.disk);
+                    if !requests.uses_disk_reserve && limits.refuse(RequestKind::Write, 0).is_some()
+                    {
+                        requests.commands.clear();
+                    }
                     group.attended(now, requests, after, &mut self.asked);
                 }
                 Some(Control::Attend { slot }) => self.input(slot).user.attend(),

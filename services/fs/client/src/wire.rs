@@ -235,7 +235,12 @@ fn parse(buffer: &mut BytesMut) -> Result<Option<(bool, BytesMut)>, &'static str
     }
     let (is_denial, start) = (denial.is_some(), buffer.len() - rest.len());
     buffer.advance(start);
-    Ok(Some((is_denial, buffer.split_to(length))))
+    let body = buffer.split_to(length);
+    if length > 64 << 10 {
+        // An idle connection must not keep the allocation of its largest message.
+        *buffer = BytesMut::from(&buffer[..]);
+    }
+    Ok(Some((is_denial, body)))
 }
 
 /// Converts the failure to open a connection. Callers add the address themselves.

@@ -59,6 +59,7 @@ impl Duties<Watched> for SessionClock {
     }
 
     fn applied(&mut self, response: &Response, orders: &mut Orders<()>) {
+        // Cluster commands also answer `Ticked`. An early tick is safe: each covers its own time.
         if matches!(response, Response::Ticked) {
             self.is_tick_in_flight = false;
         } else if self.ticked_until.is_none() && matches!(response, Response::Opened { .. }) {

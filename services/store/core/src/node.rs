@@ -42,8 +42,6 @@ pub struct Store<R = Sound> {
     since: Instant,
     /// Whether the first disk batch has completed. Until then the node sends no hellos.
     is_awake: bool,
-    /// The members of the cluster, while this node leads the log of rings.
-    members: Option<Members>,
 }
 
 type Step<'a, R> = Context<'a, Store<R>>;
@@ -63,15 +61,7 @@ impl<R: Rules> Engine for Store<R> {
 
     fn new(config: Config<R>) -> Self {
         let (calls, handoff, repair, since) = Default::default();
-        Self {
-            cluster: Cluster::new(config),
-            calls,
-            handoff,
-            repair,
-            since,
-            is_awake: false,
-            members: None,
-        }
+        Self { cluster: Cluster::new(config), calls, handoff, repair, since, is_awake: false }
     }
 
     fn replay(&mut self, record: NoRecord) -> Result<(), Corrupt> {
@@ -120,11 +110,7 @@ impl<R: Rules> Store<R> {
             Request::Call(call) => self.calls.begin(&mut self.cluster, token, call, step.random()),
             Request::Status => step.emit(Event::Status(token, self.view())),
             Request::Ring(ring) => self.trust(&ring),
-            Request::Lead(members) => self.propose_ring(step, Some(&members)),
-            Request::Leading(members) => {
-                self.propose_ring(step, members.as_ref());
-                self.members = members;
-            }
+            Request::Lead(members) => self.propose_ring(step, &members),
             Request::Surroundings { wall_us, is_disk_low } => {
                 self.cluster.set_surroundings(wall_us, is_disk_low);
             }
@@ -132,11 +118,9 @@ impl<R: Rules> Store<R> {
     }
 
     /// Proposes the next ring for `members`, if one is due.
-    fn propose_ring(&self, step: &mut Step<'_, R>, members: Option<&Members>) {
+    fn propose_ring(&self, step: &mut Step<'_, R>, members: &Members) {
         let age = step.now().since(self.since);
-        if let Some(ring) =
-            members.and_then(|members| succession::next(&self.cluster, members, age))
-        {
+        if let Some(ring) = succession::next(&self.cluster, members, age) {
             step.emit(Event::Propose(ring));
         }
     }
@@ -219,7 +203,6 @@ impl<R: Rules> Store<R> {
             && self.repair.is_done(&self.cluster)
             && self.cluster.backlog != Backlog::Stalled;
         self.cluster.greet_all();
-        self.propose_ring(step, self.members.as_ref());
     }
 
     fn flush(&mut self, step: &mut Step<'_, R>) {

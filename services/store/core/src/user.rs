@@ -15,7 +15,8 @@ pub enum Request {
     Status,
     /// The newest ring in the log.
     Ring(Ring),
-    /// Checks once whether a ring for these members is due, and [proposes](Event::Propose) it.
+    /// [Proposes](Event::Propose) a ring for these members if one is due. Send this a few times per
+    /// second while this node leads the log.
     Lead(Members),
     /// The node's clock and disk state. Send this a few times per second.
     Surroundings {
@@ -24,9 +25,6 @@ pub enum Request {
         /// Whether the disk is too full for more rows.
         is_disk_low: bool,
     },
-    /// Like `Lead`, but the engine keeps the members and proposes whenever a ring is due. Send
-    /// `None` when this node stops leading the log, and while the members change.
-    Leading(Option<Members>),
 }
 
 /// An event from the engine.

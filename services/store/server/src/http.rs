@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_auth::{Kind, Names};
 use synod_lifecycle::FeatureLevel;
-use synod_node::{Caller, Calls, Denial, Hosted, Needs, Small, refuse};
+use synod_node::{Caller, Calls, Denial, Hosted, JsonService, Needs, refuse};
 use synod_store::{Answer, Call, Command, Entry, Error, MAX_VALUE_BYTES, Operation, RingChange};
 
 use crate::query;
@@ -27,7 +27,7 @@ pub(crate) fn shown(server: &Server, rings: Rings) -> Hosted {
     ];
     let calls = Calls::new(rings.clone());
     let drop = calls.write(|Named { name }| RingChange::Drop(name));
-    let service = Small::new("store", rings, ())
+    let service = JsonService::new("store", rings, ())
         .shows(|ring| json!({ "round": ring.round, "moving": ring.is_moving() }))
         .route("/keyspaces", calls.write(Command::Create))
         .route("/keyspaces/drop", drop.route_layer(from_fn_with_state(server.clone(), upgraded)))

@@ -8,6 +8,7 @@ use synod_runtime::Disk;
 use synod_store::{Request, View};
 use tokio::time::sleep;
 
+use crate::relay::members;
 use crate::server::{Rings, Server};
 
 /// Interval between samples. It equals the engine's tick, at which peers get the samples.
@@ -20,6 +21,11 @@ pub(crate) async fn run(server: &Server, rings: &Rings) {
         let wall_us = synod_io::clock::now_us();
         let is_disk_low = rings.status().disk == Disk::Low || server.mail.lock().condition.is_full;
         server.notify(Request::Surroundings { wall_us, is_disk_low });
+        // A ring becomes due by time too, so the leader repeats this request with each sample.
+        let cluster = server.mail.cluster();
+        if let Some(members) = cluster.and_then(|cluster| members(&rings.status().log, &cluster)) {
+            server.notify(Request::Lead(members));
+        }
         if let Ok(view) = server.view().await {
             server.mail.lock().history.observe(&view, Instant::now());
             let lines = summary(&view);

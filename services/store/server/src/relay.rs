@@ -1,11 +1,11 @@
-//! Connects the engine to the log of rings. On each change, passes committed rings and the members
+//! Connects the engine to the log of rings. On each change, passes committed rings
 //! to the engine, and the engine's proposals to the leader's [`RingProposer`](synod_store::RingProposer).
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use synod_consensus::{Role, Seat, Status};
+use synod_consensus::{MemberRole, Role, Status};
 use synod_lifecycle::ClusterState;
 use synod_runtime::DutiesHandle;
 use synod_store::{Command, Members, Request, Ring};
@@ -28,28 +28,6 @@ pub(crate) async fn pass_rings(server: &Server, rings: &Rings) {
         if !ring.is_some_and(|ring| server.notify(Request::Ring(ring))) {
             sleep(RETRY_DELAY).await;
         } else if statuses.wait_for(|status| status.log.applied != applied).await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Notifies the engine when this node starts or stops leading, and when the members change.
-pub(crate) async fn pass_members(server: &Server, rings: &Rings) {
-    let (mut statuses, mut clusters) = (rings.changes(), server.mail.lock().cluster.subscribe());
-    let mut sent = None;
-    loop {
-        let cluster = clusters.borrow_and_update().clone();
-        let current = cluster.and_then(|cluster| members(&statuses.borrow().log, &cluster));
-        if current != sent && !server.notify(Request::Leading(current.clone())) {
-            sleep(RETRY_DELAY).await;
-            continue;
-        }
-        sent = current;
-        let changed = tokio::select! {
-            changed = statuses.changed() => changed,
-            changed = clusters.changed() => changed,
-        };
-        if changed.is_err() {
             return;
         }
     }
@@ -93,9 +71,9 @@ pub(crate) fn members(log: &Status, cluster: &ClusterState) -> Option<Members> {
         log.members.iter().filter(move |member| member.seat == seat).map(|member| member.node)
     };
     // The survivor of `synod recover` may have been draining.
-    let is_alone = with_role(Seat::Voter).count() == 1;
+    let is_alone = with_role(MemberRole::Voter).count() == 1;
     let (holders, mut others): (BTreeSet<_>, _) =
-        with_role(Seat::Voter).partition(|node| is_alone || !cluster.draining.contains(node));
-    others.extend(with_role(Seat::Learner));
+        with_role(MemberRole::Voter).partition(|node| is_alone || !cluster.draining.contains(node));
+    others.extend(with_role(MemberRole::Learner));
     Some(Members { holders, others })
 }

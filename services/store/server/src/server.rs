@@ -96,7 +96,6 @@ impl Dormant {
                 tokio::join!(
                     monitor::run(&server, &rings),
                     relay::pass_rings(&server, &rings),
-                    relay::pass_members(&server, &rings),
                     relay::pass_proposals(&server, &rings, proposer),
                 );
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_check::regular::{Act, Input, Output};
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_store::{Answer, Call, DEFAULT_KEYSPACE, Level, Operation, Tuning};
 
 /// A call, with its representation for the checker.
@@ -43,7 +43,7 @@ impl Client {
     }
 
     /// Chooses the next call for a key.
-    pub fn draw(&mut self, key: u64, rng: &mut Dice) -> Asked {
+    pub fn draw(&mut self, key: u64, rng: &mut Rng) -> Asked {
         let tuning = if rng.below(3) == 0 { self.other } else { self.strict };
         let (context, replaces) = self.read.remove(&key).unzip();
         let (operation, act) =

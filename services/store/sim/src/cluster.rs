@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_check::regular::{Recorded, judge};
+use synod_check::regular::{Recorded, check};
 use synod_check::{Operation, Return};
 use synod_engine::{Engine, NodeId, Unchecked, Violation, Without};
 use synod_sim::{ClientId, Outside, Plan, Sim, Verdict, Workload};
@@ -113,14 +113,14 @@ impl Workload<Node, Machine> for Clients {
         }
         // Most keys soon get no more writes, so later writes do not hide errors.
         self.keys = outside.now().as_secs() + 2;
-        let among = if outside.dice().chance(100_000) { self.keys } else { 2 };
-        let key = self.keys - 1 - outside.dice().below(among);
-        let (call, input) = self.all[id.0 as usize].draw(key, outside.dice());
+        let among = if outside.rng().chance(100_000) { self.keys } else { 2 };
+        let key = self.keys - 1 - outside.rng().below(among);
+        let (call, input) = self.all[id.0 as usize].draw(key, outside.rng());
         let nodes = outside.nodes().len() as u64;
-        let node = NodeId(outside.dice().between(1, nodes));
+        let node = NodeId(outside.rng().between(1, nodes));
         let operation = Operation::unknown(id.0.into(), outside.now().as_nanos() as u64, input);
         self.history.insert(outside.call(id, node, call), operation);
-        let rest = outside.dice().duration(Duration::from_millis(1), Duration::from_millis(300));
+        let rest = outside.rng().duration(Duration::from_millis(1), Duration::from_millis(300));
         outside.wake(id, rest);
     }
 
@@ -151,7 +151,7 @@ impl Workload<Node, Machine> for Clients {
     }
 
     fn finish(&mut self) -> Verdict {
-        let regular = judge(&Vec::from_iter(self.history.values().cloned()))
+        let regular = check(&Vec::from_iter(self.history.values().cloned()))
             .map_err(|detail| Violation { invariant: "reads are regular", detail });
         let deleted = deletions::check(&self.history, &self.guarantees)
             .map_err(|detail| Violation { invariant: "weak deletions take effect", detail });

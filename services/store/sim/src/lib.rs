@@ -21,4 +21,4 @@ mod trial;
 
 pub use client::{Asked, Client, shown};
 pub use synod_store::{MEANINGS, RULES};
-pub use trial::{MIXES, POINTS, run};
+pub use trial::{MIXES, POINTS, TRANSPORTS, run};

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use synod_engine::{Input, NodeId, TaskId, Token, Without};
-use synod_sim::{App, Caller, ClientId, Desk};
+use synod_sim::{App, AppContext, Caller, ClientId};
 use synod_store::{
     Answer, Backlog, Batch, Call, Command, Config, Disk, DiskIncarnation, Error, Event, Fault,
     Members, Replica, Request, Ring, Space, Store, Visitor,
@@ -78,7 +78,7 @@ impl Memory {
     }
 
     /// Loses some of the last changes that were not synced.
-    fn crash(&self, rng: &mut synod_sim::Dice) {
+    fn crash(&self, rng: &mut synod_sim::Rng) {
         let mut state = self.0.borrow_mut();
         let undo = std::mem::take(&mut state.undo);
         let lost = rng.below(undo.len() as u64 + 1) as usize;
@@ -129,7 +129,7 @@ pub(crate) struct Machine {
     batch: Option<(TaskId, Batch)>,
 }
 
-type Context<'a> = Desk<'a, Node, Machine>;
+type Context<'a> = AppContext<'a, Node, Machine>;
 
 /// The ids of the node's timers.
 const REPORT: u64 = 0;
@@ -143,15 +143,13 @@ impl Machine {
         let (wall_us, is_disk_low) = (wall.as_micros() as u64, context.disk_is_full());
         context.request(Token(0), Request::Surroundings { wall_us, is_disk_low });
         // The ring arrives late, and any nodes may believe that they lead at the same time.
-        let mut leading = None;
         if let Some(members) = &world.members {
-            match context.dice().below(3) {
+            match context.rng().below(3) {
                 0 => context.request(Token(0), Request::Ring(world.ring.clone())),
-                1 => leading = Some(members.clone()),
+                1 => context.request(Token(0), Request::Lead(members.clone())),
                 _ => {}
             }
         }
-        context.request(Token(0), Request::Leading(leading));
         context.alarm(Duration::from_millis(world.config.tick_ms), REPORT);
     }
 
@@ -159,10 +157,10 @@ impl Machine {
         let (id, batch) = self.batch.take().expect("the alarm was set for a batch");
         let (mut world, node) = (self.world.borrow_mut(), context.node());
         let disk = world.disks.entry(node).or_default().clone();
-        disk.0.borrow_mut().fails = context.dice().chance(world.failing_ppm);
+        disk.0.borrow_mut().fails = context.rng().chance(world.failing_ppm);
         let room_bytes = disk.0.borrow().room_bytes;
         let replica = self.replica.get_or_insert_with(|| {
-            disk.crash(context.dice());
+            disk.crash(context.rng());
             let fresh = DiskIncarnation((context.now().as_nanos() as u64) << 8 | node.0);
             Replica::open(Config { node, ..world.config }, disk, fresh)
                 .expect("the disk is its own")
@@ -173,7 +171,7 @@ impl Machine {
             context.reached("a batch was torn");
             self.replica = None;
         }
-        let sync = context.dice().duration(Duration::ZERO, world.sync);
+        let sync = context.rng().duration(Duration::ZERO, world.sync);
         context.submit_after(sync, Input::TaskDone { id, output });
     }
 }
@@ -208,7 +206,7 @@ impl App<Node> for Machine {
 
     fn task(&mut self, context: &mut Context<'_>, id: TaskId, batch: Batch) {
         assert!(self.batch.replace((id, batch)).is_none(), "one batch at a time");
-        let wait = context.dice().duration(Duration::from_micros(1), self.world.borrow().sync);
+        let wait = context.rng().duration(Duration::from_micros(1), self.world.borrow().sync);
         context.alarm(wait, WORK);
     }
 

@@ -18,6 +18,9 @@ use crate::{Client, shown};
 /// The mixes of faults that the store survives.
 pub const MIXES: &[Mix] = &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::STEPPING];
 
+/// The transports that the store supports.
+pub const TRANSPORTS: &[Transport] = &[Transport::Sessions];
+
 /// Coverage points that a set of runs must reach.
 pub const POINTS: &[&str] = &[
     "siblings were read",
@@ -79,7 +82,7 @@ pub fn run(plan: Plan, rules: Without) -> Run {
     }
     cluster.sim.workload_mut().have_stopped = true;
     conclude(&mut cluster);
-    cluster.sim.judge();
+    cluster.sim.check_history();
     cluster.sim.made()
 }
 
