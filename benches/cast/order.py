@@ -87,7 +87,7 @@ def member():
     """The program that is a member of `synod-cast`; built first, unless CAST_RATE names it."""
     if "CAST_RATE" in os.environ:
         return os.environ["CAST_RATE"]
-    subprocess.run("cargo build --release --quiet -p synod-cast --example rate".split(), cwd=local.ROOT, check=True)
+    subprocess.run("cargo build --release --quiet -p synod-cast -F measure --example rate".split(), cwd=local.ROOT, check=True)
     return local.target() / "release/examples/rate"
 
 

@@ -1,6 +1,6 @@
 //! Measures many groups on three nodes: their idle cost, and the throughput of some busy ones.
 //!
-//! `cargo run --release --package synod-runtime --example groups -- [GROUPS [BUSY [IN_FLIGHT
+//! `cargo run --release --package synod-runtime -F measure --example groups -- [GROUPS [BUSY [IN_FLIGHT
 //! [SECONDS]]]]`
 //!
 //! Three nodes in one process, with a log each, on loopback. Each of the BUSY groups has IN_FLIGHT

@@ -1,4 +1,4 @@
-//! Measures events per second: `cargo run --release -p synod-sim --example speed [mix] [seeds]
+//! Measures events per second: `cargo run --release -p synod-sim -F measure --example speed [mix] [seeds]
 //! [nodes]`.
 
 #[path = "../tests/toy/mod.rs"]

@@ -1,6 +1,6 @@
 //! Measures the cost of a sync on this machine, and the log's resulting performance.
 //!
-//! `cargo run --release -p synod-wal --example wal_bench [DIRECTORY]`. The directory should be on
+//! `cargo run --release -p synod-wal -F measure --example wal_bench [DIRECTORY]`. The directory should be on
 //! the disk to measure. The benchmark temporarily uses 1 GiB there.
 
 use std::error::Error;

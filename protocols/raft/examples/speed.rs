@@ -1,6 +1,6 @@
 //! Measures the simulator's events per second on one core, for five nodes with a register, the
 //! default faults, and all invariants checked after every step: `cargo run --release -p synod-raft
-//! --example speed [SEEDS]`.
+//! -F measure --example speed [SEEDS]`.
 
 #![allow(
     clippy::disallowed_types,

@@ -1,6 +1,6 @@
 //! Times the checkers on histories of 100,000 operations by 50 clients, of several shapes.
 //!
-//! `cargo run --release -p synod-check --example speed`
+//! `cargo run --release -p synod-check -F measure --example speed`
 
 use std::time::Instant;
 

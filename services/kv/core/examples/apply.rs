@@ -1,7 +1,7 @@
 //! Runs a store without a log: opens a session, writes, retries and reads, then measures
 //! throughput.
 //!
-//! `cargo run --release -p synod-kv --example apply -- 1000000` (the number of keys)
+//! `cargo run --release -p synod-kv -F measure --example apply -- 1000000` (the number of keys)
 
 #![allow(
     clippy::disallowed_types,
