@@ -2,7 +2,7 @@
 
 use synod_engine::{GroupId, Sound};
 use synod_fs::{Config, FileLifecycle, FileServer, Store};
-use synod_namespace::{Namespace, Steward};
+use synod_namespace::{Maintenance, Namespace};
 use synod_node::{Hosted, Needs};
 use synod_runtime::{AnySeed, Oneshot};
 
@@ -42,5 +42,5 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         let hosted = Hosted::new(shown).with_lifecycle(server.lifecycle());
         Ok(Front { shown: Some(hosted), stop: Some(Box::pin(server.stop())) })
     });
-    Ok(vec![base.seed::<_, Oneshot<_>, Steward>(service, empty)])
+    Ok(vec![base.seed::<_, Oneshot<_>, Maintenance>(service, empty)])
 }

@@ -23,7 +23,7 @@ mod tasks;
 
 use synod_cluster::config::Node;
 use synod_engine::{GroupId, Sound};
-use synod_engines::knobs::LogKnobs;
+use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
 use synod_lifecycle::ClusterState;
 use synod_log::Part;
@@ -148,7 +148,7 @@ struct Base<'a> {
     node: &'a NodeConfig,
     engine: EngineName,
     part: Part,
-    settings: &'a LogKnobs,
+    settings: &'a LogSettings,
     /// The key-value store before its first command. Other components subscribe to it.
     store: Watched,
     /// The state of the whole cluster, as this node applies it.
@@ -206,7 +206,7 @@ pub fn start(
     engine: EngineName,
     node: (&NodeConfig, Endpoints),
     part: &dyn Fn(&Identity) -> Part,
-    settings: &LogKnobs,
+    settings: &LogSettings,
     services: (&[Service], Watched),
 ) -> Result<AnyNode, StartError> {
     start_with_fronts(engine, node, part, settings, services).map(|(node, _)| node)
@@ -220,7 +220,7 @@ pub fn start_with_fronts(
     engine: EngineName,
     (node, endpoints): (&NodeConfig, Endpoints),
     part: &dyn Fn(&Identity) -> Part,
-    settings: &LogKnobs,
+    settings: &LogSettings,
     (services, store): (&[Service], Watched),
 ) -> Result<(AnyNode, Fronts), StartError> {
     let (mut fronts, mut failure) = (Fronts::default(), None);

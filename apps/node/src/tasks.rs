@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_agent::{Config, Failures, Seat, Stop, Supervisor};
+use synod_agent::{Config, Failures, Placement, Stop, Supervisor};
 use synod_engine::{GroupId, NodeId, Sound};
 use synod_mesos::TasksLifecycle;
 use synod_node::Hosted;
@@ -59,19 +59,14 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         let addresses = || {
             file.nodes.iter().filter_map(|member| Some((NodeId(member.id), member.http.clone()?)))
         };
-        let (shown, lifecycle) = synod_mesos::start(
-            id,
-            addresses().collect(),
-            master.clone(),
-            duties,
-            dir.clone(),
-        );
-        let agent_config = Seat {
+        let (shown, lifecycle) =
+            synod_mesos::start(id, addresses().collect(), master.clone(), duties, dir.clone());
+        let agent_config = Placement {
             node: Some(id.0),
             host: address.rsplit_once(':').map(|(host, _)| host.into()),
             incarnation: Some(node.identity().incarnation.0),
             reserve_bytes,
-            ..Seat::new(dir, addresses().map(|(_, address)| address).collect())
+            ..Placement::new(dir, addresses().map(|(_, address)| address).collect())
         };
         let (stop, stopped) = oneshot::channel();
         let agent = run_agent(master, agent_config, lifecycle.failures(), stopped);
@@ -95,7 +90,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
 /// unless configured to.
 async fn run_agent(
     master: Handle<Replicated, Oneshot<Replicated>>,
-    agent_config: Seat,
+    agent_config: Placement,
     failures: Failures,
     mut stop: oneshot::Receiver<Stop>,
 ) {

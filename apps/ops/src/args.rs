@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand, value_parser};
 use synod_cli::exit::Result;
-use synod_cli::place::{ClusterArgs, Target};
+use synod_cli::target::{ClusterArgs, Target};
 use synod_engines::EngineName;
 
 use crate::external::ServiceCopy;

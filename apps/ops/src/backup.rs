@@ -12,7 +12,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::note;
-use synod_cli::place::Target;
+use synod_cli::target::Target;
 use synod_net::http::StatusCode;
 use synod_node::backup::external::{Sink, Transfer};
 use synod_node::backup::format::{Decoder, Encoder, Manifest, Missing};
@@ -41,7 +41,7 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
     let stop = (!is_piped).then(Stop::listen).transpose()?;
     let asked = async {
         match stop {
-            Some(mut stop) => stop.asked().await,
+            Some(mut stop) => stop.requested().await,
             None => std::future::pending().await,
         }
     };

@@ -14,8 +14,8 @@ use std::time::Instant;
 use futures_util::future::{join, join_all};
 use serde_json::json;
 use synod_cli::exit::{Exit, Result};
-use synod_cli::output::tell;
-use synod_cli::place::Target;
+use synod_cli::output::print_json;
+use synod_cli::target::Target;
 use synod_io::clock;
 use synod_lifecycle::NodeHealth;
 use synod_node::{Machine, Unreachable};
@@ -76,7 +76,7 @@ pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
             exit = Exit::No;
         }
         match args.json {
-            true => tell(&json!({ "check": name, "findings": findings })),
+            true => print_json(&json!({ "check": name, "findings": findings })),
             false => show(name, &findings),
         }
     }

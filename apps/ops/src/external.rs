@@ -1,7 +1,7 @@
 //! A backup's copy of a service whose data is outside the replicated log.
 
 use serde_json::{Map, Value};
-use synod_cli::place::Target;
+use synod_cli::target::Target;
 use synod_node::backup::external::{ExternalData, Transfer};
 use synod_serve::{SERVICES, Service};
 

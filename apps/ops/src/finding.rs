@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use serde::Serialize;
-use synod_cli::say;
+use synod_cli::outln;
 
 /// Something that an operator should know.
 #[derive(Debug, Serialize)]
@@ -42,13 +42,13 @@ impl Finding {
 /// Prints the findings of the named check.
 pub(crate) fn show(check: &str, findings: &[Finding]) {
     if findings.is_empty() {
-        say!("ok       {check}");
+        outln!("ok       {check}");
     }
     for finding in findings {
         let level = if finding.is_problem() { "PROBLEM" } else { "warning" };
         // The text may quote a node or a file.
         let what = finding.what.replace(char::is_control, " ");
-        say!("{level}  {check}: {what}\n         {}", finding.advice);
+        outln!("{level}  {check}: {what}\n         {}", finding.advice);
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use synod_cli::place::Target;
+use synod_cli::target::Target;
 use synod_net::Error;
 use synod_net::http::{Client, Request, Response, StatusCode, Timeouts};
 use synod_tls::Connector;

@@ -10,9 +10,9 @@ use std::time::Instant;
 use serde_json::json;
 use synod_clerk::Operator;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
-use synod_cli::place::Target;
-use synod_cli::{note, say};
+use synod_cli::output::print_json;
+use synod_cli::target::Target;
+use synod_cli::{note, outln};
 use synod_lifecycle::ClusterCommand;
 use synod_node::backup::external::Source;
 
@@ -64,10 +64,10 @@ pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
         })?;
     }
     match args.json {
-        true => tell(&saved.as_json()),
+        true => print_json(&saved.as_json()),
         false => {
-            say!("{}", saved.head("written"));
-            saved.copied().for_each(|line| say!("{line}"));
+            outln!("{}", saved.head("written"));
+            saved.copied().for_each(|line| outln!("{line}"));
         }
     }
     saved.missing_lines().for_each(|line| note!("{line}"));
@@ -121,11 +121,11 @@ pub(crate) async fn abandon(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
         finish(&target, &survey, name).await?;
     }
     if args.json {
-        tell(&json!({ "abandoned": names }));
+        print_json(&json!({ "abandoned": names }));
     } else if names.is_empty() {
-        say!("no restore is unfinished; nothing was changed");
+        outln!("no restore is unfinished; nothing was changed");
     } else {
-        say!("abandoned the restore of {}", names.join(" and "));
+        outln!("abandoned the restore of {}", names.join(" and "));
         note!("Backups work again. Keep the old one apart: a new one lacks what was not restored.");
     }
     Ok(Exit::Done)

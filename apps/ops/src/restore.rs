@@ -10,10 +10,10 @@ use std::path::Path;
 
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
-use synod_cli::program::{program, word};
-use synod_cli::{note, say};
-use synod_cluster::Wish;
+use synod_cli::output::print_json;
+use synod_cli::program::{program, shell_quote};
+use synod_cli::{note, outln};
+use synod_cluster::LocalOptions;
 use synod_cluster::config::{Cluster, Node};
 use synod_cluster::layout::{CLUSTER_FILE, node_file, prepare};
 use synod_engines::EngineName;
@@ -40,26 +40,26 @@ pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
     let revision = revision.unwrap_or_default();
     if args.json {
         let (id, backup) = (format!("{id:016x}"), saved.as_json());
-        tell(&json!({
+        print_json(&json!({
             "cluster": id, "nodes": nodes, "engine": engine, "revision": revision, "backup": backup,
         }));
     } else {
-        say!("{}", saved.head("restored"));
-        saved.states().for_each(|line| say!("{line}"));
+        outln!("{}", saved.head("restored"));
+        saved.states().for_each(|line| outln!("{line}"));
         let plural = if nodes == 1 { "" } else { "s" };
-        say!("The new cluster is {id:016x}, with {nodes} node{plural} on {engine}.");
-        say!(
+        outln!("The new cluster is {id:016x}, with {nodes} node{plural} on {engine}.");
+        outln!(
             "Keys keep their revisions; new ones follow {revision}. Old sessions and watches end."
         );
-        say!("Start it: {} up --dir {}", program(), word(dir));
+        outln!("Start it: {} up --dir {}", program(), shell_quote(dir));
     }
     for hint in loaded.iter().filter_map(Loaded::hint) {
         note!("{}", hint.replace("{synod}", program()));
     }
     if !saved.copies.is_empty() {
         // `restore --into` cannot read a pipe.
-        let file = if args.file().is_file() { word(args.file()) } else { "FILE".into() };
-        let cluster = word(&dir.join(CLUSTER_FILE));
+        let file = if args.file().is_file() { shell_quote(args.file()) } else { "FILE".into() };
+        let cluster = shell_quote(&dir.join(CLUSTER_FILE));
         let names = saved.manifest.copied.join(" and ");
         note!(
             "NOT yet restored: {names}. Once it runs: {} restore {file} --into {cluster}",
@@ -88,7 +88,11 @@ fn is_empty(dir: &Path) -> io::Result<()> {
 }
 
 /// The options of the new cluster: those of the old one, overridden by the arguments.
-fn cluster_options(args: &RestoreArgs, manifest: &Manifest, loaded: &[Loaded]) -> Result<Wish> {
+fn cluster_options(
+    args: &RestoreArgs,
+    manifest: &Manifest,
+    loaded: &[Loaded],
+) -> Result<LocalOptions> {
     let engine = args.engine.or_else(|| EngineName::named(&manifest.engine)).unwrap_or_default();
     if let Some(Loaded { service, state }) = loaded.iter().find(|loaded| !loaded.fits(engine)) {
         let (name, epoch) = (service.name, state.epoch);
@@ -102,17 +106,17 @@ fn cluster_options(args: &RestoreArgs, manifest: &Manifest, loaded: &[Loaded]) -
         .iter()
         .map(|entry| entry.service)
         .chain(empty.filter_map(|entry| Service::named(entry)));
-    Ok(Wish {
+    Ok(LocalOptions {
         services: services.map(|service| service.name.to_owned()).collect(),
         nodes: Some(args.nodes.unwrap_or(manifest.voters.clamp(1, MAX_NODES))),
         engine: Some(engine),
         port: args.port,
-        ..Wish::default()
+        ..LocalOptions::default()
     })
 }
 
 /// Creates the cluster, and cleans up on failure.
-fn make(dir: &Path, options: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
+fn make(dir: &Path, options: &LocalOptions, loaded: &[Loaded]) -> Result<Cluster> {
     let failed = |error| unusable(dir, &error);
     let missing: Vec<_> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
     let unfinished = dir.join(UNFINISHED);
@@ -128,7 +132,7 @@ fn make(dir: &Path, options: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
     made
 }
 
-fn build(dir: &Path, options: &Wish, loaded: &[Loaded]) -> Result<Cluster> {
+fn build(dir: &Path, options: &LocalOptions, loaded: &[Loaded]) -> Result<Cluster> {
     let (cluster, _hold) = prepare(dir, options)?;
     for member in &cluster.nodes {
         found(&Node::read(&node_file(dir, member.id))?, loaded)?;

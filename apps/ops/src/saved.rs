@@ -9,8 +9,8 @@ use bytes::Bytes;
 use indicatif::HumanBytes;
 use serde_json::{Map, Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{as_text, tell};
-use synod_cli::{note, say};
+use synod_cli::output::{as_text, print_json};
+use synod_cli::{note, outln};
 use synod_io::clock;
 use synod_node::backup::format::{Decoder, Held, LeftOut, Manifest, Missing};
 use synod_serve::backup::Loaded;
@@ -34,8 +34,8 @@ impl Saved {
     /// does not hide them.
     pub(crate) fn print(&self, word: &str, json: bool) {
         match json {
-            true => tell(&self.as_json()),
-            false => self.held(word).for_each(|line| say!("{line}")),
+            true => print_json(&self.as_json()),
+            false => self.held(word).for_each(|line| outln!("{line}")),
         }
         self.lacks().for_each(|line| note!("{line}"));
     }

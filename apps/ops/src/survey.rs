@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use synod_cli::exit::{Failure, Result};
-use synod_cli::place::Target;
+use synod_cli::target::Target;
 
 use crate::http::get_json;
 

@@ -28,11 +28,11 @@ impl SmallDisk {
             Ok(output) if output.status.success() => Some(Self { dir }),
             Ok(output) => {
                 let why = String::from_utf8_lossy(&output.stderr).into_owned();
-                println!("skipped: no file system could be mounted: {}", why.trim());
+                synod_skip::skipped(&format!("no file system could be mounted: {}", why.trim()));
                 None
             }
             Err(error) => {
-                println!("skipped: no file system could be mounted: {error}");
+                synod_skip::skipped(&format!("no file system could be mounted: {error}"));
                 None
             }
         }

@@ -8,7 +8,7 @@ use crate::harness::{
     LineNode, TIMEOUT, addresses, begin, begin_with, config, lead, leader, lines, raft, until,
     write,
 };
-use synod_consensus::{Change, Contact, Outcome, Refusal, Role, Seat};
+use synod_consensus::{Change, Contact, MemberRole, Outcome, Refusal, Role};
 use synod_engine::{Incarnation, NodeId};
 use synod_runtime::{Lock, NodeConfig, Operation, repair};
 
@@ -101,7 +101,7 @@ async fn a_repaired_node_counts_once_admitted_and_its_old_incarnation_never_agai
     until("it is let in", || has_let_in(&one) && has_let_in(&two)).await;
     operate(&[&one, &two], Change::Promote(LOST)).await;
     let seat = || three.handle().status().log.members.member(LOST).map(|member| member.seat);
-    until("it knows", || seat() == Some(Seat::Voter)).await;
+    until("it knows", || seat() == Some(MemberRole::Voter)).await;
     two.shutdown().await;
     write(&[&one, &three], "with the newcomer").await;
     let all = lines(&[&one, &three]).await;

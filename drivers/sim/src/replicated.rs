@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{
-    Event, Index, LogRecord, Membership, Outcome, Output, Refusal, Request, Role, Seat,
+    Event, Index, LogRecord, MemberRole, Membership, Outcome, Output, Refusal, Request, Role,
     StateMachine, Task,
 };
 use synod_engine::{Blob, Engine, Input, Instant, TaskId, Token, Violation};
 use synod_replica::{Action, Answer as Ended, Asked, Callers, Duties, Leadership, Work};
 
-use crate::{App, Caller, Desk, Pieces};
+use crate::{App, AppContext, Caller, Pieces};
 
 mod calls;
 mod front;
@@ -121,32 +121,32 @@ where
     type Call = Call<S::Query>;
     type Answer = Answer<S::Response, S::Answer>;
 
-    fn start(config: &Self::Config, _: &mut Desk<'_, E, Self>) -> Self {
+    fn start(config: &Self::Config, _: &mut AppContext<'_, E, Self>) -> Self {
         Self::new(config)
     }
 
-    fn event(&mut self, context: &mut Desk<'_, E, Self>, event: Event) {
+    fn event(&mut self, context: &mut AppContext<'_, E, Self>, event: Event) {
         self.on_event(context, event);
         self.attend(context);
     }
 
-    fn task(&mut self, context: &mut Desk<'_, E, Self>, id: TaskId, task: Task) {
+    fn task(&mut self, context: &mut AppContext<'_, E, Self>, id: TaskId, task: Task) {
         self.on_task(context, id, task);
     }
 
-    fn abort(&mut self, _: &mut Desk<'_, E, Self>, id: TaskId) {
+    fn abort(&mut self, _: &mut AppContext<'_, E, Self>, id: TaskId) {
         self.on_abort(id);
     }
 
-    fn written(&mut self, context: &mut Desk<'_, E, Self>, blob: Blob) {
+    fn written(&mut self, context: &mut AppContext<'_, E, Self>, blob: Blob) {
         self.on_written(context, blob);
     }
 
-    fn call(&mut self, context: &mut Desk<'_, E, Self>, caller: Caller, call: Self::Call) {
+    fn call(&mut self, context: &mut AppContext<'_, E, Self>, caller: Caller, call: Self::Call) {
         self.on_call(context, caller, call);
     }
 
-    fn alarm(&mut self, context: &mut Desk<'_, E, Self>, tag: u64) {
+    fn alarm(&mut self, context: &mut AppContext<'_, E, Self>, tag: u64) {
         self.on_alarm(context, tag);
         self.attend(context);
     }
@@ -174,7 +174,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn on_event<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>, event: Event) {
+    fn on_event<E: Log>(&mut self, context: &mut AppContext<'_, E, impl Host<E, S>>, event: Event) {
         match self.callers.handle_event(event) {
             Ok(Action::Work(Work::Install(snapshot))) => match context.blob(snapshot.blob).cloned()
             {
@@ -205,7 +205,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
 
     fn on_task<E: Log>(
         &mut self,
-        context: &mut Desk<'_, E, impl Host<E, S>>,
+        context: &mut AppContext<'_, E, impl Host<E, S>>,
         id: TaskId,
         task: Task,
     ) {
@@ -219,14 +219,14 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
                 self.writing = Some((id, self.applied(), blob));
             }
             Task::ReadLog { first, last } => {
-                let fails = context.dice().chance(READ_FAILS_PPM);
+                let fails = context.rng().chance(READ_FAILS_PPM);
                 let read = context.records(first, last).filter(|_| !fails);
                 let output = read.map_or(Output::LogFailed, |records| {
                     Output::Log(records.iter().filter_map(LogRecord::entries).cloned().collect())
                 });
                 let failed = output == Output::LogFailed;
                 context.reached(if failed { "old log not read" } else { "old log read" });
-                let after = context.dice().duration(Duration::ZERO, READ_TIME);
+                let after = context.rng().duration(Duration::ZERO, READ_TIME);
                 context.submit_after(after, Input::TaskDone { id, output });
             }
         }
@@ -236,7 +236,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         self.writing.take_if(|(writing, ..)| *writing == id);
     }
 
-    fn on_written<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>, blob: Blob) {
+    fn on_written<E: Log>(&mut self, context: &mut AppContext<'_, E, impl Host<E, S>>, blob: Blob) {
         if let Some((id, index, blob)) = self.writing.take_if(|(.., writing)| *writing == blob) {
             context.reached("snapshot taken");
             context.submit(Input::TaskDone { id, output: Output::Snapshot { index, blob } });
@@ -245,7 +245,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
 
     fn on_call<E: Log>(
         &mut self,
-        context: &mut Desk<'_, E, impl Host<E, S>>,
+        context: &mut AppContext<'_, E, impl Host<E, S>>,
         caller: Caller,
         call: Call<S::Query>,
     ) {
@@ -260,7 +260,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
             Call::Change(changes) => (Asked::Change(changes), false),
             Call::Transfer(to) => (Asked::Transfer(to), true),
             Call::Stale(query) => {
-                let (life, applied) = (context.life(), self.applied());
+                let (life, applied) = (context.start_count(), self.applied());
                 let answer = self.state().read(&query);
                 return context.answer(caller, Answer::Stale { life, applied, answer }.into());
             }
@@ -274,14 +274,14 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         let (token, request) =
             self.callers.ask(asked, Requester { caller, since: context.now(), transfers });
         context.request(token, request);
-        if context.dice().chance(self.cancel_ppm) {
-            let after = context.dice().duration(Duration::ZERO, MAX_CANCEL_DELAY);
+        if context.rng().chance(self.cancel_ppm) {
+            let after = context.rng().duration(Duration::ZERO, MAX_CANCEL_DELAY);
             self.cancellations.insert(caller.call, token);
             context.alarm(after, caller.call);
         }
     }
 
-    fn on_alarm<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>, tag: u64) {
+    fn on_alarm<E: Log>(&mut self, context: &mut AppContext<'_, E, impl Host<E, S>>, tag: u64) {
         match tag {
             DELAYED => {
                 if let Some((work, pieces)) = self.delayed.pop_front() {
@@ -300,15 +300,15 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn schedule_delayed<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>) {
-        let after = context.dice().duration(Duration::ZERO, self.lag);
+    fn schedule_delayed<E: Log>(&mut self, context: &mut AppContext<'_, E, impl Host<E, S>>) {
+        let after = context.rng().duration(Duration::ZERO, self.lag);
         context.alarm(after, DELAYED);
     }
 
     /// Performs work now, or queues it behind earlier work if there is an apply delay.
     fn schedule<E: Log>(
         &mut self,
-        context: &mut Desk<'_, E, impl Host<E, S>>,
+        context: &mut AppContext<'_, E, impl Host<E, S>>,
         work: Work<S, Requester>,
         pieces: Option<Pieces>,
     ) {
@@ -323,7 +323,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
 
     fn perform<E: Log>(
         &mut self,
-        context: &mut Desk<'_, E, impl Host<E, S>>,
+        context: &mut AppContext<'_, E, impl Host<E, S>>,
         work: Work<S, Requester>,
         pieces: Option<Pieces>,
     ) {
@@ -374,7 +374,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
     }
 
     /// Runs the due work of the leader duties.
-    fn attend<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>) {
+    fn attend<E: Log>(&mut self, context: &mut AppContext<'_, E, impl Host<E, S>>) {
         let now = Instant::START + context.now();
         let mut commands = Vec::new();
         let next = self.machine.attend(now, |command| commands.push(command));
@@ -383,7 +383,11 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
     }
 
     /// Passes a proposal of the duties to the log.
-    fn propose<E: Log>(&mut self, context: &mut Desk<'_, E, impl Host<E, S>>, command: Bytes) {
+    fn propose<E: Log>(
+        &mut self,
+        context: &mut AppContext<'_, E, impl Host<E, S>>,
+        command: Bytes,
+    ) {
         if D::USES_DISK_RESERVE || !context.disk_is_full() {
             let (token, request) = self.callers.propose(command);
             context.request(token, request);
@@ -393,7 +397,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
     /// Sets an alarm for the duties at `next`, unless an earlier one is set.
     fn attend_at<E: Log>(
         &mut self,
-        context: &mut Desk<'_, E, impl Host<E, S>>,
+        context: &mut AppContext<'_, E, impl Host<E, S>>,
         next: Option<Instant>,
     ) {
         if let Some(next) = next
@@ -406,7 +410,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
 
     fn answer<E: Log>(
         &mut self,
-        context: &mut Desk<'_, E, impl Host<E, S>>,
+        context: &mut AppContext<'_, E, impl Host<E, S>>,
         requester: Requester,
         answer: Ended<S>,
     ) {
@@ -416,7 +420,11 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
 
     /// Counts coverage points for a read that arrived at `asked`. A leader of several voters that
     /// answers in the same instant must have used a lease.
-    fn reach_reader<E: Log>(&self, context: &mut Desk<'_, E, impl Host<E, S>>, asked: Duration) {
+    fn reach_reader<E: Log>(
+        &self,
+        context: &mut AppContext<'_, E, impl Host<E, S>>,
+        asked: Duration,
+    ) {
         let seat = self.members.member(context.node()).map(|member| member.seat);
         match (self.role(), seat) {
             (Role::Leader, _) if asked < context.now() => {}
@@ -425,14 +433,14 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
                     context.reached("read answered by lease");
                 }
             }
-            (_, Some(Seat::Learner)) => context.reached("read answered by a learner"),
+            (_, Some(MemberRole::Learner)) => context.reached("read answered by a learner"),
             (_, _) => context.reached("read answered by a follower"),
         }
     }
 }
 
 /// Ends the run because the log broke a guarantee to its user.
-fn broken<E: Log>(context: &mut Desk<'_, E, impl App<E>>, violation: Violation) {
+fn broken<E: Log>(context: &mut AppContext<'_, E, impl App<E>>, violation: Violation) {
     let Violation { invariant, detail } = violation;
     let detail = format!("{}: {detail}", context.node());
     context.violated(invariant, detail);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod_engine::{
-    Effect, Engine, Incarnation, Input, Invariants, NodeId, Scene, Tale, Tells, Token,
+    Effect, Engine, Incarnation, Input, Invariants, Narrate, Narrative, NodeId, Scene, Token,
 };
 
 use crate::app::App;
@@ -32,7 +32,7 @@ pub struct Marks<E> {
 }
 
 /// Adds the outcome of a step to a narrative.
-pub(crate) type Narrator<E> = fn(&Scene<'_, E>, &mut Tale);
+pub(crate) type Narrator<E> = fn(&Scene<'_, E>, &mut Narrative);
 
 /// A cluster of engines in virtual time.
 ///
@@ -129,7 +129,7 @@ where
     /// Records a narrative of the run from now on: see [`narrative`](Self::narrative).
     pub fn narrate(&mut self)
     where
-        E: Tells,
+        E: Narrate,
     {
         self.narrator = Some(E::tell);
         self.world.trace.start_narrative();

@@ -3,7 +3,7 @@
 use std::fmt::{self, Write};
 use std::time::Duration;
 
-use synod_engine::{NodeId, Tale};
+use synod_engine::{Narrative, NodeId};
 
 use crate::rng::mix;
 
@@ -13,7 +13,7 @@ pub(crate) struct Trace {
     text: Option<String>,
     steps: Option<Vec<(u64, u32, u64)>>,
     /// The narrative of the run, if enabled.
-    narrative: Option<Tale>,
+    narrative: Option<Narrative>,
 }
 
 /// An event of a run, reduced to the fields that enter the trace hash.
@@ -91,7 +91,7 @@ impl Trace {
     }
 
     /// The narrative, if enabled, with its time set to `now`.
-    pub(crate) fn narrative(&mut self, now: u64) -> Option<&mut Tale> {
+    pub(crate) fn narrative(&mut self, now: u64) -> Option<&mut Narrative> {
         let narrative = self.narrative.as_mut()?;
         narrative.at(Duration::from_nanos(now));
         Some(narrative)
@@ -101,7 +101,7 @@ impl Trace {
     pub(crate) fn narrate(&mut self, now: u64, node: Option<NodeId>, what: fmt::Arguments<'_>) {
         match (self.narrative(now), node) {
             (None, _) => {}
-            (Some(narrative), Some(node)) => narrative.news(node, what),
+            (Some(narrative), Some(node)) => narrative.action(node, what),
             (Some(narrative), None) => narrative.happened(what),
         }
     }

@@ -84,7 +84,7 @@ async fn founders(
         let member = nodes.members.member(founder.node);
         // The list may have come with a backup of another cluster, whose founders had the same ids.
         let contacts = founder.contact.as_ref().zip(nodes.report(founder.node));
-        member.is_some_and(|member| member.is_same_life(founder))
+        member.is_some_and(|member| member.is_same_incarnation(founder))
             && contacts.is_none_or(|(then, now)| then.incarnation == now.contact.incarnation)
     };
     if let Some(known) = known.filter(|known| known.iter().any(is_still_member)) {

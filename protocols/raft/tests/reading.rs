@@ -75,16 +75,16 @@ impl Workload<Raft<Without>, Replica<LastWrite>> for Load {
 
     fn woken(&mut self, world: &mut World<'_>, client: ClientId) {
         let nodes = world.nodes().to_vec();
-        if world.dice().chance(600_000) {
-            let node = nodes[world.dice().below(nodes.len() as u64) as usize];
+        if world.rng().chance(600_000) {
+            let node = nodes[world.rng().below(nodes.len() as u64) as usize];
             let call = world.call(client, node, Call::Read(()));
             self.reads.insert(call, (self.acknowledged, node));
         } else {
             let target = &mut self.targets[client.0 as usize];
-            *target += usize::from(world.dice().chance(50_000));
+            *target += usize::from(world.rng().chance(50_000));
             world.call(client, nodes[*target % nodes.len()], Call::Write(Bytes::new()));
         }
-        let pause = Duration::from_micros(world.dice().between(500, 40_000));
+        let pause = Duration::from_micros(world.rng().between(500, 40_000));
         world.wake(client, pause);
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_sim::Dice;
+use synod_sim::Rng;
 
 /// The key of rank n is drawn in proportion to n^-0.99, as in the YCSB benchmarks.
 const EXPONENT: f64 = 0.99;
@@ -59,7 +59,7 @@ impl Keys {
     }
 
     /// Draws a key.
-    pub fn draw(&self, rng: &mut Dice) -> Bytes {
+    pub fn draw(&self, rng: &mut Rng) -> Bytes {
         if self.shares.is_empty() {
             return self.name(rng.below(self.count));
         }
@@ -77,7 +77,7 @@ pub fn prefix() -> String {
 }
 
 /// A number from 0 to 1.
-pub(crate) fn share(rng: &mut Dice) -> f64 {
+pub(crate) fn share(rng: &mut Rng) -> f64 {
     (rng.bits() >> 11) as f64 / (1u64 << 53) as f64
 }
 
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     fn count(keys: &Keys) -> BTreeMap<Bytes, u32> {
-        let mut rng = Dice::new(3);
+        let mut rng = Rng::new(3);
         let mut counts = BTreeMap::new();
         for _ in 0..100_000 {
             *counts.entry(keys.draw(&mut rng)).or_default() += 1;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synod_check::registers::{Input, Output};
 use synod_clerk::{Clerk, Entry, Options, WriteError, status_of};
 use synod_engine::Random;
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_workload::{Live, Outcome, Server, Workload};
 use tokio::task::JoinSet;
 
@@ -92,7 +92,7 @@ impl Workload for Kv {
 
     fn client(&self, _: u64) {}
 
-    fn draw(&self, (): &mut (), rng: &mut Dice) -> Input {
+    fn draw(&self, (): &mut (), rng: &mut Rng) -> Input {
         let key = self.keys.draw(rng);
         match self.read_share > 0.0 && share(rng) < self.read_share {
             true => Input::Get { key },

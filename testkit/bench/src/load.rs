@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use synod_io::sync::lock;
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_workload::http::{Posted, health};
 use synod_workload::{Live, Outcome, Server};
 use tokio::task::JoinSet;
@@ -241,7 +241,7 @@ impl<W: Live> Load<'_, W> {
                     workload: self.workload.clone(),
                     connection: connection.clone(),
                     client: self.workload.client(lane.into()),
-                    rng: Dice::new(seed.wrapping_mul(1 << 20).wrapping_add(lane.into())),
+                    rng: Rng::new(seed.wrapping_mul(1 << 20).wrapping_add(lane.into())),
                     tally: tally.clone(),
                     times: times.clone(),
                 };
@@ -281,7 +281,7 @@ struct Lane<W: Live> {
     workload: Arc<W>,
     connection: Arc<W::Connection>,
     client: W::Client,
-    rng: Dice,
+    rng: Rng,
     tally: Arc<Mutex<Tally>>,
     times: Times,
 }

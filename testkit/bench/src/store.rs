@@ -1,7 +1,7 @@
 //! Puts and gets of random keys at the tunable store.
 
 use bytes::Bytes;
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_store_client::{Call, Client, Error, Operation, Tuning};
 use synod_workload::{Live, Outcome, Server, Workload};
 
@@ -32,7 +32,7 @@ impl Workload for Rows {
 
     fn client(&self, _: u64) {}
 
-    fn draw(&self, (): &mut (), rng: &mut Dice) -> Call {
+    fn draw(&self, (): &mut (), rng: &mut Rng) -> Call {
         let key = Bytes::from(format!("{PREFIX}{}", rng.below(self.keys)));
         let operation = if rng.below(100) < self.read_percent {
             Operation::Get(key)

@@ -11,7 +11,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Deserialize;
 use serde_json::Value;
-use synod_election::Reign;
+use synod_election::Leadership;
 use synod_io::clock::now_us;
 use synod_io::process::Child;
 use tokio::process::Command;
@@ -73,7 +73,7 @@ async fn rounds(plan: &Plan, group: &mut Group, times: &mut Times) -> Result<()>
 struct LeaderReport {
     node: u64,
     at_us: u64,
-    leadership: Option<Reign>,
+    leadership: Option<Leadership>,
 }
 
 /// The node processes of an election. They are killed on drop.
@@ -83,7 +83,7 @@ struct Group {
     dir: PathBuf,
     running: BTreeMap<u64, Child>,
     /// The last leader reported by each running node.
-    leaders: BTreeMap<u64, Option<Reign>>,
+    leaders: BTreeMap<u64, Option<Leadership>>,
     sender: mpsc::Sender<LeaderReport>,
     reports: mpsc::Receiver<LeaderReport>,
 }
@@ -127,7 +127,7 @@ impl Group {
             while let Ok(Some(line)) = lines.next_line().await {
                 let json: Value = serde_json::from_str(&line).unwrap_or_default();
                 // The line names no leader if there is none.
-                let leadership = Reign::deserialize(&json).ok();
+                let leadership = Leadership::deserialize(&json).ok();
                 if let Some(at_us) = json["at_us"].as_u64()
                     && sender.send(LeaderReport { node, at_us, leadership }).await.is_err()
                 {
@@ -155,14 +155,14 @@ impl Group {
     }
 
     /// The leader and epoch that all running nodes agree on, if that leader is running.
-    fn common(&self) -> Option<Reign> {
+    fn common(&self) -> Option<Leadership> {
         let first = (*self.leaders.values().next()?)?;
         let is_common = self.leaders.values().all(|leader| *leader == Some(first));
         (is_common && self.leaders.contains_key(&first.leader.0)).then_some(first)
     }
 
     /// Waits until all agree.
-    async fn agreed(&mut self) -> Result<Reign> {
+    async fn agreed(&mut self) -> Result<Leadership> {
         loop {
             if let Some(leadership) = self.common() {
                 return Ok(leadership);
@@ -173,7 +173,7 @@ impl Group {
 
     /// Kills the leader, then restarts it. Returns the milliseconds until detection, until a new
     /// leader, and until all nodes knew it.
-    async fn replace(&mut self, old: Reign) -> Result<[u64; 3]> {
+    async fn replace(&mut self, old: Leadership) -> Result<[u64; 3]> {
         let mut leader = self.running.remove(&old.leader.0).expect("the leader is running");
         self.leaders.remove(&old.leader.0);
         let killed_us = now_us();

@@ -58,24 +58,24 @@ impl Load {
     /// Requests one to three random membership changes, valid or not, or a leadership transfer.
     fn operate<E: ReplicatedLog>(&mut self, world: &mut World<'_, E>) {
         let Some(target) = &mut self.operator else { return };
-        if world.dice().chance(50_000) {
+        if world.rng().chance(50_000) {
             *target += 1;
         }
         let nodes = world.nodes().to_vec();
-        let any = |world: &mut World<'_, E>| nodes[world.dice().below(nodes.len() as u64) as usize];
+        let any = |world: &mut World<'_, E>| nodes[world.rng().below(nodes.len() as u64) as usize];
         let to = nodes[*target % nodes.len()];
-        if world.dice().chance(200_000) {
+        if world.rng().chance(200_000) {
             let successor = any(world);
-            let successor = world.dice().chance(500_000).then_some(successor);
+            let successor = world.rng().chance(500_000).then_some(successor);
             world.call(OPERATOR, to, Call::Transfer(successor));
         } else {
-            let count = world.dice().between(1, 3);
+            let count = world.rng().between(1, 3);
             let least = self.least_priority;
             let changes =
-                (0..count).map(|_| draw_change(any(world), world.dice().below(9), least)).collect();
+                (0..count).map(|_| draw_change(any(world), world.rng().below(9), least)).collect();
             world.call(OPERATOR, to, Call::Change(changes));
         }
-        let pause = Duration::from_millis(world.dice().between(1, 200));
+        let pause = Duration::from_millis(world.rng().between(1, 200));
         world.wake(OPERATOR, pause);
     }
 
@@ -118,18 +118,18 @@ impl<E: ReplicatedLog> Workload<E, Replica<Register>> for Load {
             return self.operate(world);
         }
         let target = &mut self.targets[client.0 as usize];
-        if world.dice().chance(50_000) {
+        if world.rng().chance(50_000) {
             *target += 1;
         }
         let node = world.nodes()[*target % world.nodes().len()];
-        if world.dice().chance(300_000) {
+        if world.rng().chance(300_000) {
             let read = world.call(client, node, Call::Read(()));
             self.reads.insert((client, read), self.acknowledged);
         } else {
             self.written += 1;
             world.call(client, node, Call::Write(Bytes::from(self.written.to_string())));
         }
-        let pause = Duration::from_micros(world.dice().between(500, 40_000));
+        let pause = Duration::from_micros(world.rng().between(500, 40_000));
         world.wake(client, pause);
     }
 

@@ -34,7 +34,7 @@ pub mod told {
 use synod_sim::{Plan, Report, Transport, Verdict};
 
 use crate::engines::EngineName;
-use crate::engines::knobs::LogKnobs;
+use crate::engines::settings::LogSettings;
 use crate::sim::Planted;
 use network::Network;
 use nodes::Nodes;
@@ -190,7 +190,7 @@ impl Scenario {
             trace: setting.trace,
             ..Plan::default()
         };
-        let (count, default_log, short) = (self.nodes, LogKnobs::default(), short_log());
+        let (count, default_log, short) = (self.nodes, LogSettings::default(), short_log());
         match self.script {
             Log(script) => run_script(Peers::new(setting, plan, count, &default_log), script),
             ShortLog(script) => run_script(Peers::new(setting, plan, count, &short), script),
@@ -205,12 +205,12 @@ impl Scenario {
 }
 
 /// A snapshot after every ten entries, and nothing kept before it.
-fn short_log() -> LogKnobs {
-    LogKnobs {
+fn short_log() -> LogSettings {
+    LogSettings {
         snapshot_every: Some(10),
         keep_log_bytes: Some(0),
         max_cached_log_bytes: Some(0),
-        ..LogKnobs::default()
+        ..LogSettings::default()
     }
 }
 

@@ -12,8 +12,8 @@ use synod_io::process::{Monitor, Signal};
 use synod_io::sync::lock;
 
 use synod_cluster::config::{self, Listen, Member, Node, Services, resolve};
-use synod_cluster::hold::{Hold, hold};
 use synod_cluster::layout::{self, CLUSTER_FILE};
+use synod_cluster::lock::{DirLock, acquire};
 use synod_cluster::{Error, Kind, ports};
 use synod_engines::EngineName;
 use synod_network::Network;
@@ -35,7 +35,7 @@ pub(crate) struct Cluster {
     data: BTreeMap<u64, PathBuf>,
     /// Each node's own disk, if any. Unmounted after the processes are dropped.
     disks: BTreeMap<u64, Disk>,
-    _hold: Hold,
+    _hold: DirLock,
 }
 
 /// A node that was started.
@@ -103,7 +103,7 @@ impl Cluster {
     pub(crate) fn open(program: &Program) -> Result<Self> {
         let (program, dir) = (program.clone(), program.dir.clone());
         let described = config::Cluster::read(&dir.join(CLUSTER_FILE))?;
-        let hold = hold(&dir, false)?;
+        let hold = acquire(&dir, false)?;
         let network = Network::start().map_err(cannot_use(&dir))?;
         let (mut data, mut disks) = (BTreeMap::new(), BTreeMap::new());
         for member in &described.nodes {
@@ -293,7 +293,7 @@ fn mount(dir: &Path, node: u64) -> PathBuf {
 }
 
 fn add_proxy(network: &Network, node: u64, at: SocketAddr, to: SocketAddr) -> Result<()> {
-    network.lead(node as usize, at, to).map(drop).map_err(|error| {
+    network.forward(node as usize, at, to).map(drop).map_err(|error| {
         let what = format!("the proxy of node {node} cannot listen on {at}: {error}");
         Error::new(Kind::Address, what)
     })

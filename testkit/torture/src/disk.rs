@@ -111,7 +111,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let disk = match Disk::make(&dir.path().join("image"), &dir.path().join("disk")) {
             Ok(disk) => disk,
-            Err(why) => return println!("skipped: {why}"),
+            Err(why) => return synod_skip::skipped(&why),
         };
         let other = dir.path().join("disk/other");
         disk.fill().unwrap();

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use synod_engine::Random;
 use synod_files::{Change, Client, Error, Layout, Options, Path, Refusal};
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_workload::{Calls, Live, Outcome, Server, Workload};
 use tokio::time::{Instant, sleep};
 
@@ -173,7 +173,7 @@ impl Workload for Fs {
         Caller { number, count: 0 }
     }
 
-    fn draw(&self, caller: &mut Caller, rng: &mut Dice) -> Call {
+    fn draw(&self, caller: &mut Caller, rng: &mut Rng) -> Call {
         caller.count += 1;
         let key = caller.count / CALLS_PER_KEY + rng.below(self.keys);
         self.highest.fetch_max(key, Relaxed);

@@ -16,7 +16,7 @@ use std::time::Duration;
 use synod_engine::Random;
 use synod_io::process::{Monitor, Signal};
 use synod_io::sync::lock;
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_workload::{Calls, Live, Outcome, Server, Workload};
 
 use crate::descendant::Descendant;
@@ -134,7 +134,7 @@ impl Workload for Jobs {
 
     fn client(&self, _: u64) {}
 
-    fn draw(&self, (): &mut (), rng: &mut Dice) -> u64 {
+    fn draw(&self, (): &mut (), rng: &mut Rng) -> u64 {
         rng.bits()
     }
 

@@ -14,9 +14,9 @@ use bytes::Bytes;
 use synod_check::registers::{Input, Output, Registers};
 use synod_clerk::{Action, Clerk, Entry, Expect, Options, ReadError, Reads, Swap, Txn, WriteError};
 use synod_io::sync::lock;
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_workload::registers::draw_write;
-use synod_workload::{Calls, History, Judged, Live, Outcome, Server, Workload};
+use synod_workload::{Calls, CheckedWorkload, History, Live, Outcome, Server, Workload};
 
 use crate::service::{FINAL_CLIENT, Service};
 use crate::verdict::{Checked, Verdict, check_calls};
@@ -111,7 +111,7 @@ impl Workload for Kv {
         Client { number, count: 0, read: None, left }
     }
 
-    fn draw(&self, client: &mut Client, rng: &mut Dice) -> Input {
+    fn draw(&self, client: &mut Client, rng: &mut Rng) -> Input {
         let serial = (client.count << 10 | client.number) as usize;
         client.count += 1;
         let key = self.key(rng.below(self.keys));
@@ -146,7 +146,7 @@ impl Workload for Kv {
     }
 }
 
-impl Judged for Kv {
+impl CheckedWorkload for Kv {
     type Model = Registers;
 
     fn last(&self, client: &mut Client) -> Option<Input> {

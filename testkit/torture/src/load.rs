@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use synod_check::Operation;
 use synod_engine::Random;
 use synod_io::sync::lock;
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_workload::{Calls, Outcome, Server};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -86,7 +86,7 @@ impl<S: Service> Load<S> {
         let mut seeds = Random::new(config.seed);
         for (number, connection) in (0..).zip(&connections) {
             let (shared, connection) = (shared.clone(), connection.clone());
-            let mut rng = Dice::new(seeds.bits());
+            let mut rng = Rng::new(seeds.bits());
             clients.spawn(async move {
                 let mut client = shared.service.client(number);
                 while !shared.stop.load(Ordering::Relaxed) {

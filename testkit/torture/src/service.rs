@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use synod_engine::Random;
 use synod_workload::http::{Client, Health, Posted, health};
-use synod_workload::{Calls, Judged, Live, Server};
+use synod_workload::{Calls, CheckedWorkload, Live, Server};
 use tokio::time::{Instant, sleep};
 
 use crate::nemesis::{self, Kind};
@@ -87,7 +87,7 @@ pub(crate) trait Service: Live {
     fn check(&self, calls: Calls<Self>, kept: &Path) -> Checked;
 }
 
-impl<W: Posted + Judged> Service for W {
+impl<W: Posted + CheckedWorkload> Service for W {
     fn final_call(&self, client: &mut W::Client) -> Option<W::Call> {
         self.last(client)
     }

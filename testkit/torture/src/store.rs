@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use synod_check::regular::{self, Act, Unordered};
 use synod_check::{Operation, Return};
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_store_client::{Answer, Client, Error, Level, View};
 use synod_store_sim::{Asked, shown};
-use synod_workload::{Calls, History, Judged, Live, Outcome, Server, Workload};
+use synod_workload::{Calls, CheckedWorkload, History, Live, Outcome, Server, Workload};
 
 use crate::service::{FINAL_CLIENT, Service};
 use crate::verdict::{Checked, Verdict, check_calls};
@@ -55,7 +55,7 @@ impl Workload for Store {
         (client, 0)
     }
 
-    fn draw(&self, (client, calls): &mut Self::Client, rng: &mut Dice) -> Asked {
+    fn draw(&self, (client, calls): &mut Self::Client, rng: &mut Rng) -> Asked {
         *calls += 1;
         let key = *calls / CALLS_PER_KEY + rng.below(self.keys);
         self.highest.fetch_max(key, Relaxed);
@@ -93,7 +93,7 @@ impl Live for Store {
     }
 }
 
-impl Judged for Store {
+impl CheckedWorkload for Store {
     type Model = Unordered;
 
     fn name(&self) -> Option<&'static str> {

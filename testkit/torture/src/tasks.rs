@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use synod_engine::Random;
 use synod_io::sync::lock;
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_tasks_client::http::{Ask, Masters, body};
 use synod_workload::{Calls, Live, Outcome, Server, Workload};
 use tokio::time::{Instant, sleep, timeout};
@@ -105,7 +105,7 @@ impl Workload for Tasks {
         Call { app: format!("{}-{number}", self.prefix), instances: 2, is_start: true }
     }
 
-    fn draw(&self, call: &mut Call, rng: &mut Dice) -> Call {
+    fn draw(&self, call: &mut Call, rng: &mut Rng) -> Call {
         if !call.is_start {
             call.instances = rng.between(1, MAX_INSTANCES);
         }

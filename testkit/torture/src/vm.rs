@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde_json::Value;
 use synod_engine::Random;
 use synod_io::process::{Monitor, Signal};
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_workload::{Calls, Live, Outcome, Server, Workload};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -125,7 +125,7 @@ impl Workload for Vm {
         false
     }
 
-    fn draw(&self, _: &mut bool, _: &mut Dice) {}
+    fn draw(&self, _: &mut bool, _: &mut Rng) {}
 
     fn is_read(&self, (): &()) -> bool {
         false

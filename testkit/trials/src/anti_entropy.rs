@@ -78,7 +78,7 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     });
     write_everywhere(&mut sim, Some(&"doomed".into()), Duration::ZERO);
     write_everywhere(&mut sim, None, (ACTIVE_ROUNDS + 5) * ROUND);
-    sim.judge();
+    sim.check_history();
     sim.made()
 }
 

@@ -109,7 +109,7 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
         missing.map(|node| format!("{node} has not learned what was chosen"))
     });
     missing.into_iter().for_each(|missing| sim.stuck(missing));
-    sim.judge();
+    sim.check_history();
     sim.made()
 }
 

@@ -40,7 +40,7 @@ where
     }
     sim.calm();
     settle(&mut sim, &nodes, the_highest);
-    sim.judge();
+    sim.check_history();
     sim.made()
 }
 

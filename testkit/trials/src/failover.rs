@@ -94,7 +94,7 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     sim.calm();
     let all = sim.nodes().to_vec();
     settle(&mut sim, &config, &mut random, &all);
-    sim.judge();
+    sim.check_history();
     sim.made()
 }
 

@@ -10,7 +10,7 @@ use synod_election::fle::{
 };
 use synod_engine::{Input, NodeId, Random, TaskId, Token, Without};
 use synod_quorum::{Quorum, Voters};
-use synod_sim::{App, Caller, Desk, Mix, Odds, Often, Plan, Run, Sim, Span, Transport};
+use synod_sim::{App, AppContext, Caller, Mix, Odds, Often, Plan, Run, Sim, Span, Transport};
 
 use crate::Trial;
 
@@ -79,11 +79,11 @@ impl<R: Rules> App<Fle<R>> for Above {
     type Call = ();
     type Answer = ();
 
-    fn start(world: &World, desk: &mut Desk<'_, Fle<R>, Self>) -> Self {
+    fn start(world: &World, desk: &mut AppContext<'_, Fle<R>, Self>) -> Self {
         let node = desk.node();
         desk.request(Token(0), world.look(node));
         for alarm in 0..200 {
-            if desk.dice().chance(world.nervous_ppm) {
+            if desk.rng().chance(world.nervous_ppm) {
                 let request = world.look(node);
                 desk.submit_after(GLANCE * alarm, Input::Request { token: Token(0), request });
             }
@@ -91,11 +91,11 @@ impl<R: Rules> App<Fle<R>> for Above {
         Self
     }
 
-    fn event(&mut self, _: &mut Desk<'_, Fle<R>, Self>, _: Event) {}
-    fn task(&mut self, _: &mut Desk<'_, Fle<R>, Self>, _: TaskId, task: Infallible) {
+    fn event(&mut self, _: &mut AppContext<'_, Fle<R>, Self>, _: Event) {}
+    fn task(&mut self, _: &mut AppContext<'_, Fle<R>, Self>, _: TaskId, task: Infallible) {
         match task {}
     }
-    fn call(&mut self, _: &mut Desk<'_, Fle<R>, Self>, _: Caller, (): ()) {}
+    fn call(&mut self, _: &mut AppContext<'_, Fle<R>, Self>, _: Caller, (): ()) {}
 }
 
 type Cluster<R> = Sim<Fle<R>, Above, Safety, ()>;
@@ -197,7 +197,7 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
             break;
         }
     }
-    sim.judge();
+    sim.check_history();
     if !agreed && sim.report().verdict.is_sound() {
         sim.stuck("they do not agree".to_owned());
     }

@@ -60,6 +60,6 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     }
     sim.calm();
     sim.run_for(20 * ROUND);
-    sim.judge();
+    sim.check_history();
     sim.made()
 }

@@ -162,7 +162,7 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     sim.recover(RECOVERS_WITHIN, |sim| apart(sim, config.members.len()));
     (0..5).for_each(|_| workload.go_on(&mut sim, &mut random));
     sim.recover(RECOVERS_WITHIN, |sim| apart(sim, config.members.len()));
-    sim.judge();
+    sim.check_history();
     sim.made()
 }
 

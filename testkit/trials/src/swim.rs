@@ -76,6 +76,6 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     if let Some(detail) = unnoticed {
         sim.stuck(detail);
     }
-    sim.judge();
+    sim.check_history();
     sim.made()
 }

@@ -20,7 +20,7 @@ use std::future::Future;
 use serde::Serialize;
 use synod_check::foreign::Foreign;
 use synod_check::{Model, Operation};
-use synod_sim::Dice;
+use synod_sim::Rng;
 
 pub mod http;
 pub mod objects;
@@ -58,7 +58,7 @@ pub trait Workload: Send + Sync + 'static {
 
     /// Generates the client's next call. Written values are unique, so that responses identify the
     /// writes.
-    fn draw(&self, client: &mut Self::Client, rng: &mut Dice) -> Self::Call;
+    fn draw(&self, client: &mut Self::Client, rng: &mut Rng) -> Self::Call;
 
     /// Updates the client with the outcome of its last call.
     fn ended(&self, client: &mut Self::Client, call: &Self::Call, outcome: &Outcome<Self::Answer>) {

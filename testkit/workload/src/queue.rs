@@ -9,7 +9,7 @@ use synod_check::Operation;
 use synod_queue::{
     Answer as QueryAnswer, Client as Requests, Done, Model, Offer, Push, Response, Step, Take,
 };
-use synod_sim::Dice;
+use synod_sim::Rng;
 
 use crate::http::Posted;
 use crate::objects::{Object, Objects, proven};
@@ -122,7 +122,7 @@ impl Workload for Tasks {
         Worker { number, requests, pushed: 0, taken: 0, holds: None, left: None }
     }
 
-    fn draw(&self, client: &mut Worker, rng: &mut Dice) -> Call {
+    fn draw(&self, client: &mut Worker, rng: &mut Rng) -> Call {
         let chance = if self.is_steady { 9 } else { rng.below(10) };
         match &client.holds {
             Some(_) if chance == 0 => {

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use synod_check::registers::Input;
-use synod_sim::Dice;
+use synod_sim::Rng;
 
 /// The name of a key.
 #[must_use]
@@ -22,7 +22,7 @@ fn value(serial: usize, bytes: usize) -> Bytes {
 /// Generates a write to `key` with a unique value of at least `bytes` bytes. A compare-and-swap
 /// expects the value last `seen`.
 pub fn draw_write(
-    rng: &mut Dice,
+    rng: &mut Rng,
     key: Bytes,
     (serial, bytes): (usize, usize),
     seen: Option<Bytes>,
@@ -38,7 +38,7 @@ pub fn draw_write(
 
 /// Generates one write of a multi-key transaction: a put, or a compare-and-swap on `expect`.
 pub fn draw_part(
-    rng: &mut Dice,
+    rng: &mut Rng,
     key: Bytes,
     (serial, bytes): (usize, usize),
     expect: Option<Bytes>,
@@ -48,7 +48,7 @@ pub fn draw_part(
 }
 
 /// Draws two or three distinct key numbers below `keys`, starting with `first`.
-pub fn draw_keys(rng: &mut Dice, first: u64, keys: u64) -> Vec<u64> {
+pub fn draw_keys(rng: &mut Rng, first: u64, keys: u64) -> Vec<u64> {
     let count = rng.between(2, 3).min(keys);
     let step = rng.between(1, (keys - 1) / (count - 1));
     (0..count).map(|place| (first + place * step) % keys).collect()
@@ -74,7 +74,7 @@ mod tests {
         for seed in 0..1_000 {
             let mut random = Random::new(seed);
             let (keys, first) = (random.between(2, 6), random.below(2));
-            let mut drawn = draw_keys(&mut Dice::new(seed), first, keys);
+            let mut drawn = draw_keys(&mut Rng::new(seed), first, keys);
             drawn.sort_unstable();
             assert!(drawn.len() >= 2 && drawn.windows(2).all(|pair| pair[0] < pair[1]));
             assert!(drawn.iter().all(|key| *key < keys));

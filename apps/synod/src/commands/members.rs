@@ -54,7 +54,7 @@ impl Session {
     fn operator(&self) -> Operator {
         let mut progress = Progress::new(self.args.json);
         let operator =
-            self.target.operator().telling(move |node, behind| progress.show(node, behind));
+            self.target.operator().on_lag(move |node, behind| progress.show(node, behind));
         if self.args.timeout_ms.is_none() { operator.patient() } else { operator }
     }
 

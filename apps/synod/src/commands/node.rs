@@ -15,7 +15,7 @@ use synod_cluster::notify;
 use synod_cluster::processes::die_with;
 use synod_engine::NodeId;
 use synod_native::{ReplyTo, Server, Watched};
-use synod_node::{HttpServer, Located};
+use synod_node::{HttpServer, NodeAddresses};
 use synod_runtime::{AnyNode, DiskReserve, Identity, PeerVersion, Reserved, Resolver, StopReason};
 use synod_serve::{Fronts, Service, backup};
 use synod_tls::Connector;
@@ -106,7 +106,7 @@ async fn serve(config: &Node) -> Result<Exit> {
         http_server.secure(tls.clone()).map_err(|error| cannot_start(&error))?;
     }
     http_server.attach(cluster.clone(), reserve, config.dir.clone());
-    server.tells_of(http_server.clone());
+    server.report_services_of(http_server.clone());
     let Member { client, peer, .. } = config.me();
     tracing::info!(node = config.id, pid = std::process::id(), client, peer, "serving");
     let serving = clients.into_iter().map(|listener| {
@@ -183,9 +183,9 @@ async fn found_services(node: &AnyNode, config: &Node, services: &[Service]) -> 
 }
 
 /// The configured addresses of a node.
-fn located(Member { id, client, peer, http }: &Member) -> (NodeId, Located) {
+fn located(Member { id, client, peer, http }: &Member) -> (NodeId, NodeAddresses) {
     let (client, peer) = (Some(client.clone()), Some(peer.clone()));
-    (NodeId(*id), Located { client, peer, http: http.clone() })
+    (NodeId(*id), NodeAddresses { client, peer, http: http.clone() })
 }
 
 fn start(

@@ -35,7 +35,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<Exit> {
     if json {
         nodes.iter().for_each(|node| print_json(&as_json(node, &nodes, &healths)));
         nodes.hidden().for_each(|member| {
-            let (node, is_heard) = (member.node, nodes.is_heard(member.node));
+            let (node, is_heard) = (member.node, nodes.is_responsive(member.node));
             let seat = member.seat.name();
             print_json(
                 &json!({ "node": node.0, "address": null, "seat": seat, "heard": is_heard }),
@@ -133,7 +133,7 @@ fn as_table(nodes: &Nodes, healths: &Healths) -> Table {
                         Cell::new(format!("unreachable (planned restart): {error}"))
                             .fg(Color::Yellow)
                     }
-                    false if node.id.is_some_and(|id| nodes.is_heard(id)) => {
+                    false if node.id.is_some_and(|id| nodes.is_responsive(id)) => {
                         let what =
                             format!("unreachable from here, but not for the leader: {error}");
                         Cell::new(what).fg(Color::Yellow)
@@ -149,7 +149,7 @@ fn as_table(nodes: &Nodes, healths: &Healths) -> Table {
         row[0] = Cell::new(member.node.0);
         row[2] = Cell::new("hidden");
         row[3] = Cell::new(member.seat.name());
-        let is_heard = nodes.is_heard(member.node);
+        let is_heard = nodes.is_responsive(member.node);
         row[8] = Cell::new(if is_heard { "heard by the leader" } else { "silent" });
         table.add_row(row);
     }
@@ -260,7 +260,7 @@ fn as_json(node: &Node, nodes: &Nodes, healths: &Healths) -> Value {
             "address": address,
             "reachable": false,
             "state": if nodes.is_removed(node) { State::Removed.name() } else { "unreachable" },
-            "heard": node.id.map(|id| nodes.is_heard(id)),
+            "heard": node.id.map(|id| nodes.is_responsive(id)),
             "error": error.to_string(),
         }),
     }

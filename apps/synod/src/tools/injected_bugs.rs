@@ -9,8 +9,8 @@ use clap::Args;
 use comfy_table::ContentArrangement;
 use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{table, tell};
-use synod_cli::{interrupt, say};
+use synod_cli::output::{print_json, table};
+use synod_cli::{interrupt, outln};
 use synod_sim::Swarm;
 use synod_simulations::report::{bug_as_json, bug_as_row, write};
 
@@ -60,7 +60,7 @@ pub(crate) fn run(args: &CanariesArgs) -> Result<Exit> {
         table(&["protocol", "rule", "what it says", "seed", "broken", "draws", "events", "s"]);
     results.set_content_arrangement(ContentArrangement::Dynamic);
     interrupt::listen()?;
-    let should_continue = || !interrupt::is_asked();
+    let should_continue = || !interrupt::is_stop_requested();
     let (mut tried, mut missed) = (0, 0);
     for bug in &bugs {
         bar.set_message(format!("{} {}", bug.of, bug.rule()));
@@ -68,14 +68,14 @@ pub(crate) fn run(args: &CanariesArgs) -> Result<Exit> {
         let found =
             bug.find_while(&swarm, Duration::from_secs(args.shrink_seconds), &should_continue);
         let seconds = begin.elapsed().as_secs_f64();
-        if found.is_none() && interrupt::is_asked() {
+        if found.is_none() && interrupt::is_stop_requested() {
             break;
         }
         tried += 1;
         missed += usize::from(found.is_none());
         keep(args, bug, found.as_ref())?;
         if args.json {
-            tell(&bug_as_json(bug, found.as_ref(), seconds));
+            print_json(&bug_as_json(bug, found.as_ref(), seconds));
         } else {
             results.add_row(bug_as_row(bug, found.as_ref(), seconds));
         }
@@ -83,7 +83,7 @@ pub(crate) fn run(args: &CanariesArgs) -> Result<Exit> {
     }
     bar.finish_and_clear();
     if !args.json {
-        say!("{results}\n\n{} of {tried} planted faults were found", tried - missed);
+        outln!("{results}\n\n{} of {tried} planted faults were found", tried - missed);
     }
     Ok(if missed == 0 { Exit::Done } else { Exit::Missed })
 }

@@ -10,11 +10,11 @@ use synod_cli::output::{print_json, write_bytes};
 use synod_cli::program::program;
 use synod_cli::{interrupt, outln};
 use synod_sim::{Kind, Report, Swarm};
-use synod_simulations::told::as_json;
+use synod_simulations::report::as_json;
 
 use super::runs::{exit, planted, rows};
 use crate::engines::EngineName;
-use crate::lab_tests::told::{self, Batch, failures};
+use crate::lab_tests::report::{self, Batch, failures};
 use crate::lab_tests::{SCENARIOS, Scenario, Setting};
 
 #[derive(Args, Debug)]
@@ -80,7 +80,7 @@ pub(crate) fn run(args: &MitArgs) -> Result<Exit> {
     let batches = batches.collect::<Result<Vec<_>>>()?;
     let seconds = begin.elapsed().as_secs_f64();
     if args.json {
-        let engines = told::as_json(&batches);
+        let engines = report::as_json(&batches);
         let version = env!("CARGO_PKG_VERSION");
         print_json(&json!({ "version": version, "seconds": seconds, "engines": engines }));
     } else {
@@ -125,7 +125,7 @@ fn batch(args: &MitArgs, scenarios: &[&Scenario], engine: EngineName) -> Result<
 }
 
 fn print_batches(args: &MitArgs, scenarios: &[&Scenario], batches: &[Batch], seconds: f64) {
-    outln!("{}\n", rows(&told::rows(scenarios, batches)));
+    outln!("{}\n", rows(&report::rows(scenarios, batches)));
     for (engine, report) in failures(batches) {
         outln!("{}: {} on {engine}, {report}", report.verdict.kind().name(), report.mix);
         outln!(

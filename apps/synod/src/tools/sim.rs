@@ -6,9 +6,9 @@ use std::time::Duration;
 use clap::Args;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_text;
-use synod_cli::output::{tell, write_bytes};
+use synod_cli::output::{print_json, write_bytes};
 use synod_cli::program::program;
-use synod_cli::{interrupt, say};
+use synod_cli::{interrupt, outln};
 use synod_sim::{Chance, Decisions, Plan, Run};
 use synod_simulations::report::{Program, Small, as_json, points, write};
 
@@ -125,7 +125,7 @@ fn replay(args: &SimArgs, file: &Path) -> Result<Exit> {
     let run = play(args, &runs, plan)?;
     let now = run.report.verdict.name();
     if now != ended && !args.json {
-        say!("It ended otherwise when it was recorded, by another version perhaps: {ended}.");
+        outln!("It ended otherwise when it was recorded, by another version perhaps: {ended}.");
     }
     print_run(args, &run, file)
 }
@@ -137,10 +137,10 @@ fn print_run(args: &SimArgs, run: &Run, file: &Path) -> Result<Exit> {
     }
     let report = &run.report;
     if args.json {
-        tell(&as_json(report));
+        print_json(&as_json(report));
     } else {
-        say!("{report}");
-        say!("{}", rows(&points(report)));
+        outln!("{report}");
+        outln!("{}", rows(&points(report)));
     }
     if args.shrink && !report.verdict.is_sound() {
         shrunk(args, run, file)?;
@@ -153,15 +153,15 @@ fn shrunk(args: &SimArgs, run: &Run, file: &Path) -> Result<()> {
     interrupt::listen()?;
     let time = Duration::from_secs(args.shrink_seconds);
     let log = run.decisions.as_ref().expect("it was recorded, or replayed");
-    let small = Small::of(log, time, &|| !interrupt::is_asked(), file);
+    let small = Small::of(log, time, &|| !interrupt::is_stop_requested(), file);
     let Some(small) = small.map_err(|error| write_failure(file, &error))? else {
         let what = "the run failed, and its replay ends otherwise: something is not deterministic";
         return Err(Failure::new(Exit::Parted, what));
     };
     if args.json {
-        tell(&small.as_json(this_program()));
+        print_json(&small.as_json(this_program()));
     } else {
-        say!("{}", small.as_text(this_program()));
+        outln!("{}", small.as_text(this_program()));
     }
     Ok(())
 }

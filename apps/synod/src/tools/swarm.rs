@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
-use synod_cli::{interrupt, say};
+use synod_cli::output::print_json;
+use synod_cli::{interrupt, outln};
 use synod_sim::{Chance, Report, Swarm};
 use synod_simulations::report::{Batch, Small};
 
@@ -68,7 +68,7 @@ pub(crate) fn run(args: &SwarmArgs) -> Result<Exit> {
     std::panic::set_hook(Box::new(|_| {}));
     interrupt::listen()?;
     let summary = swarm.run_while(
-        || !interrupt::is_asked(),
+        || !interrupt::is_stop_requested(),
         |seed| {
             let is_sample = args.twice_every > 0 && seed.is_multiple_of(args.twice_every);
             let report = if is_sample { runs.run_twice(seed) } else { runs.run(seed) };
@@ -81,10 +81,10 @@ pub(crate) fn run(args: &SwarmArgs) -> Result<Exit> {
     let small = shrink_failures(args, &runs, &summary.failures)?;
     let batch = Batch { runs: &runs, summary: &summary, small: &small, seconds };
     if args.json {
-        tell(&batch.as_json(this_program()));
+        print_json(&batch.as_json(this_program()));
     } else {
-        batch.tables().iter().for_each(|table| say!("{}\n", rows(table)));
-        say!("{}", batch.as_text(this_program()));
+        batch.tables().iter().for_each(|table| outln!("{}\n", rows(table)));
+        outln!("{}", batch.as_text(this_program()));
     }
     Ok(match exit(summary.worst()) {
         Exit::Done if !batch.missed().is_empty() && summary.runs >= ENOUGH => Exit::Missed,
@@ -160,7 +160,7 @@ fn shrink_failures(
     let time = Duration::from_secs(args.shrink_seconds);
     let most = if time.is_zero() { 0 } else { SHRUNK };
     // An interrupt skips the shrinking.
-    let failures = failures.iter().take(most).take_while(|_| !interrupt::is_asked());
+    let failures = failures.iter().take(most).take_while(|_| !interrupt::is_stop_requested());
     let small = failures.map(|report| {
         let seed = report.seed;
         let mut plan = runs.plan(seed);
@@ -168,7 +168,7 @@ fn shrink_failures(
         let run = runs.make(plan);
         let log = run.decisions.expect("it was recorded");
         let file = args.keep.join(format!("{}-{seed}.decisions", runs.of));
-        let small = Small::of(&log, time, &|| !interrupt::is_asked(), &file);
+        let small = Small::of(&log, time, &|| !interrupt::is_stop_requested(), &file);
         small.map_err(|error| write_failure(&file, &error))
     });
     small.collect()

@@ -11,14 +11,14 @@ use clap::Args;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{table, tell};
-use synod_cli::{block_on, note, say};
+use synod_cli::output::{print_json, table};
+use synod_cli::{block_on, note, outln};
 use synod_cluster::config::Cluster;
 use synod_io::duration;
 use synod_torture::{
     Error, Kind, Outcome, Plan, Report, Subject, Timeline, Torture, Verdict, file, page,
 };
-use synod_trace::diary;
+use synod_trace::torture_log;
 use synod_workload::Server;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -197,7 +197,7 @@ fn plan(args: &TortureArgs) -> Result<Plan> {
 
 /// Logs the faults to a file beside the logs of the nodes. `synod log` merges them.
 fn start_logging(dir: &Path) -> Result<()> {
-    let path = diary(dir);
+    let path = torture_log(dir);
     let file = File::options().append(true).create(true).open(&path).map_err(|error| {
         Failure::new(Exit::Data, format!("cannot write {}: {error}", path.display()))
     })?;
@@ -244,7 +244,7 @@ fn print_start(args: &TortureArgs, report: &Report) {
         return;
     }
     let kinds: Vec<String> = report.kinds.iter().map(ToString::to_string).collect();
-    say!(
+    outln!(
         "{}, for {}, seed {}; faults: {}",
         report.title(),
         duration::format(args.duration),
@@ -252,7 +252,7 @@ fn print_start(args: &TortureArgs, report: &Report) {
         kinds.join(", ")
     );
     for (kind, why) in &report.skipped {
-        say!("skipped: {kind}: {why}");
+        outln!("skipped: {kind}: {why}");
     }
 }
 
@@ -260,11 +260,11 @@ fn print_round(args: &TortureArgs, round: &Outcome) {
     if args.json {
         let mut event = json!(round);
         event["event"] = json!("round");
-        tell(&event);
+        print_json(&event);
         return;
     }
     let Outcome { number, recovery_ms, operations, unknown, verdict, .. } = round;
-    say!(
+    outln!(
         "round {number}: {operations} operations, {unknown} with unknown outcome, recovered after {:.1} s: {}",
         *recovery_ms as f64 / 1_000.0,
         verdict.word()
@@ -282,15 +282,15 @@ fn print_summary(args: &TortureArgs, report: &Report) {
         event["longest_gap_ms"] = json!(gap.ms);
         event["faults"] = json!(report.record.counts());
         event["report"] = json!(file(&args.dir));
-        tell(&event);
+        print_json(&event);
         return;
     }
     let mut rows = table(&["fault", "count"]);
     for (kind, count) in report.record.counts() {
         rows.add_row([kind.to_string(), count.to_string()]);
     }
-    say!("\n{rows}\n");
-    say!(
+    outln!("\n{rows}\n");
+    outln!(
         "{} done, {} not done, {} unknown; longest time without a write {:.1} s; slowest recovery {:.1} s",
         totals.done,
         totals.not_done,
@@ -303,7 +303,7 @@ fn print_summary(args: &TortureArgs, report: &Report) {
         _ => anstyle::AnsiColor::Red,
     };
     let style = colour.on_default().bold();
-    say!(
+    outln!(
         "{style}{}{style:#} after {} in {} rounds; the report is {}",
         verdict.word(),
         duration::format(report.elapsed()),
@@ -311,6 +311,6 @@ fn print_summary(args: &TortureArgs, report: &Report) {
         page(&args.dir).display()
     );
     if !verdict.details().is_empty() {
-        say!("{}", verdict.details());
+        outln!("{}", verdict.details());
     }
 }

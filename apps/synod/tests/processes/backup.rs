@@ -15,14 +15,14 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use synod::engines::EngineName;
 use synod_clerk::{Clerk, Entry, Options, WatchError, WatchOptions};
-use synod_cluster::{Local, Program, Wish};
+use synod_cluster::{Local, LocalOptions, Program};
 use synod_engine::ClusterId;
 use synod_kv::message::{Command, Rejected, Response};
 use synod_kv::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command};
 
 use crate::cluster::{Cluster, Ran, run, until};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Every write that was acknowledged, by its revision.
 #[derive(Default)]
@@ -58,7 +58,7 @@ impl Writes {
 }
 
 #[track_caller]
-fn told(ran: &Ran) -> Value {
+fn json_output(ran: &Ran) -> Value {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     serde_json::from_str(&ran.out).unwrap()
 }
@@ -72,7 +72,7 @@ fn words(command: &str) -> Vec<&str> {
 }
 
 async fn connect(addresses: &[String], cluster: Option<u64>) -> Clerk {
-    let (cluster, timeout_ms) = (cluster.map(ClusterId), PATIENCE.as_millis() as u64);
+    let (cluster, timeout_ms) = (cluster.map(ClusterId), TIMEOUT.as_millis() as u64);
     let options = Options { cluster, timeout_ms, ..Options::default() };
     until("a node welcomes", async || Clerk::connect(addresses, options.clone()).await.ok()).await
 }
@@ -117,7 +117,7 @@ async fn lose_the_leader(cluster: &mut Cluster, writes: &Writes) -> [u64; 2] {
     cluster.kill(leader);
     killed.send(()).unwrap();
     let before_the_second = writes.newest();
-    told(&cluster.synod_aside(&words("backup after --json --timeout-ms 60000")).await);
+    json_output(&cluster.synod_aside(&words("backup after --json --timeout-ms 60000")).await);
     reader.await.unwrap();
     writes.go_on(20).await;
     [before_the_first, before_the_second]
@@ -151,10 +151,11 @@ async fn a_backup_under_load_while_the_leader_dies_is_restored_on_any_nodes_and_
         let command = format!(
             "restore {file} --dir {engine} --nodes {nodes} --engine {engine} --port 0 --json"
         );
-        let revision = revision(&told(&cluster.synod(&words(&command)))["backup"]);
+        let revision = revision(&json_output(&cluster.synod(&words(&command)))["backup"]);
         assert!((acknowledged..writes.newest()).contains(&revision), "{acknowledged}, {revision}");
         let program = Program::from(env!("CARGO_BIN_EXE_synod"));
-        let mut new = Local::start(&cluster.path(engine), &Wish::default(), program).unwrap();
+        let mut new =
+            Local::start(&cluster.path(engine), &LocalOptions::default(), program).unwrap();
         let described = new.described.clone();
         assert_eq!((described.nodes.len(), described.engine.name()), (nodes, engine));
         assert_ne!(described.cluster, 0xc1);
@@ -194,7 +195,7 @@ async fn take(http: &str, number: u64, silence_ms: u64) -> Value {
 /// Sends a raw command to the cluster's only node. A clerk would silently open another session.
 fn apply(cluster: &Cluster, command: &Command) -> Response {
     let mut stream = TcpStream::connect(&cluster.clients[0]).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let (mut request, mut input) = (Vec::new(), BytesMut::new());
     Hello { protocol: PROTOCOL, cluster: None }.write(&mut request);
     write_command(1, command, &mut request);
@@ -240,7 +241,7 @@ async fn move_in(cluster: &mut Cluster, restored: &Value) -> String {
 }
 
 #[tokio::test]
-async fn a_restored_cluster_tells_the_clients_of_the_old_one_and_what_it_lacks() {
+async fn a_restored_cluster_refuses_old_clients_and_reports_missing_data() {
     let services = "services = [\"kv\", \"queue\", \"store\", \"fs\"]";
     let mut cluster = Cluster::start_on(EngineName::Paxos, 1, services).await;
     let http = cluster.https[0].clone();
@@ -263,15 +264,14 @@ async fn a_restored_cluster_tells_the_clients_of_the_old_one_and_what_it_lacks()
     cluster.kill_all();
     let restored = cluster.synod(&words("restore saved --dir new --engine raft --port 0 --json"));
     assert!(restored.err.contains("NOT in this backup: fs"), "{restored:?}");
-    let id = move_in(&mut cluster, &told(&restored)).await;
+    let id = move_in(&mut cluster, &json_output(&restored)).await;
 
     for old in [earlier, later] {
         session(&cluster);
         assert_eq!(apply(&cluster, &old), Response::Rejected(Rejected::NoSession));
     }
-    let ended = tokio::time::timeout(PATIENCE, async {
-        (watcher.next().await, named_watcher.next().await)
-    });
+    let ended =
+        tokio::time::timeout(TIMEOUT, async { (watcher.next().await, named_watcher.next().await) });
     let (ended, named_ended) = ended.await.unwrap();
     assert!(matches!(ended, Err(WatchError::Compacted { .. })), "{ended:?}");
     assert!(
@@ -291,8 +291,8 @@ async fn a_restored_cluster_tells_the_clients_of_the_old_one_and_what_it_lacks()
 async fn a_backup_that_is_cut_short_or_has_a_flipped_bit_is_refused_and_changes_nothing() {
     let mut cluster = Cluster::start(1).await;
     connect(&cluster.clients, None).await.put("large", vec![7; 600 << 10]).await.unwrap();
-    let saved = told(&cluster.synod(&words("backup good --json --timeout-ms 60000")));
-    assert_eq!(told(&cluster.synod(&words("backup good --verify --json"))), saved);
+    let saved = json_output(&cluster.synod(&words("backup good --json --timeout-ms 60000")));
+    assert_eq!(json_output(&cluster.synod(&words("backup good --verify --json"))), saved);
     let good = fs::read(cluster.path("good")).unwrap();
     let refused = |cluster: &Cluster, command: &str, code, why: &str| {
         let names = || fs::read_dir(cluster.path("")).unwrap().count();
@@ -329,5 +329,5 @@ async fn a_backup_that_is_cut_short_or_has_a_flipped_bit_is_refused_and_changes_
     refused(&cluster, "backup good", 5, "no node answers");
     let piped = fs::File::open(cluster.path("good")).unwrap();
     let still = run(cluster.command(&words("backup - --verify --json")).stdin(piped));
-    assert_eq!(told(&still), saved, "an attempt that fails leaves the older backup");
+    assert_eq!(json_output(&still), saved, "an attempt that fails leaves the older backup");
 }

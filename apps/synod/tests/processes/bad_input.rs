@@ -53,8 +53,11 @@ async fn of_two_nodes_with_one_address_that_are_started_together_one_changes_not
     })
     .await;
     assert_eq!(cluster.ended(ended).await, Some(7));
-    let said = std::fs::read_to_string(cluster.path(&format!("node{ended}.log"))).unwrap();
-    assert!(said.contains(&cluster.clients[0]) && said.contains("nothing was changed"), "{said}");
+    let output = std::fs::read_to_string(cluster.path(&format!("node{ended}.log"))).unwrap();
+    assert!(
+        output.contains(&cluster.clients[0]) && output.contains("nothing was changed"),
+        "{output}"
+    );
     assert!(!cluster.path(&format!("node{ended}")).exists());
     assert!(!cluster.has_ended(other));
 }
@@ -70,7 +73,7 @@ async fn a_directory_in_use_is_left_to_its_process() {
     std::fs::write(other_ports.config(1), &twin).unwrap();
     assert_refused(&start(&other_ports, 1), 6, &["in use by a running process", "pid"]);
     assert_ne!(text, twin);
-    assert_eq!(cluster.patiently(&["kv", "put", "k", "v"]).code, Some(0));
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).code, Some(0));
 }
 
 #[tokio::test]
@@ -114,7 +117,7 @@ fn a_faulty_file_is_refused_by_name() {
 async fn keys_and_values_beyond_the_bounds_are_not_done() {
     let cluster = Cluster::start(1).await;
     let long = "k".repeat(4 << 10 | 1);
-    let ran = cluster.patiently(&["kv", "put", &long, "v"]);
+    let ran = cluster.synod_with_long_timeout(&["kv", "put", &long, "v"]);
     assert_refused(&ran, 3, &["1 to 4096 bytes", "nothing was changed"]);
     let clerk = cluster.clerk(std::time::Duration::from_secs(10)).await;
     let refused = clerk.put("k", vec![0; (1 << 20) + 1]).await.unwrap_err();
@@ -128,10 +131,10 @@ async fn keys_and_values_beyond_the_bounds_are_not_done() {
 fn last_words(address: &str, bytes: &[u8]) -> Vec<FromServer> {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.write_all(bytes).unwrap();
-    let mut said = Vec::new();
-    stream.read_to_end(&mut said).unwrap();
-    let mut said = BytesMut::from(&said[..]);
-    std::iter::from_fn(|| FromServer::read(&mut said).unwrap()).collect()
+    let mut output = Vec::new();
+    stream.read_to_end(&mut output).unwrap();
+    let mut output = BytesMut::from(&output[..]);
+    std::iter::from_fn(|| FromServer::read(&mut output).unwrap()).collect()
 }
 
 #[tokio::test]
@@ -143,34 +146,38 @@ async fn what_is_no_message_is_answered_with_a_goodbye() {
         Hello { protocol, cluster }.write(&mut bytes);
         bytes
     };
-    let parts = |said: &[FromServer]| match said.last() {
+    let parts = |output: &[FromServer]| match output.last() {
         Some(FromServer::Goodbye(goodbye)) => goodbye.clone(),
         other => panic!("no goodbye but {other:?}"),
     };
     let http = last_words(address, b"GET / HTTP/1.1\r\n\r\n");
     assert!(matches!(parts(&http), Goodbye::Malformed(_)));
     let oversized = [hello(PROTOCOL, None), u32::MAX.to_le_bytes().to_vec()].concat();
-    let said = last_words(address, &oversized);
-    assert!(matches!(said[0], FromServer::Welcome(_)));
-    assert!(matches!(parts(&said), Goodbye::Malformed(_)));
+    let output = last_words(address, &oversized);
+    assert!(matches!(output[0], FromServer::Welcome(_)));
+    assert!(matches!(parts(&output), Goodbye::Malformed(_)));
     let mut flipped = hello(PROTOCOL, None);
     *flipped.last_mut().unwrap() ^= 1;
     assert!(matches!(parts(&last_words(address, &flipped)), Goodbye::Malformed(_)));
-    let stranger = Some(synod_engine::ClusterId(7));
-    let said = last_words(address, &hello(PROTOCOL, stranger));
-    assert!(matches!(parts(&said), Goodbye::OtherCluster { .. }));
-    let said = last_words(address, &hello(PROTOCOL + 1, None));
-    assert_eq!(parts(&said), Goodbye::Protocol { speaks: PROTOCOL });
-    let said = last_words(address, &hello(OLDEST_PROTOCOL - 1, None));
-    assert_eq!(parts(&said), Goodbye::Protocol { speaks: PROTOCOL });
-    assert_eq!(cluster.patiently(&["kv", "put", "k", "v"]).code, Some(0), "and serves on");
+    let other_cluster = Some(synod_engine::ClusterId(7));
+    let output = last_words(address, &hello(PROTOCOL, other_cluster));
+    assert!(matches!(parts(&output), Goodbye::OtherCluster { .. }));
+    let output = last_words(address, &hello(PROTOCOL + 1, None));
+    assert_eq!(parts(&output), Goodbye::Protocol { speaks: PROTOCOL });
+    let output = last_words(address, &hello(OLDEST_PROTOCOL - 1, None));
+    assert_eq!(parts(&output), Goodbye::Protocol { speaks: PROTOCOL });
+    assert_eq!(
+        cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).code,
+        Some(0),
+        "and serves on"
+    );
 }
 
 #[tokio::test]
 async fn disks_below_their_reserve_refuse_writes_and_go_on_voting() {
     for nodes in [1, 3] {
         let mut cluster = Cluster::start(nodes).await;
-        assert_eq!(cluster.patiently(&["kv", "put", "k", "v"]).code, Some(0));
+        assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).code, Some(0));
         cluster.kill_all();
         let all_of_it = format!("[limits]\ndisk_reserve_bytes = {}\n[[node]]", i64::MAX);
         for node in 1..=nodes {
@@ -178,10 +185,10 @@ async fn disks_below_their_reserve_refuse_writes_and_go_on_voting() {
         }
         cluster.run_all();
         cluster.led().await;
-        let put = cluster.patiently(&["kv", "put", "k", "w"]);
+        let put = cluster.synod_with_long_timeout(&["kv", "put", "k", "w"]);
         assert_refused(&put, 3, &["the disk of n", "is full", "reserve", "nothing was changed"]);
         if nodes == 1 {
-            assert_eq!(cluster.patiently(&["kv", "get", "k"]).out, "v\n");
+            assert_eq!(cluster.synod_with_long_timeout(&["kv", "get", "k"]).out, "v\n");
         }
     }
 }

@@ -43,10 +43,10 @@ impl Talk {
     /// Waits until each knows of all.
     async fn meet(&mut self) {
         until("all are here", async || {
-            (0..3).for_each(|process| self.says(process, "/who"));
+            (0..3).for_each(|process| self.types(process, "/who"));
             tokio::time::sleep(Duration::from_millis(100)).await;
             let all = "{\"event\":\"who\",\"here\":[0,1,2]}";
-            (0..3).all(|it| self.told(it).lines().next_back() == Some(all)).then_some(())
+            (0..3).all(|it| self.printed(it).lines().next_back() == Some(all)).then_some(())
         })
         .await;
     }
@@ -71,12 +71,12 @@ impl Talk {
         (child, input)
     }
 
-    fn says(&mut self, process: usize, text: &str) {
+    fn types(&mut self, process: usize, text: &str) {
         let (_, input) = self.running[process].as_mut().unwrap();
         writeln!(input, "{text}").unwrap();
     }
 
-    fn told(&self, process: usize) -> String {
+    fn printed(&self, process: usize) -> String {
         std::fs::read_to_string(self.dir.path().join(process.to_string())).unwrap()
     }
 
@@ -87,11 +87,11 @@ impl Talk {
 
     /// The messages delivered to a process, in order.
     fn shown(&self, process: usize) -> Vec<String> {
-        let told = self.told(process);
+        let printed = self.printed(process);
         let events =
-            told.lines().filter_map(|it| serde_json::from_str::<serde_json::Value>(it).ok());
-        let said = events.filter(|event| event["event"] == "said");
-        said.map(|it| format!("{} {}", it["by"], it["text"].as_str().unwrap())).collect()
+            printed.lines().filter_map(|it| serde_json::from_str::<serde_json::Value>(it).ok());
+        let messages = events.filter(|event| event["event"] == "said");
+        messages.map(|it| format!("{} {}", it["by"], it["text"].as_str().unwrap())).collect()
     }
 
     async fn shows(&self, process: usize, what: &str) {
@@ -120,8 +120,8 @@ impl Talk {
         let (mut child, input) = self.running[process].take().unwrap();
         drop(input);
         let status = until("it ends", async || child.try_wait().unwrap()).await;
-        assert_eq!(status.code(), Some(code), "{}", self.told(process));
-        serde_json::from_str(self.told(process).lines().next_back().unwrap()).unwrap()
+        assert_eq!(status.code(), Some(code), "{}", self.printed(process));
+        serde_json::from_str(self.printed(process).lines().next_back().unwrap()).unwrap()
     }
 }
 
@@ -129,7 +129,7 @@ impl Drop for Talk {
     fn drop(&mut self) {
         for process in 0..self.running.len() {
             if std::thread::panicking() {
-                eprintln!("== {process}\n{}{}", self.told(process), self.noted(process));
+                eprintln!("== {process}\n{}{}", self.printed(process), self.noted(process));
             }
             if self.running[process].is_some() {
                 self.kill(process);
@@ -142,7 +142,7 @@ impl Drop for Talk {
 async fn three_see_one_order_over_a_bad_network_and_go_on_when_the_sequencer_is_killed() {
     let mut talk = Talk::start("total", BAD, "").await;
     for round in 0..3 {
-        (0..3).for_each(|process| talk.says(process, &format!("line {round}")));
+        (0..3).for_each(|process| talk.types(process, &format!("line {round}")));
     }
     until("all are shown everything", async || {
         (0..3).all(|process| talk.shown(process).len() == 9).then_some(())
@@ -150,8 +150,8 @@ async fn three_see_one_order_over_a_bad_network_and_go_on_when_the_sequencer_is_
     .await;
     assert!([1, 2].map(|process| talk.shown(process) == talk.shown(0)) == [true; 2]);
     talk.kill(0);
-    talk.says(1, "who is left?");
-    talk.says(2, "we are");
+    talk.types(1, "who is left?");
+    talk.types(2, "we are");
     for process in [1, 2] {
         talk.shows(process, "1 who is left?").await;
         talk.shows(process, "2 we are").await;
@@ -167,11 +167,11 @@ async fn three_see_one_order_over_a_bad_network_and_go_on_when_the_sequencer_is_
 #[tokio::test]
 async fn nobody_sees_an_answer_before_its_question() {
     let mut talk = Talk::start("casual", BAD, "").await;
-    talk.says(0, "question");
+    talk.types(0, "question");
     talk.shows(1, "0 question").await;
-    talk.says(1, "answer");
+    talk.types(1, "answer");
     talk.shows(2, "1 answer").await;
-    talk.says(2, "thanks");
+    talk.types(2, "thanks");
     for process in 0..3 {
         talk.shows(process, "2 thanks").await;
         assert_eq!(talk.shown(process), ["0 question", "1 answer", "2 thanks"]);
@@ -181,34 +181,35 @@ async fn nobody_sees_an_answer_before_its_question() {
 }
 
 #[tokio::test]
-async fn who_comes_late_is_shown_what_was_said_before_and_nobody_else_is() {
+async fn only_a_late_member_is_shown_earlier_lines() {
     let mut talk = Talk::start("total", GOOD, "").await;
     talk.kill(2);
-    talk.says(1, "early");
+    talk.types(1, "early");
     talk.shows(0, "1 early").await;
     talk.running[2] = Some(talk.spawn(2, GOOD, "config.toml"));
-    until("it is shown the past", async || talk.told(2).contains("earlier").then_some(())).await;
+    until("it is shown the past", async || talk.printed(2).contains("earlier").then_some(())).await;
     talk.meet().await;
-    talk.says(2, "late");
+    talk.types(2, "late");
     for process in 0..3 {
         talk.shows(process, "2 late").await;
-        assert_eq!(talk.told(process).matches("\"early\"").count(), 1);
+        assert_eq!(talk.printed(process).matches("\"early\"").count(), 1);
     }
     assert_eq!(talk.ends(2).await["held"], true);
 }
 
 #[tokio::test]
-async fn a_paused_process_is_told_how_many_lines_it_missed() {
+async fn a_paused_process_reports_how_many_lines_it_missed() {
     let mut talk = Talk::start("total", GOOD, "").await;
     talk.signal(2, Signal::STOP);
-    until("it is dropped", async || talk.told(0).contains("\"went\":[2]").then_some(())).await;
-    (0..130).for_each(|line| talk.says(0, &format!("line {line}")));
+    until("it is dropped", async || talk.printed(0).contains("\"went\":[2]").then_some(())).await;
+    (0..130).for_each(|line| talk.types(0, &format!("line {line}")));
     talk.shows(1, "0 line 129").await;
     talk.signal(2, Signal::CONT);
     let gap = serde_json::json!({ "event": "missed", "by": 0, "lines": 30 });
     let is_gap =
         |line: &str| serde_json::from_str(line).is_ok_and(|event: serde_json::Value| event == gap);
-    until("it is told of the gap", async || talk.told(2).lines().any(is_gap).then_some(())).await;
+    until("it is told of the gap", async || talk.printed(2).lines().any(is_gap).then_some(()))
+        .await;
     let report = talk.ends_with(2, 9).await;
     assert!(
         report["held"] == false && report["missed"] == 30 && report["earlier"] == 100,
@@ -230,11 +231,11 @@ async fn piped_lines_reach_the_running_processes() {
 }
 
 #[tokio::test]
-async fn one_multicast_reaches_all_and_what_strangers_send_changes_nothing() {
+async fn one_multicast_reaches_all_and_unknown_senders_are_ignored() {
     let port = three_ports();
     let more = format!("multicast = \"239.255.77.72:{port}\"");
     let mut talk = Talk::start("total", ["0.2", "0"], &more).await;
-    let stranger = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let unknown_sender = UdpSocket::bind("127.0.0.1:0").unwrap();
     let mut replayed = vec![0; 2_000];
     // An echo server replaces the third process.
     talk.kill(2);
@@ -243,8 +244,8 @@ async fn one_multicast_reaches_all_and_what_strangers_send_changes_nothing() {
     let end = Instant::now() + Duration::from_secs(1);
     while Instant::now() < end {
         for to in [talk.port, talk.port + 1] {
-            stranger.send_to(b"hello?", ("127.0.0.1", to)).unwrap();
-            stranger.send_to(&[0xff; 60_000], ("127.0.0.1", to)).unwrap();
+            unknown_sender.send_to(b"hello?", ("127.0.0.1", to)).unwrap();
+            unknown_sender.send_to(&[0xff; 60_000], ("127.0.0.1", to)).unwrap();
             if let Ok((length, _)) = echo.recv_from(&mut replayed) {
                 (0..10).for_each(|_| {
                     echo.send_to(&replayed[..length], ("127.0.0.1", to)).unwrap();
@@ -252,8 +253,8 @@ async fn one_multicast_reaches_all_and_what_strangers_send_changes_nothing() {
             }
         }
     }
-    talk.says(0, "still here");
-    talk.says(1, "me too");
+    talk.types(0, "still here");
+    talk.types(1, "me too");
     for process in [0, 1] {
         talk.shows(process, "0 still here").await;
         talk.shows(process, "1 me too").await;
@@ -263,7 +264,7 @@ async fn one_multicast_reaches_all_and_what_strangers_send_changes_nothing() {
 }
 
 #[tokio::test]
-async fn who_takes_part_as_another_is_told_and_leaves() {
+async fn a_process_with_a_duplicate_identity_reports_it_and_leaves() {
     let talk = Talk::start("causal", GOOD, "").await;
     let end = |ran: Ran, code, what: &str| {
         assert!(ran.code == Some(code) && ran.err.contains(what), "{ran:?}");
@@ -377,7 +378,7 @@ async fn the_demonstration_takes_more_lines_than_can_wait_anywhere() {
 }
 
 #[tokio::test]
-async fn the_demonstration_is_interrupted_before_all_have_said_hello() {
+async fn the_demonstration_can_be_interrupted_while_it_starts() {
     let mut demo = Demo::start(&["9", "0.1", "0"], "");
     until("one has said hello", async || demo.shown().contains("hello").then_some(())).await;
     kill_process(Pid::from_child(&demo.child), Signal::INT).unwrap();

@@ -11,7 +11,7 @@ use synod_engine::Random;
 use crate::cluster::{Cluster, until};
 use crate::members::{members, up, voters};
 use crate::partitions::{ends_well, load};
-use synod::network::{Fate, Network};
+use synod::network::{LinkState, Network};
 
 /// Cuts that come and go. Each leaves a majority that can talk to each other.
 struct Weather {
@@ -27,7 +27,7 @@ impl Weather {
     async fn rage(mut self, stop: Arc<AtomicBool>) {
         while !stop.load(Ordering::Relaxed) {
             let nodes = self.nodes.lock().unwrap().clone();
-            let fates = [Fate::Hangs, Fate::Vanishes, Fate::Breaks];
+            let fates = [LinkState::Hangs, LinkState::Vanishes, LinkState::Breaks];
             let fate = fates[self.random.below(3) as usize];
             let node = nodes[self.random.below(nodes.len() as u64) as usize];
             let others = nodes.iter().filter(|other| **other != node);

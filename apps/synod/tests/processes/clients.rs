@@ -21,7 +21,7 @@ fn lines(ran: &Ran) -> Vec<Value> {
 async fn a_time_limit_covers_opening_connections() {
     let mut cluster = Cluster::start(5).await;
     let leader = cluster.ready().await;
-    assert_eq!(cluster.patiently(&["kv", "put", "a", "1"]).code, Some(0));
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "a", "1"]).code, Some(0));
     let timed = |arguments: &[&str]| {
         let begin = Instant::now();
         let ran = cluster.synod(&[arguments, &["--timeout-ms", "500"]].concat());
@@ -65,7 +65,10 @@ async fn one_address_is_enough_to_see_the_whole_cluster() {
         assert!(member["peer"].is_string(), "{members:?}");
     }
 
-    assert_eq!(cluster.patiently(&["members", "remove", &follower.to_string()]).code, Some(0));
+    assert_eq!(
+        cluster.synod_with_long_timeout(&["members", "remove", &follower.to_string()]).code,
+        Some(0)
+    );
     shown_as_removed(&cluster, follower).await;
     cluster.kill(follower);
     shown_as_removed(&cluster, follower).await;
@@ -81,7 +84,7 @@ async fn shown_as_removed(cluster: &Cluster, node: usize) {
 
 /// The client gets the reason why the leader does not answer, not a report that there is no leader.
 #[tokio::test]
-async fn a_leader_without_room_for_connections_is_said_to_be_full() {
+async fn a_leader_at_its_connection_limit_is_reported_as_full() {
     let knobs = format!("{}\n[limits]\nmax_connections = 3", steady(EngineName::Raft));
     let mut cluster = Cluster::start_with(3, &knobs).await;
     let leader = cluster.ready().await;
@@ -110,7 +113,7 @@ async fn a_leader_without_room_for_connections_is_said_to_be_full() {
 #[tokio::test]
 async fn a_value_from_standard_input_is_bounded_and_never_missing() {
     let cluster = Cluster::start(1).await;
-    assert_eq!(cluster.patiently(&["kv", "put", "k", "v"]).code, Some(0));
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).code, Some(0));
     let mut put = cluster.command(&["kv", "put", "k", "-"]);
     let mut endless = put.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut pipe = endless.stdin.take().unwrap();
@@ -128,7 +131,7 @@ async fn a_value_from_standard_input_is_bounded_and_never_missing() {
         assert_eq!(closed.code, Some(2), "{closed:?}");
         assert!(closed.err.contains("standard input is closed"), "{closed:?}");
     }
-    assert_eq!(cluster.patiently(&["kv", "get", "k"]).out, "v\n");
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "get", "k"]).out, "v\n");
     let endless = cluster.synod(&["kv", "get", "k", "--cluster", "/dev/zero"]);
     assert_eq!(endless.code, Some(2), "{endless:?}");
     assert!(endless.err.contains("more than 16777216 bytes"), "{endless:?}");
@@ -139,7 +142,11 @@ async fn what_people_know_from_other_tools_is_understood() {
     let cluster = Cluster::start(1).await;
     let synod = |typed: &str| {
         let words: Vec<_> = typed.split(' ').collect();
-        let ran = if words[0] == "kv" { cluster.patiently(&words) } else { cluster.synod(&words) };
+        let ran = if words[0] == "kv" {
+            cluster.synod_with_long_timeout(&words)
+        } else {
+            cluster.synod(&words)
+        };
         assert_eq!(ran.code, Some(0), "{typed}: {ran:?}");
         ran.out
     };

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use synod::network::Network;
 
 /// Longest wait for anything; far beyond what any of it takes.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time limit of a command that must succeed: the usual one is over after three slow syncs.
 pub(crate) const AMPLE: [&str; 2] = ["--timeout-ms", "30000"];
@@ -101,7 +101,7 @@ impl Cluster {
         let [client, listen, http] =
             [0, 1, 2].map(|next| SocketAddr::from(([127, 0, 0, 1], first + next)));
         let id = self.clients.len() + 1;
-        let lead = |network: &Arc<Network>| network.lead_to(id, listen).unwrap();
+        let lead = |network: &Arc<Network>| network.forward_to(id, listen).unwrap();
         let peer: SocketAddr = self.network.as_ref().map_or(listen, lead);
         self.members += &format!(
             "[[node]]\nid = {id}\nclient = \"{client}\"\npeer = \"{peer}\"\nhttp = \"{http}\"\n"
@@ -211,7 +211,7 @@ impl Cluster {
     }
 
     /// Starts a node with this log level and log destination.
-    pub(crate) fn run_telling(
+    pub(crate) fn run_logging(
         &mut self,
         node: usize,
         program: &Path,
@@ -354,7 +354,7 @@ impl Cluster {
     }
 
     /// Like `synod`, with a time limit that the command should never reach.
-    pub(crate) fn patiently(&self, arguments: &[&str]) -> Ran {
+    pub(crate) fn synod_with_long_timeout(&self, arguments: &[&str]) -> Ran {
         self.synod(&[&AMPLE[..], arguments].concat())
     }
 
@@ -434,7 +434,7 @@ impl Ran {
 
 /// Waits until `look` finds something; fails the test if it never does.
 pub(crate) async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = look().await {
             return found;

@@ -13,21 +13,21 @@ use crate::serving::post;
 async fn keys_are_read_and_written() {
     let cluster = Cluster::start(1).await;
     let kv = |arguments: &[&str]| {
-        let ran = cluster.patiently(&[&["kv"], arguments].concat());
+        let ran = cluster.synod_with_long_timeout(&[&["kv"], arguments].concat());
         (ran.code, ran.out)
     };
-    let said = |code: i32, out: &str| (Some(code), out.to_owned());
-    assert_eq!(kv(&["put", "a", "1"]), said(0, "revision 1\n"));
-    assert_eq!(kv(&["append", "a", "2"]), said(0, "revision 2\n"));
-    assert_eq!(kv(&["get", "a"]), said(0, "12\n"));
-    assert_eq!(kv(&["get", "b"]), said(1, ""));
-    assert_eq!(kv(&["cas", "a", "3", "--expect", "0"]), said(1, ""));
-    assert_eq!(kv(&["cas", "a", "3", "--revision", "2"]), said(0, "revision 3\n"));
-    assert_eq!(kv(&["cas", "b", "4", "--absent"]), said(0, "revision 4\n"));
-    assert_eq!(kv(&["range"]), said(0, "a\t3\nb\t4\n"));
-    assert_eq!(kv(&["range", "--prefix", "b"]), said(0, "b\t4\n"));
-    assert_eq!(kv(&["delete", "b"]), said(0, "revision 5\n"));
-    assert_eq!(kv(&["delete", "b"]), said(1, ""));
+    let expected = |code: i32, out: &str| (Some(code), out.to_owned());
+    assert_eq!(kv(&["put", "a", "1"]), expected(0, "revision 1\n"));
+    assert_eq!(kv(&["append", "a", "2"]), expected(0, "revision 2\n"));
+    assert_eq!(kv(&["get", "a"]), expected(0, "12\n"));
+    assert_eq!(kv(&["get", "b"]), expected(1, ""));
+    assert_eq!(kv(&["cas", "a", "3", "--expect", "0"]), expected(1, ""));
+    assert_eq!(kv(&["cas", "a", "3", "--revision", "2"]), expected(0, "revision 3\n"));
+    assert_eq!(kv(&["cas", "b", "4", "--absent"]), expected(0, "revision 4\n"));
+    assert_eq!(kv(&["range"]), expected(0, "a\t3\nb\t4\n"));
+    assert_eq!(kv(&["range", "--prefix", "b"]), expected(0, "b\t4\n"));
+    assert_eq!(kv(&["delete", "b"]), expected(0, "revision 5\n"));
+    assert_eq!(kv(&["delete", "b"]), expected(1, ""));
     let json = kv(&["get", "a", "--json"]).1;
     let entry: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!((&entry["value"], &entry["version"]), (&"3".into(), &3.into()));
@@ -46,22 +46,22 @@ async fn many_keys_are_deleted_in_pieces() {
     }
     puts.join_all().await;
     let delete = |arguments: &[&str]| {
-        let ran = cluster.patiently(&[&["kv", "delete"], arguments].concat());
+        let ran = cluster.synod_with_long_timeout(&[&["kv", "delete"], arguments].concat());
         (ran.code, ran.out)
     };
     assert_eq!(delete(&["--prefix", "old/"]), (Some(0), "2101 deleted, revision 2105\n".into()));
     assert_eq!(delete(&["--prefix", "old/"]), (Some(1), String::new()));
     assert_eq!(delete(&["--prefix", ""]).0, Some(2), "that would be every key");
-    assert_eq!(cluster.patiently(&["kv", "range"]).out, "older\tx\n");
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "range"]).out, "older\tx\n");
 }
 
 #[tokio::test]
-async fn transactions_compare_and_change_and_watches_tell() {
+async fn transactions_compare_and_change_and_watches_report_events() {
     let cluster = Cluster::start(3).await;
     let file = cluster.path("lock.txn");
     let lock = "if\n lock absent\nthen\n put lock me\n put log taken\nelse\n get lock";
     std::fs::write(&file, lock).unwrap();
-    let take = || cluster.patiently(&["kv", "txn", file.to_str().unwrap()]);
+    let take = || cluster.synod_with_long_timeout(&["kv", "txn", file.to_str().unwrap()]);
     let (first, second) = (take(), take());
     let taken = "then, revision 1\nput lock\nput log\n";
     assert_eq!((first.code, &first.out[..]), (Some(0), taken), "{first:?}");
@@ -69,9 +69,11 @@ async fn transactions_compare_and_change_and_watches_tell() {
     std::fs::write(&file, "then\n put lock").unwrap();
     assert_eq!(take().code, Some(2));
 
-    cluster.patiently(&["kv", "put", "lock", "you"]);
-    assert_eq!(cluster.patiently(&["kv", "delete", "lock"]).code, Some(0));
-    let watch = |arguments: &[&str]| cluster.patiently(&[&["kv", "watch"], arguments].concat());
+    cluster.synod_with_long_timeout(&["kv", "put", "lock", "you"]);
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "delete", "lock"]).code, Some(0));
+    let watch = |arguments: &[&str]| {
+        cluster.synod_with_long_timeout(&[&["kv", "watch"], arguments].concat())
+    };
     let all = watch(&["l", "--prefix", "--rev", "1", "--count", "4"]);
     assert_eq!(
         all.out,
@@ -79,11 +81,11 @@ async fn transactions_compare_and_change_and_watches_tell() {
     );
     let gone = watch(&["lock", "--rev", "1", "--only", "delete", "--prev", "--count", "1"]);
     assert_eq!((gone.code, &gone.out[..]), (Some(0), "3\tdelete\tlock\twas\tyou\n"));
-    let told = watch(&["log", "--rev", "1", "--count", "1", "--json"]).out;
-    let event: serde_json::Value = serde_json::from_str(told.lines().nth(1).unwrap()).unwrap();
+    let printed = watch(&["log", "--rev", "1", "--count", "1", "--json"]).out;
+    let event: serde_json::Value = serde_json::from_str(printed.lines().nth(1).unwrap()).unwrap();
     assert_eq!((&event["event"], &event["value"]), (&"create".into(), &"taken".into()));
 
-    let raw = cluster.patiently(&["kv", "get", "log", "--raw"]);
+    let raw = cluster.synod_with_long_timeout(&["kv", "get", "log", "--raw"]);
     assert_eq!((raw.code, &raw.out[..]), (Some(0), "taken"));
     // A stale read may be at any node.
     for node in 1..=3 {
@@ -91,7 +93,7 @@ async fn transactions_compare_and_change_and_watches_tell() {
     }
     for reads in ["any", "stale"] {
         assert_eq!(
-            cluster.patiently(&["kv", "get", "log", "--reads", reads]).code,
+            cluster.synod_with_long_timeout(&["kv", "get", "log", "--reads", reads]).code,
             Some(0),
             "{reads}"
         );
@@ -99,7 +101,7 @@ async fn transactions_compare_and_change_and_watches_tell() {
 }
 
 #[tokio::test]
-async fn status_tells_who_leads_and_who_is_gone() {
+async fn status_shows_the_leader_and_dead_nodes() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.ready().await;
     let gone = leader % 3 + 1;
@@ -129,8 +131,9 @@ async fn a_benchmark_reports_what_it_measured() {
     // A closed load counts what ends in its time, which must outlast a slow sync.
     let closed = ["--seconds", "3", "--warm-up-seconds", "0.1", "--keys", "100"];
     let mixed = ["--read-share", "0.5", "--distribution", "zipf", "--connections", "2", "--json"];
-    let ran =
-        cluster.patiently(&[&["bench", "kv", "--in-flight", "16"], &closed[..], &mixed].concat());
+    let ran = cluster.synod_with_long_timeout(
+        &[&["bench", "kv", "--in-flight", "16"], &closed[..], &mixed].concat(),
+    );
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let report: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
     for kind in ["puts", "reads"] {
@@ -140,12 +143,15 @@ async fn a_benchmark_reports_what_it_measured() {
     assert_eq!(report["errors"]["not_done"], 0);
     // An open one counts what was due in its time, whenever that ends.
     let quick = ["--rate", "200", "--seconds", "0.5", "--warm-up-seconds", "0", "--keys", "100"];
-    let people = cluster.patiently(&[&["bench", "kv"], &quick[..]].concat()).out;
+    let people = cluster.synod_with_long_timeout(&[&["bench", "kv"], &quick[..]].concat()).out;
     assert!(people.contains("puts") && people.contains('█'), "{people}");
-    assert_eq!(cluster.patiently(&["kv", "range"]).out, "", "its keys are gone");
-    let kept = cluster.patiently(&[&["bench", "kv", "--keep"], &quick[..]].concat());
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "range"]).out, "", "its keys are gone");
+    let kept = cluster.synod_with_long_timeout(&[&["bench", "kv", "--keep"], &quick[..]].concat());
     let prefix = kept.err.trim().rsplit(' ').next().unwrap();
-    assert!(cluster.patiently(&["kv", "range", "--json"]).out.contains(prefix), "{kept:?}");
+    assert!(
+        cluster.synod_with_long_timeout(&["kv", "range", "--json"]).out.contains(prefix),
+        "{kept:?}"
+    );
 }
 
 #[tokio::test]
@@ -169,7 +175,7 @@ async fn a_benchmark_leaves_the_queue_as_it_was_and_a_busy_one_alone() {
 
 /// Whether a process handles SIGINT yet. A handler is installed just before it gets its action, and
 /// drops signals in between. This therefore checks SIGTERM, which is set up after SIGINT.
-fn hears_interrupts(pid: u32) -> bool {
+fn handles_interrupts(pid: u32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
     u64::from_str_radix(caught.trim(), 16).unwrap() & 1 << (Signal::TERM.as_raw() - 1) != 0
@@ -179,21 +185,21 @@ fn hears_interrupts(pid: u32) -> bool {
 async fn interrupted(mut command: Command, is_at_it: impl Fn() -> bool) -> Ran {
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let pid = child.id();
-    until("it is at it", async || (hears_interrupts(pid) && is_at_it()).then_some(())).await;
+    until("it is at it", async || (handles_interrupts(pid) && is_at_it()).then_some(())).await;
     kill_process(Pid::from_raw(pid as i32).unwrap(), Signal::INT).unwrap();
     Ran::of(child.wait_with_output().unwrap())
 }
 
 #[tokio::test]
-async fn who_interrupts_a_measurement_is_told_what_was_found() {
+async fn an_interrupted_measurement_prints_partial_results() {
     let cluster = Cluster::start(1).await;
-    let has_keys = || !cluster.patiently(&["kv", "range", "--json"]).out.is_empty();
+    let has_keys = || !cluster.synod_with_long_timeout(&["kv", "range", "--json"]).out.is_empty();
     for more in [&[][..], &["--rate", "100"]] {
         let long = ["bench", "kv", "--seconds", "600", "--warm-up-seconds", "0", "--json"];
-        let told =
+        let printed =
             interrupted(cluster.command(&[&long[..], &AMPLE, more].concat()), has_keys).await;
-        assert_eq!(told.code, Some(0), "{told:?}");
-        let report: serde_json::Value = serde_json::from_str(&told.out).unwrap();
+        assert_eq!(printed.code, Some(0), "{printed:?}");
+        let report: serde_json::Value = serde_json::from_str(&printed.out).unwrap();
         assert!(report["puts"]["requests"].as_u64().unwrap() > 0, "{report}");
         assert!(report["seconds"].as_f64().unwrap() < 60.0, "{report}");
         assert!(!has_keys(), "they are gone");
@@ -201,19 +207,19 @@ async fn who_interrupts_a_measurement_is_told_what_was_found() {
 }
 
 #[tokio::test]
-async fn who_interrupts_a_search_is_told_what_was_found() {
+async fn an_interrupted_search_prints_partial_results() {
     let dir = tempfile::tempdir().unwrap();
     let long = |arguments: &str| {
         let mut command = synod(dir.path());
         command.args(arguments.split(' '));
         interrupted(command, || true)
     };
-    let told = long("swarm bully --minutes 2 --json").await;
-    let report: serde_json::Value = serde_json::from_str(&told.out).unwrap();
-    assert!(report["runs"].is_u64() && report["seconds"].as_f64().unwrap() < 60.0, "{told:?}");
-    let told = long("explore raft --timeouts 9 --crashes 9 --json").await;
-    assert_eq!(told.code, Some(14), "{told:?}");
-    assert!(told.out.contains("\"complete\":false"), "{told:?}");
+    let printed = long("swarm bully --minutes 2 --json").await;
+    let report: serde_json::Value = serde_json::from_str(&printed.out).unwrap();
+    assert!(report["runs"].is_u64() && report["seconds"].as_f64().unwrap() < 60.0, "{printed:?}");
+    let printed = long("explore raft --timeouts 9 --crashes 9 --json").await;
+    assert_eq!(printed.code, Some(14), "{printed:?}");
+    assert!(printed.out.contains("\"complete\":false"), "{printed:?}");
 }
 
 #[tokio::test]
@@ -257,12 +263,12 @@ fn wrong_usage_and_missing_clusters_have_their_own_codes() {
     assert_eq!(code(&["kv", "get", "k"]), Some(5), "no cluster runs here");
     assert_eq!(code(&["kv", "--cluster", "127.0.0.1:1", "get", "k"]), Some(5));
     let json = run(synod(dir.path()).args(["kv", "--json", "get", "k"]));
-    let told: serde_json::Value = serde_json::from_str(&json.out).unwrap();
-    assert_eq!(told["kind"], "unreachable");
+    let printed: serde_json::Value = serde_json::from_str(&json.out).unwrap();
+    assert_eq!(printed["kind"], "unreachable");
     let json = run(synod(dir.path()).args(["kv", "range", "--limit", "0", "--json"]));
-    let told: serde_json::Value = serde_json::from_str(&json.out).unwrap();
-    assert_eq!((json.code, &told["kind"]), (Some(2), &"usage".into()));
-    assert!(told["error"].as_str().unwrap().contains("invalid value '0'"), "{told}");
+    let printed: serde_json::Value = serde_json::from_str(&json.out).unwrap();
+    assert_eq!((json.code, &printed["kind"]), (Some(2), &"usage".into()));
+    assert!(printed["error"].as_str().unwrap().contains("invalid value '0'"), "{printed}");
     assert!(run(synod(dir.path()).args(["kv", "--help", "--json"])).out.contains("Usage"));
 }
 
@@ -290,7 +296,7 @@ fn who_stops_reading_is_no_failure() {
 }
 
 #[test]
-fn what_could_not_be_told_is_no_success() {
+fn lost_output_is_a_failure() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = synod(dir.path());
     command.args(["sim", "run", "--seed", "1", "--events", "500"]);

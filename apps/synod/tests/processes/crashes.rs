@@ -36,7 +36,7 @@ pub(crate) async fn kill_leaders_of(
     }
     cluster.ready().await;
     let acknowledged = load.acknowledged();
-    let judged = load.judge().await;
+    let judged = load.check().await;
     println!("{kills} kills, {acknowledged} writes acknowledged, {judged} operations judged");
     gaps.sort();
     gaps
@@ -111,9 +111,9 @@ pub(crate) async fn the_only_survivor_shows_what_was_committed(engine: EngineNam
 /// A stale read of `k` at the first node.
 async fn shown_by_first(
     cluster: &Cluster,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Option<bytes::Bytes>, synod_clerk::ReadError> {
-    let clerk = cluster.reader(1, patience).await.with_reads(Reads::Stale);
+    let clerk = cluster.reader(1, timeout).await.with_reads(Reads::Stale);
     let entry = clerk.get("k").await?;
     Ok(entry.map(|entry| entry.value))
 }
@@ -133,7 +133,7 @@ pub(crate) async fn a_cluster_that_was_killed_whole_comes_back_with_everything(e
         cluster.ready().await;
     }
     load.next_write().await;
-    load.judge().await;
+    load.check().await;
 }
 
 pub(crate) async fn a_node_that_is_asked_to_stop_ends_well_and_comes_back(engine: EngineName) {
@@ -148,7 +148,7 @@ pub(crate) async fn a_node_that_is_asked_to_stop_ends_well_and_comes_back(engine
         cluster.run(leader);
     }
     cluster.ready().await;
-    load.judge().await;
+    load.check().await;
 }
 
 pub(crate) async fn a_suspended_leader_is_replaced_and_answers_nothing_stale(engine: EngineName) {
@@ -158,12 +158,12 @@ pub(crate) async fn a_suspended_leader_is_replaced_and_answers_nothing_stale(eng
         suspend_the_leader(&mut cluster, &load).await;
     }
     cluster.ready().await;
-    load.judge().await;
+    load.check().await;
 }
 
 pub(crate) async fn a_minority_answers_an_error_within_the_deadline(engine: EngineName) {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
-    assert_eq!(cluster.patiently(&["kv", "put", "k", "v"]).code, Some(0));
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).code, Some(0));
     for leader_survives in [false, true] {
         let leader = cluster.ready().await;
         let survivor = if leader_survives { leader } else { leader % 3 + 1 };
@@ -177,6 +177,6 @@ pub(crate) async fn a_minority_answers_an_error_within_the_deadline(engine: Engi
         assert!(start.elapsed() < Duration::from_secs(10));
         killed.iter().for_each(|node| cluster.run(*node));
         cluster.ready().await;
-        assert_eq!(cluster.patiently(&["kv", "get", "k"]).code, Some(0));
+        assert_eq!(cluster.synod_with_long_timeout(&["kv", "get", "k"]).code, Some(0));
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::Value;
-use synod::network::{Fate, Network};
+use synod::network::{LinkState, Network};
 use tempfile::TempDir;
 
 use crate::cluster::{run, synod, three_ports, until};
@@ -71,7 +71,7 @@ impl Nodes {
         let (links, found): (_, BTreeMap<(usize, usize), SocketAddr>) = match algorithm {
             "raft" | "paxos" | "zab" => {
                 let network = Network::start().unwrap();
-                let led = nodes.clone().map(|(to, at)| (to, network.lead_to(to, at).unwrap()));
+                let led = nodes.clone().map(|(to, at)| (to, network.forward_to(to, at).unwrap()));
                 let led: Vec<_> = led.collect();
                 let all =
                     (1..=NODES).flat_map(|from| led.iter().map(move |(to, at)| ((from, *to), *at)));
@@ -113,23 +113,24 @@ impl Nodes {
     }
 
     /// The events that a node has printed.
-    fn told(&self, node: usize) -> Vec<Value> {
+    fn events(&self, node: usize) -> Vec<Value> {
         let log = std::fs::read_to_string(self.log(node)).unwrap_or_default();
         log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     }
 
     /// The epoch and leader that this node reported last.
     fn led(&self, node: usize) -> Option<(u64, usize)> {
-        let told = self.told(node);
-        let last =
-            told.iter().rfind(|told| told["event"] == "led" || told["event"] == "leaderless")?;
+        let events = self.events(node);
+        let last = events
+            .iter()
+            .rfind(|events| events["event"] == "led" || events["event"] == "leaderless")?;
         Some((last["epoch"].as_u64()?, last["leader"].as_u64()? as usize))
     }
 
     /// The epoch and id of `leader`, if all nodes reported them last.
     fn led_all(&self, leader: usize) -> Option<(u64, usize)> {
-        let reign = self.led(leader).filter(|reign| reign.1 == leader);
-        reign.filter(|_| (1..=NODES).all(|node| self.led(node) == reign))
+        let leadership = self.led(leader).filter(|leadership| leadership.1 == leader);
+        leadership.filter(|_| (1..=NODES).all(|node| self.led(node) == leadership))
     }
 
     /// The commands' writes in order, as epoch and node.
@@ -162,7 +163,7 @@ impl Nodes {
             ways.filter(|(from, to)| !part.is_empty() && part.contains(from) != part.contains(to));
         match &self.links {
             Links::Streams(network) if part.is_empty() => network.heal(),
-            Links::Streams(network) => network.cut(cut, Fate::Hangs),
+            Links::Streams(network) => network.cut(cut, LinkState::Hangs),
             Links::Datagrams(links) => *links.cut.lock().unwrap() = cut.collect(),
         }
     }
@@ -170,8 +171,9 @@ impl Nodes {
     /// The pids of the watchdog and the command of an epoch, if its node has reported them and they
     /// still run.
     fn pids(&self, (epoch, node): (u64, usize)) -> Option<[Pid; 2]> {
-        let told = self.told(node);
-        let watchdog = told.iter().find(|told| is_start(told, epoch))?["watchdog"].as_i64()?;
+        let events = self.events(node);
+        let watchdog =
+            events.iter().find(|events| is_start(events, epoch))?["watchdog"].as_i64()?;
         let children = format!("/proc/{watchdog}/task/{watchdog}/children");
         let command = std::fs::read_to_string(children).ok()?.trim().parse().ok()?;
         Some([Pid::from_raw(watchdog as i32)?, Pid::from_raw(command)?])
@@ -202,8 +204,8 @@ impl Drop for Nodes {
     }
 }
 
-fn is_start(told: &Value, epoch: u64) -> bool {
-    told["event"] == "started" && told["epoch"] == epoch
+fn is_start(events: &Value, epoch: u64) -> bool {
+    events["event"] == "started" && events["epoch"] == epoch
 }
 
 /// Each epoch is one node's, and once a later one has begun nothing is written in an earlier one.
@@ -233,7 +235,9 @@ async fn the_command_of_a_leader_that_is_killed_stopped_or_cut_off_ends_before_t
     let (epoch, parted) = nodes.active(&but(stopped), epoch).await;
     nodes.signal(stopped, Signal::CONT);
     until("the one that was stopped knows of its successor, or of a later reign", async || {
-        nodes.led(stopped).filter(|reign| *reign == (epoch, parted) || reign.0 > epoch)
+        nodes
+            .led(stopped)
+            .filter(|leadership| *leadership == (epoch, parted) || leadership.0 > epoch)
     })
     .await;
 
@@ -247,7 +251,7 @@ async fn the_command_of_a_leader_that_is_killed_stopped_or_cut_off_ends_before_t
 /// epoch before anybody can stop it: that is what epochs are for.
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn a_command_that_slept_through_its_reign_comes_with_a_lower_epoch_than_its_successor() {
+async fn a_paused_command_has_a_lower_epoch_than_its_successor() {
     let nodes = Nodes::start("raft");
     let (old, sleeper, [watchdog, command]) = nodes.tenure(0).await;
     nodes.signal(sleeper, Signal::STOP);
@@ -279,11 +283,11 @@ async fn a_command_that_slept_through_its_reign_comes_with_a_lower_epoch_than_it
 /// The bully algorithm treats unreachable nodes as dead, which gives the two leaders that `--help`
 /// warns of.
 #[tokio::test]
-async fn of_a_parted_network_each_part_has_a_bully_and_only_epochs_tell_them_apart() {
+async fn each_side_of_a_partition_elects_a_bully_with_its_own_epoch() {
     let nodes = Nodes::start("bully");
     // A part that never heard of the highest would choose its own in a lower epoch.
     let (old, highest) = until("all follow the highest, whose command is active", async || {
-        nodes.led_all(NODES).filter(|reign| nodes.written().contains(reign))
+        nodes.led_all(NODES).filter(|leadership| nodes.written().contains(leadership))
     })
     .await;
     nodes.part(&[4, 5]);
@@ -351,8 +355,9 @@ async fn a_node_that_stood_still_for_a_moment_stays_and_some_command_runs_again(
         nodes.signal(leader, Signal::CONT);
         // The pause may have been too short to stop the command.
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let mut since = nodes.told(leader).into_iter().skip_while(|told| !is_start(told, active));
-        if since.any(|told| told["event"] == "stopped") {
+        let mut since =
+            nodes.events(leader).into_iter().skip_while(|events| !is_start(events, active));
+        if since.any(|events| events["event"] == "stopped") {
             epoch = active;
         }
     }

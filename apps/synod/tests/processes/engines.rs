@@ -8,12 +8,12 @@ use synod_consensus::Role;
 use crate::cluster::{Cluster, until};
 
 /// A module of tests for an engine, each of a function of that name which takes the engine.
-macro_rules! tell {
+macro_rules! engine_tests {
     ($module:ident, $name:expr) => {
         mod $module {
             use synod::engines::EngineName;
 
-            tell!(@ $name, crashes:
+            engine_tests!(@ $name, crashes:
                 killing_the_leader_loses_nothing_and_writes_go_on,
                 a_cluster_that_was_killed_whole_comes_back_with_everything,
                 the_only_survivor_shows_what_was_committed,
@@ -21,53 +21,53 @@ macro_rules! tell {
                 a_suspended_leader_is_replaced_and_answers_nothing_stale,
                 a_minority_answers_an_error_within_the_deadline,
             );
-            tell!(@ $name, partitions:
+            engine_tests!(@ $name, partitions:
                 a_leader_that_is_cut_off_is_replaced_and_answers_nothing_stale,
-                a_leader_that_is_not_heard_is_replaced,
-                a_leader_that_hears_nobody_is_replaced,
+                a_leader_that_cannot_send_is_replaced,
+                a_leader_that_cannot_receive_is_replaced,
                 a_follower_that_is_cut_off_costs_neither_writes_nor_the_leader,
                 a_chain_with_the_leader_at_its_end_keeps_its_leader,
                 a_leader_that_is_suspended_while_it_is_cut_off_wakes_up_replaced,
             );
-            tell!(@ $name, churn:
+            engine_tests!(@ $name, churn:
                 members_and_leaders_change_under_load_while_partitions_come_and_go,
             );
-            tell!(@ $name, members:
+            engine_tests!(@ $name, members:
                 a_founder_is_replaced_under_load_and_nothing_is_lost,
                 all_founders_are_replaced_one_after_another_under_load_and_nothing_is_lost,
                 a_service_that_comes_later_begins_with_the_members_of_that_time,
-                a_wish_that_is_fulfilled_may_be_repeated_and_nonsense_is_refused,
+                a_completed_change_may_be_repeated_and_an_invalid_one_is_refused,
                 leadership_moves_under_load_and_nothing_is_lost,
             );
-            tell!(@ $name, modes:
+            engine_tests!(@ $name, modes:
                 with_forwarding_a_follower_takes_writes_for_its_leader,
             );
-            tell!(@ $name, repair:
+            engine_tests!(@ $name, repair:
                 a_node_with_a_damaged_log_comes_back_as_a_newcomer_that_nobody_counts,
-                a_founder_whose_directory_was_removed_is_heard_by_nobody_until_it_is_repaired,
-                a_damaged_or_missing_snapshot_is_told_and_repaired,
+                a_founder_whose_directory_was_removed_is_refused_until_it_is_repaired,
+                a_damaged_or_missing_snapshot_is_reported_and_repaired,
             );
-            tell!(@ $name, torture:
+            engine_tests!(@ $name, torture:
                 a_cluster_survives_torture_and_the_torture_goes_on_where_it_ended,
             );
-            tell!(@ $name, watches:
-                watchers_are_told_everything_once_while_nodes_are_killed,
+            engine_tests!(@ $name, watches:
+                watchers_receive_every_event_once_while_nodes_are_killed,
             );
         }
     };
-    (@ $name:expr, $file:ident: $($story:ident),* $(,)?) => {
+    (@ $name:expr, $file:ident: $($test:ident),* $(,)?) => {
         $(
             #[tokio::test]
-            async fn $story() {
-                crate::$file::$story($name).await;
+            async fn $test() {
+                crate::$file::$test($name).await;
             }
         )*
     };
 }
 
-tell!(raft, EngineName::Raft);
-tell!(paxos, EngineName::Paxos);
-tell!(zab, EngineName::Zab);
+engine_tests!(raft, EngineName::Raft);
+engine_tests!(paxos, EngineName::Paxos);
+engine_tests!(zab, EngineName::Zab);
 
 #[tokio::test]
 async fn a_directory_and_a_peer_of_another_engine_are_refused() {
@@ -95,6 +95,6 @@ async fn a_directory_and_a_peer_of_another_engine_are_refused() {
     assert!(!leads, "it is alone");
     cluster.signal(3, Signal::TERM);
     assert_eq!(cluster.ended(3).await, Some(0));
-    let put = cluster.patiently(&["kv", "put", "k", "v"]);
+    let put = cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]);
     assert_eq!(put.code, Some(0), "{put:?}");
 }

@@ -87,7 +87,7 @@ impl Drop for Running {
 }
 
 #[test]
-fn facts_spread_and_a_member_that_is_stopped_says_that_it_leaves() {
+fn facts_spread_and_a_stopped_member_announces_that_it_leaves() {
     let a = Running::first();
     let watch = Running::start(&format!("watch --port {}", a.address().port()));
     let mut b = a.invite("b --set role=db");
@@ -169,7 +169,7 @@ fn a_seed_that_does_not_resolve_stops_a_member_only_if_there_is_no_other() {
 #[test]
 fn mistakes_in_joining_are_named() {
     let a = Running::first();
-    for (words, code, said) in [
+    for (words, code, expected) in [
         ("join", 7, "cannot listen"),
         ("join no-port", 2, "HOST:PORT"),
         ("join --port 0 --period-ms 0", 2, "period"),
@@ -177,7 +177,7 @@ fn mistakes_in_joining_are_named() {
         (&format!("join --port 0 --name a {}", a.address()), 2, "has this name already"),
     ] {
         let ran = a.ask(words);
-        assert!(ran.code == Some(code) && ran.err.contains(said), "{words}: {}", ran.err);
+        assert!(ran.code == Some(code) && ran.err.contains(expected), "{words}: {}", ran.err);
     }
     a.invite("b --group other").warns("no seed has answered");
     a.warns("it belongs to another group");

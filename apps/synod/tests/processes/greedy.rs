@@ -27,17 +27,17 @@ fn answers(cluster: &Cluster, requests: &[u8], count: usize) -> Vec<Outcome> {
     Hello { protocol: PROTOCOL, cluster: None }.write(&mut hello);
     let requests = [&hello[..], requests].concat();
     let writes = std::thread::spawn(move || writer.write_all(&requests));
-    let (mut said, mut chunk) = (BytesMut::new(), vec![0; 1 << 20]);
+    let (mut received, mut chunk) = (BytesMut::new(), vec![0; 1 << 20]);
     let mut outcomes = Vec::new();
     while outcomes.len() < count {
-        match FromServer::read(&mut said).unwrap() {
+        match FromServer::read(&mut received).unwrap() {
             Some(FromServer::Reply(reply)) => outcomes.push(reply.outcome),
             Some(FromServer::Welcome(_) | FromServer::Members(_)) => {}
             Some(other) => panic!("after {} answers: {other:?}", outcomes.len()),
             None => {
                 let read = stream.read(&mut chunk).unwrap();
                 assert!(read > 0, "it left after {} answers", outcomes.len());
-                said.extend_from_slice(&chunk[..read]);
+                received.extend_from_slice(&chunk[..read]);
             }
         }
     }
@@ -94,7 +94,7 @@ async fn fill(clerk: &Clerk, keys: usize) {
 }
 
 #[tokio::test]
-async fn a_transaction_for_which_all_others_would_wait_is_refused_and_says_why() {
+async fn a_transaction_that_would_block_all_others_is_refused_with_the_reason() {
     let cluster = Cluster::start(1).await;
     let clerk = cluster.clerk(CALL).await;
     fill(&clerk, MAX_COMPARED_KEYS + 2).await;

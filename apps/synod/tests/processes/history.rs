@@ -82,7 +82,7 @@ impl Load {
     }
 
     /// Stops the load, reads every key, and checks the history. Returns its number of operations.
-    pub(crate) async fn judge(mut self) -> usize {
+    pub(crate) async fn check(mut self) -> usize {
         self.shared.stop.store(true, Ordering::Relaxed);
         while let Some(lane) = self.lanes.join_next().await {
             lane.unwrap();

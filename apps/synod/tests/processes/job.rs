@@ -81,10 +81,10 @@ impl Site {
     /// Runs a job that must fail without a result. Returns its standard error.
     pub(super) fn refused(&self, words: &[&str]) -> String {
         let ran = self.run(words);
-        let said = String::from_utf8(ran.stderr).unwrap();
-        assert!(!ran.status.success(), "{said}");
-        assert!(!self.path("out").exists(), "{said}");
-        said
+        let stderr = String::from_utf8(ran.stderr).unwrap();
+        assert!(!ran.status.success(), "{stderr}");
+        assert!(!self.path("out").exists(), "{stderr}");
+        stderr
     }
 
     /// All lines of the output, in order.

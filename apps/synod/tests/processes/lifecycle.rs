@@ -30,16 +30,25 @@ async fn the_level_rises_with_the_last_node_and_then_keeps_older_nodes_out() {
     edit(&cluster, 3, "[limits]", "[limits]\npeer_version = 5");
     cluster.run_all();
     cluster.ready().await;
-    let refused = cluster.patiently(&["members", "drain", "1"]);
+    let refused = cluster.synod_with_long_timeout(&["members", "drain", "1"]);
     assert!(refused.code == Some(3) && refused.err.contains("feature level 1"), "{refused:?}");
-    assert!(cluster.patiently(&["status"]).out.contains("the cluster is at feature level 0"));
+    assert!(
+        cluster
+            .synod_with_long_timeout(&["status"])
+            .out
+            .contains("the cluster is at feature level 0")
+    );
 
     cluster.kill(3);
     edit(&cluster, 3, "peer_version = 5", "");
     cluster.run(3);
     await_state(&cluster, 3, |state| state["level"] == 1).await;
-    assert_eq!(cluster.patiently(&["members", "drain", "1"]).code, Some(0));
-    assert_eq!(cluster.patiently(&["kv", "range"]).out, "", "the state is not among the keys");
+    assert_eq!(cluster.synod_with_long_timeout(&["members", "drain", "1"]).code, Some(0));
+    assert_eq!(
+        cluster.synod_with_long_timeout(&["kv", "range"]).out,
+        "",
+        "the state is not among the keys"
+    );
 
     // A directory that has never seen the level learns of it only from the refusal.
     let old = cluster.join_with("[limits]\npeer_version = 5");
@@ -62,9 +71,9 @@ async fn the_level_rises_with_the_last_node_and_then_keeps_older_nodes_out() {
 async fn a_drain_is_shown_until_it_is_cancelled_and_never_takes_the_last_voter() {
     let cluster = Cluster::start(2).await;
     await_state(&cluster, 1, |state| state["level"] == 1).await;
-    assert_eq!(cluster.patiently(&["members", "drain", "2"]).code, Some(0));
+    assert_eq!(cluster.synod_with_long_timeout(&["members", "drain", "2"]).code, Some(0));
     await_state(&cluster, 2, |state| state["draining"][0] == 2).await;
-    let status = cluster.patiently(&["status"]).out;
+    let status = cluster.synod_with_long_timeout(&["status"]).out;
     assert!(status.contains(", draining") && status.contains("drain 2 --cancel"), "{status}");
     let metrics = get(&cluster.https[1], "/metrics");
     for series in
@@ -73,10 +82,13 @@ async fn a_drain_is_shown_until_it_is_cancelled_and_never_takes_the_last_voter()
         assert!(metrics.contains(series), "{metrics}");
     }
     for (node, why) in [("1", "the last voter"), ("9", "not a member")] {
-        let refused = cluster.patiently(&["members", "drain", node]);
+        let refused = cluster.synod_with_long_timeout(&["members", "drain", node]);
         assert!(refused.code == Some(3) && refused.err.contains(why), "{refused:?}");
     }
-    assert_eq!(cluster.patiently(&["members", "drain", "2", "--cancel"]).code, Some(0));
+    assert_eq!(
+        cluster.synod_with_long_timeout(&["members", "drain", "2", "--cancel"]).code,
+        Some(0)
+    );
     await_state(&cluster, 1, |state| state["draining"][0].is_null()).await;
 }
 
@@ -87,7 +99,7 @@ async fn a_node_announces_its_restart_and_status_gives_the_reason_for_a_low_disk
     cluster.signal(3, Signal::TERM);
     assert_eq!(cluster.ended(3).await, Some(0));
     await_state(&cluster, 1, |state| state["restarting"]["3"].is_u64()).await;
-    assert!(cluster.patiently(&["status"]).out.contains("planned restart"));
+    assert!(cluster.synod_with_long_timeout(&["status"]).out.contains("planned restart"));
     cluster.run(3);
     await_state(&cluster, 1, |state| state["restarting"]["3"].is_null()).await;
 
@@ -95,9 +107,10 @@ async fn a_node_announces_its_restart_and_status_gives_the_reason_for_a_low_disk
     edit(&cluster, 3, "[[node]]", "[limits]\ndisk_reserve_bytes = 1000000000000000000\n[[node]]");
     cluster.run(3);
     until("status gives the reason", async || {
-        let status = cluster.patiently(&["status"]).out;
-        let says = ["not ready: its disk is low", "PROBLEM  cluster: node 3 refuses all writes"];
-        says.iter().all(|words| status.contains(words)).then_some(())
+        let status = cluster.synod_with_long_timeout(&["status"]).out;
+        let expected =
+            ["not ready: its disk is low", "PROBLEM  cluster: node 3 refuses all writes"];
+        expected.iter().all(|words| status.contains(words)).then_some(())
     })
     .await;
 }

@@ -10,14 +10,14 @@ use rustix::process::Signal;
 use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, until};
-use crate::serving::{counter_of, says_ready};
+use crate::serving::{counter_of, reports_ready};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_synod");
 
 /// A node whose log goes there serves, counts the lines that are lost, and stops when it is asked to.
-async fn lives_with(level: &str, log: Stdio) {
+async fn survives_with(level: &str, log: Stdio) {
     let mut cluster = Cluster::make(1, "");
-    cluster.run_telling(1, Path::new(PROGRAM), level, log);
+    cluster.run_logging(1, Path::new(PROGRAM), level, log);
     cluster.ready().await;
     let clerk = cluster.clerk(Duration::from_secs(20)).await;
     until("lines are lost, and nothing else", async || {
@@ -30,40 +30,40 @@ async fn lives_with(level: &str, log: Stdio) {
         (counter_of(&cluster, 1, "synod_log_lines_lost_total")? > 0).then_some(())
     })
     .await;
-    says_ready(&cluster.https[0]).await;
+    reports_ready(&cluster.https[0]).await;
     cluster.signal(1, Signal::TERM);
     assert_eq!(cluster.ended(1).await, Some(0));
 }
 
 #[tokio::test]
-async fn a_node_whose_log_is_on_a_full_disk_lives() {
-    lives_with("info", File::options().write(true).open("/dev/full").unwrap().into()).await;
+async fn a_node_survives_logging_to_a_full_disk() {
+    survives_with("info", File::options().write(true).open("/dev/full").unwrap().into()).await;
 }
 
 #[tokio::test]
-async fn a_node_whose_log_nobody_takes_any_more_lives() {
+async fn a_node_survives_a_closed_log_pipe() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    lives_with("info", writer.into()).await;
+    survives_with("info", writer.into()).await;
 }
 
 #[tokio::test]
-async fn a_node_whose_log_nobody_reads_lives() {
+async fn a_node_survives_a_blocked_log_pipe() {
     let (mut reader, writer) = std::io::pipe().unwrap();
-    lives_with("trace", writer.into()).await;
-    let mut said = Vec::new();
-    reader.read_to_end(&mut said).unwrap();
-    assert!(!said.is_empty(), "as much as the pipe holds");
+    survives_with("trace", writer.into()).await;
+    let mut logged = Vec::new();
+    reader.read_to_end(&mut logged).unwrap();
+    assert!(!logged.is_empty(), "as much as the pipe holds");
 }
 
 #[tokio::test]
-async fn a_command_that_fails_says_so_by_its_code_though_nobody_hears_why() {
+async fn a_failed_command_keeps_its_exit_code_when_its_output_is_lost() {
     let cluster = Cluster::make(1, "");
     for arguments in [&["kv", "get", "k", "--timeout-ms", "200"][..], &["up", "--nodes", "0"]] {
-        let heard = cluster.command(arguments).output().unwrap().status.code();
+        let expected = cluster.command(arguments).output().unwrap().status.code();
         let full = File::options().write(true).open("/dev/full").unwrap();
         let unheard = cluster.command(arguments).stderr(full).status().unwrap().code();
-        assert_eq!(unheard, heard, "{arguments:?}");
+        assert_eq!(unheard, expected, "{arguments:?}");
     }
 }
 
@@ -77,7 +77,7 @@ async fn sighup_has_a_node_go_on_with_its_log_under_the_same_name() {
         std::fs::read_to_string(&log).ok().filter(|log| log.contains("SIGHUP"))
     })
     .await;
-    assert_eq!(cluster.patiently(&["kv", "put", "k", "v"]).code, Some(0));
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).code, Some(0));
     cluster.signal(1, Signal::TERM);
     assert_eq!(cluster.ended(1).await, Some(0));
     let [before, after] = [old, log].map(|log| std::fs::read_to_string(log).unwrap());

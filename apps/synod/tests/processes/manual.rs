@@ -99,12 +99,12 @@ fn examples(page: &str) -> Vec<Example> {
 }
 
 /// A reader's environment: a directory with the repository's examples, and `synod` on the path.
-pub(crate) struct Desk(tempfile::TempDir);
+pub(crate) struct Terminal(tempfile::TempDir);
 
-impl Desk {
+impl Terminal {
     pub(crate) fn new() -> Self {
-        let desk = tempfile::tempdir().unwrap();
-        symlink(root().join("examples").canonicalize().unwrap(), desk.path().join("examples"))
+        let terminal = tempfile::tempdir().unwrap();
+        symlink(root().join("examples").canonicalize().unwrap(), terminal.path().join("examples"))
             .unwrap();
         // Readers have the usual ports for themselves, tests share a machine; and it may keep a cluster waiting.
         let program = env!("CARGO_BIN_EXE_synod");
@@ -118,10 +118,10 @@ impl Desk {
             esac
             exec {program} "$@""#
         );
-        let path = desk.path().join("synod");
+        let path = terminal.path().join("synod");
         fs::write(&path, synod).unwrap();
         fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
-        Self(desk)
+        Self(terminal)
     }
 
     /// Runs a script; what it leaves in the background ends with it.
@@ -148,7 +148,7 @@ impl Desk {
             }
             false => format!("set -e{text}"),
         };
-        if let Some(word) = stranger(&script) {
+        if let Some(word) = unknown_program(&script) {
             return Some(format!("{word:?} is nothing to call here: excuse the example"));
         }
         let ran = self.bash(&script);
@@ -157,22 +157,22 @@ impl Desk {
             let last = last.into_iter().rev().collect::<Vec<_>>().join("\n");
             return (ran.code != Some(0)).then(|| format!("exit code {:?}\n{last}", ran.code));
         }
-        let differs = |((command, shown), said): (&(&str, &str), &str)| {
-            let (shown, said_so) = (shapes(shown), shapes(said));
+        let differs = |((command, shown), printed): (&(&str, &str), &str)| {
+            let (shown, printed_shapes) = (shapes(shown), shapes(printed));
             let is_surprise = |line: &String| line.starts_with("error:") && !shown.contains(line);
             let is_so = match shown.contains("…") {
-                true if said_so.iter().any(is_surprise) => false,
-                true => shown.iter().all(|line| line == "…" || said_so.contains(line)),
-                false => shown == said_so,
+                true if printed_shapes.iter().any(is_surprise) => false,
+                true => shown.iter().all(|line| line == "…" || printed_shapes.contains(line)),
+                false => shown == printed_shapes,
             };
-            (!is_so).then(|| format!("{command}\n{said}"))
+            (!is_so).then(|| format!("{command}\n{printed}"))
         };
         steps.iter().zip(ran.out.split('\x1e')).find_map(differs)
     }
 }
 
 /// A program in a script that is none of [`CALLS`], or the address of another host.
-fn stranger(script: &str) -> Option<&str> {
+fn unknown_program(script: &str) -> Option<&str> {
     let mut is_text = false;
     let commands = script.lines().filter(|line| {
         let was_text = is_text;
@@ -241,14 +241,14 @@ fn commands(text: &str) -> impl Iterator<Item = String> {
 fn the_files_for_three_machines_make_a_cluster() {
     let page = examples("docs/guide/three-machines.md");
     let file = &page.iter().find(|example| example.language == "toml").unwrap().text;
-    let (desk, process) = (Desk::new(), std::process::id());
+    let (terminal, process) = (Terminal::new(), std::process::id());
     let network = format!("127.{}.{}.", 1 + process % 250, 1 + process / 250 % 250);
     for id in 1..=3 {
         let file = file.replacen("id = 1", &format!("id = {id}"), 1).replace("10.77.0.", &network);
         let file = file.replace("/var/lib/synod", &format!("data{id}"));
-        fs::write(desk.0.path().join(format!("node{id}.toml")), file).unwrap();
+        fs::write(terminal.0.path().join(format!("node{id}.toml")), file).unwrap();
     }
-    let ran = desk.bash(
+    let ran = terminal.bash(
         "for id in 1 2 3; do synod node --config node$id.toml 2>log$id & done
         tail -n +4 node1.toml >cluster.toml; export SYNOD_CLUSTER=cluster.toml
         until synod status >status 2>&1; do sleep 0.1; done
@@ -259,7 +259,7 @@ fn the_files_for_three_machines_make_a_cluster() {
 
 #[test]
 fn every_example_of_the_manual_works() {
-    let desk = Desk::new();
+    let terminal = Terminal::new();
     let (mut faults, mut read, mut excused) = (Vec::new(), BTreeSet::new(), Vec::new());
     // Examples in the documentation of a crate are compiled, too.
     let bare = |line: &str| line.trim_start_matches("//!").trim().to_owned();
@@ -272,7 +272,7 @@ fn every_example_of_the_manual_works() {
         all.iter().position(|example| !FIRST.iter().any(|page| example.place.starts_with(page)));
     for (place, example) in all.iter().enumerate() {
         if Some(place) == others {
-            assert_eq!(desk.bash("synod up --detach").code, Some(0));
+            assert_eq!(terminal.bash("synod up --detach").code, Some(0));
         }
         let is_run = matches!(&*example.language, "sh" | "console");
         let fault = match &example.excuse {
@@ -280,7 +280,7 @@ fn every_example_of_the_manual_works() {
                 excused.push(format!("{}: {why}", example.place));
                 None
             }
-            None if is_run => desk.fault(example),
+            None if is_run => terminal.fault(example),
             None if example.language == "rust" => {
                 let is_compiled =
                     sources.iter().any(|source| source.contains(&flat(&example.text)));
@@ -296,8 +296,8 @@ fn every_example_of_the_manual_works() {
     let ask = |(command, place): &(String, &String)| {
         format!("synod {command} --help >/dev/null || echo {place}: synod {command}\n")
     };
-    faults.push(desk.bash(&read.iter().map(ask).collect::<String>()).out);
-    assert_eq!(desk.bash("synod down").code, Some(0));
+    faults.push(terminal.bash(&read.iter().map(ask).collect::<String>()).out);
+    assert_eq!(terminal.bash("synod down").code, Some(0));
     let blocks = all.iter().filter(|example| example.language != "text").count();
     println!("{blocks} blocks, {} not run:\n{}", excused.len(), excused.join("\n"));
     let faults = faults.join("\n");

@@ -53,11 +53,11 @@ pub(crate) async fn a_founder_is_replaced_under_load_and_nothing_is_lost(engine:
     let newcomer = format!("\"address\":\"{address}\"");
     until("the newcomer is shown", async || {
         let status = cluster.synod_aside(&["status", "--json"]).await;
-        let told = status.out.lines().find(|line| line.contains(&newcomer))?;
-        told.contains("\"reachable\":true").then_some(())
+        let row = status.out.lines().find(|line| line.contains(&newcomer))?;
+        row.contains("\"reachable\":true").then_some(())
     })
     .await;
-    load.judge().await;
+    load.check().await;
 }
 
 /// The clients are given only the founding members, all of which are removed.
@@ -80,10 +80,10 @@ pub(crate) async fn all_founders_are_replaced_one_after_another_under_load_and_n
     }
     assert_eq!(voters(&cluster).await, [4, 5, 6]);
     cluster.ready().await;
-    load.judge().await;
+    load.check().await;
 }
 
-pub(crate) async fn a_wish_that_is_fulfilled_may_be_repeated_and_nonsense_is_refused(
+pub(crate) async fn a_completed_change_may_be_repeated_and_an_invalid_one_is_refused(
     engine: EngineName,
 ) {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
@@ -102,7 +102,7 @@ pub(crate) async fn a_wish_that_is_fulfilled_may_be_repeated_and_nonsense_is_ref
         members(&cluster, &["remove", "2"]).await;
     }
     assert_eq!(voters(&cluster).await, [1, 3, 4]);
-    let nobody = cluster.patiently(&["members", "promote", "9"]);
+    let nobody = cluster.synod_with_long_timeout(&["members", "promote", "9"]);
     assert_eq!(nobody.code, Some(3), "{nobody:?}");
     assert!(nobody.err.contains("n9 is no member"), "{nobody:?}");
     let nowhere = cluster.synod(&["members", "add", "127.0.0.1:1"]);
@@ -124,12 +124,12 @@ async fn an_arbiter_and_a_hidden_member_are_shown_and_named_to_no_client() {
     }
     let lines = members(&cluster, &["list"]).await;
     let lines: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    let told = |place: usize| {
+    let row = |place: usize| {
         let line = &lines[place];
         (line["seat"].as_str().unwrap(), line["priority"].as_u64(), line["hidden"].as_bool())
     };
-    assert_eq!(told(2), ("arbiter", Some(0), Some(true)));
-    assert_eq!(told(3), ("voter", Some(0), Some(true)));
+    assert_eq!(row(2), ("arbiter", Some(0), Some(true)));
+    assert_eq!(row(3), ("voter", Some(0), Some(true)));
     // A client that asks one node learns of the others only through the membership. The leader
     // knows which are in contact.
     until("both are shown as heard by the leader", async || {
@@ -167,7 +167,7 @@ async fn who_has_moved_is_found_by_clients_and_peers() {
     cluster.run(3);
     cluster.ready().await;
     members(&cluster, &["--cluster", &known, "lead", "3"]).await;
-    let put = cluster.patiently(&["kv", "--cluster", &known, "put", "moved", "yes"]);
+    let put = cluster.synod_with_long_timeout(&["kv", "--cluster", &known, "put", "moved", "yes"]);
     assert_eq!(put.code, Some(0), "{put:?}");
     for node in 1..=3 {
         let (node, address) = (node.to_string(), &cluster.clients[node - 1]);
@@ -179,7 +179,8 @@ async fn who_has_moved_is_found_by_clients_and_peers() {
     cluster.relocate(&[1, 2, 3], &[1, 2, 3]);
     cluster.run_all();
     cluster.ready().await;
-    let got = cluster.patiently(&["kv", "--cluster", &cluster.clients[0], "get", "moved"]);
+    let got =
+        cluster.synod_with_long_timeout(&["kv", "--cluster", &cluster.clients[0], "get", "moved"]);
     assert_eq!((got.code, got.out.trim()), (Some(0), "yes"));
 }
 
@@ -190,8 +191,8 @@ async fn queue_has(cluster: &Cluster, voters: &[u64]) {
         let nodes = status.out.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
         let services = nodes.filter_map(|node| node["services"].as_array().cloned()).flatten();
         let queues = services.filter(|service| service["service"] == "queue");
-        let told: Vec<_> = queues.map(|queue| queue["voters"].clone()).collect();
-        (told == vec![json!(voters); voters.len()]).then_some(())
+        let row: Vec<_> = queues.map(|queue| queue["voters"].clone()).collect();
+        (row == vec![json!(voters); voters.len()]).then_some(())
     })
     .await;
 }
@@ -267,5 +268,5 @@ pub(crate) async fn leadership_moves_under_load_and_nothing_is_lost(engine: Engi
         load.next_write().await;
         assert_eq!(cluster.ready().await, next);
     }
-    load.judge().await;
+    load.check().await;
 }

@@ -33,7 +33,7 @@ async fn leases_let_nothing_stale_be_read(engine: EngineName) {
         cluster.run(leader);
     }
     cluster.ready().await;
-    load.judge().await;
+    load.check().await;
 }
 
 #[tokio::test]
@@ -54,16 +54,16 @@ fn opens_a_session(cluster: &Cluster, node: usize) -> Outcome {
     Hello { protocol: OLDEST_PROTOCOL, cluster: None }.write(&mut asks);
     write_command(1, &Command::Open { lease_ms: 10_000 }, &mut asks);
     stream.write_all(&asks).unwrap();
-    let (mut said, mut chunk) = (BytesMut::new(), [0; 4096]);
+    let (mut received, mut chunk) = (BytesMut::new(), [0; 4096]);
     loop {
-        match FromServer::read(&mut said).unwrap() {
+        match FromServer::read(&mut received).unwrap() {
             Some(FromServer::Welcome(welcome)) => assert_eq!(welcome.protocol, OLDEST_PROTOCOL),
             Some(FromServer::Reply(Reply { outcome, .. })) => return outcome,
             Some(other) => panic!("nobody asked for {other:?}"),
             None => {
                 let count = stream.read(&mut chunk).unwrap();
                 assert!(count > 0, "it left");
-                said.extend_from_slice(&chunk[..count]);
+                received.extend_from_slice(&chunk[..count]);
             }
         }
     }
@@ -98,16 +98,16 @@ pub(crate) async fn with_forwarding_a_follower_takes_writes_for_its_leader(engin
 
 /// Waits until there is almost no peer traffic for a second.
 async fn falls_silent(cluster: &Cluster, nodes: &[usize]) {
-    let said = || {
+    let received = || {
         let of = |node: &usize| counter_of(cluster, *node, "synod_peer_out_bytes_total");
         nodes.iter().map(of).sum::<Option<u64>>().unwrap()
     };
-    let (mut before, mut since) = (said(), Instant::now());
+    let (mut before, mut since) = (received(), Instant::now());
     until("the cluster falls silent", async || {
         if since.elapsed() < Duration::from_secs(1) {
             return None;
         }
-        let now = said();
+        let now = received();
         let spoken = now - std::mem::replace(&mut before, now);
         since = Instant::now();
         (spoken < SILENCE_BYTES).then_some(())
@@ -118,9 +118,9 @@ async fn falls_silent(cluster: &Cluster, nodes: &[usize]) {
 #[tokio::test]
 async fn a_cluster_that_nobody_asks_rests_and_wakes_for_a_write_and_for_the_loss_of_its_leader() {
     let mut cluster = Cluster::start_with(3, "[log]\nhibernate_after_heartbeats = 10").await;
-    assert_eq!(cluster.patiently(&["kv", "put", "k", "v"]).code, Some(0));
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).code, Some(0));
     falls_silent(&cluster, &[1, 2, 3]).await;
-    assert_eq!(cluster.patiently(&["kv", "get", "k"]).out, "v\n");
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "get", "k"]).out, "v\n");
     falls_silent(&cluster, &[1, 2, 3]).await;
 
     let leader = cluster.ready().await;
@@ -135,7 +135,7 @@ async fn a_cluster_that_nobody_asks_rests_and_wakes_for_a_write_and_for_the_loss
         None
     })
     .await;
-    assert_eq!(cluster.patiently(&["kv", "put", "k", "w"]).code, Some(0));
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "k", "w"]).code, Some(0));
     cluster.run(leader);
     cluster.ready().await;
     kill_leaders_of(&mut cluster, 2, (30, 100)).await;

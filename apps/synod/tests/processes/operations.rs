@@ -19,32 +19,32 @@ use crate::cluster::Cluster;
 
 #[tokio::test]
 async fn every_service_keeps_its_data_through_all_operations() {
-    let mut story = Story::begin().await;
-    story.verify("synod up").await;
-    story.restart_each_node().await;
-    story.verify("rolling restart").await;
-    let added = story.add_node().await;
-    story.verify("adding a node").await;
-    story.drain_and_remove(added).await;
-    story.verify("draining").await;
+    let mut scenario = Scenario::begin().await;
+    scenario.verify("synod up").await;
+    scenario.restart_each_node().await;
+    scenario.verify("rolling restart").await;
+    let added = scenario.add_node().await;
+    scenario.verify("adding a node").await;
+    scenario.drain_and_remove(added).await;
+    scenario.verify("draining").await;
     for node in 1..=3 {
-        story.replace(node).await;
-        story.verify("replacing a node").await;
+        scenario.replace(node).await;
+        scenario.verify("replacing a node").await;
     }
-    let (node, disk) = story.lose_a_disk().await;
-    story.verify("losing a disk").await;
-    story.fill_a_disk(node, &disk).await;
-    story.verify("a full disk").await;
-    story.back_up_and_restore().await;
-    story.verify("backup and restore").await;
-    story.recover().await;
-    story.verify("recover").await;
-    story.add_node().await;
-    story.add_node().await;
-    story.verify("growing again").await;
+    let (node, disk) = scenario.lose_a_disk().await;
+    scenario.verify("losing a disk").await;
+    scenario.fill_a_disk(node, &disk).await;
+    scenario.verify("a full disk").await;
+    scenario.back_up_and_restore().await;
+    scenario.verify("backup and restore").await;
+    scenario.recover().await;
+    scenario.verify("recover").await;
+    scenario.add_node().await;
+    scenario.add_node().await;
+    scenario.verify("growing again").await;
 }
 
-struct Story {
+struct Scenario {
     site: Site,
     data: Data,
     app: App,
@@ -53,7 +53,7 @@ struct Story {
     began: Instant,
 }
 
-impl Story {
+impl Scenario {
     /// Writes data to a cluster of `synod up`, then runs its nodes from their files.
     async fn begin() -> Self {
         let began = Instant::now();

@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, until};
 use crate::serving::get;
 
 /// Waits until the doctor ends with this code and says all this.
-async fn doctor_says(cluster: &Cluster, code: i32, lines: &[&str]) {
+async fn doctor_reports(cluster: &Cluster, code: i32, lines: &[&str]) {
     let mut last = String::new();
     until(&format!("the doctor says {lines:?}"), async || {
         let ran = cluster.synod(&["doctor", "--cluster", &cluster.https[0]]);
@@ -28,33 +28,34 @@ async fn doctor_says(cluster: &Cluster, code: i32, lines: &[&str]) {
 #[tokio::test]
 async fn the_doctor_finds_members_that_are_refused_full_or_down() {
     let mut cluster = Cluster::start(3).await;
-    doctor_says(&cluster, 0, &["ok       members", "ok       machines", "ok       clocks"]).await;
+    doctor_reports(&cluster, 0, &["ok       members", "ok       machines", "ok       clocks"])
+        .await;
     let metrics = get(&cluster.https[0], "/metrics");
     for read in ["\nsynod_log_sync_seconds_count ", "\nsynod_log_sync_seconds_bucket{le=\"0.08"] {
         assert!(metrics.contains(read), "the doctor reads {read:?} in {metrics}");
     }
     cluster.kill(3);
-    doctor_says(&cluster, 1, &["PROBLEM  members: node 3 does not answer at"]).await;
+    doctor_reports(&cluster, 1, &["PROBLEM  members: node 3 does not answer at"]).await;
     fs::remove_dir_all(cluster.path("node3")).unwrap();
     let file = fs::read_to_string(cluster.config(3)).unwrap();
     let greedy = "[limits]\ndisk_reserve_bytes = 1000000000000000000\n[[node]]";
     fs::write(cluster.config(3), file.replacen("[[node]]", greedy, 1)).unwrap();
     cluster.run(3);
     let lines = ["PROBLEM  links: nodes 1 and 3 run", "PROBLEM  free disk: node 3"];
-    doctor_says(&cluster, 1, &lines).await;
+    doctor_reports(&cluster, 1, &lines).await;
     cluster.kill(2);
-    doctor_says(&cluster, 1, &["PROBLEM  leaders: nobody leads kv"]).await;
+    doctor_reports(&cluster, 1, &["PROBLEM  leaders: nobody leads kv"]).await;
 }
 
 #[tokio::test]
-async fn a_check_says_what_is_wrong_with_a_file_and_where_and_starts_nothing() {
+async fn a_check_locates_errors_in_a_file_and_starts_nothing() {
     let mut cluster = Cluster::make(1, "");
     let good = fs::read_to_string(cluster.config(1)).unwrap();
     let check = |cluster: &Cluster, (from, to): (&str, &str), code, words: &str| {
         fs::write(cluster.path("checked.toml"), good.replacen(from, to, 1)).unwrap();
         let ran = cluster.synod(&["node", "--check", "--config", "checked.toml"]);
-        let said = format!("{}{}", ran.out, ran.err);
-        assert!(ran.code == Some(code) && said.contains(words), "{to}: {ran:?}");
+        let output = format!("{}{}", ran.out, ran.err);
+        assert!(ran.code == Some(code) && output.contains(words), "{to}: {ran:?}");
     };
     check(&cluster, ("", ""), 0, "ok       dir");
     assert!(!cluster.path("node1").exists());
@@ -91,23 +92,26 @@ async fn a_check_says_what_is_wrong_with_a_file_and_where_and_starts_nothing() {
 }
 
 #[test]
-fn a_node_tells_systemd_that_it_is_ready_without_a_majority_and_that_it_stops() {
+fn a_node_notifies_systemd_without_a_majority_and_when_it_stops() {
     let cluster = Cluster::make(3, "");
     let path = cluster.path("notify").display().to_string();
     let addresses = [SocketAddr::from_pathname(&path), SocketAddr::from_abstract_name(&path)];
     for (address, name) in addresses.into_iter().zip([path.clone(), format!("@{path}")]) {
         let systemd = UnixDatagram::bind_addr(&address.unwrap()).unwrap();
         systemd.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-        let heard = || {
+        let notification = || {
             let mut bytes = [0; 64];
             systemd.recv(&mut bytes).map(|count| bytes[..count].to_vec()).ok()
         };
         let mut command = cluster.command(&["node", "--config", "node1.toml"]);
         let mut node = command.env("NOTIFY_SOCKET", name).stderr(Stdio::null()).spawn().unwrap();
-        let first = heard();
+        let first = notification();
         let listens = std::net::TcpStream::connect(&cluster.clients[0]).is_ok();
         kill_process(Pid::from_child(&node), Signal::TERM).unwrap();
-        assert_eq!([first, heard()], [Some(b"READY=1".to_vec()), Some(b"STOPPING=1".to_vec())]);
+        assert_eq!(
+            [first, notification()],
+            [Some(b"READY=1".to_vec()), Some(b"STOPPING=1".to_vec())]
+        );
         assert!(node.wait().unwrap().success() && listens);
     }
 }

@@ -10,7 +10,7 @@ use synod_consensus::Role;
 
 use crate::cluster::{Cluster, steady, until};
 use crate::history::Load;
-use synod::network::Fate;
+use synod::network::LinkState;
 
 const CALL: Duration = Duration::from_secs(20);
 
@@ -47,14 +47,14 @@ pub(crate) async fn ends_well(cluster: &mut Cluster, load: Load) {
     cluster.network().heal();
     load.next_write().await;
     cluster.ready().await;
-    load.judge().await;
+    load.check().await;
 }
 
 /// Cuts the leader off in every way there is, and back again. The cut says which ways.
 async fn leader_is_cut_off(engine: EngineName, cut: impl Fn(usize, usize) -> Vec<(usize, usize)>) {
     let mut cluster = Cluster::start_in_network(engine, 3, "").await;
     let load = load(&cluster).await;
-    for fate in [Fate::Hangs, Fate::Vanishes, Fate::Breaks] {
+    for fate in [LinkState::Hangs, LinkState::Vanishes, LinkState::Breaks] {
         load.next_write().await;
         let leader = cluster.ready().await;
         let ways = others(&cluster, leader).into_iter().flat_map(|other| cut(leader, other));
@@ -73,11 +73,11 @@ pub(crate) async fn a_leader_that_is_cut_off_is_replaced_and_answers_nothing_sta
     leader_is_cut_off(engine, |leader, other| vec![(leader, other), (other, leader)]).await;
 }
 
-pub(crate) async fn a_leader_that_is_not_heard_is_replaced(engine: EngineName) {
+pub(crate) async fn a_leader_that_cannot_send_is_replaced(engine: EngineName) {
     leader_is_cut_off(engine, |leader, other| vec![(leader, other)]).await;
 }
 
-pub(crate) async fn a_leader_that_hears_nobody_is_replaced(engine: EngineName) {
+pub(crate) async fn a_leader_that_cannot_receive_is_replaced(engine: EngineName) {
     leader_is_cut_off(engine, |leader, other| vec![(other, leader)]).await;
 }
 
@@ -89,7 +89,7 @@ pub(crate) async fn a_follower_that_is_cut_off_costs_neither_writes_nor_the_lead
     let leader = cluster.ready().await;
     let term = epoch(&cluster, leader).await;
     let [follower, _] = others(&cluster, leader)[..] else { unreachable!("of three") };
-    for fate in [Fate::Hangs, Fate::Breaks] {
+    for fate in [LinkState::Hangs, LinkState::Breaks] {
         cluster.network().isolate(follower, &[1, 2, 3], fate);
         let gap = load.next_write().await;
         assert!(gap < BOUND, "{fate:?}: writes stood still for {gap:?}");
@@ -114,7 +114,7 @@ pub(crate) async fn a_chain_with_the_leader_at_its_end_keeps_its_leader(engine: 
     let term = epoch(&cluster, leader).await;
     let [middle, end] = others(&cluster, leader)[..] else { unreachable!("of three") };
     let chain = [(leader, middle), (middle, end)];
-    cluster.network().shape(&[1, 2, 3], &chain, Fate::Hangs);
+    cluster.network().shape(&[1, 2, 3], &chain, LinkState::Hangs);
     until("the other end hears of no leader", async || {
         cluster.status(end).await?.log.leader.is_none().then_some(())
     })
@@ -136,7 +136,7 @@ async fn a_bridge_comes_to_lead(engine: EngineName) {
     let leader = cluster.ready().await;
     let middle = leader % 5 + 1;
     let links: Vec<_> = others(&cluster, middle).iter().map(|other| (middle, *other)).collect();
-    cluster.network().shape(&[1, 2, 3, 4, 5], &links, Fate::Hangs);
+    cluster.network().shape(&[1, 2, 3, 4, 5], &links, LinkState::Hangs);
     until("the one in the middle leads", async || {
         (cluster.status(middle).await?.log.role == Role::Leader).then_some(())
     })
@@ -165,7 +165,7 @@ pub(crate) async fn a_leader_that_is_suspended_while_it_is_cut_off_wakes_up_repl
         load.next_write().await;
         let leader = cluster.ready().await;
         let term = epoch(&cluster, leader).await;
-        cluster.network().isolate(leader, &[1, 2, 3], Fate::Hangs);
+        cluster.network().isolate(leader, &[1, 2, 3], LinkState::Hangs);
         cluster.signal(leader, Signal::STOP);
         let gap = load.next_write().await;
         assert!(gap < BOUND, "writes stood still for {gap:?}");

@@ -43,8 +43,11 @@ impl Nodes {
         let child = command.stdout(Stdio::null()).stderr(log).spawn().unwrap();
         self.running.insert(id, child);
         until("the node can be asked", async || {
-            let told = self.status();
-            told.iter().any(|told| told["node"] == id && told["reachable"] == true).then_some(())
+            let output = self.status();
+            output
+                .iter()
+                .any(|output| output["node"] == id && output["reachable"] == true)
+                .then_some(())
         })
         .await;
     }
@@ -98,10 +101,10 @@ async fn one_value_is_chosen_once_and_for_ever_and_each_phase_is_shown() {
     let (code, shown) = nodes.propose("red", 1);
     assert_eq!((code, outcome(&shown)), (Some(0), &"red".into()), "{shown:?}");
     let place = |what: &dyn Fn(&Value) -> bool| shown.iter().position(what);
-    let said = |message: &'static str| {
+    let sent = |message: &'static str| {
         place(&move |line: &Value| line["event"] == "said" && line["message"] == message)
     };
-    let heard = |message: &'static str| {
+    let received = |message: &'static str| {
         place(&move |line: &Value| line["event"] == "heard" && line["message"] == message)
     };
     let wrote = |record: &'static str| place(&move |line: &Value| line["record"] == record);
@@ -110,14 +113,14 @@ async fn one_value_is_chosen_once_and_for_ever_and_each_phase_is_shown() {
         place(&|line: &Value| line["message"] == "accept" && line["from"].as_u64() > Some(1));
     let phases = [
         wrote("propose"),
-        said("prepare"),
-        heard("promise"),
-        said("accept").into_iter().chain(relieved).min(),
-        heard("accepted"),
+        sent("prepare"),
+        received("promise"),
+        sent("accept").into_iter().chain(relieved).min(),
+        received("accepted"),
         wrote("acknowledge"),
     ];
     assert!(phases.iter().all(Option::is_some) && phases.is_sorted(), "{phases:?} of {shown:?}");
-    assert_eq!(shown[said("prepare").unwrap()]["to"], serde_json::json!([2, 3]));
+    assert_eq!(shown[sent("prepare").unwrap()]["to"], serde_json::json!([2, 3]));
 
     nodes.kill(1);
     let (code, shown) = nodes.propose("blue", 2);
@@ -132,11 +135,12 @@ async fn one_value_is_chosen_once_and_for_ever_and_each_phase_is_shown() {
         let (code, shown) = nodes.propose("green", id);
         assert_eq!((code, outcome(&shown)), (Some(1), &"red".into()));
     }
-    let told = until("all nodes answer", async || {
-        Some(nodes.status()).filter(|told| told.iter().all(|told| told["reachable"] == true))
+    let output = until("all nodes answer", async || {
+        Some(nodes.status())
+            .filter(|output| output.iter().all(|output| output["reachable"] == true))
     })
     .await;
-    assert!(told.iter().all(|told| told["chosen"] == "red"), "{told:?}");
+    assert!(output.iter().all(|output| output["chosen"] == "red"), "{output:?}");
     assert!(nodes.synod(&["status"]).out.contains("chosen \"red\""));
 }
 
@@ -198,11 +202,11 @@ async fn up_starts_nodes_that_stop_with_it_and_know_the_outcome_when_they_come_b
     };
     for (value, code, starts) in [("red", 0, 3), ("blue", 1, 6)] {
         let mut child = up();
-        let told = until("they choose", async || {
-            let told = propose(value);
-            (told.0 == Some(code)).then_some(told.1)
+        let output = until("they choose", async || {
+            let output = propose(value);
+            (output.0 == Some(code)).then_some(output.1)
         });
-        assert!(told.await.contains("\"value\":\"red\""));
+        assert!(output.await.contains("\"value\":\"red\""));
         let seen = || std::fs::read_to_string(dir.path().join("log")).unwrap();
         let events = |name: &str| {
             let lines = seen();
@@ -217,9 +221,9 @@ async fn up_starts_nodes_that_stop_with_it_and_know_the_outcome_when_they_come_b
         kill_process(Pid::from_raw(last as i32).unwrap(), Signal::KILL).unwrap();
         until("its end is told", async || (events("ended").len() > ended).then_some(())).await;
         // The one that was killed may have been the only one that listened yet.
-        let told =
+        let output =
             until("another answers", async || propose("blue").0.filter(|code| *code != 5)).await;
-        assert_eq!(told, 1, "the others go on");
+        assert_eq!(output, 1, "the others go on");
         kill_process(Pid::from_raw(child.id() as i32).unwrap(), Signal::TERM).unwrap();
         assert_eq!(child.wait().unwrap().code(), Some(0));
         assert_eq!(propose(value).0, Some(5), "they are gone");
@@ -227,7 +231,7 @@ async fn up_starts_nodes_that_stop_with_it_and_know_the_outcome_when_they_come_b
 }
 
 #[test]
-fn what_is_typed_wrong_is_told() {
+fn wrong_arguments_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let code = |arguments: &[&str]| run(synod(dir.path()).arg("paxos").args(arguments)).code;
     assert_eq!(code(&["propose"]), Some(2));

@@ -10,7 +10,7 @@ const OLD: &str = "00000000000000c1";
 #[tokio::test]
 async fn a_survivor_becomes_the_cluster_and_the_old_members_are_fenced_off() {
     let mut cluster = Cluster::start(3).await;
-    assert_eq!(cluster.patiently(&["kv", "put", "k", "v"]).code, Some(0));
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).code, Some(0));
     cluster.caught_up(3).await;
     let dir = cluster.path("node3");
     let recover = |flags: &[&str]| run(synod(Path::new(".")).arg("recover").arg(&dir).args(flags));
@@ -21,16 +21,16 @@ async fn a_survivor_becomes_the_cluster_and_the_old_members_are_fenced_off() {
 
     let recovered = recover(&["--accept-data-loss", "--json"]);
     assert_eq!(recovered.code, Some(0), "{recovered:?}");
-    let told: serde_json::Value = serde_json::from_str(&recovered.out).unwrap();
-    let new = told["cluster"].as_str().unwrap();
+    let report: serde_json::Value = serde_json::from_str(&recovered.out).unwrap();
+    let new = report["cluster"].as_str().unwrap();
     for file in [cluster.config(3), cluster.path("cluster.toml")] {
         let text = std::fs::read_to_string(&file).unwrap();
         std::fs::write(file, text.replace(OLD, new)).unwrap();
     }
     cluster.run(3);
     cluster.ready().await;
-    assert_eq!(cluster.patiently(&["kv", "get", "k"]).out, "v\n");
-    assert_eq!(cluster.patiently(&["kv", "put", "k", "w"]).code, Some(0));
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "get", "k"]).out, "v\n");
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "put", "k", "w"]).code, Some(0));
 
     cluster.run(1);
     let log = cluster.path("node1.log");
@@ -38,7 +38,7 @@ async fn a_survivor_becomes_the_cluster_and_the_old_members_are_fenced_off() {
         std::fs::read_to_string(&log).unwrap().contains(new).then_some(())
     })
     .await;
-    assert_eq!(cluster.patiently(&["kv", "get", "k"]).out, "w\n");
+    assert_eq!(cluster.synod_with_long_timeout(&["kv", "get", "k"]).out, "w\n");
 
     // Follows the instructions that `recover` printed for the other nodes.
     cluster.kill(1);
@@ -52,20 +52,26 @@ async fn a_survivor_becomes_the_cluster_and_the_old_members_are_fenced_off() {
     std::fs::write(&file, format!("join = true\n{}", text.replace(OLD, new))).unwrap();
     cluster.run(1);
     until("it waits to be added", async || cluster.status(1).await).await;
-    let added = cluster.patiently(&["members", "add", &cluster.clients[0]]);
+    let added = cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[0]]);
     assert_eq!(added.code, Some(0), "{added:?}");
     cluster.ready().await;
-    assert_eq!(cluster.patiently(&["kv", "get", "k", "--cluster", &cluster.clients[0]]).out, "w\n");
+    assert_eq!(
+        cluster.synod_with_long_timeout(&["kv", "get", "k", "--cluster", &cluster.clients[0]]).out,
+        "w\n"
+    );
 }
 
 #[tokio::test]
 async fn recover_as_root_leaves_the_chunk_directory_to_its_user() {
     const USER: u32 = 1;
     let mut cluster = Cluster::start_with(1, r#"services = ["kv", "fs"]"#).await;
-    assert_eq!(cluster.patiently(&["fs", "put", "cluster.toml", "/file"]).code, Some(0));
+    assert_eq!(
+        cluster.synod_with_long_timeout(&["fs", "put", "cluster.toml", "/file"]).code,
+        Some(0)
+    );
     cluster.kill_all();
     if chown(cluster.path("node1/chunks"), Some(USER), None).is_err() {
-        return eprintln!("skipped: only root can give a directory to another user");
+        return synod_skip::skipped("only root can give a directory to another user");
     }
     let recovered = cluster.synod(&["recover", "node1", "--accept-data-loss"]);
     assert_eq!(recovered.code, Some(0), "{recovered:?}");

@@ -3,14 +3,14 @@
 use std::fs;
 use std::path::Path;
 
-use crate::manual::{Desk, root};
+use crate::manual::{Terminal, root};
 
 #[test]
 fn every_command_and_flag_has_its_place_in_the_reference() {
     let reference = fs::read_to_string(root().join("docs/reference/cli.md")).unwrap();
-    let (desk, mut commands, mut lacking) = (Desk::new(), vec![String::new()], Vec::new());
+    let (terminal, mut commands, mut lacking) = (Terminal::new(), vec![String::new()], Vec::new());
     while let Some(command) = commands.pop() {
-        let help = desk.bash(&format!("synod {command} --help")).out;
+        let help = terminal.bash(&format!("synod {command} --help")).out;
         let names = help.lines().skip_while(|line| *line != "Commands:").skip(1);
         let names =
             names.take_while(|line| !line.is_empty()).filter(|line| !line.starts_with("    "));
@@ -32,7 +32,7 @@ fn every_command_and_flag_has_its_place_in_the_reference() {
 
 /// Every setting of a node's file is on the configuration page.
 #[test]
-fn every_knob_has_its_place_in_the_reference() {
+fn every_setting_is_in_the_reference() {
     let page = fs::read_to_string(root().join("docs/reference/config.md")).unwrap();
     let mut sources = String::new();
     for folder in ["platform/cluster/src", "platform/engines/src"] {

@@ -1,9 +1,9 @@
 //! Clusters with TLS, users and roles. [`connections`] tries who is let in, [`matrix`] who may do what, [`forgery`]
-//! what a user cannot reach by guessing numbers; [`lives`] follows whole clusters.
+//! what a user cannot reach by guessing numbers; [`clusters`] follows whole clusters.
 
+mod clusters;
 mod connections;
 mod forgery;
-mod lives;
 mod matrix;
 mod setup;
 
@@ -38,7 +38,7 @@ impl Secure {
     /// Starts nodes that require TLS; commands are root.
     pub(crate) async fn start(nodes: usize, services: &str) -> Self {
         let mut secure = Self::make(nodes, &format!("services = [{services}]\n{TLS}"));
-        secure.tell_clients();
+        secure.configure_clients();
         secure.0.run_all();
         secure.ready().await;
         secure
@@ -52,14 +52,14 @@ impl Secure {
         leader
     }
 
-    fn tell_clients(&self) {
+    fn configure_clients(&self) {
         let mut file =
             std::fs::File::options().append(true).open(self.0.path("cluster.toml")).unwrap();
         writeln!(file, "[tls]\nca = \"certs/ca.pem\"\ncert = \"certs/root.pem\"").unwrap();
     }
 
     /// A connector that trusts the cluster and presents no credentials.
-    fn stranger(&self) -> Connector {
+    fn anonymous(&self) -> Connector {
         Connector::new(Tls::client(Files::trusting(self.0.path("certs/ca.pem"))).unwrap())
     }
 

@@ -10,7 +10,7 @@ use serde_json::Value;
 use synod_kv::message::{Query, Span};
 use synod_kv::wire::{Filter, FromServer, Hello, PROTOCOL, Watch, write_query, write_watch};
 
-use crate::cluster::{Cluster, PATIENCE, until};
+use crate::cluster::{Cluster, TIMEOUT, until};
 
 /// A counter of the first node.
 fn counter(cluster: &Cluster, name: &str) -> Option<u64> {
@@ -34,7 +34,7 @@ pub(crate) fn get(address: &str, path: &str) -> String {
 
 /// Posts to a node and returns the JSON response.
 pub(crate) fn post(address: &str, path: &str, body: &Value) -> Value {
-    said(&posted(address, path, body))
+    json_body(&posted(address, path, body))
 }
 
 /// Calls the queue at this node. The request has a number, so it is repeated after an election, as
@@ -46,7 +46,7 @@ pub(crate) async fn queue(address: &str, call: &str, mut body: Value) -> Value {
     until("the queue answers", async || {
         let page = posted(address, &format!("/queue/{call}"), &body);
         let is_open = page.starts_with("HTTP/1.1 503") || page.starts_with("HTTP/1.1 504");
-        (!is_open).then(|| said(&page))
+        (!is_open).then(|| json_body(&page))
     })
     .await
 }
@@ -65,10 +65,10 @@ fn posted(address: &str, path: &str, body: &Value) -> String {
     page
 }
 
-fn said(page: &str) -> Value {
-    let (head, said) = page.split_once("\r\n\r\n").unwrap();
+fn json_body(page: &str) -> Value {
+    let (head, body) = page.split_once("\r\n\r\n").unwrap();
     assert!(head.starts_with("HTTP/1.1 200"), "{page}");
-    serde_json::from_str(said).unwrap()
+    serde_json::from_str(body).unwrap()
 }
 
 /// Occupies `count` client slots with watches. Connections without a hello are soon closed and idle
@@ -92,17 +92,17 @@ fn watch_all() -> Watch {
 fn welcomed(address: &str, asks: &[u8]) -> Option<TcpStream> {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.write_all(asks).ok()?;
-    hears(&mut stream, |said| matches!(said, FromServer::Welcome(_))).then_some(stream)
+    receives(&mut stream, |message| matches!(message, FromServer::Welcome(_))).then_some(stream)
 }
 
 /// Whether the node sends a matching message before it disconnects. Reads nothing beyond that
 /// message.
-fn hears(stream: &mut TcpStream, is_it: fn(&FromServer) -> bool) -> bool {
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let (mut heard, mut byte) = (BytesMut::new(), [0]);
+fn receives(stream: &mut TcpStream, is_it: fn(&FromServer) -> bool) -> bool {
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let (mut received, mut byte) = (BytesMut::new(), [0]);
     while stream.read_exact(&mut byte).is_ok() {
-        heard.extend_from_slice(&byte);
-        if FromServer::read(&mut heard).unwrap().as_ref().is_some_and(is_it) {
+        received.extend_from_slice(&byte);
+        if FromServer::read(&mut received).unwrap().as_ref().is_some_and(is_it) {
             return true;
         }
     }
@@ -110,7 +110,7 @@ fn hears(stream: &mut TcpStream, is_it: fn(&FromServer) -> bool) -> bool {
 }
 
 /// Waits until the node there is ready, which it is not while it answers slowly.
-pub(crate) async fn says_ready(http: &str) {
+pub(crate) async fn reports_ready(http: &str) {
     until("it is ready", async || get(http, "/readyz").starts_with("HTTP/1.1 200").then_some(()))
         .await;
 }
@@ -153,13 +153,14 @@ async fn a_client_that_asked_nothing_for_long_has_not_stalled() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     for mut stream in rested {
         stream.write_all(&ask).unwrap();
-        let is_told = hears(&mut stream, |said| matches!(said, FromServer::Told(1, _)));
-        assert!(is_told, "it was cut off");
+        let is_answered =
+            receives(&mut stream, |message| matches!(message, FromServer::Told(1, _)));
+        assert!(is_answered, "it was cut off");
     }
 }
 
 #[tokio::test]
-async fn connections_beyond_the_bound_are_told_so() {
+async fn connections_beyond_the_limit_are_refused_with_the_reason() {
     let cluster = Cluster::start_with(1, "[limits]\nmax_connections = 2").await;
     let first = cluster.clerk(Duration::from_secs(20)).await;
     let second = cluster.clerk(Duration::from_secs(20)).await;
@@ -181,7 +182,7 @@ async fn metrics_health_and_status_are_served() {
     clerk.put("k", "v").await.unwrap();
     let http = &cluster.https[0];
     assert!(get(http, "/healthz").starts_with("HTTP/1.1 200"));
-    says_ready(http).await;
+    reports_ready(http).await;
     assert!(get(http, "/status").contains("\"role\":\"leader\""));
     until("only the clerk is connected", async || {
         (counter(&cluster, "synod_client_connections") == Some(1)).then_some(())
@@ -192,7 +193,7 @@ async fn metrics_health_and_status_are_served() {
 }
 
 #[tokio::test]
-async fn the_leader_tells_the_store_the_time_while_nobody_calls() {
+async fn the_leader_advances_the_replicated_clock_while_idle() {
     let cluster = Cluster::start(1).await;
     let clerk = cluster.clerk(Duration::from_secs(20)).await;
     clerk.put("k", "v, and a session stays open").await.unwrap();
@@ -212,7 +213,7 @@ async fn a_node_without_a_majority_is_healthy_but_not_ready() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_not_ready_says_why() {
+async fn a_node_that_is_not_ready_reports_why() {
     let cluster = Cluster::start_with(1, "[limits]\nmax_connections = 2").await;
     let why = |wanted: &str| {
         let (page, status) = (get(&cluster.https[0], "/readyz"), get(&cluster.https[0], "/status"));

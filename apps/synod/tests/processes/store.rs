@@ -26,12 +26,12 @@ async fn start() -> (Cluster, Client) {
 }
 
 /// Runs a command until its outcome is known, which must be this code and say this.
-async fn says(cluster: &Cluster, command: &str, code: i32, words: &str) {
+async fn expect_output(cluster: &Cluster, command: &str, code: i32, words: &str) {
     let arguments = Vec::from_iter(command.split(' '));
     let known = async || Some(cluster.synod(&arguments)).filter(|ran| ran.code != Some(4));
     let ran = until(&format!("the outcome of `{command}` is known"), known).await;
-    let is_said = format!("{}{}", ran.out, ran.err).contains(words);
-    assert!(ran.code == Some(code) && is_said, "{command}: {ran:?}");
+    let is_printed = format!("{}{}", ran.out, ran.err).contains(words);
+    assert!(ran.code == Some(code) && is_printed, "{command}: {ran:?}");
 }
 
 /// Makes a write that must succeed. The client does not repeat one that a slow replica has left in doubt.
@@ -56,30 +56,30 @@ fn keys(view: &View) -> u64 {
 #[tokio::test]
 async fn the_last_node_of_three_writes_one_copy_also_after_a_restart_and_refuses_two() {
     let (mut cluster, store) = start().await;
-    says(&cluster, "store put gone soon --w all --timeout-ms 60000", 0, "written").await;
+    expect_output(&cluster, "store put gone soon --w all --timeout-ms 60000", 0, "written").await;
     cluster.kill(2);
     cluster.signal(3, Signal::STOP);
     store.until(|view| view.nodes[1..].iter().all(|it| it.trouble.is_some())).await.unwrap();
     cluster.kill_all();
     cluster.run(1);
     store.until(|view| view.ring.epoch > 0).await.unwrap();
-    says(
+    expect_output(
         &cluster,
         "store put two copies --w 2 --timeout-ms 3000",
         3,
         "node 2 is down; node 3 is down; nothing was changed",
     )
     .await;
-    says(&cluster, "store put one copy --w 1 --timeout-ms 60000", 0, "eventual").await;
-    says(&cluster, "store delete gone --w one --timeout-ms 60000", 0, "deleted").await;
+    expect_output(&cluster, "store put one copy --w 1 --timeout-ms 60000", 0, "eventual").await;
+    expect_output(&cluster, "store delete gone --w one --timeout-ms 60000", 0, "deleted").await;
     cluster.run(2);
     cluster.run(3);
-    says(&cluster, "store status --wait --timeout-ms 60000", 0, "settled").await;
+    expect_output(&cluster, "store status --wait --timeout-ms 60000", 0, "settled").await;
     cluster.kill(1);
     assert_eq!(cluster.synod(&["store", "scan", "--timeout-ms", "60000"]).out, "one\tcopy\n");
-    says(&cluster, "store get gone --timeout-ms 60000", 1, "no such key").await;
-    says(&cluster, "store get one --r 4", 2, "N, which is 3").await;
-    says(&cluster, "store get one --keyspace nowhere", 2, "no keyspace").await;
+    expect_output(&cluster, "store get gone --timeout-ms 60000", 1, "no such key").await;
+    expect_output(&cluster, "store get one --r 4", 2, "N, which is 3").await;
+    expect_output(&cluster, "store get one --keyspace nowhere", 2, "no keyspace").await;
 }
 
 #[tokio::test]

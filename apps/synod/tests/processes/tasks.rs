@@ -38,13 +38,12 @@ async fn start(nodes: usize, settings: &str) -> Cluster {
 
 /// `synod tasks WORDS`, with a script of the shell as the program if there is one.
 fn tasks(cluster: &Cluster, words: &str, script: &str) -> Ran {
-    let patience =
-        ["--timeout-ms", "60000"].into_iter().filter(|_| !words.contains("--timeout-ms"));
+    let timeout = ["--timeout-ms", "60000"].into_iter().filter(|_| !words.contains("--timeout-ms"));
     let program = ["--", "sh", "-c", script].into_iter().filter(|_| !script.is_empty());
     cluster.synod(
         &["tasks"]
             .into_iter()
-            .chain(patience)
+            .chain(timeout)
             .chain(words.split(' '))
             .chain(program)
             .collect::<Vec<_>>(),
@@ -207,7 +206,7 @@ async fn what_cannot_run_is_explained_and_what_makes_no_sense_is_refused() {
 #[tokio::test]
 async fn the_page_shows_tasks_and_their_output_as_text() {
     if Command::new("chromium").arg("--version").output().is_err() {
-        return println!("skipped: chromium is not installed");
+        return synod_skip::skipped("chromium is not installed");
     }
     let cluster = start(1, "").await;
     done(&cluster, "run --name web --wait", "echo '<b>bold</b>'");
@@ -242,7 +241,7 @@ fn script(name: &str, arguments: &[&str]) {
         .args(arguments)
         .env("SYNOD", env!("CARGO_BIN_EXE_synod"));
     let Ok(ran) = command.output().map(Ran::of) else {
-        return println!("skipped: there is no Python");
+        return synod_skip::skipped("there is no Python");
     };
     println!("{}", ran.out);
     assert_eq!(ran.code, Some(0), "{}", ran.err);
@@ -260,7 +259,7 @@ fn pymesos_runs_subprocesses_across_kills() {
 }
 
 #[tokio::test]
-async fn who_waits_for_an_app_hears_of_that_alone_and_whether_it_ran() {
+async fn waiting_for_an_app_reports_only_its_outcome() {
     let cluster = start(1, "").await;
     done(&cluster, "run --name other --wait", "echo other");
     // The framework of all apps has this name, too.

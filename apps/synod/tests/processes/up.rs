@@ -22,20 +22,20 @@ struct Up {
 
 impl Up {
     fn start(dir: &Path, arguments: &[&str]) -> Self {
-        Self::start_telling(dir, "info", arguments)
+        Self::start_logging(dir, "info", arguments)
     }
 
     /// Starts `synod up` with this log level for the nodes.
-    fn start_telling(dir: &Path, level: &str, arguments: &[&str]) -> Self {
+    fn start_logging(dir: &Path, level: &str, arguments: &[&str]) -> Self {
         let mut command = synod(dir);
         command.env("SYNOD_LOG", level);
         command.args(["up", "--json", "--port", "0"]).args(arguments);
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let (tell, events) = channel();
+        let (sender, events) = channel();
         std::thread::spawn(move || {
             for line in lines.map_while(Result::ok) {
-                tell.send(serde_json::from_str(&line).unwrap()).ok();
+                sender.send(serde_json::from_str(&line).unwrap()).ok();
             }
         });
         let mut up = Self { child, events, started: Value::Null, pids: Vec::new() };
@@ -87,8 +87,8 @@ fn send(pid: i32, signal: Signal) {
 
 async fn gone(pids: &[i32]) {
     until("the nodes are gone", async || {
-        let lives = |pid: &i32| test_kill_process(Pid::from_raw(*pid).unwrap()).is_ok();
-        (!pids.iter().any(lives)).then_some(())
+        let is_alive = |pid: &i32| test_kill_process(Pid::from_raw(*pid).unwrap()).is_ok();
+        (!pids.iter().any(is_alive)).then_some(())
     })
     .await;
 }
@@ -141,36 +141,39 @@ async fn a_cluster_keeps_the_engine_that_it_was_made_with() {
     let recovery = ["recover", "cluster/node1", "--accept-data-loss"];
     gone(&up.pids).await;
     until("the nodes are gone", async || {
-        let told = run(synod(dir.path()).args(recovery)).err;
-        told.contains("runs zab, which cannot recover from one survivor").then_some(())
+        let printed = run(synod(dir.path()).args(recovery)).err;
+        printed.contains("runs zab, which cannot recover from one survivor").then_some(())
     })
     .await;
 }
 
 #[test]
-fn what_nodes_tell_is_shown_side_by_side() {
+fn the_logs_of_nodes_are_shown_side_by_side() {
     let dir = tempfile::tempdir().unwrap();
-    let up = Up::start_telling(dir.path(), "debug", &[]);
+    let up = Up::start_logging(dir.path(), "debug", &[]);
     assert_eq!(kv(dir.path(), &["put", "k", "v"]).code, Some(0));
     let log = |arguments: &[&str]| run(synod(dir.path()).arg("log").args(arguments));
-    let told = log(&["--json", "--topics", "votes,leader,commit"]);
-    let told: Vec<Value> =
-        told.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let printed = log(&["--json", "--topics", "votes,leader,commit"]);
+    let printed: Vec<Value> =
+        printed.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let first = |node: Option<&Value>, words: &str| {
         let is_it = |entry: &Value| {
             node.is_none_or(|node| entry["node"] == *node)
                 && entry["text"].as_str().unwrap().contains(words)
         };
-        told.iter().position(is_it).unwrap_or_else(|| panic!("{words:?} of {node:?} in {told:#?}"))
+        printed
+            .iter()
+            .position(is_it)
+            .unwrap_or_else(|| panic!("{words:?} of {node:?} in {printed:#?}"))
     };
     let leads = first(None, "leader in epoch");
-    let leader = &told[leads]["node"];
+    let leader = &printed[leads]["node"];
     assert!(first(Some(leader), "says VoteReply") < leads, "it was elected first");
     assert!(first(Some(leader), "committed") > leads);
     let page = log(&["--width", "100"]).out;
     let names: Vec<_> = page.lines().next().unwrap().split_whitespace().collect();
     assert_eq!(names, ["time", "n1", "n2", "n3"]);
-    assert!(page.lines().count() > told.len() && !page.contains('\x1b'));
+    assert!(page.lines().count() > printed.len() && !page.contains('\x1b'));
     drop(up);
 }
 
@@ -184,7 +187,7 @@ async fn nodes_die_with_a_parent_that_is_killed() {
 }
 
 #[tokio::test]
-async fn a_killed_node_stays_dead_unless_told_otherwise() {
+async fn a_killed_node_is_restarted_only_on_request() {
     let dir = tempfile::tempdir().unwrap();
     let up = Up::start(dir.path(), &[]);
     send(up.pids[1], Signal::KILL);
@@ -222,8 +225,8 @@ fn a_port_in_use_leaves_nothing_behind() {
     let ran = run(synod(dir.path()).args(["up", "--nodes", "1", "--json", "--port", &port]));
     assert_eq!(ran.code, Some(7), "{ran:?}");
     assert!(ran.out.contains(&port) && ran.out.contains("nothing was changed"), "{ran:?}");
-    let told: Value = serde_json::from_str(&ran.out).unwrap();
-    assert_eq!(told["kind"], "address");
+    let printed: Value = serde_json::from_str(&ran.out).unwrap();
+    assert_eq!(printed["kind"], "address");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
@@ -285,7 +288,7 @@ fn what_is_printed_reaches_the_cluster_that_printed_it() {
 }
 
 #[test]
-fn what_fails_in_the_background_is_told_in_front() {
+fn a_detached_start_reports_its_failure() {
     let dir = tempfile::tempdir().unwrap();
     let _end = Background(dir.path(), &["synod-data"]);
     let up = || run(synod(dir.path()).args(["up", "-d", "--nodes", "1", "--port", "0"]));
@@ -352,16 +355,16 @@ fn all_stands_for_every_service_that_needs_no_tls() {
 }
 
 #[test]
-fn ports_of_an_existing_cluster_stay_and_that_is_said() {
+fn an_existing_cluster_keeps_its_ports_and_warns() {
     let dir = tempfile::tempdir().unwrap();
     let _end = Background(dir.path(), &["synod-data"]);
     let up = |port: &str| run(synod(dir.path()).args(["up", "-d", "--nodes", "1", "--port", port]));
-    let said = |ran: &Ran| ran.err.contains("stays at 127.0.0.1:");
-    assert!(!said(&up("0")));
-    for (port, is_said) in [("1", true), ("0", false)] {
+    let warns = |ran: &Ran| ran.err.contains("stays at 127.0.0.1:");
+    assert!(!warns(&up("0")));
+    for (port, should_warn) in [("1", true), ("0", false)] {
         run(synod(dir.path()).arg("down"));
         let again = up(port);
-        assert!(again.code == Some(0) && said(&again) == is_said, "{again:?}");
+        assert!(again.code == Some(0) && warns(&again) == should_warn, "{again:?}");
     }
 }
 
@@ -379,8 +382,8 @@ async fn leaders_are_killed_only_where_they_are_started_again() {
     drop(up);
     gone(&pids).await;
     let up = Up::start(dir.path(), &["--restart"]);
-    let told = failover();
-    assert_eq!(told.code, Some(0), "{told:?}");
+    let printed = failover();
+    assert_eq!(printed.code, Some(0), "{printed:?}");
     assert!(up.event("ended")["restarted"].is_u64());
     assert_eq!(kv(dir.path(), &["range"]).out, "", "no key is left of it");
 }

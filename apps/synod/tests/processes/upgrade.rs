@@ -59,5 +59,5 @@ async fn a_cluster_comes_to_speak_the_newest_version_under_load_and_nothing_is_l
         let speaks_newest = async || (spoken(&cluster, node)? == [newest].into()).then_some(());
         until("all sessions speak the newest version", speaks_newest).await;
     }
-    load.judge().await;
+    load.check().await;
 }

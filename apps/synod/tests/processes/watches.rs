@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod::engines::EngineName;
-use synod_check::watch::{self as judge, Told, Watched, Write, check_history, check_watch};
+use synod_check::watch::{self as check, Batch, Watched, Write, check_history, check_watch};
 use synod_clerk::{Changes, Clerk, Event, Span, WatchOptions, Watcher};
 
 use crate::cluster::{Cluster, until};
 
-fn judged(event: &Event) -> judge::Event {
-    judge::Event {
+fn judged(event: &Event) -> check::Event {
+    check::Event {
         revision: event.revision(),
         key: event.key().clone(),
         value: event.entry().map(|entry| entry.value.clone()),
@@ -21,7 +21,7 @@ fn judged(event: &Event) -> judge::Event {
 }
 
 /// Reads all events, linearizably.
-async fn history(clerk: &Clerk) -> Vec<judge::Event> {
+async fn history(clerk: &Clerk) -> Vec<check::Event> {
     let (mut events, mut after) = (Vec::new(), 0);
     loop {
         match clerk.changes(Span::all(), after, 1_000).await.unwrap() {
@@ -36,17 +36,17 @@ async fn history(clerk: &Clerk) -> Vec<judge::Event> {
 }
 
 /// Collects a watcher's events up to a revision.
-async fn told(mut watcher: Watcher, until: u64) -> Vec<Told> {
-    let mut told = Vec::<Told>::new();
-    while told.last().is_none_or(|last| last.through < until) {
+async fn receive_until(mut watcher: Watcher, until: u64) -> Vec<Batch> {
+    let mut batches = Vec::<Batch>::new();
+    while batches.last().is_none_or(|last| last.through < until) {
         let batch = watcher.next_batch().await.unwrap();
         let events = batch.events.iter().map(judged).collect();
-        told.push(Told { through: batch.through, events });
+        batches.push(Batch { through: batch.through, events });
     }
-    told
+    batches
 }
 
-pub(crate) async fn watchers_are_told_everything_once_while_nodes_are_killed(engine: EngineName) {
+pub(crate) async fn watchers_receive_every_event_once_while_nodes_are_killed(engine: EngineName) {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
     let clerk = cluster.clerk(Duration::from_secs(20)).await;
     let watched = [Span::all(), Span::prefix("k1"), Span::One("k3".into())];
@@ -93,9 +93,9 @@ pub(crate) async fn watchers_are_told_everything_once_while_nodes_are_killed(eng
     })
     .await;
     for (keys, watcher) in watched.iter().zip(watchers) {
-        let told = told(watcher, last).await;
-        let wants = |event: &judge::Event| keys.contains(&event.key);
-        let watched = Watched { from: 1, wants: &wants, prev: true, told };
+        let batches = receive_until(watcher, last).await;
+        let wants = |event: &check::Event| keys.contains(&event.key);
+        let watched = Watched { from: 1, wants: &wants, prev: true, told: batches };
         check_watch(&happened, &watched).unwrap();
     }
 }

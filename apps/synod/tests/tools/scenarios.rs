@@ -14,7 +14,7 @@ fn script(file: &Path, options: &[&str]) -> Output {
     synod.args(["sim", "script"]).arg(file).args(options).output().expect("synod runs")
 }
 
-fn text(bytes: &[u8]) -> String {
+fn text_of(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
@@ -25,9 +25,14 @@ fn every_scenario_prints_its_expected_output() {
     assert!(files.len() >= 5, "{files:?}");
     for file in files {
         let output = script(&file, &["--check"]);
-        assert!(output.status.success(), "{}", text(&output.stderr));
+        assert!(output.status.success(), "{}", text_of(&output.stderr));
         let played = script(&file, &[]);
-        assert_eq!(text(&played.stdout), fs::read_to_string(&file).unwrap(), "{}", file.display());
+        assert_eq!(
+            text_of(&played.stdout),
+            fs::read_to_string(&file).unwrap(),
+            "{}",
+            file.display()
+        );
     }
 }
 
@@ -38,17 +43,20 @@ fn a_scenario_with_other_output_shows_the_difference() {
     let text = fs::read_to_string(scenarios().join("lost_write.txt")).unwrap();
     fs::write(&file, text.replace("n1 threw away 3@1", "n1 kept 3@1")).unwrap();
     let output = script(&file, &["--check"]);
-    let bytes = text(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{bytes}");
-    assert!(bytes.contains("other.txt:") && bytes.contains("\n- n1 kept 3@1 (coffee)"), "{bytes}");
-    assert!(bytes.contains("\n+ n1 threw away 3@1 (coffee)"), "{bytes}");
+    let stderr = text_of(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    assert!(
+        stderr.contains("other.txt:") && stderr.contains("\n- n1 kept 3@1 (coffee)"),
+        "{stderr}"
+    );
+    assert!(stderr.contains("\n+ n1 threw away 3@1 (coffee)"), "{stderr}");
 }
 
 /// Shows the violation that the rule of figure 8 prevents.
 #[test]
 fn a_scenario_without_its_rule_reports_the_violation() {
     let output = script(&scenarios().join("figure_8.txt"), &["--without", "own_term_commit"]);
-    let (narrative, why) = (text(&output.stdout), text(&output.stderr));
+    let (narrative, why) = (text_of(&output.stdout), text_of(&output.stderr));
     assert_eq!(output.status.code(), Some(9), "{why}");
     assert!(narrative.contains("n1 committed"), "{narrative}");
     assert!(why.contains("figure_8.txt:") && why.contains("expected commit=0"), "{why}");
@@ -64,9 +72,9 @@ fn a_scenario_that_makes_no_sense_is_refused_with_file_and_line() {
     ] {
         fs::write(&file, text).unwrap();
         let output = script(&file, &[]);
-        let bytes = text(&output.stderr);
-        assert_eq!(output.status.code(), Some(2), "{bytes}");
-        assert!(bytes.contains(why), "{bytes}");
+        let stderr = text_of(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{stderr}");
+        assert!(stderr.contains(why), "{stderr}");
     }
 }
 
@@ -76,7 +84,7 @@ fn a_simulated_run_is_narrated() {
     let run = |engine: &str, options: &[&str]| {
         let mut synod = Command::new(env!("CARGO_BIN_EXE_synod"));
         let run = ["sim", "run", engine, "--seed", "7", "--events", "5000"];
-        text(&synod.args(run).args(options).output().expect("synod runs").stdout)
+        text_of(&synod.args(run).args(options).output().expect("synod runs").stdout)
     };
     for engine in ["raft", "paxos", "zab"] {
         let (narrative, plain) = (run(engine, &["--narrate"]), run(engine, &[]));

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use synod_engine::NodeId;
 use synod_io::sync::lock;
-use synod_tls::{Certificate, Refused, Stream, farewell};
+use synod_tls::{Certificate, Refused, Stream, send_and_close};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -86,7 +86,7 @@ async fn authenticated(net: &Net, socket: TcpStream) -> Result<Stream, Failure> 
     };
     let mut words = Vec::new();
     handshake::write(kind::REFUSED, net.newest_version, &Refusal::Unproven, &mut words);
-    farewell(&mut stream, &words).await;
+    send_and_close(&mut stream, &words).await;
     Err(Failure::Refuses(NodeId(0), Refusal::Unproven))
 }
 

@@ -9,7 +9,7 @@ use synod_engine::{Blob, Instant, NodeId, TaskId};
 use synod_replica::{Confirmation, Effect, InteractiveDuties, Leadership, NotLeader, Outbox, Run};
 
 use super::{Answer, Call, Log, Replica, Replicated};
-use crate::{App, Caller, Desk, Dice};
+use crate::{App, AppContext, Caller, Rng};
 
 /// The server in front of interactive duties with inputs `I` and outputs `O`. It translates the
 /// calls of clients into inputs, and outputs into answers. Each node has one, which a crash destroys.
@@ -47,7 +47,7 @@ pub struct Port<'a, I, A> {
     now: Duration,
     leadership: Leadership,
     members: &'a Arc<Membership>,
-    rng: &'a mut Dice,
+    rng: &'a mut Rng,
     run: Option<Run>,
     inputs: &'a mut Vec<(Run, I)>,
     answers: Vec<(Caller, A)>,
@@ -79,7 +79,7 @@ impl<I, A> Port<'_, I, A> {
     }
 
     /// The random stream that all apps share.
-    pub fn rng(&mut self) -> &mut Dice {
+    pub fn rng(&mut self) -> &mut Rng {
         self.rng
     }
 
@@ -158,7 +158,7 @@ where
     type Call = FrontedCall<S::Query, F::Call>;
     type Answer = FrontedAnswer<S::Response, S::Answer, F::Answer>;
 
-    fn start(config: &Self::Config, _: &mut Desk<'_, E, Self>) -> Self {
+    fn start(config: &Self::Config, _: &mut AppContext<'_, E, Self>) -> Self {
         let (replica, outbox) = (Replica::new(config), Outbox::default());
         Self {
             replica,
@@ -170,7 +170,7 @@ where
         }
     }
 
-    fn event(&mut self, context: &mut Desk<'_, E, Self>, event: Event) {
+    fn event(&mut self, context: &mut AppContext<'_, E, Self>, event: Event) {
         let changes_members = matches!(event, Event::Members(_));
         self.replica.on_event(context, event);
         let work = self.replica.performed + self.replica.delayed.len();
@@ -182,19 +182,19 @@ where
         self.attend(context);
     }
 
-    fn task(&mut self, context: &mut Desk<'_, E, Self>, id: TaskId, task: Task) {
+    fn task(&mut self, context: &mut AppContext<'_, E, Self>, id: TaskId, task: Task) {
         self.replica.on_task(context, id, task);
     }
 
-    fn abort(&mut self, _: &mut Desk<'_, E, Self>, id: TaskId) {
+    fn abort(&mut self, _: &mut AppContext<'_, E, Self>, id: TaskId) {
         self.replica.on_abort(id);
     }
 
-    fn written(&mut self, context: &mut Desk<'_, E, Self>, blob: Blob) {
+    fn written(&mut self, context: &mut AppContext<'_, E, Self>, blob: Blob) {
         self.replica.on_written(context, blob);
     }
 
-    fn call(&mut self, context: &mut Desk<'_, E, Self>, caller: Caller, call: Self::Call) {
+    fn call(&mut self, context: &mut AppContext<'_, E, Self>, caller: Caller, call: Self::Call) {
         match call {
             FrontedCall::Replica(call) => self.replica.on_call(context, caller, call),
             FrontedCall::Front(call) => {
@@ -204,7 +204,7 @@ where
         }
     }
 
-    fn alarm(&mut self, context: &mut Desk<'_, E, Self>, tag: u64) {
+    fn alarm(&mut self, context: &mut AppContext<'_, E, Self>, tag: u64) {
         self.replica.on_alarm(context, tag);
         self.attend(context);
     }
@@ -223,7 +223,7 @@ where
     /// Runs a callback of the front and sends its answers.
     fn with_front<E: Log>(
         &mut self,
-        context: &mut Desk<'_, E, Self>,
+        context: &mut AppContext<'_, E, Self>,
         callback: impl FnOnce(&mut F, &mut Port<'_, D::Input, F::Answer>),
     ) {
         let mut port = Port {
@@ -231,7 +231,7 @@ where
             now: context.now(),
             leadership: self.replica.leadership,
             members: &self.replica.members,
-            rng: context.dice(),
+            rng: context.rng(),
             run: self.run,
             inputs: &mut self.inputs,
             answers: Vec::new(),
@@ -243,7 +243,7 @@ where
     }
 
     /// Runs the duties and the front in turn, until the front sends no more inputs.
-    fn attend<E: Log>(&mut self, context: &mut Desk<'_, E, Self>) {
+    fn attend<E: Log>(&mut self, context: &mut AppContext<'_, E, Self>) {
         let now = Instant::START + context.now();
         let performed = self.replica.performed;
         while let Some((_, confirmation)) =
@@ -268,7 +268,11 @@ where
         }
     }
 
-    fn perform<E: Log>(&mut self, context: &mut Desk<'_, E, Self>, effect: Effect<D::Output>) {
+    fn perform<E: Log>(
+        &mut self,
+        context: &mut AppContext<'_, E, Self>,
+        effect: Effect<D::Output>,
+    ) {
         match effect {
             Effect::Started(run) => {
                 self.run = Some(run);

@@ -251,7 +251,7 @@ fn keys_and_certificates_that_are_not_supported_are_refused_by_name() {
         String::from_utf8(ran.stdout).ok()
     };
     if openssl("version").is_none() {
-        return println!("skipped: openssl is not installed");
+        return synod_skip::skipped("openssl is not installed");
     }
     let refusal = |certificate: &str, key: &str| {
         let own = Some((cluster.path(certificate), cluster.path(key)));
@@ -277,7 +277,7 @@ fn keys_and_certificates_that_are_not_supported_are_refused_by_name() {
 
     openssl(&format!("{sign} -CA ca.pem -CAkey ca.key"));
     if !openssl("x509 -in one.pem -text").unwrap().contains("Version: 1") {
-        return println!("skipped: this openssl makes no certificates of version 1");
+        return synod_skip::skipped("this openssl makes no certificates of version 1");
     }
     assert!(refusal("one.pem", "one.key").contains("X.509 version 1"));
 }

@@ -251,13 +251,13 @@ where
 
     fn woken(&mut self, world: &mut Outside<'_, E, A>, client: ClientId) {
         let (id, now) = (client.0 as usize, now(world));
-        let pause = Duration::from_millis(world.dice().between(10, 400));
+        let pause = Duration::from_millis(world.rng().between(10, 400));
         world.wake(client, pause);
         if self.stops_in_time(id, now) {
             world.reached("worker stops in time");
         }
-        let silence = Duration::from_millis(world.dice().between(1_000, 4_000));
-        if self.actors[id].at.is_some() && world.dice().chance(20_000) {
+        let silence = Duration::from_millis(world.rng().between(1_000, 4_000));
+        if self.actors[id].at.is_some() && world.rng().chance(20_000) {
             world.reached("worker dies");
             self.give_up(id);
             let actor = &mut self.actors[id];
@@ -309,8 +309,8 @@ where
         let (since, asked) = (pending.since, *asked);
         let result = match answer {
             Reply::Written(Outcome::Done(response)) => {
-                let work = Duration::from_millis(world.dice().below(6_000));
-                let sleeps = world.dice().chance(100_000);
+                let work = Duration::from_millis(world.rng().below(6_000));
+                let sleeps = world.rng().chance(100_000);
                 self.responded(id, response, since, now, work, sleeps)
             }
             Reply::Read(Outcome::Done(Answer::GoOn)) => {

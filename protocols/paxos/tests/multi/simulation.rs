@@ -51,7 +51,7 @@ pub(crate) fn churn(seed: u64, mix: Mix, transport: Transport, rules: Without) -
 fn to_the_end(mut sim: Cluster) -> Report {
     sim.run_events();
     sim.recover(Duration::from_secs(60), missing);
-    sim.judge();
+    sim.check_history();
     sim.report()
 }
 

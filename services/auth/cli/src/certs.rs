@@ -7,8 +7,8 @@ use clap::{Args, Subcommand};
 use humantime::{format_rfc3339_seconds, parse_duration};
 use serde_json::json;
 use synod_cli::exit::{Failure, Result};
-use synod_cli::output::{table, tell};
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::{print_json, table};
 use synod_tls::authority::{Authority, CA, Issued, REVOKED, Subject, hexadecimal};
 
 /// The arguments of `synod certs`.
@@ -93,9 +93,9 @@ pub(crate) fn run(CertsArgs { dir, json, action }: &CertsArgs) -> Result<()> {
         }
     };
     if *json {
-        tell(&value);
+        print_json(&value);
     } else {
-        say!("{text}");
+        outln!("{text}");
     }
     Ok(())
 }
@@ -115,13 +115,13 @@ fn list(issued: &[Issued], json: bool) {
             None => "valid",
         };
         if json {
-            tell(
+            print_json(
                 &json!({ "name": name, "for": owner, "serial": serial, "expires": expires, "state": state }),
             );
         }
         table.add_row([name, owner, &serial, &expires, state]);
     }
     if !json {
-        say!("{table}");
+        outln!("{table}");
     }
 }

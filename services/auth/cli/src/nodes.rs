@@ -9,9 +9,9 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use synod_auth::{Command, Response};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
-use synod_cli::place::ClusterArgs;
-use synod_cli::{note, say};
+use synod_cli::output::print_json;
+use synod_cli::target::ClusterArgs;
+use synod_cli::{note, outln};
 use synod_cluster::config::Node;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_net::{Error, Failover, Outcome, Retry};
@@ -79,9 +79,9 @@ impl Nodes {
     pub(crate) async fn change_and_print(&self, command: &Command) -> Result<()> {
         self.change(command).await?;
         if self.json {
-            tell(&json!({ "done": command.to_string() }));
+            print_json(&json!({ "done": command.to_string() }));
         } else {
-            say!("done: {command}");
+            outln!("done: {command}");
         }
         Ok(())
     }

@@ -4,8 +4,8 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use synod_auth::{Command, Kind, Listing, Permission};
 use synod_cli::exit::Result;
-use synod_cli::output::{table, tell};
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::{print_json, table};
 
 use crate::nodes::AccessArgs;
 
@@ -88,12 +88,12 @@ fn list(Listing { roles, .. }: &Listing, json: bool) {
     if json {
         return roles
             .iter()
-            .for_each(|(role, all)| tell(&json!({ "role": role, "permissions": all })));
+            .for_each(|(role, all)| print_json(&json!({ "role": role, "permissions": all })));
     }
     let mut table = table(&["role", "may"]);
     for (role, permissions) in roles {
         let lines: Vec<_> = permissions.iter().map(Permission::to_string).collect();
         table.add_row([role, &lines.join("\n")]);
     }
-    say!("{table}");
+    outln!("{table}");
 }

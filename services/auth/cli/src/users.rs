@@ -8,8 +8,8 @@ use serde::Deserialize;
 use serde_json::json;
 use synod_auth::{Command, ListedToken, Listing, Permission, Token};
 use synod_cli::exit::Result;
-use synod_cli::output::{table, tell};
-use synod_cli::{note, say};
+use synod_cli::output::{print_json, table};
+use synod_cli::{note, outln};
 use synod_guard::secrets::{digest_of, random, token};
 use synod_io::clock;
 
@@ -109,9 +109,9 @@ async fn add_token(
         .change(&Command::AddToken(Token { user, name, digest: digest_of(&token), expires_s }))
         .await?;
     if nodes.json {
-        tell(&json!({ "token": token, "expires_s": expires_s }));
+        print_json(&json!({ "token": token, "expires_s": expires_s }));
     } else {
-        say!("{token}");
+        outln!("{token}");
         note!("save the token: it cannot be shown again");
     }
     Ok(())
@@ -125,10 +125,10 @@ async fn me(nodes: &Nodes) -> Result<()> {
     }
     let Me { user, permissions } = nodes.ask("me", "").await?;
     if nodes.json {
-        tell(&json!({ "user": user, "permissions": permissions }));
+        print_json(&json!({ "user": user, "permissions": permissions }));
     } else {
-        say!("{}", user.as_deref().unwrap_or("anybody: this node accepts plain connections"));
-        permissions.iter().for_each(|permission| say!("  {permission}"));
+        outln!("{}", user.as_deref().unwrap_or("anybody: this node accepts plain connections"));
+        permissions.iter().for_each(|permission| outln!("  {permission}"));
     }
     Ok(())
 }
@@ -144,7 +144,7 @@ fn list(Listing { users, .. }: &Listing, json: bool) {
     };
     for (name, user) in users {
         if json {
-            tell(
+            print_json(
                 &json!({ "user": name, "roles": user.roles, "password": user.has_password, "tokens": user.tokens }),
             );
         }
@@ -157,6 +157,6 @@ fn list(Listing { users, .. }: &Listing, json: bool) {
         ]);
     }
     if !json {
-        say!("{table}");
+        outln!("{table}");
     }
 }

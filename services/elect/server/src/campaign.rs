@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use synod_election::{Elects, Event, Reign, Request, bully, maximum, ring};
+use synod_election::{Elects, Event, Leadership, Request, bully, maximum, ring};
 use synod_engine::{ClusterId, Engine, GroupId, NodeId, Sound, Token};
 use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
@@ -34,7 +34,7 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LeaderStatus {
     /// The current leadership: the leader and its epoch.
-    pub reign: Option<Reign>,
+    pub reign: Option<Leadership>,
     /// The time until which this node may act as the leader; `None` if it may not.
     pub until: Option<Instant>,
 }
@@ -50,7 +50,7 @@ pub struct Campaign {
 /// A request from the node to its election.
 enum Control {
     /// Replace this leadership with a new one, of this node or another.
-    Reelect(Reign),
+    Reelect(Leadership),
     /// Leave the election.
     Stop,
 }
@@ -143,7 +143,7 @@ impl Campaign {
     }
 
     /// Requests a new leadership, with a new epoch, to replace `leadership`.
-    pub fn reelect(&self, leadership: Reign) {
+    pub fn reelect(&self, leadership: Leadership) {
         // A full queue means that a request is already pending, which is enough.
         self.controls.try_send(Control::Reelect(leadership)).ok();
     }
@@ -268,7 +268,8 @@ impl NodeSetup {
         let standing =
             follow(*node, changes, *leader_timeout, move |status: &NodeStatus, timeout_end| {
                 let leader = status.log.leader;
-                let leadership = leader.map(|leader| Reign { epoch: status.log.epoch, leader });
+                let leadership =
+                    leader.map(|leader| Leadership { epoch: status.log.epoch, leader });
                 // ZAB has no leases.
                 let until =
                     if engine == EngineName::Zab { Some(timeout_end) } else { status.lease };
@@ -321,7 +322,7 @@ fn follow<T: Send + Sync + 'static>(
 }
 
 /// Forwards the election's events to a channel.
-struct Listener(watch::Sender<Option<Reign>>);
+struct Listener(watch::Sender<Option<Leadership>>);
 
 impl<E: Engine<Event = Event>> User<E> for Listener {
     fn told(&mut self, event: Event) {

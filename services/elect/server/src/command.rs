@@ -7,7 +7,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use synod_election::Reign;
+use synod_election::Leadership;
 use synod_io::process::{Signal, signal_group};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
@@ -22,7 +22,7 @@ const LATE: Duration = Duration::from_millis(100);
 
 /// A running command and the watchdog process that supervises it.
 pub(crate) struct RunningCommand {
-    pub(crate) leadership: Reign,
+    pub(crate) leadership: Leadership,
     /// The watchdog is not killed on drop, unlike a `synod_io::process::Child`. It must outlive the
     /// node to stop the command in an orderly way.
     watchdog: Child,
@@ -58,7 +58,7 @@ impl RunningCommand {
     pub(crate) fn begin(
         config: &Config,
         what: &config::Command,
-        leadership: Reign,
+        leadership: Leadership,
         until: Instant,
     ) -> std::io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
@@ -195,7 +195,7 @@ mod tests {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         writeln!(theirs, "{}", serde_json::json!(Notice::Ended(3 << 8))).unwrap();
         RunningCommand {
-            leadership: Reign { epoch: Epoch(1), leader: NodeId(1) },
+            leadership: Leadership { epoch: Epoch(1), leader: NodeId(1) },
             watchdog: Command::new("sleep").arg("600").kill_on_drop(true).spawn().unwrap(),
             notices: split(ours).unwrap().0,
             until: Some(watch::Sender::new(end)),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use rustix::fs::{Access, access};
-use synod_election::Reign;
+use synod_election::Leadership;
 use synod_runtime::StartError;
 use synod_runtime::solo::BadPeers;
 
@@ -104,7 +104,7 @@ impl Config {
     }
 
     /// The externally visible epoch of `leadership`, including the configured offset.
-    pub(crate) fn epoch(&self, leadership: Reign) -> u64 {
+    pub(crate) fn epoch(&self, leadership: Leadership) -> u64 {
         self.epochs_above.saturating_add(leadership.epoch.0)
     }
 

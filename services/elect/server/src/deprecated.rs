@@ -2,14 +2,14 @@
 
 #![allow(missing_docs, reason = "each note names the documented item")]
 
-use crate::{Campaign, Event, Reign};
+use crate::{Campaign, Event, Leadership};
 
 #[deprecated(note = "renamed to `LeaderStatus`")]
 pub type Standing = crate::LeaderStatus;
 
 impl Campaign {
     #[deprecated(note = "renamed to `reelect`")]
-    pub fn anew(&self, leadership: Reign) {
+    pub fn anew(&self, leadership: Leadership) {
         self.reelect(leadership);
     }
 }

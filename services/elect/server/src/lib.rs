@@ -51,4 +51,4 @@ pub use config::{Algorithm, Command, Config, Error};
 #[allow(deprecated)]
 pub use deprecated::Standing;
 pub use node::{Event, run};
-pub use synod_election::Reign;
+pub use synod_election::Leadership;

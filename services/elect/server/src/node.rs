@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use serde_json::{Value, json};
-use synod_election::Reign;
+use synod_election::Leadership;
 use synod_runtime::StopReason;
 
 use crate::campaign::{Campaign, LeaderStatus};
@@ -115,11 +115,11 @@ struct Node<'a, F> {
     campaign: Campaign,
     report: F,
     /// The last leadership that was reported.
-    reported: Option<Option<Reign>>,
+    reported: Option<Option<Leadership>>,
     running: Option<RunningCommand>,
     /// The last leadership in which the command ran. The command runs only once per epoch, because
     /// the epoch could not distinguish a second run from the first one's in-flight work.
-    last: Option<Reign>,
+    last: Option<Leadership>,
 }
 
 impl<F: FnMut(Event)> Node<'_, F> {
@@ -152,7 +152,7 @@ impl<F: FnMut(Event)> Node<'_, F> {
     }
 
     /// Starts the command, if there is one.
-    fn begin(&mut self, leadership: Reign, until: Instant) -> Result<(), Error> {
+    fn begin(&mut self, leadership: Leadership, until: Instant) -> Result<(), Error> {
         let Some(command) = &self.config.command else { return Ok(()) };
         let running = RunningCommand::begin(self.config, command, leadership, until)?;
         let epoch = self.config.epoch(leadership);

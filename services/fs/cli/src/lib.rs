@@ -14,7 +14,7 @@ use std::fmt::Display;
 use std::io;
 
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::place::ClusterArgs;
+use synod_cli::target::ClusterArgs;
 use synod_cli::{block_on, note};
 use synod_files::{Attribute, Change, Client, Error, Options, Path, Refusal, check_visible};
 

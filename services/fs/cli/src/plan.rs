@@ -33,7 +33,7 @@ impl Plan {
         let (files, mut stop) = (stream::iter(&self.files).map(Ok), Stop::listen()?);
         let copied = tokio::select! {
             copied = files.try_for_each_concurrent(PARALLEL, |file| copy(file, &progress)) => copied,
-            () = stop.asked() => Err(Failure::new(Exit::NotDone, "interrupted; complete files are kept")),
+            () = stop.requested() => Err(Failure::new(Exit::NotDone, "interrupted; complete files are kept")),
         };
         progress.finish_and_clear();
         copied

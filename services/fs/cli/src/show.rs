@@ -6,8 +6,8 @@ use std::time::Duration;
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Result};
-use synod_cli::output::{table, tell};
-use synod_cli::{note, say};
+use synod_cli::output::{print_json, table};
+use synod_cli::{note, outln};
 use synod_files::{Affected, Chunk, Client, Error, Health, Path, Status, Usage};
 
 use crate::About;
@@ -35,13 +35,13 @@ fn as_json(path: &Path, status: &Status) -> Value {
 
 fn entry(path: &Path, status: &Status, json: bool) {
     if json {
-        return tell(&as_json(path, status));
+        return print_json(&as_json(path, status));
     }
     let time = Duration::from_millis(status.modified_ms);
     let (time, path) = (synod_io::clock::format(time), one_line(path));
     match status.layout {
-        Some(layout) => say!("{:>2}x {:>13}  {time}  {path}", layout.copies, status.size),
-        None => say!("dir {:>13}  {time}  {path}", "-"),
+        Some(layout) => outln!("{:>2}x {:>13}  {time}  {path}", layout.copies, status.size),
+        None => outln!("dir {:>13}  {time}  {path}", "-"),
     }
 }
 
@@ -70,7 +70,7 @@ pub(crate) async fn status(client: &Client, path: &Path, json: bool) -> Result<(
         let chunk = |(offset, Chunk { handle, stamp, length, holders })| json!({ "offset": offset, "bytes": length, "handle": handle.to_string(), "version": stamp.version, "nodes": holders });
         let mut value = as_json(path, &status);
         value["chunks"] = chunks.into_iter().map(chunk).collect();
-        tell(&value);
+        print_json(&value);
         return Ok(());
     }
     entry(path, &status, false);
@@ -80,7 +80,7 @@ pub(crate) async fn status(client: &Client, path: &Path, json: bool) -> Result<(
         rows.add_row([offset as &dyn Display, length, handle, &stamp.version.0, &nodes.join(" ")]);
     }
     if !chunks.is_empty() {
-        say!("{rows}");
+        outln!("{rows}");
     }
     Ok(())
 }
@@ -105,16 +105,16 @@ pub(crate) async fn usage(client: &Client, path: &Path, json: bool) -> Result<()
     if json {
         let mut value = json!(usage);
         value["trash"] = json!(trash);
-        tell(&value);
+        print_json(&value);
         return Ok(());
     }
     let line = |Usage { directories, files, bytes, bytes_with_copies }| {
         let (bytes, with_copies) = (HumanBytes(bytes), HumanBytes(bytes_with_copies));
         format!("{bytes} ({with_copies} with copies); files: {files}, directories: {directories}")
     };
-    say!("{}", line(usage));
+    outln!("{}", line(usage));
     if let Some(trash) = trash.filter(|trash| *trash != Usage::default()) {
-        say!("in the trash: {}", line(trash));
+        outln!("in the trash: {}", line(trash));
     }
     Ok(())
 }
@@ -140,12 +140,14 @@ pub(crate) async fn health(client: &Client, json: bool) -> Result<Exit> {
     if json {
         let mut value = json!(health);
         (value["lost_files"], value["under_replicated_files"]) = (json!(lost), json!(short));
-        tell(&value);
+        print_json(&value);
     } else {
         servers(&health);
         files("lost", &lost, usize::MAX);
         files("under-replicated", &short, 10);
-        say!("chunks: {chunks}, under-replicated: {under_replicated}, unavailable: {unavailable}");
+        outln!(
+            "chunks: {chunks}, under-replicated: {under_replicated}, unavailable: {unavailable}"
+        );
     }
     Ok(if under_replicated == 0 { Exit::Done } else { Exit::No })
 }
@@ -169,14 +171,14 @@ fn servers(health: &Health) {
             &node.damaged,
         ]);
     }
-    say!("{rows}");
+    outln!("{rows}");
 }
 
 fn files(label: &str, affected: &Affected, max_lines: usize) {
     let shown = &affected.paths[..affected.paths.len().min(max_lines)];
-    shown.iter().for_each(|path| say!("{label}: {}", one_line(path)));
+    shown.iter().for_each(|path| outln!("{label}: {}", one_line(path)));
     match affected.files.saturating_sub(shown.len() as u64) {
         0 => {}
-        more => say!("{label}: {more} more files"),
+        more => outln!("{label}: {more} more files"),
     }
 }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use indicatif::ProgressBar;
 use synod_cli::exit::{Exit, Result};
-use synod_cli::output::shown;
+use synod_cli::output::escape_for_terminal;
 use synod_files::{Client, Error, File, Layout, Path, Refusal, Writer, check_visible};
 use tokio::task::spawn_blocking;
 
@@ -142,7 +142,7 @@ pub(crate) async fn cat_records(client: &Client, path: &Path) -> Result<()> {
 
 /// Writes to standard output. Returns false if the pipe is closed.
 async fn print(bytes: Bytes) -> Result<bool> {
-    match blocking(move || io::stdout().write_all(&shown(&bytes))).await {
+    match blocking(move || io::stdout().write_all(&escape_for_terminal(&bytes))).await {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(failure(Exit::Untold, "standard output", error)),

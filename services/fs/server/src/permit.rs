@@ -128,7 +128,7 @@ fn authorize_by_path(caller: &Caller, request: &Request) -> Result<(), Denial> {
             | Query::Usage(path)
             | Query::Trash(path, _)
             | Query::TrashUsage(path) => may(caller, Kind::Read, path),
-            Query::Servers if caller.counts() => Ok(()),
+            Query::Servers if caller.is_valid() => Ok(()),
             Query::Servers | Query::Health | Query::Survey => {
                 may(caller, Kind::Read, &Path::root())
             }

@@ -16,7 +16,7 @@ use synod_fs_core::server::primaries::Primaries;
 use synod_io::random;
 use synod_lifecycle::ClusterState;
 use synod_namespace::{Namespace, Query};
-use synod_node::{Needs, Small};
+use synod_node::{JsonService, Needs};
 use synod_runtime::{Handle, Oneshot};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::{JoinSet, spawn_blocking};
@@ -117,8 +117,8 @@ impl FileServer {
 
     /// The service that the node's HTTP server must host for the file system to work.
     #[must_use]
-    pub fn shown(&self) -> Small<Namespace> {
-        Small::new("fs", self.node.master.group.clone(), Query::Servers)
+    pub fn shown(&self) -> JsonService<Namespace> {
+        JsonService::new("fs", self.node.master.group.clone(), Query::Servers)
             .shows(|state| json!({ "inodes": state.inode_count(), "chunks": state.chunk_count() }))
             .needs(ROUTE, Needs::User)
             .streaming(

@@ -11,7 +11,7 @@ use synod_engine::Without;
 use synod_fs_core::Sizes;
 use synod_fs_core::server::Inventory;
 use synod_fs_core::server::replicas::{Directory, Mode};
-use synod_sim::Dice;
+use synod_sim::Rng;
 
 use crate::checker::CELL_BYTES;
 use crate::server::ChunkServer;
@@ -72,7 +72,7 @@ impl Disk {
 
     /// Loses the unsynced changes of names or keeps them. Of each file's unsynced bytes, none, some
     /// or all reach the disk.
-    pub(crate) fn crash(&mut self, rng: &mut Dice) {
+    pub(crate) fn crash(&mut self, rng: &mut Rng) {
         if rng.chance(500_000) {
             self.files.clone_from(&self.durable_files);
         }
@@ -94,7 +94,7 @@ impl Disk {
     }
 
     /// Flips one bit in each file: within this `range` of its chunk, or else anywhere.
-    pub(crate) fn flip_bits(&self, range: Option<&Range<u32>>, rng: &mut Dice) {
+    pub(crate) fn flip_bits(&self, range: Option<&Range<u32>>, rng: &mut Rng) {
         for file in self.files.values() {
             let Contents { cached, durable } = &mut *file.borrow_mut();
             let offset = match range {

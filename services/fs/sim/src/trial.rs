@@ -72,7 +72,7 @@ pub fn run(plan: Plan, rules: Without) -> Run {
     if cluster.verdict().is_sound() {
         recover(&mut cluster);
     }
-    cluster.judge();
+    cluster.check_history();
     let run = cluster.made();
     Run { trace: run.trace.map(|trace| cluster.workload().0.merge_trace(&trace)), ..run }
 }

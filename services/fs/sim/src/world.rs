@@ -9,7 +9,7 @@ use std::time::Duration;
 use synod_engine::{Instant, NodeId, Without};
 use synod_namespace::Roster;
 use synod_raft::Raft;
-use synod_sim::{ClientId, Dice, Mix, Outside, Plan, Workload};
+use synod_sim::{ClientId, Mix, Outside, Plan, Rng, Workload};
 
 use crate::checker::Checker;
 use crate::disk::Disk;
@@ -34,7 +34,7 @@ pub(crate) struct World {
     pub(crate) roster: RefCell<Roster>,
     pub(crate) checker: RefCell<Checker>,
     /// The simulator's random stream for clients, which is moved here while tasks run.
-    pub(crate) rng: RefCell<Dice>,
+    pub(crate) rng: RefCell<Rng>,
     last_number: Cell<u32>,
     points: RefCell<Vec<&'static str>>,
     trace: Option<RefCell<Vec<String>>>,
@@ -128,7 +128,7 @@ impl Environment {
             running: RefCell::default(),
             roster: RefCell::default(),
             checker: RefCell::default(),
-            rng: RefCell::new(Dice::new(0)),
+            rng: RefCell::new(Rng::new(0)),
             last_number: Cell::new(0),
             points: RefCell::default(),
             trace: plan.trace.then(RefCell::default),
@@ -140,7 +140,7 @@ impl Environment {
     fn run_tasks(&self, outside: &mut Outside<'_, Raft, MasterNode>) {
         let (world, now) = (&self.0, outside.now());
         let next_timer = {
-            let _loan = RngLoan::new(outside.dice(), &world.rng);
+            let _loan = RngLoan::new(outside.rng(), &world.rng);
             world.tasks.run(now)
         };
         let mut wakeups = world.wakeups.borrow_mut();
@@ -192,12 +192,12 @@ impl Drop for Environment {
 /// Lends the simulator's random stream to the world. Returns it even after a panic, so that the
 /// run can be replayed.
 struct RngLoan<'a> {
-    lender: &'a mut Dice,
-    borrower: &'a RefCell<Dice>,
+    lender: &'a mut Rng,
+    borrower: &'a RefCell<Rng>,
 }
 
 impl<'a> RngLoan<'a> {
-    fn new(lender: &'a mut Dice, borrower: &'a RefCell<Dice>) -> Self {
+    fn new(lender: &'a mut Rng, borrower: &'a RefCell<Rng>) -> Self {
         std::mem::swap(lender, &mut borrower.borrow_mut());
         Self { lender, borrower }
     }

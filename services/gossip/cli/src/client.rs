@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, TcpStream};
 
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{tell, write_bytes};
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::{print_json, write_bytes};
 use synod_mesh::{Member, check_fact};
 
 use crate::control::{Reply, Request, TIMEOUT, line};
@@ -42,7 +42,7 @@ pub(crate) fn publish(port: u16, key: String, value: Option<String>, json: bool)
     let done = json!({ "key": key, "value": value });
     ask(port, &Request::Publish { key, value })?.next().transpose()?;
     if json {
-        tell(&done);
+        print_json(&done);
     }
     Ok(())
 }
@@ -56,9 +56,9 @@ pub(crate) fn get(port: u16, key: &str, of: Option<&str>, json: bool) -> Result<
         let Some(value) = facts.get(key).filter(|_| is_meant) else { continue };
         is_found = true;
         match (json, of) {
-            (true, _) => tell(&json!({ "name": name, "key": key, "value": value })),
+            (true, _) => print_json(&json!({ "name": name, "key": key, "value": value })),
             (false, Some(_)) => write_bytes(value.as_bytes()),
-            (false, None) => say!("{name} {}", show::word(value)),
+            (false, None) => outln!("{name} {}", show::word(value)),
         }
     }
     if is_found {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_cli::LogFormat;
 use synod_cli::exit::Result;
 use synod_cli::interrupt::Stop;
-use synod_cli::output::{never_wait, start_logging};
+use synod_cli::output::{make_nonblocking, start_logging};
 use synod_mesh::{Config, Error, Mesh};
 use tokio::net::TcpListener;
 
@@ -18,7 +18,7 @@ pub(crate) async fn run(args: JoinArgs, json: bool, log_format: LogFormat) -> Re
     let Seeds { addresses: seeds, unresolved } = resolve(&args.seeds, args.bind).await?;
     start_logging(log_format, "info")?;
     // A member that waited for a slow reader of its output would be declared dead.
-    never_wait()?;
+    make_nonblocking()?;
     let mut stop = Stop::listen()?;
     let mut started = start(&args, &seeds).await;
     // A port that is free for TCP may be taken for UDP.
@@ -40,12 +40,12 @@ pub(crate) async fn run(args: JoinArgs, json: bool, log_format: LogFormat) -> Re
     loop {
         tokio::select! {
             member = watch.next() => show::line(&member.map_err(failure)?, json),
-            () = stop.asked() => break,
+            () = stop.requested() => break,
         }
     }
     tokio::select! {
         left = mesh.leave() => left.map_err(failure),
-        () = stop.asked() => Ok(()),
+        () = stop.requested() => Ok(()),
     }
 }
 

@@ -2,7 +2,7 @@
 //! codes are escaped.
 
 use serde_json::json;
-use synod_cli::{output, say};
+use synod_cli::{outln, output};
 use synod_mesh::Member;
 
 pub(crate) fn table(members: &[Member]) {
@@ -15,11 +15,11 @@ pub(crate) fn table(members: &[Member]) {
             facts(member),
         ]);
     }
-    say!("{table}");
+    outln!("{table}");
 }
 
 pub(crate) fn line(member: &Member, json: bool) {
-    say!("{}", text(member, json));
+    outln!("{}", text(member, json));
 }
 
 pub(crate) fn text(member: &Member, json: bool) -> String {

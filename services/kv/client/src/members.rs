@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use synod_consensus::{BadChange, Change, Contact, Refusal, Role, Seat};
+use synod_consensus::{BadChange, Change, Contact, MemberRole, Refusal, Role};
 use synod_engine::NodeId;
 use synod_kv::wire::Operation;
 use tokio::time::sleep;
@@ -344,7 +344,8 @@ impl Operator {
     async fn has_successor(&self, operation: &Operation) -> bool {
         let Operation::Transfer(named) = operation else { return false };
         let nodes = self.nodes(ANSWER).await;
-        let may_lead = nodes.members.iter().filter(|it| it.seat == Seat::Voter && it.priority > 0);
+        let may_lead =
+            nodes.members.iter().filter(|it| it.seat == MemberRole::Voter && it.priority > 0);
         may_lead.filter_map(|member| nodes.report(member.node)).any(|report| match named {
             Some(named) => report.log.node == *named,
             None => report.log.role != Role::Leader,

@@ -57,7 +57,7 @@ impl fmt::Debug for Addresses {
 
 #[cfg(test)]
 mod tests {
-    use synod_consensus::{Contact, Member, Seat};
+    use synod_consensus::{Contact, Member, MemberRole};
     use synod_engine::Incarnation;
 
     use super::*;
@@ -71,8 +71,12 @@ mod tests {
             client_address: "client:2".into(),
         };
         let hidden = Contact { client_address: String::new(), ..contact.clone() };
-        let second =
-            Member { node: NodeId(2), seat: Seat::Voter, priority: 1, contact: Some(contact) };
+        let second = Member {
+            node: NodeId(2),
+            seat: MemberRole::Voter,
+            priority: 1,
+            contact: Some(contact),
+        };
         let hidden = Member { node: NodeId(4), contact: Some(hidden), ..second.clone() };
         let founders = [1, 5].map(|id| Member::founder(NodeId(id)));
         let members = founders.into_iter().chain([second, hidden]);

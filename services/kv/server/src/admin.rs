@@ -34,7 +34,7 @@ async fn answer(
     request: AdminRequest,
 ) -> AdminReply {
     // Every user may see the node's health, as with its status.
-    let is_public = request == AdminRequest::Health && caller.counts();
+    let is_public = request == AdminRequest::Health && caller.is_valid();
     if !is_public && let Err(denial) = caller.may(Kind::Admin.on(CLUSTER, Names::All)) {
         return AdminReply::Refused(denial.to_string());
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use synod_consensus::{Role, Seat};
+use synod_consensus::{MemberRole, Role};
 use synod_engine::NodeId;
 use synod_kv::message::Response;
 use synod_kv::wire::encode_cluster_command;
@@ -48,7 +48,7 @@ pub(crate) fn not_upgraded(status: &NodeStatus) -> Vec<NodeId> {
 
 /// The voters that are not draining.
 pub(crate) fn undrained_voters(status: &NodeStatus, cluster: &ClusterState) -> Vec<NodeId> {
-    let voters = status.log.members.iter().filter(|member| member.seat == Seat::Voter);
+    let voters = status.log.members.iter().filter(|member| member.seat == MemberRole::Voter);
     voters.map(|member| member.node).filter(|node| !cluster.draining.contains(node)).collect()
 }
 

@@ -10,7 +10,7 @@ use synod_kv::wire::{
     self, FromClient, Garbled, Goodbye, Hello, Limits, MEMBERS_PROTOCOL, OLDEST_PROTOCOL, PROTOCOL,
     Welcome,
 };
-use synod_node::{Origin, Place, farewell};
+use synod_node::{ConnectionSlot, Origin, send_and_close};
 use synod_tls::{Credential, DENIED, Refused, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -37,7 +37,7 @@ pub(crate) enum End {
 }
 
 /// Serves one client until either side closes, or the idle connection is evicted for a new one.
-pub(crate) async fn run(shared: &Arc<Shared>, socket: TcpStream, place: &Place) {
+pub(crate) async fn run(shared: &Arc<Shared>, socket: TcpStream, place: &ConnectionSlot) {
     let hello = Instant::now() + Duration::from_millis(shared.limits.hello_timeout_ms);
     let late = || Goodbye::Malformed("no hello came in time".into());
     // A client that sends nothing gets the goodbye without TLS.
@@ -93,7 +93,7 @@ fn denied(why: String) -> Goodbye {
 async fn part(mut stream: Stream, goodbye: &Goodbye) {
     let mut words = Vec::new();
     goodbye.write(&mut words);
-    farewell(&mut stream, &words).await;
+    send_and_close(&mut stream, &words).await;
 }
 
 /// Finds out who the client is. Over TLS, a password or a token may come before the hello.
@@ -183,7 +183,7 @@ async fn converse(
     input: &mut BytesMut,
     protocol: u16,
     mut permit: Permit,
-    place: &Place,
+    place: &ConnectionSlot,
 ) -> Result<End, End> {
     let outbox = Arc::new(shared.outbox().veiled(permit.veil.clone()));
     let mut stopping = pin!(shared.stopping());
@@ -220,7 +220,7 @@ async fn converse(
             && in_flight < shared.limits.max_in_flight
             && unsent.len().max(queue.size_bytes()) < shared.limits.max_unread_bytes;
         let rests = in_flight == 0 && unsent.is_empty() && watches.is_empty();
-        place.rests(rests);
+        place.set_idle(rests);
         let (wake, is_owed) = (drained_by.unwrap_or(progress + stall_timeout), !unsent.is_empty());
         input.reserve(READ_BYTES);
         tokio::select! {
@@ -234,7 +234,7 @@ async fn converse(
                 }
                 submit(shared, &outbox, &mut permit, &mut watches, &mut queue, input, &mut output)?;
             }
-            () = place.wanted(), if rests => {
+            () = place.evicted(), if rests => {
                 return Ok(End::Part(Goodbye::TooManyConnections { max: shared.limits.max_connections }));
             }
             () = outbox.filled() => {}

@@ -3,7 +3,7 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use synod_node::Places;
+use synod_node::ConnectionSlots;
 
 use crate::feed::Feed;
 
@@ -19,7 +19,7 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     /// New counters, served with the others of `registry`.
-    pub(crate) fn register(registry: &mut Registry, places: &Places, feed: &Feed) -> Self {
+    pub(crate) fn register(registry: &mut Registry, places: &ConnectionSlots, feed: &Feed) -> Self {
         let metrics = Self::default();
         let mut counter = |name: &str, help: &str, counter: &Counter| {
             registry.register(name, help, counter.clone());

@@ -8,7 +8,7 @@ use synod_consensus::Refusal;
 use synod_io::sync::lock;
 use synod_kv::message::{Answer as KvAnswer, Query, Response, Revision};
 use synod_kv::wire::{self, Leader};
-use synod_node::{Question, Veil};
+use synod_node::{IdPermutation, ReadinessProbe};
 use synod_runtime::{Answer, Outcome, Reply};
 use tokio::sync::{Notify, oneshot};
 
@@ -29,7 +29,7 @@ pub(crate) struct Outbox {
     active_weight: AtomicU32,
     addresses: Arc<Addresses>,
     /// The mapping that hides the real session ids from the client.
-    veil: Option<Veil>,
+    veil: Option<IdPermutation>,
 }
 
 #[derive(Debug, Default)]
@@ -68,7 +68,7 @@ impl Outbox {
     }
 
     /// Sets the mapping that hides session ids from the client.
-    pub(crate) fn veiled(self, veil: Option<Veil>) -> Self {
+    pub(crate) fn veiled(self, veil: Option<IdPermutation>) -> Self {
         Self { veil, ..self }
     }
 
@@ -193,7 +193,7 @@ enum To {
         weight: u32,
     },
     /// The node's own probe of whether it has caught up.
-    Readiness(Question),
+    Readiness(ReadinessProbe),
     /// A change of the cluster's state that this node proposed.
     Node(oneshot::Sender<Outcome<Response>>),
     /// The reply is discarded.
@@ -235,7 +235,7 @@ impl ReplyTo {
         }
     }
 
-    pub(crate) fn readiness(question: Question) -> Self {
+    pub(crate) fn readiness(question: ReadinessProbe) -> Self {
         Self(To::Readiness(question))
     }
 

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use synod_auth::{CLUSTER, Kind, Names};
 use synod_kv::message::{Action, Command, Op, Query, Span, Txn};
 use synod_kv::wire::Ask;
-use synod_node::{Caller, Denial, Veil};
+use synod_node::{Caller, Denial, IdPermutation};
 
 const KV: &str = "kv";
 
@@ -29,14 +29,14 @@ const DELETE: u8 = 2;
 /// The permissions of one connection's client.
 pub(crate) struct Permit {
     pub(crate) caller: Caller,
-    pub(crate) veil: Option<Veil>,
+    pub(crate) veil: Option<IdPermutation>,
     /// Cache of the last session used: the client's id for it, and the store's id, encoded.
     session: Option<(u64, Vec<u8>)>,
 }
 
 impl Permit {
     pub(crate) fn new(caller: Caller) -> Self {
-        Self { veil: caller.veil(), caller, session: None }
+        Self { veil: caller.id_permutation(), caller, session: None }
     }
 
     /// Checks the permission for a request. Watches are checked [separately](Self::watch).
@@ -46,7 +46,7 @@ impl Permit {
             Ask::Write(command) => self.command(command),
             Ask::Read(query) | Ask::Stale { query, .. } => match query {
                 // There is no such key. Clerks ask for it to learn the revision.
-                Query::Get { key } if key.is_empty() && self.caller.counts() => Ok(()),
+                Query::Get { key } if key.is_empty() && self.caller.is_valid() => Ok(()),
                 Query::Get { key } => self.may(Kind::Read, Names::One(key)),
                 Query::Range { start, end, .. } => {
                     self.may(Kind::Read, Names::Range(start, end.as_deref()))
@@ -54,7 +54,7 @@ impl Permit {
                 Query::Changes { keys, .. } => self.watch(keys),
             },
             Ask::Operate(_) => self.caller.may(Kind::Admin.on(CLUSTER, Names::All)),
-            Ask::Status | Ask::Services if !self.caller.counts() => {
+            Ask::Status | Ask::Services if !self.caller.is_valid() => {
                 self.may(Kind::Read, Names::Any)
             }
             Ask::Watch(_) | Ask::Cancel | Ask::Status | Ask::Services => Ok(()),
@@ -104,7 +104,9 @@ impl Permit {
             // A transaction that only reads needs a session too.
             Ok(Command::Open { .. }) if self.caller.has(Kind::Read.on(KV, Names::Any)) => Ok(()),
             Ok(Command::Open { .. }) => self.may(Kind::Write, Names::Any),
-            Ok(Command::KeepAlive { .. } | Command::Close { .. }) if self.caller.counts() => Ok(()),
+            Ok(Command::KeepAlive { .. } | Command::Close { .. }) if self.caller.is_valid() => {
+                Ok(())
+            }
             // A newer node might understand a command that this one cannot decode.
             Ok(Command::KeepAlive { .. } | Command::Close { .. } | Command::Tick { .. })
             | Err(_) => self.may(Kind::Admin, Names::All),

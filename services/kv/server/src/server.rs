@@ -10,7 +10,8 @@ use synod_consensus::Contact;
 use synod_engine::{ClusterId, NodeId};
 use synod_kv::wire::{Goodbye, Leader, NodeReport, ServiceReport};
 use synod_node::{
-    Hosted, HttpLimits, HttpServer, Located, Place, PlaceLimits, Places, Protocol, accept,
+    ConnectionSlot, ConnectionSlots, Hosted, HttpLimits, HttpServer, NodeAddresses, Protocol,
+    SlotLimits, accept,
 };
 use synod_runtime::Handle;
 use tokio::net::{TcpListener, TcpStream};
@@ -74,7 +75,7 @@ pub(crate) struct Shared {
     /// The HTTP server with all services of the node.
     shown: OnceLock<HttpServer>,
     started: Instant,
-    places: Arc<Places>,
+    places: Arc<ConnectionSlots>,
 }
 
 impl Server {
@@ -96,7 +97,7 @@ impl Server {
             let handle = handle.clone();
             move |node| handle.client_address(node)
         };
-        let places = Places::new(PlaceLimits {
+        let places = ConnectionSlots::new(SlotLimits {
             max: limits.max_connections,
             min_rest_ms: MIN_REST_MS,
             patience_ms: limits.hello_timeout_ms / 2,
@@ -118,7 +119,7 @@ impl Server {
             ..HttpLimits::default()
         };
         let located = clients.iter().map(|(node, client)| {
-            (*node, Located { client: Some(client.clone()), ..Located::default() })
+            (*node, NodeAddresses { client: Some(client.clone()), ..NodeAddresses::default() })
         });
         let http = HttpServer::new((cluster, node), http_limits, hosted.clone(), registry);
         let http = http.located(located.collect());
@@ -206,7 +207,7 @@ impl Server {
 struct Clerks(Arc<Shared>);
 
 impl Protocol for Clerks {
-    async fn serve(self, stream: TcpStream, place: Place) {
+    async fn serve(self, stream: TcpStream, place: ConnectionSlot) {
         let Self(shared) = self;
         shared.metrics.connections.inc();
         connection::run(&shared, stream, &place).await;

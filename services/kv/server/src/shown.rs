@@ -7,7 +7,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Map, Value};
 use synod_engine::NodeId;
 use synod_kv::message::Query;
-use synod_node::{Places, Question, Service};
+use synod_node::{ConnectionSlots, ReadinessProbe, Service};
 use synod_runtime::{Call, Handle, NodeStatus};
 
 use crate::outbox::ReplyTo;
@@ -16,7 +16,7 @@ use crate::watched::Watched;
 /// The store's implementation of `Service`.
 pub(crate) struct Shown {
     pub(crate) handle: Handle<Watched, ReplyTo>,
-    pub(crate) places: Arc<Places>,
+    pub(crate) places: Arc<ConnectionSlots>,
     pub(crate) connections: Gauge,
     pub(crate) max_connections: u32,
 }
@@ -38,7 +38,7 @@ impl Service for Shown {
         self.handle.http_address(node)
     }
 
-    fn ask(&self, question: Question) {
+    fn ask(&self, question: ReadinessProbe) {
         let query = Query::Get { key: Bytes::new() };
         self.handle.call_all([Call::Read { query, reply: ReplyTo::readiness(question) }]);
     }
@@ -48,7 +48,7 @@ impl Service for Shown {
         let why = || {
             format!("all {max} connections are taken (max_connections): clients are turned away")
         };
-        self.places.are_taken().then(why)
+        self.places.are_full().then(why)
     }
 
     fn state(&self) -> Map<String, Value> {

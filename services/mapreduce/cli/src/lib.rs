@@ -8,8 +8,8 @@ mod show;
 
 use clap::Subcommand;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::tell;
-use synod_cli::say;
+use synod_cli::outln;
+use synod_cli::output::print_json;
 use synod_mapreduce::{Jobs, Kind, Launch, Spec};
 
 use args::{BuiltIn, RunArgs};
@@ -82,7 +82,7 @@ pub fn run(job: Job) -> Result<Exit> {
         Job::Cancel { id } => {
             let job = jobs.find(id.as_deref()).map_err(failure)?;
             let ran = job.cancel().map_err(failure)?;
-            say!("job {} {}", job.id, if ran { "is being cancelled" } else { "is cancelled" });
+            outln!("job {} {}", job.id, if ran { "is being cancelled" } else { "is cancelled" });
             Ok(Exit::Done)
         }
         Job::Resume { id, json } => {
@@ -123,6 +123,6 @@ fn failure(error: synod_mapreduce::JobError) -> Failure {
 }
 
 /// Prints a status as JSON.
-fn print_json(status: &synod_mapreduce::Status) {
-    tell(&serde_json::to_value(status).expect("a status is plain data"));
+fn print_status(status: &synod_mapreduce::Status) {
+    print_json(&serde_json::to_value(status).expect("a status is plain data"));
 }

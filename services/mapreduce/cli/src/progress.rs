@@ -7,7 +7,7 @@ use synod_cli::note;
 use synod_mapreduce::status::{WARNING, duration, size};
 use synod_mapreduce::{JobError, State, Status};
 
-use super::{failure, print_json};
+use super::{failure, print_status};
 
 pub(super) struct Progress {
     is_visible: bool,
@@ -50,7 +50,7 @@ impl Progress {
             }
         }
         if json {
-            print_json(&status);
+            print_status(&status);
         } else if let Some(output) = &status.output {
             let files =
                 if status.reduces.tasks > 0 { status.reduces.tasks } else { status.maps.tasks };

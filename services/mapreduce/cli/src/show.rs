@@ -1,12 +1,12 @@
 //! The commands that print the list, status and logs of jobs.
 
 use synod_cli::exit::{Exit, Result};
+use synod_cli::outln;
 use synod_cli::output::{table, write_raw};
-use synod_cli::say;
 use synod_mapreduce::status::{duration, size};
 use synod_mapreduce::{Job, Jobs, Kind, State};
 
-use super::{failure, print_json};
+use super::{failure, print_status};
 
 pub(super) fn list(jobs: &Jobs, json: bool) -> Result<Exit> {
     let jobs = jobs.list().map_err(failure)?;
@@ -17,7 +17,7 @@ pub(super) fn list(jobs: &Jobs, json: bool) -> Result<Exit> {
     let statuses = statuses.map(|status| status.map_err(failure));
     let statuses = statuses.collect::<Result<Vec<_>>>()?;
     if json {
-        statuses.iter().for_each(print_json);
+        statuses.iter().for_each(print_status);
         return Ok(Exit::Done);
     }
     let mut table = table(&["job", "what", "state", "map", "reduce", "took", "output"]);
@@ -34,7 +34,7 @@ pub(super) fn list(jobs: &Jobs, json: bool) -> Result<Exit> {
             output,
         ]);
     }
-    say!("{table}");
+    outln!("{table}");
     Ok(Exit::Done)
 }
 
@@ -51,36 +51,41 @@ fn named(state: State) -> &'static str {
 pub(super) fn status(job: &Job, json: bool) -> Result<Exit> {
     let status = job.status().map_err(failure)?;
     if json {
-        print_json(&status);
+        print_status(&status);
         return Ok(Exit::Done);
     }
-    say!("job {}: {}", status.id, status.what);
-    say!("{} after {}: {}", named(status.state), duration(status.elapsed_ms), status.line());
+    outln!("job {}: {}", status.id, status.what);
+    outln!("{} after {}: {}", named(status.state), duration(status.elapsed_ms), status.line());
     if let Some(page) = &status.page {
-        say!("{page}");
+        outln!("{page}");
     }
     if let (Some(output), State::Done) = (&status.output, status.state) {
-        say!("{} in {}", size(status.output_bytes), output.display());
+        outln!("{} in {}", size(status.output_bytes), output.display());
     }
     for worker in &status.workers {
         let attempt = worker.attempt.as_deref().unwrap_or("nothing");
-        say!("worker {} (process {}): {attempt}, {} %", worker.number, worker.pid, worker.percent);
+        outln!(
+            "worker {} (process {}): {attempt}, {} %",
+            worker.number,
+            worker.pid,
+            worker.percent
+        );
     }
     for failed in &status.failures {
-        say!("{} failed: {}", failed.attempt, failed.why.trim_end());
+        outln!("{} failed: {}", failed.attempt, failed.why.trim_end());
     }
     for (name, count) in &status.counters {
-        say!("{name}: {count}");
+        outln!("{name}: {count}");
     }
     if matches!(status.state, State::Interrupted | State::Failed) {
-        say!("`synod job resume {}` continues it", status.id);
+        outln!("`synod job resume {}` continues it", status.id);
     }
     Ok(Exit::Done)
 }
 
 pub(super) fn logs(job: &Job, task: Option<&str>) -> Result<Exit> {
     for (attempt, text) in job.logs(task).map_err(failure)? {
-        say!("== {attempt}");
+        outln!("== {attempt}");
         write_raw(&text);
     }
     Ok(Exit::Done)

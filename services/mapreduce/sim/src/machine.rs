@@ -9,7 +9,7 @@ use synod_engine::{Input, NodeId, TaskId, Token, Without};
 use synod_jobs::{Attempt, Counters, Event, Failure, Node, Output, Phase, Request, Storage, Work};
 use synod_sim::{App, Caller};
 
-type Context<'a> = synod_sim::Desk<'a, Node<Without>, Machine>;
+type Context<'a> = synod_sim::AppContext<'a, Node<Without>, Machine>;
 
 /// An input record: the number of the map that reads it, and its index in that map's input.
 pub(crate) type Record = (u32, u64);
@@ -55,7 +55,7 @@ impl Job {
         let reduces = u64::from(self.reduces);
         let mut partitions = vec![Vec::new(); self.reduces as usize];
         for index in 0..RECORDS_PER_MAP {
-            let shift = if is_deterministic { 0 } else { context.dice().below(reduces) };
+            let shift = if is_deterministic { 0 } else { context.rng().below(reduces) };
             partitions[((index + shift) % reduces) as usize].push((attempt.task.number, index));
         }
         let output = output(&partitions);
@@ -94,7 +94,7 @@ impl App<Node<Without>> for Machine {
     fn event(&mut self, _: &mut Context<'_>, _: Event) {}
 
     fn task(&mut self, context: &mut Context<'_>, id: TaskId, work: Work) {
-        let random = context.dice();
+        let random = context.rng();
         let usual_ms = random.between(1, 2_000);
         let is_slow = random.chance(self.job.borrow().slow_ppm);
         let duration = Duration::from_millis(if is_slow { usual_ms * 50 } else { usual_ms });
@@ -119,7 +119,7 @@ impl App<Node<Without>> for Machine {
         let Some(work) = self.running.remove(&id) else { return };
         let mut job = self.job.borrow_mut();
         let output = match work.attempt.task.phase {
-            _ if context.dice().chance(job.fail_ppm) => Err(Failure::Task("injected".into())),
+            _ if context.rng().chance(job.fail_ppm) => Err(Failure::Task("injected".into())),
             Phase::Map => Ok(job.map(context, work.attempt)),
             Phase::Reduce => job.reduce(&work),
         };

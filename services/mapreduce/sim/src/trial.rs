@@ -80,7 +80,7 @@ pub fn run(mut plan: Plan, rules: Without) -> Run {
         (end != Some(&End::Done)).then(|| format!("the job did not finish; its end is {end:?}"))
     });
     cluster.workload_mut().tasks = tasks(&cluster).cloned();
-    cluster.judge();
+    cluster.check_history();
     cluster.made()
 }
 

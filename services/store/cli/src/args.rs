@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use clap::{Args, Subcommand};
-use synod_cli::place::ClusterArgs;
+use synod_cli::target::ClusterArgs;
 use synod_store::{DEFAULT_KEYSPACE, Level, Tuning};
 
 /// The command line of `synod store`.

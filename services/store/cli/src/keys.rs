@@ -5,8 +5,8 @@ use std::ffi::OsString;
 
 use serde_json::{Value, json};
 use synod_cli::exit::Exit;
-use synod_cli::output::{bytes_as_json, tell, write_bytes, write_raw};
-use synod_cli::{note, say};
+use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
+use synod_cli::{note, outln};
 use synod_store_client::{Client, Entry, Error, Guarantee, Operation};
 
 use crate::args::{TuningArgs, WriteArgs};
@@ -30,9 +30,11 @@ pub(crate) async fn write(
         Operation::Put { key: bytes(args.key), value: value.map(bytes), context: args.context };
     let guarantee = tuned(store, &args.tuning).perform(put).await?.guarantee;
     match guarantee.caveat() {
-        caveat if json => tell(&json!({ "guarantee": guarantee.to_string(), "caveat": caveat })),
-        Some(caveat) => say!("{done} ({guarantee}: {caveat})"),
-        None => say!("{done}"),
+        caveat if json => {
+            print_json(&json!({ "guarantee": guarantee.to_string(), "caveat": caveat }))
+        }
+        Some(caveat) => outln!("{done} ({guarantee}: {caveat})"),
+        None => outln!("{done}"),
     }
     Ok(Exit::Done)
 }
@@ -51,7 +53,7 @@ pub(crate) async fn get(
     let siblings =
         format!("{} siblings; a put with --context {context} replaces them", values.len());
     match &values[..] {
-        _ if json => tell(&as_json(entry, answer.guarantee)),
+        _ if json => print_json(&as_json(entry, answer.guarantee)),
         [] => note!("there is no such key"),
         [value] if raw => write_raw(value),
         [value] => write_bytes(value),
@@ -78,7 +80,7 @@ pub(crate) async fn scan(
         let page = store.scan(prefix.clone(), cursor).await?;
         for entry in page.entries.iter().take(left) {
             match json {
-                true => tell(&as_json(entry, page.guarantee)),
+                true => print_json(&as_json(entry, page.guarantee)),
                 false => entry
                     .values
                     .iter()

@@ -10,7 +10,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
 
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::place::Target;
+use synod_cli::target::Target;
 use synod_store::{Error, MAX_VALUE_BYTES};
 use synod_store_client::Client;
 

@@ -7,10 +7,10 @@ use futures_util::future::join_all;
 use serde_json::json;
 use synod_clerk::{Joining, Operator, status_of};
 use synod_cli::exit::{self, Exit, Failure};
-use synod_cli::output::{table, tell};
-use synod_cli::place::{ClusterArgs, Target};
-use synod_cli::{note, say};
-use synod_consensus::{Change, Seat};
+use synod_cli::output::{print_json, table};
+use synod_cli::target::{ClusterArgs, Target};
+use synod_cli::{note, outln};
+use synod_consensus::{Change, MemberRole};
 use synod_engine::NodeId;
 use synod_store::{Conflicts, Error, Keyspace, Layout, NodeView, View};
 use synod_store_client::Client;
@@ -32,7 +32,7 @@ pub(crate) async fn status(
     }
     add_own_reports(&mut view, addresses).await;
     if json {
-        tell(&json!(view));
+        print_json(&json!(view));
         return Ok(Exit::Done);
     }
     let View { ring, nodes, .. } = &view;
@@ -53,7 +53,7 @@ pub(crate) async fn status(
         () if ring.is_moving() => "data moves, which takes every node",
         () => "repair is under way, which takes every node",
     };
-    say!("{table}\n\nround {}, as node {} sees it: {summary}", ring.round, view.node.0);
+    outln!("{table}\n\nround {}, as node {} sees it: {summary}", ring.round, view.node.0);
     Ok(Exit::Done)
 }
 
@@ -103,9 +103,9 @@ pub(crate) async fn locate(
         table.add_row([it.node.0.to_string(), part.into(), state(it)]);
     }
     if json {
-        tell(&json!({ "nodes": old, "next": new }));
+        print_json(&json!({ "nodes": old, "next": new }));
     } else {
-        say!("{table}");
+        outln!("{table}");
     }
     Ok(Exit::Done)
 }
@@ -136,9 +136,9 @@ pub(crate) async fn keyspaces(
         table.add_row([name, &*n, json!(conflicts).as_str().unwrap_or_default()]);
     }
     if json {
-        tell(&json!(ring.keyspaces));
+        print_json(&json!(ring.keyspaces));
     } else {
-        say!("{table}");
+        outln!("{table}");
     }
     Ok(Exit::Done)
 }
@@ -164,7 +164,7 @@ pub async fn drain(
     let Some(member) = nodes
         .members
         .member(node)
-        .filter(|member| member.seat != Seat::Arbiter && !witnesses.is_empty())
+        .filter(|member| member.seat != MemberRole::Arbiter && !witnesses.is_empty())
     else {
         return Ok(());
     };
@@ -186,7 +186,7 @@ pub async fn drain(
         );
         return Err(Failure::usage(format!("{why}; nothing was changed")));
     }
-    if member.seat == Seat::Voter {
+    if member.seat == MemberRole::Voter {
         if let Some(address) = successor {
             let hidden = member.contact.as_ref().is_some_and(|contact| !contact.serves_clients());
             operator.add(address, Joining::Voter, hidden).await?;

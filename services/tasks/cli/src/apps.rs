@@ -8,7 +8,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
-use synod_cli::output::{is_lost, shown, write_raw};
+use synod_cli::output::{escape_for_terminal, is_lost, write_raw};
 use synod_tasks_client::http::Ask;
 use tokio::time::{Instant, sleep};
 
@@ -183,8 +183,8 @@ async fn piece(
 fn print(file: &str, bytes: &[u8]) {
     // Errors in writing to standard error are ignored.
     match file {
-        "stdout" => write_raw(&shown(bytes)),
-        _ => drop(std::io::stderr().write_all(&shown(bytes))),
+        "stdout" => write_raw(&escape_for_terminal(bytes)),
+        _ => drop(std::io::stderr().write_all(&escape_for_terminal(bytes))),
     }
     std::io::stdout().flush().ok();
 }

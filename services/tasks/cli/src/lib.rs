@@ -16,7 +16,7 @@ use synod_agent::{Config, Placement, Supervisor};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::start_logging;
-use synod_cli::place::ClusterArgs;
+use synod_cli::target::ClusterArgs;
 use synod_cli::{LogFormat, block_on};
 use synod_io::process::die_with_parent;
 
@@ -74,7 +74,7 @@ async fn dispatch(
             start_logging(log_format, "info")?;
             let (placement, mut stop) =
                 (serde_json::from_str(&placement).map_err(Failure::usage)?, Stop::listen()?);
-            let served = synod_agent::serve(placement, stop.asked()).await;
+            let served = synod_agent::serve(placement, stop.requested()).await;
             served.map(|()| Exit::Done).map_err(|error| {
                 Failure::new(Exit::Data, format!("the agent has stopped: {error}"))
             })
@@ -103,6 +103,6 @@ async fn supervise(dir: &Path, masters: Vec<String>, log_format: LogFormat) -> R
     let unusable = |error| {
         Failure::new(Exit::Data, format!("{}: {error}; nothing was changed", dir.display()))
     };
-    supervisor.map_err(unusable)?.run(stop.asked()).await;
+    supervisor.map_err(unusable)?.run(stop.requested()).await;
     Ok(Exit::Done)
 }

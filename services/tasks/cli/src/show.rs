@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 use synod_cli::exit::{Exit, Result};
-use synod_cli::output::{table, tell};
-use synod_cli::{note, say};
+use synod_cli::output::{print_json, table};
+use synod_cli::{note, outln};
 
 use crate::master::Master;
 
@@ -37,7 +37,7 @@ fn size(mib: &Value) -> String {
 
 pub(crate) fn tasks(tasks: &[&Value], json: bool) {
     if json {
-        return tell(&tasks.iter().copied().cloned().collect());
+        return print_json(&tasks.iter().copied().cloned().collect());
     }
     let mut table = table(&["task", "state", "for", "agent", "cpus", "mem", "address", "message"]);
     for task in tasks {
@@ -57,7 +57,7 @@ pub(crate) fn tasks(tasks: &[&Value], json: bool) {
             text(&task["message"]),
         ]);
     }
-    say!("{table}");
+    outln!("{table}");
 }
 
 pub(crate) async fn ps(
@@ -95,7 +95,7 @@ pub(crate) async fn ps(
 
 pub(crate) fn agents(overview: &Value, json: bool) -> Exit {
     if json {
-        tell(&overview["agents"]);
+        print_json(&overview["agents"]);
         return Exit::Done;
     }
     let mut table =
@@ -113,15 +113,15 @@ pub(crate) fn agents(overview: &Value, json: bool) -> Exit {
             text(&agent["isolation"]),
         ]);
     }
-    say!("{table}");
+    outln!("{table}");
     Exit::Done
 }
 
 /// Exit code 1 if there are none.
 pub(crate) fn lines(lines: &Value, json: bool) -> Exit {
     match json {
-        true => tell(lines),
-        false => list(lines).iter().for_each(|line| say!("{}", text(line))),
+        true => print_json(lines),
+        false => list(lines).iter().for_each(|line| outln!("{}", text(line))),
     }
     if list(lines).is_empty() { Exit::No } else { Exit::Done }
 }

@@ -32,7 +32,7 @@ use axum::routing::{get, post};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use synod_engine::NodeId;
-use synod_node::Small;
+use synod_node::JsonService;
 use synod_runtime::{Handle, Oneshot};
 use synod_tasks::Replicated;
 use synod_tasks_client::link;
@@ -58,13 +58,13 @@ pub fn start(
     group: Handle<Replicated, Oneshot<Replicated>>,
     master: MasterHandle,
     dir: PathBuf,
-) -> (Small<Replicated>, TasksLifecycle) {
+) -> (JsonService<Replicated>, TasksLifecycle) {
     let (front, inbox) = Front::new(me, addresses, group);
     tokio::spawn(front.clone().pump(master, inbox));
     (routes(front.clone()), TasksLifecycle::new(front, dir))
 }
 
-fn routes(front: Arc<Front>) -> Small<Replicated> {
+fn routes(front: Arc<Front>) -> JsonService<Replicated> {
     raise_file_limit();
     let routes = Router::new()
         .route("/api/v1/scheduler", post(scheduler::call))
@@ -89,7 +89,9 @@ fn routes(front: Arc<Front>) -> Small<Replicated> {
         let registry = state.registry();
         json!({ "agents": registry.agents.len(), "frameworks": registry.frameworks.len(), "apps": registry.apps.len() })
     };
-    Small::new("tasks", front.group.clone(), None).shows(shows).streaming(routes.with_state(front))
+    JsonService::new("tasks", front.group.clone(), None)
+        .shows(shows)
+        .streaming(routes.with_state(front))
 }
 
 /// Raises the limit of open files, because each agent's link needs one.

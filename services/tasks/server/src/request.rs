@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{StreamExt, iter, unfold};
 use serde_json::{Value, json};
-use synod_node::{Visit, refuse};
+use synod_node::{RequestContext, refuse};
 use synod_tasks::master::{Input, Output};
 use synod_tasks::{Cluster, Event, Link, Refusal};
 use synod_tasks_client::recordio::record;
@@ -34,7 +34,7 @@ const JSON: &str = "application/json";
 pub(crate) type Answer<T = Response> = Result<T, Response>;
 
 /// A request that has reached the master. Any other is redirected.
-pub(crate) struct AtMaster(pub(crate) Arc<Front>, pub(crate) Visit);
+pub(crate) struct AtMaster(pub(crate) Arc<Front>, pub(crate) RequestContext);
 
 impl FromRequestParts<Arc<Front>> for AtMaster {
     type Rejection = Response;
@@ -42,7 +42,7 @@ impl FromRequestParts<Arc<Front>> for AtMaster {
     async fn from_request_parts(parts: &mut Parts, front: &Arc<Front>) -> Answer<Self> {
         let visit = parts
             .extensions
-            .get::<Visit>()
+            .get::<RequestContext>()
             .cloned()
             .expect("the server gives one to every request");
         match other_master(front).await? {

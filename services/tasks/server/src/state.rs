@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::{Extension, extract};
 use serde_json::{Value, json};
-use synod_node::Visit;
+use synod_node::RequestContext;
 use synod_tasks::{
     AgentId, AgentView, Amount, BUILT_IN, Cluster, FrameworkId, FrameworkInfo, Report, Resources,
     Standing, State,
@@ -261,7 +261,7 @@ pub(crate) fn metrics(cluster: &Cluster) -> BTreeMap<String, f64> {
 /// Serves this node's own metrics, as in Mesos. A standby reports only that it is not elected.
 pub(crate) async fn snapshot(
     extract::State(front): extract::State<Arc<Front>>,
-    Extension(visit): Extension<Visit>,
+    Extension(visit): Extension<RequestContext>,
 ) -> Answer {
     if !*front.leading.borrow() {
         return Ok(json(&json!({ "master/elected": 0.0 })));

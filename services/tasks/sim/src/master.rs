@@ -313,7 +313,7 @@ impl Host<'_, '_> {
         let (now, index) = (self.now(), Index(self.world.log.commands.len() as u64));
         let MasterNode { callers, outbox, .. } = self.master();
         let (token, _) = callers.confirm(round);
-        let result = callers.hear(Event::ReadReady { index, tokens: vec![token] });
+        let result = callers.handle_event(Event::ReadReady { index, tokens: vec![token] });
         assert!(result.is_ok(), "the token belongs to a read");
         callers.confirmations().for_each(|confirmation| outbox.confirmed(now, confirmation));
         self.catch_up();

@@ -39,7 +39,7 @@ pub(crate) async fn run(
     let (modified_before, mut stop) = (modified(), Stop::listen()?);
     let end = tokio::select! {
         end = serve(ticket, &log, replica) => end,
-        () = stop.asked() => Ok(End::Disconnected),
+        () = stop.requested() => Ok(End::Disconnected),
     };
     if matches!(end, Ok(End::Saved)) {
         fs::remove_file(unsaved_marker).ok();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_cli::{note, say};
+use synod_cli::{note, outln};
 use synod_vm_server::Home;
 use synod_vm_server::control::{self, Command, Report};
 use tokio::time::{Instant, sleep};
@@ -42,7 +42,7 @@ pub(crate) async fn attach(name: &str) -> Result<Exit> {
     let (home, mut stop) = (find(name)?, Stop::listen()?);
     tokio::select! {
         ended = control::attach(&home, control::typed(), print) => ended.map_err(failure)?,
-        () = stop.asked() => return Ok(Exit::Done),
+        () = stop.requested() => return Ok(Exit::Done),
     }
     note!("synod vm: {name} {}", ending(&home));
     Ok(Exit::Done)
@@ -58,7 +58,7 @@ pub(crate) async fn fail_over(name: &str, command: Command) -> Result<Exit> {
     let before = epoch(&control::ask(&home, command).await.map_err(failure)?);
     let report = wait_until(&home, |report| epoch(report) > before).await?;
     let primary = report.primary().expect("only a primary has an epoch");
-    say!(
+    outln!(
         "{name} runs on replica {} (process {} on {})",
         primary.id,
         primary.pid,
@@ -71,7 +71,7 @@ pub(crate) async fn kill(name: &str) -> Result<Exit> {
     let home = find(name)?;
     if !home.is_running() {
         home.remove().map_err(failure)?;
-        say!("{name} had ended; its log is removed");
+        outln!("{name} had ended; its log is removed");
         return Ok(Exit::Done);
     }
     control::ask(&home, Command::Stop).await.map_err(failure)?;
@@ -88,6 +88,6 @@ pub(crate) async fn kill(name: &str) -> Result<Exit> {
     if home.is_unsaved() {
         return Err(Failure::new(Exit::Fatal, unsaved(&home)));
     }
-    say!("{name} {}", ending(&home));
+    outln!("{name} {}", ending(&home));
     Ok(Exit::Done)
 }

@@ -4,8 +4,8 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{is_lost, table, tell, write_raw};
-use synod_cli::{note, say};
+use synod_cli::output::{is_lost, print_json, table, write_raw};
+use synod_cli::{note, outln};
 use synod_vm::{Metrics, Standing, StreamId};
 use synod_vm_server::control::{self, Command, Replica, Report};
 use synod_vm_server::{Home, replay};
@@ -103,13 +103,13 @@ pub(crate) async fn list(json: bool) -> Result<Exit> {
     for home in Home::all().map_err(|error| failure(error).in_json(json))? {
         let report = control::ask(&home, Command::Report).await.ok();
         if json {
-            tell(&as_json(&home, report.as_ref()));
+            print_json(&as_json(&home, report.as_ref()));
         } else {
             table.add_row(as_row(&home, report.as_ref()));
         }
     }
     if !json {
-        say!("{}", table.trim_fmt());
+        outln!("{}", table.trim_fmt());
     }
     Ok(Exit::Done)
 }
@@ -143,7 +143,7 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<Exit> {
     }
     let ending = outcome.map(|outcome| outcome.ending.to_string());
     if args.json {
-        tell(&json!({
+        print_json(&json!({
             "calls": calls, "hash": format!("{hash:016x}"), "ending": ending, "position": position, "time": time,
             "log_stopped": is_log_stopped,
             "memory_bytes": memory_bytes, "memory_hash": format!("{memory_hash:016x}"),

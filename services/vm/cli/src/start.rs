@@ -9,9 +9,9 @@ use std::process::{Command, Stdio};
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_cli::place::ClusterArgs;
 use synod_cli::program::program;
-use synod_cli::{block_on, note, say};
+use synod_cli::target::ClusterArgs;
+use synod_cli::{block_on, note, outln};
 use synod_vm::{Config, Ending, Setup};
 use synod_vm_server::relay::{Plan, Relay, Replicas};
 use synod_vm_server::{Arbiter, Home, Image, folders};
@@ -48,7 +48,7 @@ pub(crate) fn run(args: &RunArgs, replica: Vec<OsString>) -> Result<Exit> {
         if args.detach {
             note!("{READY}{}", home.name);
         }
-        relay.serve(async || stop.asked().await).await.map_err(failure)
+        relay.serve(async || stop.requested().await).await.map_err(failure)
     });
     if let (true, Err(failure)) = (args.detach, &outcome) {
         let output = OpenOptions::new().append(true).open(home.output());
@@ -197,7 +197,7 @@ fn detach(args: &RunArgs) -> Result<Exit> {
             // A guest that has ended by now has nothing to wait for.
             block_on(wait_until(&home, |report| report.backup().is_some())).ok();
         }
-        say!("{name}");
+        outln!("{name}");
         return Ok(Exit::Done);
     }
     std::process::exit(relay.wait().map_err(fatal)?.code().unwrap_or(Exit::Fatal as i32))

@@ -15,7 +15,7 @@ use synod_vm::{
 
 use crate::guest::{CLIENTS, Guest, answer, word};
 
-type Context<'a> = synod_sim::Desk<'a, Vm<Without>, Machine>;
+type Context<'a> = synod_sim::AppContext<'a, Vm<Without>, Machine>;
 
 /// The state outside the engines, which all nodes and the test share.
 #[derive(Default)]
@@ -83,7 +83,7 @@ fn request(context: &mut Context<'_>, request: Request) {
 }
 
 fn random_delay(context: &mut Context<'_>, below_us: u64) -> Duration {
-    Duration::from_micros(context.dice().below(below_us))
+    Duration::from_micros(context.rng().below(below_us))
 }
 
 fn stream(client: u64) -> StreamId {
@@ -110,7 +110,7 @@ impl Machine {
             wall_ns: self.clocks.wall_ns + now_ns,
             monotonic_ns: self.clocks.monotonic_ns + now_ns,
         };
-        let random = |bytes: &mut [u8]| bytes.copy_from_slice(&context.dice().bits().to_le_bytes());
+        let random = |bytes: &mut [u8]| bytes.copy_from_slice(&context.rng().bits().to_le_bytes());
         let served =
             guest.run().map(|need| self.buffer.serve(&mut guest.world, need, host, random));
         self.buffer.collect(&mut guest.world);
@@ -121,7 +121,7 @@ impl Machine {
             Some(Ok(Served::Wait(Some(time)))) => self.wake(context, Some(time)),
             Some(Ok(Served::Wait(None))) | None => {}
         }
-        let is_delayed = served == Some(Ok(Served::Entry)) && context.dice().chance(400_000);
+        let is_delayed = served == Some(Ok(Served::Entry)) && context.rng().chance(400_000);
         if !is_delayed && let Some(progress) = self.buffer.take() {
             let first = progress.position.entries - progress.entries.len() as u64;
             self.log.extend((first..).zip(progress.entries.iter().cloned()));
@@ -169,14 +169,14 @@ impl Machine {
     /// Asks the simulated arbiter, which loses some requests and some answers.
     fn claim(&self, context: &mut Context<'_>, epoch: u64) -> Done {
         let mut environment = self.environment.borrow_mut();
-        if environment.is_arbiter_down || context.dice().chance(100_000) {
+        if environment.is_arbiter_down || context.rng().chance(100_000) {
             return Done::Claimed(Err("no answer".into()));
         }
         let winner = *environment.winners.entry(epoch).or_insert(context.node());
         if winner != context.node() {
             context.reached("test-and-set lost");
         }
-        Done::Claimed(if context.dice().chance(100_000) {
+        Done::Claimed(if context.rng().chance(100_000) {
             Err("answer lost".into())
         } else {
             Ok(winner)
@@ -203,7 +203,7 @@ impl App<Vm<Without>> for Machine {
             (false, false) => {}
         }
         let [wall_ns, monotonic_ns] =
-            [(); 2].map(|()| context.dice().between(1 << 40, (1 << 40) + 2_000_000_000));
+            [(); 2].map(|()| context.rng().between(1 << 40, (1 << 40) + 2_000_000_000));
         Self {
             environment: environment.clone(),
             buffer: Buffer::new(environment.borrow().rules),

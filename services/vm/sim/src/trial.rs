@@ -90,7 +90,7 @@ type Context<'a> = Outside<'a, Vm<Without>, Machine>;
 
 impl Workload<Vm<Without>, Machine> for FaultScript {
     fn begin(&mut self, context: &mut Context<'_>) {
-        let random = context.dice();
+        let random = context.rng();
         *self = Self {
             takes_snapshots: random.chance(400_000),
             slow_replica: random.between(1, REPLICAS),

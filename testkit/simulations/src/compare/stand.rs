@@ -14,7 +14,7 @@ use synod_sim::{Chance, Decisions, Mix, Plan, Sim, Span, Transport};
 use super::probe::{Done, Probe};
 use super::tally::{Spent, Tally};
 use crate::engines::Wired;
-use crate::engines::knobs::LogKnobs;
+use crate::engines::settings::LogSettings;
 
 /// The delay of every message, D in the tables.
 pub(super) const DELAY: Duration = Duration::from_millis(1);
@@ -39,7 +39,7 @@ pub(super) struct Setting {
     pub(super) transport: Transport,
     /// Time until both ends detect a broken link.
     pub(super) notice: Duration,
-    pub(super) options: LogKnobs,
+    pub(super) options: LogSettings,
     /// Whether anything but the engines' own timeouts is left to chance: what arrives at the same moment is
     /// one batch, and a sync takes up to half as long again. Otherwise each input is its own batch.
     pub(super) batches: bool,
@@ -51,7 +51,7 @@ pub(super) struct Setting {
 impl Setting {
     /// The default settings for `members` nodes.
     pub(super) fn of(members: u64) -> Self {
-        let options = LogKnobs { forward_proposals: Some(true), ..LogKnobs::default() };
+        let options = LogSettings { forward_proposals: Some(true), ..LogSettings::default() };
         let (sync, transport, notice) = (SYNC, Transport::Sessions, DELAY);
         Self { members, sync, transport, notice, options, batches: false, in_detail: true, seed: 1 }
     }

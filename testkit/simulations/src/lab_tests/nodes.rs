@@ -12,7 +12,7 @@ use synod_sim::{ClientId, Mix, Plan, Report, Sim, Verdict, Workload};
 
 use super::meter::{Metered, Sent};
 use crate::engines::Wired;
-use crate::engines::knobs::LogKnobs;
+use crate::engines::settings::LogSettings;
 
 /// The operations of a scenario on the cluster.
 pub(super) trait Nodes {
@@ -58,7 +58,7 @@ impl<L: Wired<Rules = Without, Message: Serialize, Record: Serialize>> Weighed f
 pub(super) fn nodes<L, S, W>(
     plan: Plan,
     count: u64,
-    options: &LogKnobs,
+    options: &LogSettings,
     rules: Without,
     empty: S,
     workload: W,

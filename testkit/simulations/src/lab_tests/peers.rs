@@ -20,7 +20,7 @@ use super::meter::Sent;
 use super::network::Network;
 use super::nodes::{Nodes, nodes};
 use super::{Checked, Setting};
-use crate::engines::knobs::LogKnobs;
+use crate::engines::settings::LogSettings;
 use crate::engines::{EngineName, with_engine};
 
 /// Time limit for agreement. `ATTEMPT` limits each attempt.
@@ -54,7 +54,7 @@ struct Proposal {
 
 impl Peers {
     /// Creates `count` nodes of a log that record their applied commands in a ledger.
-    pub(super) fn new(setting: Setting, plan: Plan, count: u64, options: &LogKnobs) -> Self {
+    pub(super) fn new(setting: Setting, plan: Plan, count: u64, options: &LogSettings) -> Self {
         let Setting { engine, planted, .. } = setting;
         let ledger = Rc::default();
         let empty = Witness::of(&ledger);

@@ -12,7 +12,7 @@ use super::clerks::Clerks;
 use super::nodes::{Nodes, nodes};
 use super::peers::{Peers, must};
 use super::{Checked, Setting};
-use crate::engines::knobs::LogKnobs;
+use crate::engines::settings::LogSettings;
 use crate::engines::with_engine;
 
 /// Time limit for a call while a majority is connected.
@@ -32,7 +32,7 @@ impl Service {
         setting: Setting,
         plan: Plan,
         count: u64,
-        options: &LogKnobs,
+        options: &LogSettings,
         clerks: usize,
     ) -> Self {
         let Setting { engine, planted, .. } = setting;

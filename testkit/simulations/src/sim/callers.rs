@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_check::{DEFAULT_MAX_STEPS, Operation, Return, Verdict as Judged, check};
+use synod_check::{DEFAULT_MAX_STEPS, Operation, Return, Verdict as CheckVerdict, check};
 use synod_consensus::{Outcome as Ended, Refusal, ReplicatedLog, StateMachine};
 use synod_engine::{NodeId, Violation};
 use synod_replica::Duties;
@@ -22,7 +22,7 @@ use super::rivals::{RIVALS, Rivals};
 use super::served::ClientSet;
 
 /// Adapts a service's workload to the simulator.
-pub trait Simulated: synod_workload::Judged {
+pub trait Simulated: synod_workload::CheckedWorkload {
     /// The replicated state machine.
     type State: StateMachine + Clone;
 
@@ -366,12 +366,12 @@ impl<L: ReplicatedLog, W: Simulated> Workload<L, Serving<W>> for Callers<W> {
         }
         let history = self.workload.history(std::mem::take(&mut self.calls));
         let detail = match check(&W::Model::default(), &history, DEFAULT_MAX_STEPS) {
-            Judged::Ok => match self.workload.examine(&history) {
+            CheckVerdict::Ok => match self.workload.examine(&history) {
                 Ok(()) => return Verdict::Sound,
                 Err(detail) => detail,
             },
-            Judged::Illegal(found) => found.explain(&history).to_string(),
-            undecided @ Judged::Unknown { .. } => {
+            CheckVerdict::Illegal(found) => found.explain(&history).to_string(),
+            undecided @ CheckVerdict::Unknown { .. } => {
                 return Verdict::Undecided(undecided.to_string());
             }
         };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use synod_engine::{NodeId, Random};
 use synod_sim::{Mix, Often, Span};
 
-use crate::engines::knobs::LogKnobs;
+use crate::engines::settings::LogSettings;
 
 /// Interval, in seeds, between runs whose values are so large that the store compacts its history.
 const BULKY_EVERY: u64 = 996;
@@ -55,7 +55,7 @@ pub(crate) struct ClientSettings {
 /// The setup derived from a seed.
 pub(super) struct Drawn {
     /// The log settings of every node.
-    pub(super) options: LogKnobs,
+    pub(super) options: LogSettings,
     /// The founders, and those that may join them.
     pub(super) founders: Vec<NodeId>,
     pub(super) spares: u64,
@@ -134,8 +134,8 @@ pub(super) fn stormy(mix: &Mix) -> Mix {
     Mix { partition, shapes_ppm: 800_000, ..mix.clone() }
 }
 
-fn draw_settings(shape: &mut Random, mix: &Mix) -> LogKnobs {
-    let mut options = LogKnobs {
+fn draw_settings(shape: &mut Random, mix: &Mix) -> LogSettings {
+    let mut options = LogSettings {
         max_command_bytes: Some(MAX_COMMAND_BYTES),
         max_uncommitted_bytes: Some(MAX_COMMAND_BYTES),
         snapshot_every: Some(shape.between(5, 200)),
@@ -150,7 +150,7 @@ fn draw_settings(shape: &mut Random, mix: &Mix) -> LogKnobs {
         } else {
             0
         }),
-        ..LogKnobs::default()
+        ..LogSettings::default()
     };
     if shape.chance(500_000) {
         draw_timeouts(shape, mix, &mut options, 1_000);
@@ -173,7 +173,7 @@ fn draw_settings(shape: &mut Random, mix: &Mix) -> LogKnobs {
 }
 
 /// Timeouts in which a vote can still be written and answered, but not always at the first attempt.
-fn draw_timeouts(shape: &mut Random, mix: &Mix, options: &mut LogKnobs, most: u64) {
+fn draw_timeouts(shape: &mut Random, mix: &Mix, options: &mut LogSettings, most: u64) {
     let is_slow = mix.sync.high > Duration::from_millis(50);
     // A vote waits for two syncs, each behind another: with less, two slow disks elect somebody only after a long backoff.
     let least = if is_slow { 800 } else { 150 };

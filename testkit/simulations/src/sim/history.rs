@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use synod_check::registers::{Input, Output, Registers};
 use synod_check::watch::{Event, Write};
-use synod_check::{DEFAULT_MAX_STEPS, Operation, Return, Verdict as Judged, check};
+use synod_check::{DEFAULT_MAX_STEPS, Operation, Return, Verdict as CheckVerdict, check};
 use synod_engine::Violation;
 use synod_kv::message::{Done, Revision, TxnDone, Written};
 use synod_sim::{ClientId, Verdict};
@@ -224,12 +224,12 @@ impl History {
             self.calls.swap_remove(call);
         }
         match check(&Registers, &self.calls, DEFAULT_MAX_STEPS) {
-            Judged::Ok => Verdict::Sound,
-            Judged::Illegal(found) => {
+            CheckVerdict::Ok => Verdict::Sound,
+            CheckVerdict::Illegal(found) => {
                 let detail = found.explain(&self.calls).to_string();
                 Verdict::Violated(Violation { invariant: "Linearizability", detail })
             }
-            undecided @ Judged::Unknown { .. } => Verdict::Undecided(undecided.to_string()),
+            undecided @ CheckVerdict::Unknown { .. } => Verdict::Undecided(undecided.to_string()),
         }
     }
 }

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_consensus::{
-    BadChange, Change, Contact, Epoch, Membership, Outcome, Refusal, ReplicatedLog, Role, Seat,
+    BadChange, Change, Contact, Epoch, MemberRole, Membership, Outcome, Refusal, ReplicatedLog,
+    Role,
 };
 use synod_engine::NodeId;
 use synod_sim::replicated::{Answer, Call};
@@ -310,7 +311,7 @@ impl Operator {
     ) -> Change {
         let few = members.quorum().incoming().len() <= 2;
         let turn = world.rng().below(10);
-        let has_arbiter = members.iter().any(|member| member.seat == Seat::Arbiter);
+        let has_arbiter = members.iter().any(|member| member.seat == MemberRole::Arbiter);
         match members.member(node).map(|member| member.seat) {
             // Servers refuse to add it.
             None if self.emptied == Some(node) => Change::Remove(node),
@@ -318,10 +319,10 @@ impl Operator {
                 Change::AddArbiter { node, contact: contact(world, node) }
             }
             None => Change::Add { node, contact: contact(world, node) },
-            Some(Seat::Learner) if turn < 8 => Change::Promote(node),
-            Some(Seat::Learner) => Change::Remove(node),
-            Some(Seat::Arbiter) if turn < 4 => Change::Remove(node),
-            Some(Seat::Arbiter) => Change::Prioritise { node, priority: 1 },
+            Some(MemberRole::Learner) if turn < 8 => Change::Promote(node),
+            Some(MemberRole::Learner) => Change::Remove(node),
+            Some(MemberRole::Arbiter) if turn < 4 => Change::Remove(node),
+            Some(MemberRole::Arbiter) => Change::Prioritise { node, priority: 1 },
             Some(_) if few => Change::Prioritise { node, priority: 1 },
             Some(_) if turn < 5 => Change::Demote(node),
             Some(_) => Change::Remove(node),

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use synod_consensus::{Index, Role, Seat, Status};
+use synod_consensus::{Index, MemberRole, Role, Status};
 use synod_engine::NodeId;
 use synod_sim::{Sim, Workload};
 
@@ -48,7 +48,7 @@ fn diverges<L: Wired, A: Served<L>, W: Workload<L, A>>(
         if status.leader != Some(leader.node) || status.epoch != leader.epoch {
             return lags("is no follower");
         }
-        if member.seat == Seat::Arbiter {
+        if member.seat == MemberRole::Arbiter {
             return None;
         }
         if status.members != leader.members {

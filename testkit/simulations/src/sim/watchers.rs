@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_check::watch::{Broken, Event, Told, Watched, check_history, check_watch};
+use synod_check::watch::{Batch, Broken, Event, Watched, check_history, check_watch};
 use synod_consensus::ReplicatedLog;
 use synod_engine::Violation;
 use synod_kv::Store;
@@ -41,7 +41,7 @@ struct Watcher {
     /// The first revision covered. Advances when the store reports a compaction.
     from: Revision,
     through: Revision,
-    received: Vec<Told>,
+    received: Vec<Batch>,
     node: usize,
     /// The question that it waits for.
     call: Option<u64>,
@@ -110,7 +110,7 @@ impl Watchers {
                     world.reached("watch told of events");
                 }
                 let events = events.iter().map(seen).collect();
-                watcher.received.push(Told { through, events });
+                watcher.received.push(Batch { through, events });
                 watcher.through = through;
                 Ok(())
             }
@@ -149,7 +149,7 @@ impl Watchers {
 impl Watcher {
     /// Checks this watcher's events up to revision `through`.
     fn judge(&self, history: &[Event], through: Revision) -> Result<(), Broken> {
-        let until = |received: &Told| Told {
+        let until = |received: &Batch| Batch {
             through: received.through.min(through),
             events: received.events.iter().filter(|it| it.revision <= through).cloned().collect(),
         };

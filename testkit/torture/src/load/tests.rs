@@ -15,7 +15,7 @@ use synod_check::recorded::Recording;
 use synod_consensus::{Epoch, Index, StateMachine};
 use synod_queue::{Answer as WorkerAnswer, Command, Query, Queue, Response};
 use synod_workload::queue::Tasks;
-use synod_workload::{Judged, MODELS};
+use synod_workload::{CheckedWorkload, MODELS};
 use tokio::net::TcpListener;
 
 use super::*;

@@ -6,18 +6,18 @@ use synod_engine::Random;
 
 use super::{Kind, log_uniform};
 use crate::target::Target;
-use synod_network::{Fate, Pace, Way};
+use synod_network::{DirectedLink, LinkSpeed, LinkState};
 
 /// Cuts links for a while.
 pub(super) async fn partition(target: &Target, random: &mut Random) {
     let nodes = shuffled(target, random).await;
     let Some((what, ways)) = shape(&nodes, random) else { return };
-    let fate = [Fate::Hangs, Fate::Vanishes, Fate::Breaks][random.below(3) as usize];
+    let fate = [LinkState::Hangs, LinkState::Vanishes, LinkState::Breaks][random.below(3) as usize];
     let what = match fate {
-        Fate::Hangs => format!("{what}: data is held back"),
-        Fate::Vanishes => format!("{what}: data is dropped"),
-        Fate::Breaks => format!("{what}: connections break"),
-        Fate::Passes => unreachable!("this fate is never drawn"),
+        LinkState::Hangs => format!("{what}: data is held back"),
+        LinkState::Vanishes => format!("{what}: data is dropped"),
+        LinkState::Breaks => format!("{what}: connections break"),
+        LinkState::Passes => unreachable!("this fate is never drawn"),
     };
     let _fault = target.timeline.fault(Kind::Partition, what);
     target.cluster().network().cut(ways, fate);
@@ -29,10 +29,12 @@ pub(super) async fn partition(target: &Target, random: &mut Random) {
 pub(super) async fn slow(target: &Target, random: &mut Random) {
     let nodes = shuffled(target, random).await;
     let all = all_links(&nodes);
-    let pace =
-        Pace { delay: log_uniform(random, 2, 400), bytes_per_second: 20_000 << random.below(8) };
+    let pace = LinkSpeed {
+        delay: log_uniform(random, 2, 400),
+        bytes_per_second: 20_000 << random.below(8),
+    };
     let one = nodes[0] as usize;
-    let (scope, ways): (String, Vec<Way>) = match random.below(3) {
+    let (scope, ways): (String, Vec<DirectedLink>) = match random.below(3) {
         0 => ("all links".into(), all),
         1 => (
             format!("to and from node {one}"),
@@ -40,12 +42,12 @@ pub(super) async fn slow(target: &Target, random: &mut Random) {
         ),
         _ => (format!("from node {one}"), all.into_iter().filter(|(a, _)| *a == one).collect()),
     };
-    let Pace { delay, bytes_per_second } = pace;
+    let LinkSpeed { delay, bytes_per_second } = pace;
     let what = format!("{scope}: {delay:?}, {} kB/s", bytes_per_second / 1_000);
     let _fault = target.timeline.fault(Kind::Slow, what);
     target.cluster().network().slow(ways, pace);
     target.sleep_until_healing(log_uniform(random, 500, 10_000)).await;
-    target.cluster().network().hurry();
+    target.cluster().network().restore_speed();
 }
 
 /// The members in a random order; the leader first, one time in three.
@@ -63,23 +65,23 @@ async fn shuffled(target: &Target, random: &mut Random) -> Vec<u64> {
     nodes
 }
 
-fn all_links(nodes: &[u64]) -> Vec<Way> {
+fn all_links(nodes: &[u64]) -> Vec<DirectedLink> {
     let pairs = nodes.iter().flat_map(|a| nodes.iter().map(|b| (*a as usize, *b as usize)));
     pairs.filter(|(a, b)| a != b).collect()
 }
 
 /// Draws a partition shape. Returns its description and the links to cut, or `None` for fewer than
 /// two nodes.
-fn shape(nodes: &[u64], random: &mut Random) -> Option<(String, Vec<Way>)> {
+fn shape(nodes: &[u64], random: &mut Random) -> Option<(String, Vec<DirectedLink>)> {
     let all = all_links(nodes);
     let (count, one) = (nodes.len(), *nodes.first()? as usize);
     let two = *nodes.get(1)? as usize;
     let linked = |links: &[(u64, u64)]| {
-        let is_linked = |(a, b): &Way| {
+        let is_linked = |(a, b): &DirectedLink| {
             let (a, b) = (*a as u64, *b as u64);
             links.contains(&(a, b)) || links.contains(&(b, a))
         };
-        all.iter().copied().filter(|way| !is_linked(way)).collect::<Vec<Way>>()
+        all.iter().copied().filter(|way| !is_linked(way)).collect::<Vec<DirectedLink>>()
     };
     let row: Vec<(u64, u64)> = nodes.windows(2).map(|pair| (pair[0], pair[1])).collect();
     Some(match random.below(8) {

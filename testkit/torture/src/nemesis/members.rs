@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use synod_clerk::{operate, status_of};
 use synod_cluster::config::Node;
-use synod_consensus::Seat;
+use synod_consensus::MemberRole;
 use synod_engine::{NodeId, Random};
 use synod_io::process::Signal;
 use tokio::time::sleep;
@@ -50,7 +50,7 @@ pub(super) async fn churn(target: &Target, random: &mut Random) -> Result<(), Ve
 /// Asks the leader to transfer leadership to a random voter.
 pub(super) async fn lead(target: &Target, random: &mut Random) {
     let Some(leader) = target.leader().await else { return };
-    let others = leader.log.members.iter().filter(|member| member.seat == Seat::Voter);
+    let others = leader.log.members.iter().filter(|member| member.seat == MemberRole::Voter);
     let others: Vec<NodeId> =
         others.map(|member| member.node).filter(|node| *node != leader.log.node).collect();
     if others.is_empty() {

@@ -1,7 +1,7 @@
 //! Runs rounds against a mock service that is correct, but may make little progress.
 
 use synod_engine::Random;
-use synod_sim::Dice;
+use synod_sim::Rng;
 use synod_workload::{Calls, Live, Outcome as CallOutcome, Server, Workload};
 
 use super::*;
@@ -22,7 +22,7 @@ impl Workload for Mock {
 
     fn client(&self, _: u64) {}
 
-    fn draw(&self, (): &mut (), _: &mut Dice) {}
+    fn draw(&self, (): &mut (), _: &mut Rng) {}
 
     fn is_read(&self, (): &()) -> bool {
         false

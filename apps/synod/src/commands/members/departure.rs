@@ -30,7 +30,7 @@ impl DepartureReport {
             report.log.leader.is_some()
                 || member.is_none_or(|member| has_same_directory(member, report))
         });
-        let is_running = answers || nodes.is_heard(node);
+        let is_running = answers || nodes.is_responsive(node);
         let mut departure = Self { is_running, services: names.collect() };
         let replies = operator.ask_all(nodes, &AdminRequest::Departure(node), ANSWER_TIMEOUT).await;
         for (_, reply) in replies.into_iter().filter(|(from, _)| nodes.members.contains(*from)) {

@@ -6,7 +6,7 @@ use synod_clerk::{NodeReport, Nodes};
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
 use synod_cli::target::Target;
-use synod_consensus::{Member, Seat};
+use synod_consensus::{Member, MemberRole};
 
 /// One member's row in the table.
 struct Row<'a> {
@@ -95,7 +95,7 @@ fn role_and_lag(member: &Member, leader: &NodeReport) -> (&'static str, Option<u
     match leader.log.peers.iter().find(|peer| peer.node == member.node) {
         Some(peer) if !peer.heard => ("silent", None),
         Some(peer) if peer.installs => ("gets a snapshot", None),
-        Some(_) if member.seat == Seat::Arbiter => ("votes only", None),
+        Some(_) if member.seat == MemberRole::Arbiter => ("votes only", None),
         Some(peer) => ("follower", Some(leader.log.commit.0.saturating_sub(peer.matched.0))),
         None => ("unknown", None),
     }

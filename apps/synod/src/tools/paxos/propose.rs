@@ -52,7 +52,7 @@ pub(super) async fn run(args: ProposeArgs) -> Result<Exit> {
 async fn follow(mut conversation: Conversation, json: bool) -> Result<Value> {
     let mut since = None;
     loop {
-        let answer = conversation.hear().await.map_err(lost)?;
+        let answer = conversation.receive().await.map_err(lost)?;
         match answer.ok_or_else(|| lost("it closed the connection"))? {
             Answer::Seen(seen) => {
                 let since = *since.get_or_insert(seen.at_us);

@@ -8,7 +8,7 @@ use serde_json::json;
 use synod_files::{Access, Attribute, Change, Layout, Path, Status};
 use synod_store_client::{Conflicts, Keyspace, View};
 
-use super::{PATIENCE, told, words};
+use super::{TIMEOUT, json_output, words};
 use crate::cluster::{Cluster, Ran, until};
 use crate::serving::get;
 use crate::store::surely;
@@ -25,7 +25,7 @@ struct Both {
 impl Both {
     async fn start(nodes: usize) -> Self {
         let cluster = Cluster::start_with(nodes, r#"services = ["kv", "store", "fs"]"#).await;
-        let store = synod_store_client::Client::new(&cluster.https).within(PATIENCE);
+        let store = synod_store_client::Client::new(&cluster.https).within(TIMEOUT);
         let mut options = synod_files::Options::default();
         options.timeout_ms = 60_000;
         let both =
@@ -120,10 +120,10 @@ async fn rows_and_files_are_copied_while_a_node_is_dead_and_written_to_another_c
     old.files.make_directory(&abandoned).await.unwrap();
     let leader = old.cluster.ready().await;
     old.cluster.kill(leader);
-    let saved = told(&old.synod("backup saved --json").await);
+    let saved = json_output(&old.synod("backup saved --json").await);
     let counts = [&saved["copied"]["store"]["keys"], &saved["copied"]["fs"]["files"]];
     assert_eq!((counts, &saved["left_out"]), ([&json!(21), &json!(4)], &json!([])));
-    assert_eq!(told(&old.synod("backup saved --verify --json").await), saved);
+    assert_eq!(json_output(&old.synod("backup saved --verify --json").await), saved);
     assert_eq!(old.files.list(&snapshots).await.unwrap(), [], "no snapshot is left");
     let made = old.synod("restore saved --dir new --port 0").await;
     assert!(made.err.contains("NOT yet restored: store and fs"), "{made:?}");
@@ -136,7 +136,7 @@ async fn rows_and_files_are_copied_while_a_node_is_dead_and_written_to_another_c
     fs::write(new.cluster.path("bad"), bytes).unwrap();
     assert_eq!(new.synod("restore bad --into cluster.toml").await.code, Some(6));
     // This succeeds only if the damaged backup has left the cluster empty.
-    assert_eq!(told(&new.synod("restore saved --into cluster.toml --json").await), saved);
+    assert_eq!(json_output(&new.synod("restore saved --into cluster.toml --json").await), saved);
     assert!(new.rows().await == rows && new.tree().await == tree);
     let records = new.files.open(&path("/records")).await.unwrap();
     records.append(&["more"]).await.unwrap();
@@ -151,7 +151,7 @@ async fn rows_and_files_are_copied_while_a_node_is_dead_and_written_to_another_c
     let refused = new.synod("restore saved --into cluster.toml").await;
     assert!(refused.code == Some(3) && refused.err.contains("not empty"), "{refused:?}");
     assert_eq!(new.store.get("cart").await.unwrap().values, ["changed"]);
-    told(&new.synod("restore saved --into cluster.toml --overwrite --json").await);
+    json_output(&new.synod("restore saved --into cluster.toml --overwrite --json").await);
     assert!(new.rows().await == rows && new.tree().await == tree);
 
     let large = path("/a/b/large");
@@ -172,13 +172,13 @@ async fn apps_come_back_stopped_and_run_when_they_are_scaled() {
     };
     tasks(&cluster, "run --name once --cpus 0.1 --wait -- true");
     tasks(&cluster, "run --name web --cpus 0.1 --instances 2 --restart always -- touch ran");
-    let saved = told(&cluster.synod(&words("backup saved --json --timeout-ms 60000")));
+    let saved = json_output(&cluster.synod(&words("backup saved --json --timeout-ms 60000")));
     assert_eq!(saved["services"][1]["facts"], json!({ "instances": { "web": 2 } }));
 
     tasks(&cluster, "stop web");
     cluster.kill_all();
     fs::remove_file(cluster.path("ran")).ok();
-    let restored = told(&cluster.synod(&words("restore saved --dir new --port 0 --json")));
+    let restored = json_output(&cluster.synod(&words("restore saved --dir new --port 0 --json")));
     super::move_in(&mut cluster, &restored).await;
     tasks(&cluster, "run --name once --cpus 0.1 --wait -- true");
     assert!(!cluster.path("ran").exists(), "an agent is there, and has not started it");
@@ -192,9 +192,9 @@ async fn half_restored() -> Both {
     let mut both = Both::start(1).await;
     surely(async || both.store.put("cart", "milk").await).await;
     assert_eq!(both.synod("fs put cluster.toml /file").await.code, Some(0));
-    told(&both.synod("backup saved --json").await);
+    json_output(&both.synod("backup saved --json").await);
     both.cluster.kill_all();
-    let restored = told(&both.synod("restore saved --dir new --port 0 --json").await);
+    let restored = json_output(&both.synod("restore saved --dir new --port 0 --json").await);
     super::move_in(&mut both.cluster, &restored).await;
     both
 }
@@ -216,9 +216,9 @@ async fn a_half_restored_cluster_refuses_backups_until_its_data_is_written_back(
     assert!(get(http, "/backup").starts_with("HTTP/1.1 409"));
     assert!(get(http, "/health/services").contains("restore_unfinished"));
 
-    told(&both.synod(&format!("restore saved --into {http} --json")).await);
+    json_output(&both.synod(&format!("restore saved --into {http} --json")).await);
     assert!(!get(http, "/health/services").contains("restore_unfinished"));
-    let copied = &told(&both.synod("backup saved --json").await)["copied"];
+    let copied = &json_output(&both.synod("backup saved --json").await)["copied"];
     assert_eq!([&copied["store"]["keys"], &copied["fs"]["files"]], [1, 1]);
 }
 
@@ -226,10 +226,10 @@ async fn a_half_restored_cluster_refuses_backups_until_its_data_is_written_back(
 async fn a_restore_can_be_abandoned() {
     let both = half_restored().await;
     for names in [json!(["fs", "store"]), json!([])] {
-        let abandoned = told(&both.synod("restore --abandon cluster.toml --json").await);
+        let abandoned = json_output(&both.synod("restore --abandon cluster.toml --json").await);
         assert_eq!(abandoned["abandoned"], names);
     }
-    assert_eq!(told(&both.synod("backup later --json").await)["copied"]["fs"]["files"], 0);
+    assert_eq!(json_output(&both.synod("backup later --json").await)["copied"]["fs"]["files"], 0);
 }
 
 #[tokio::test]
@@ -240,7 +240,7 @@ async fn a_backup_goes_past_a_lost_file_and_keeps_the_complete_backup() {
         let file = both.files.create(&path(name), layout).await.unwrap();
         file.write(0, vec![7; 150_000]).await.unwrap();
     }
-    told(&both.synod("backup nightly --json").await);
+    json_output(&both.synod("backup nightly --json").await);
     let complete = fs::read(both.cluster.path("nightly")).unwrap();
     let lost = both.files.open(&path("/lost")).await.unwrap();
     let middle = lost.chunks(0..u64::MAX).await.unwrap()[1].1.handle;
@@ -287,7 +287,7 @@ async fn a_backup_goes_past_a_keyspace_without_a_quorum() {
 #[tokio::test]
 async fn a_backup_without_a_service_keeps_the_earlier_one_that_has_it() {
     let both = Both::start(1).await;
-    told(&both.synod("backup nightly --json").await);
+    json_output(&both.synod("backup nightly --json").await);
     let full = fs::read(both.cluster.path("nightly")).unwrap();
     let ran = both.synod("backup nightly --without fs").await;
     let kept = ran.err.lines().find_map(|line| Some(line.split_once("it is now ")?.1));

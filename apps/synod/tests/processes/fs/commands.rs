@@ -24,7 +24,7 @@ async fn folders_with_odd_names_go_in_and_come_out_and_mistakes_are_explained() 
     for (seed, name) in names.iter().enumerate() {
         fs::write(cluster.path("in").join(name), noise(seed as u64, 40_000 * seed)).unwrap();
     }
-    for (words, input, code, says) in [
+    for (words, input, code, expected) in [
         ("put in /", "", 2, "-r copies"),
         ("put nothing /", "", 2, "No such file"),
         ("put -r in / --chunk-bytes 65536", "", 0, ""),
@@ -63,8 +63,8 @@ async fn folders_with_odd_names_go_in_and_come_out_and_mistakes_are_explained() 
         ("get -r /copy out", "", 0, ""),
         ("get /log input", "", 2, "already exists"),
     ] {
-        let said = fs(&cluster, words, input, code);
-        assert!(said.contains(says), "{words}: {said}");
+        let output = fs(&cluster, words, input, code);
+        assert!(output.contains(expected), "{words}: {output}");
     }
     for name in names {
         let [put, got] =
@@ -112,9 +112,9 @@ async fn get_copies_all_but_the_lost_files_and_names_those() {
     let is_down =
         async || client.servers().await.ok()?.values().find(|server| !server.is_up).map(drop);
     until("the server is down", is_down).await;
-    let said = fs(&cluster, "get -r /d d --timeout-ms 3000", "", 5);
+    let output = fs(&cluster, "get -r /d d --timeout-ms 3000", "", 5);
     let summary = format!("{} of 24 files cannot be read: {};", lost.len(), lost.join(", "));
-    assert!(said.contains(&summary), "{said}");
+    assert!(output.contains(&summary), "{output}");
     assert_eq!(fs::read_dir(cluster.path("d")).unwrap().count(), kept.len());
     assert!(kept.iter().all(|name| fs::read(cluster.path(&name[1..])).unwrap() == b"text"));
 }

@@ -19,7 +19,7 @@ impl SmallDisk {
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(dir.path());
         if !mount.output().is_ok_and(|output| output.status.success()) {
-            println!("skipped: no file system could be mounted");
+            synod_skip::skipped("no file system could be mounted");
             return None;
         }
         Some(Self(dir))

@@ -129,15 +129,16 @@ async fn the_disk_of_a_dead_node_is_used_in_another_node() {
     upgraded(&cluster).await;
     put(&client, "/f", copies(1), b"precious").await.unwrap();
     let dead = holders(&client, "/f").await[0];
-    let (heir, disk) = (dead % 3 + 1, cluster.path(&format!("node{dead}/chunks")));
-    cluster.kill(heir);
-    configure(&cluster, heir, &format!("{QUICK}dir = {disk:?}"));
-    let shared = run(synod(&cluster.path("")).args(["node", "--config"]).arg(cluster.config(heir)));
+    let (successor, disk) = (dead % 3 + 1, cluster.path(&format!("node{dead}/chunks")));
+    cluster.kill(successor);
+    configure(&cluster, successor, &format!("{QUICK}dir = {disk:?}"));
+    let shared =
+        run(synod(&cluster.path("")).args(["node", "--config"]).arg(cluster.config(successor)));
     assert!(shared.err.contains("another node uses it"), "{shared:?}");
 
     cluster.kill(dead);
     fs::set_permissions(&disk, fs::Permissions::from_mode(0o755)).unwrap();
-    cluster.run(heir);
+    cluster.run(successor);
     assert_eq!(read(&client, "/f").await.unwrap(), b"precious");
     assert_eq!(fs::metadata(&disk).unwrap().mode() & 0o777, 0o700);
 }
@@ -153,8 +154,8 @@ async fn a_survivor_serves_its_chunks_after_recover_whichever_version_did_it() {
     let owner = cluster.path("node1/chunks/owner");
     let old_owner = fs::read_to_string(&owner).unwrap();
     let recovered = cluster.synod(&["recover", "node1", "--accept-data-loss", "--json"]);
-    let told: serde_json::Value = serde_json::from_str(&recovered.out).unwrap();
-    let new_id = told["cluster"].as_str().unwrap();
+    let report: serde_json::Value = serde_json::from_str(&recovered.out).unwrap();
+    let new_id = report["cluster"].as_str().unwrap();
     assert!(fs::read_to_string(&owner).unwrap().contains(new_id));
     let config = fs::read_to_string(cluster.config(1)).unwrap();
     fs::write(cluster.config(1), config.replace("00000000000000c1", new_id)).unwrap();

@@ -43,7 +43,7 @@ pub(super) fn json(cluster: &Cluster, method: &str, rest: &str) -> (u16, Value) 
 #[tokio::test]
 async fn operations_and_their_failures_look_as_in_hdfs() {
     let (cluster, client) = start(3, "").await;
-    for (method, rest, body, status, says) in [
+    for (method, rest, body, status, expected) in [
         ("PUT", "/d/f?op=CREATE&user.name=ann&unknown=1", "hello", 201, ""),
         ("PUT", "/d/f?op=CREATE", "", 403, "FileAlreadyExistsException"),
         ("PUT", "/d/f/g?op=MKDIRS", "", 403, "ParentNotDirectoryException"),
@@ -74,7 +74,7 @@ async fn operations_and_their_failures_look_as_in_hdfs() {
         ("PUT", "/blocks?op=CREATE&blocksize=65536&replication=1", &"x".repeat(300_000), 201, ""),
     ] {
         let answer = call(&cluster, method, rest, body);
-        assert!(answer.0 == status && answer.1.contains(says), "{method} {rest}: {answer:?}");
+        assert!(answer.0 == status && answer.1.contains(expected), "{method} {rest}: {answer:?}");
     }
     assert_eq!(read(&client, "/1% a+b\n").await.unwrap(), b"hello, world");
 

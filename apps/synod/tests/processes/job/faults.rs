@@ -93,7 +93,7 @@ fn a_full_disk_ends_the_job_and_no_output_is_there() {
     let mut mount = std::process::Command::new("mount");
     let mounted = mount.args(["-t", "tmpfs", "-o", "size=64k", "tmpfs"]).arg(&small).output();
     if !mounted.is_ok_and(|mounted| mounted.status.success()) {
-        println!("skipped: no file system could be mounted");
+        synod_skip::skipped("no file system could be mounted");
         return;
     }
     let run = ["run", "--map", "cat", "--reduce", "cat", "-i", "book-*.txt", "-o", "small/out"];
@@ -104,8 +104,8 @@ fn a_full_disk_ends_the_job_and_no_output_is_there() {
     let is_empty = std::fs::read_dir(&small).unwrap().next().is_none();
     let unmounted = std::process::Command::new("umount").arg(&small).status();
     assert!(unmounted.unwrap().success(), "the file system stays");
-    let said = String::from_utf8(ran.stderr).unwrap();
-    assert!(said.contains("no room to write"), "{said}");
+    let stderr = String::from_utf8(ran.stderr).unwrap();
+    assert!(stderr.contains("no room to write"), "{stderr}");
     assert!(!left.contains(&"out".into()), "{left:?}");
     assert!(cancelled.status.success() && is_empty, "its room is given back");
 }

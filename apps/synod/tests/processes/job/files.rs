@@ -8,7 +8,7 @@ use super::Site;
 use crate::cluster::synod;
 
 #[test]
-fn a_mapper_is_told_the_name_of_each_small_file() {
+fn a_mapper_gets_the_name_of_each_small_file() {
     let site = Site::new();
     site.write("orders", "book\npen\n");
     site.write("blob", "ann\n");

@@ -11,16 +11,16 @@ fn what_cannot_be_done_is_refused_before_anything_starts() {
     fs::create_dir(site.path("there")).unwrap();
     let refused = |words: &[&str], why: &str| {
         let run = ["run", "-i", "book-0.txt", "-o", "out", "--map"];
-        let said = site.refused(&[&run[..], words].concat());
-        assert!(said.contains(why) && said.contains("nothing was changed"), "{said}");
+        let stderr = site.refused(&[&run[..], words].concat());
+        assert!(stderr.contains(why) && stderr.contains("nothing was changed"), "{stderr}");
     };
     refused(&["./map"], "chmod +x ./map");
     refused(&["map"], "did you mean ./map?");
     refused(&["./absent"], "there is no program ./absent");
     refused(&["cat", "-i", "absent-*.gz"], "absent-*.gz does not exist");
     assert!(!site.path("jobs").exists(), "not even a job");
-    let said = site.run(&["run", "-i", "book-0.txt", "-o", "there", "--map", "cat"]);
-    assert!(String::from_utf8(said.stderr).unwrap().contains("there exists"));
+    let stderr = site.run(&["run", "-i", "book-0.txt", "-o", "there", "--map", "cat"]);
+    assert!(String::from_utf8(stderr.stderr).unwrap().contains("there exists"));
 }
 
 #[test]
@@ -29,25 +29,25 @@ fn a_program_that_does_not_do_its_work_is_named() {
     site.write("long", &"many words\n".repeat(100_000));
     let fails = |map: &str, why: &str| {
         let run = ["run", "--reduce", "cat", "-o", "out", "--max-attempts", "2", "-i", "long"];
-        let said = site.refused(&[&run[..], &["--map", map]].concat());
-        assert!(said.contains(why) && said.contains("synod job try"), "{said}");
-        said
+        let stderr = site.refused(&[&run[..], &["--map", map]].concat());
+        assert!(stderr.contains(why) && stderr.contains("synod job try"), "{stderr}");
+        stderr
     };
     fails("echo oh dear >&2; exit 7", "oh dear");
     fails("head -n 1", "there was more");
     fails("head -c 300000000 /dev/zero; cat > /dev/null", "without a line end");
     let run = ["run", "--map", "cat > /dev/null", "--reduce", "cat", "-i", "long", "-o", "out"];
-    let said = site.refused(&run);
-    assert!(said.contains("printed nothing"), "{said}");
+    let stderr = site.refused(&run);
+    assert!(stderr.contains("printed nothing"), "{stderr}");
 }
 
 #[test]
-fn a_failed_job_is_mended_and_goes_on() {
+fn a_failed_job_resumes_after_its_cause_is_fixed() {
     let site = Site::with_books();
     site.program("reduce", "echo a bug >&2; exit 1");
     let run = ["run", "--map", SPLIT, "--reduce", "./reduce", "-i", "book-*.txt", "-o", "out"];
-    let said = site.refused(&run);
-    assert!(said.contains("a bug") && said.contains("synod job try 1 reduce-"), "{said}");
+    let stderr = site.refused(&run);
+    assert!(stderr.contains("a bug") && stderr.contains("synod job try 1 reduce-"), "{stderr}");
     site.program("reduce", super::SUM);
     let tried = site.run(&["try", "1", "reduce-0"]);
     assert!(tried.status.success() && !tried.stdout.is_empty());
@@ -62,8 +62,8 @@ fn records_that_crash_a_program_are_found_and_left_out() {
     site.write("in", &lines.join("\n"));
     site.program("map", "awk '/^777$|^15001$/ { exit 1 } { print $1 % 2 }'");
     let run = ["run", "--map", "./map", "--reduce", "uniq -c", "-i", "in", "-o", "out"];
-    let said = site.refused(&run);
-    assert!(said.contains("number 777 of the task: \"777\""), "{said}");
+    let stderr = site.refused(&run);
+    assert!(stderr.contains("number 777 of the task: \"777\""), "{stderr}");
     let counts = site.done(&[&run[..], &["--skip-bad-records", "2"]].concat());
     let counts: Vec<_> = counts.iter().map(|line| line.trim()).collect();
     assert_eq!(counts, ["9998 1", "10000 0"]);

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::site::{Site, ensure, eventually};
-use crate::cluster::PATIENCE;
+use crate::cluster::TIMEOUT;
 use crate::fs::noise;
 
 /// The keyspace with N = 1.
@@ -63,7 +63,7 @@ impl Clients {
         let https = site.https();
         let store = synod_store_client::Client::new(&https);
         let fs = synod_files::Client::new(&https, synod_files::Options::default());
-        Self { clerk: site.cluster.clerk(PATIENCE).await, store, fs, https }
+        Self { clerk: site.cluster.clerk(TIMEOUT).await, store, fs, https }
     }
 
     /// Posts to one node after the other until one answers 200. Returns the answer's body.

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use synod_cluster::config;
 
-use crate::cluster::{Cluster, PATIENCE, Ran, run, synod};
+use crate::cluster::{Cluster, Ran, TIMEOUT, run, synod};
 
 /// The program under test.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_synod");
@@ -135,9 +135,9 @@ impl Site {
         self.cluster.synod_aside(&Vec::from_iter(words.split(' '))).await
     }
 
-    /// Runs `synod WORDS`, which must succeed within [`PATIENCE`]. Returns its standard output.
+    /// Runs `synod WORDS`, which must succeed within [`TIMEOUT`]. Returns its standard output.
     pub(crate) async fn synod(&self, words: &str) -> String {
-        let ran = self.attempt(&format!("{words} --timeout-ms {}", PATIENCE.as_millis())).await;
+        let ran = self.attempt(&format!("{words} --timeout-ms {}", TIMEOUT.as_millis())).await;
         assert_eq!(ran.code, Some(0), "{words}: {ran:?}");
         ran.out
     }
@@ -211,13 +211,13 @@ impl Drop for Site {
     }
 }
 
-/// Repeats `attempt` until it succeeds. Fails the test with the last error after [`PATIENCE`].
+/// Repeats `attempt` until it succeeds. Fails the test with the last error after [`TIMEOUT`].
 pub(crate) async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match attempt().await {
             Ok(value) => return value,
-            Err(error) => assert!(Instant::now() < deadline, "after {PATIENCE:?}: {error}"),
+            Err(error) => assert!(Instant::now() < deadline, "after {TIMEOUT:?}: {error}"),
         }
         // Many attempts start a process, so a shorter pause would take the nodes' processor time.
         tokio::time::sleep(Duration::from_millis(200)).await;

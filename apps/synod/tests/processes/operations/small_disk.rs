@@ -28,7 +28,7 @@ impl SmallDisk {
     pub(super) fn start_node(site: &mut Site, node: usize) -> Self {
         let dir = site.dir(node);
         if !on_tmpfs(&dir, "true").output().is_ok_and(|output| output.status.success()) {
-            eprintln!("skipped: a really full disk needs a tmpfs; using `disk_reserve_bytes`");
+            synod_skip::skipped("a really full disk needs a tmpfs; using `disk_reserve_bytes`");
             site.cluster.run(node);
             return Self { node, filler: None };
         }

@@ -30,7 +30,7 @@ async fn certificates_that_do_not_count_are_refused_in_words_on_both_sides() {
     until("it has expired", expired).await;
     // The last second of a certificate still counts.
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    for (variable, value, said, logged) in [
+    for (variable, value, expected, logged) in [
         ("SYNOD_CERT", "certs/old.pem", "which has expired", "its certificate has expired"),
         ("SYNOD_CERT", "certs/bo.pem", "which is revoked", "its certificate is revoked"),
         (
@@ -53,9 +53,9 @@ async fn certificates_that_do_not_count_are_refused_in_words_on_both_sides() {
         ),
         ("SYNOD_TOKEN", "synod_0", "the token is unknown", "denied: the token is unknown"),
     ] {
-        COMMANDS
-            .iter()
-            .for_each(|words| assert_denied(&secure.with(&[(variable, value)], words, ""), said));
+        COMMANDS.iter().for_each(|words| {
+            assert_denied(&secure.with(&[(variable, value)], words, ""), expected)
+        });
         secure.logs(1, logged).await;
     }
     let (client, http) = (&secure.0.clients[0], &secure.0.https[0]);
@@ -101,7 +101,7 @@ async fn certificates_that_do_not_count_are_refused_in_words_on_both_sides() {
 /// curl and OpenSSL, where they are installed.
 fn others_are_understood(secure: &Secure) {
     let http = &secure.0.https[0];
-    for (line, said) in [
+    for (line, expected) in [
         (format!("curl -sS --noproxy * --cacert certs/ca.pem https://{http}/healthz"), "ok"),
         (format!("curl -sS --noproxy * --cacert certs/ca.pem https://{http}/status"), "no certificate, password"),
         (format!("curl -sS --noproxy * --cacert certs/ca.pem --cert certs/root.pem --key certs/root.key https://{http}/status"), "\"require\""),
@@ -111,23 +111,25 @@ fn others_are_understood(secure: &Secure) {
     ] {
         let (program, words) = line.split_once(' ').unwrap();
         if Command::new(program).arg("--help").output().is_err() {
-            eprintln!("skipped: {program} is not installed");
+            synod_skip::skipped(&format!("{program} is not installed"));
             continue;
         }
         let ran = run(Command::new(program).args(words.split(' ')).current_dir(secure.0.path("")));
-        assert!(ran.out.contains(said) || ran.err.contains(said), "{line}: {ran:?}");
+        assert!(ran.out.contains(expected) || ran.err.contains(expected), "{line}: {ran:?}");
     }
 }
 
 #[tokio::test]
-async fn a_secure_client_at_a_plain_node_is_told_so() {
+async fn a_secure_client_reports_a_plain_node() {
     let mut secure = Secure::make(1, "services = [\"kv\", \"store\", \"fs\"]");
     secure.0.run_all();
     secure.0.ready().await;
     assert_denied(&secure.synod("users list"), "only a cluster with TLS has users");
     assert_denied(&secure.with(&[("SYNOD_TOKEN", "synod_0")], "kv get k", ""), "need TLS");
-    secure.tell_clients();
-    COMMANDS.iter().for_each(|words| assert_denied(&secure.synod(words), "the peer does not use TLS"));
+    secure.configure_clients();
+    COMMANDS
+        .iter()
+        .for_each(|words| assert_denied(&secure.synod(words), "the peer does not use TLS"));
     secure.logs(1, "the peer uses TLS, and this node's file has no [tls]").await;
 }
 
@@ -149,29 +151,32 @@ async fn a_peer_must_show_the_certificate_of_a_node() {
     let peer = std::fs::read_to_string(secure.0.config(3)).unwrap();
     let peer = peer.rsplit_once("peer = \"").unwrap().1.split('"').next().unwrap();
     // Root is only a client, so the peer port refuses it before it has sent anything.
-    let (mut stream, mut said) = (secure.user("root").connect(peer).await.unwrap(), Vec::new());
-    tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut said).await.unwrap();
-    assert_eq!(synod_codec::frame::exactly(&said).map(|(kind, ..)| kind), Some(3), "a refusal");
+    let (mut stream, mut expected) = (secure.user("root").connect(peer).await.unwrap(), Vec::new());
+    tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut expected).await.unwrap();
+    assert_eq!(synod_codec::frame::exactly(&expected).map(|(kind, ..)| kind), Some(3), "a refusal");
 }
 
 #[tokio::test]
 async fn passwords_and_tokens_count_until_they_are_taken_away_and_leave_lines() {
     let mut secure = Secure::start(1, r#""kv""#).await;
     secure.done("roles grant app read,write kv app/");
-    assert_denied(&secure.with(&[], "users add ann --password", "short\n"), "at least 8 characters");
+    assert_denied(
+        &secure.with(&[], "users add ann --password", "short\n"),
+        "at least 8 characters",
+    );
     assert_eq!(
         secure.with(&[], "users add ann --role app --password", "first secret\r\n").code,
         Some(0)
     );
     let token = secure.done("users token ann ci").trim().to_owned();
-    let by_password = secure.stranger().with(Credential::password("ann", "first secret"));
-    let by_token = secure.stranger().with(Credential::Token(token.clone()));
+    let by_password = secure.anonymous().with(Credential::password("ann", "first secret"));
+    let by_token = secure.anonymous().with(Credential::Token(token.clone()));
     let clerks = [secure.clerk(&by_password).await, secure.clerk(&by_token).await];
     let write = async |clerk: usize| {
         clerks[clerk].put("app/k", "v").await.map(drop).map_err(|it| it.to_string())
     };
     assert_eq!([write(0).await, write(1).await], [Ok(()), Ok(())]);
-    let wrong = secure.stranger().with(Credential::password("ann", "first secreT"));
+    let wrong = secure.anonymous().with(Credential::password("ann", "first secreT"));
     assert_eq!(
         secure.http(&wrong, "GET /status", "").await.0,
         401,
@@ -199,7 +204,7 @@ async fn passwords_and_tokens_count_until_they_are_taken_away_and_leave_lines() 
     secure.done("users revoke-token ann ci");
     assert!(write(1).await.unwrap_err().contains("is no longer valid"));
     let over = secure
-        .stranger()
+        .anonymous()
         .with(Credential::Token(secure.done("users token ann over --valid 0s").trim().into()));
     assert_eq!(secure.http(&over, "GET /status", "").await.0, 401);
     let log = std::fs::read_to_string(secure.0.path("node1.log")).unwrap();

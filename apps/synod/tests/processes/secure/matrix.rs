@@ -138,7 +138,7 @@ const ROWS: &[(&str, &str)] = &[
 
 type Outcome = Result<(), String>;
 
-fn told<T>(result: Result<T, impl Display>) -> Outcome {
+fn outcome_of<T>(result: Result<T, impl Display>) -> Outcome {
     result.map(drop).map_err(|error| error.to_string())
 }
 
@@ -168,11 +168,11 @@ impl Ann {
     async fn ask(&self, secure: &Secure, request: &str) -> Outcome {
         match request.split_once(' ').unwrap() {
             ("kv", what) => self.kv(what).await,
-            ("fs", what) => told(self.fs(what).await),
-            ("store", "put") => told(self.store.put("a/k", "v").await),
-            ("store", "get") => told(self.store.get("a/k").await),
-            ("store", "scan") => told(self.store.scan("a/", 0).await),
-            ("store", _) => told(self.store.delete("a/k").await),
+            ("fs", what) => outcome_of(self.fs(what).await),
+            ("store", "put") => outcome_of(self.store.put("a/k", "v").await),
+            ("store", "get") => outcome_of(self.store.get("a/k").await),
+            ("store", "scan") => outcome_of(self.store.scan("a/", 0).await),
+            ("store", _) => outcome_of(self.store.delete("a/k").await),
             ("synod", words) => {
                 let ran = secure.with(&[("SYNOD_CERT", "certs/ann.pem")], words, "");
                 if ran.code == Some(0) { Ok(()) } else { Err(ran.err) }
@@ -194,14 +194,14 @@ impl Ann {
         let (clerk, key, keys) = (&self.clerk, || Bytes::from("a/k"), || Span::prefix("a/"));
         let only = |action| Txn { success: vec![action], ..Txn::default() };
         match what {
-            "put" => told(clerk.put(key(), "v").await),
-            "append" => told(clerk.append(key(), "v").await),
-            "get" => told(clerk.get(key()).await),
-            "stale" => told(clerk.with_reads(Reads::Stale).get(key()).await),
-            "range" => told(clerk.range("a/", Some("a0".into()), 9).await),
-            "range-to-the-end" => told(clerk.range("a/", None, 9).await),
-            "cas" => told(clerk.cas(key(), Expect::Absent, "v").await),
-            "delete" => told(clerk.delete(key()).await),
+            "put" => outcome_of(clerk.put(key(), "v").await),
+            "append" => outcome_of(clerk.append(key(), "v").await),
+            "get" => outcome_of(clerk.get(key()).await),
+            "stale" => outcome_of(clerk.with_reads(Reads::Stale).get(key()).await),
+            "range" => outcome_of(clerk.range("a/", Some("a0".into()), 9).await),
+            "range-to-the-end" => outcome_of(clerk.range("a/", None, 9).await),
+            "cas" => outcome_of(clerk.cas(key(), Expect::Absent, "v").await),
+            "delete" => outcome_of(clerk.delete(key()).await),
             "txn" => {
                 let compare = Compare {
                     keys: Span::prefix("compared/"),
@@ -215,17 +215,17 @@ impl Ann {
                     Action::Get { keys: Span::prefix("got/"), limit: 9 },
                     Action::Delete { keys: Span::prefix("deleted/"), prev: false },
                 ];
-                told(clerk.txn(Txn { compares: vec![compare], success, failure }).await)
+                outcome_of(clerk.txn(Txn { compares: vec![compare], success, failure }).await)
             }
-            "txn-put-prev" => told(
+            "txn-put-prev" => outcome_of(
                 clerk.txn(only(Action::Put { key: key(), value: "v".into(), prev: true })).await,
             ),
             "txn-delete-prev" => {
-                told(clerk.txn(only(Action::Delete { keys: keys(), prev: true })).await)
+                outcome_of(clerk.txn(only(Action::Delete { keys: keys(), prev: true })).await)
             }
-            "changes" => told(clerk.changes(keys(), 0, 9).await),
-            "watch" => told(clerk.watch(WatchOptions::prefix("a/")).await),
-            _ => told(clerk.status().await),
+            "changes" => outcome_of(clerk.changes(keys(), 0, 9).await),
+            "watch" => outcome_of(clerk.watch(WatchOptions::prefix("a/")).await),
+            _ => outcome_of(clerk.status().await),
         }
     }
 
@@ -329,7 +329,7 @@ async fn every_request_needs_its_rights_and_no_others() {
         if let Some((method @ ("GET" | "PUT" | "POST" | "DELETE"), rest)) = request.split_once(' ')
         {
             let request = format!("{method} {}", rest.split(' ').next().unwrap());
-            assert_eq!(secure.http(&secure.stranger(), &request, "").await.0, 401, "{request}");
+            assert_eq!(secure.http(&secure.anonymous(), &request, "").await.0, 401, "{request}");
         }
     }
 }

@@ -70,7 +70,7 @@ async fn garbage_at_the_client_port_is_logged() {
 async fn another_user_reads_no_data_but_reaches_the_sandbox_of_its_task() {
     if !rustix::process::geteuid().is_root() || Command::new("setpriv").arg("-V").output().is_err()
     {
-        return println!("skipped: it needs root and setpriv");
+        return synod_skip::skipped("it needs root and setpriv");
     }
     let mut cluster = Cluster::make(1, "services = [\"kv\", \"store\", \"fs\", \"tasks\"]");
     let (top, dir) = (cluster.path(""), cluster.path("node1"));

@@ -44,20 +44,21 @@ async fn last_copies_keep_a_dead_node_from_removal_and_a_drain_moves_them() {
     let single = fill_single(&store, 1).await;
     cluster.kill(3);
     reported(&cluster, &[1, 2], &["keys_unavailable", "repair_blocked", "single"]).await;
-    let refused = cluster.patiently(&["members", "remove", "3"]);
+    let refused = cluster.synod_with_long_timeout(&["members", "remove", "3"]);
     assert!(refused.code == Some(3) && refused.err.contains("keyspaces: single"), "{refused:?}");
     cluster.run(3);
     cluster.ready().await;
     store.until(View::is_settled).await.unwrap();
-    let drain =
-        async || (cluster.patiently(&["members", "drain", "3"]).code == Some(0)).then_some(());
+    let drain = async || {
+        (cluster.synod_with_long_timeout(&["members", "drain", "3"]).code == Some(0)).then_some(())
+    };
     until("node 3 is drained", drain).await;
     let members = cluster.status(3).await.unwrap().log.members;
-    assert_eq!(members.member(NodeId(3)).unwrap().seat, synod_consensus::Seat::Voter);
+    assert_eq!(members.member(NodeId(3)).unwrap().seat, synod_consensus::MemberRole::Voter);
     cluster.kill(3);
     assert_eq!(single.scan("", 0).await.unwrap().entries.len(), KEYS);
     cluster.run(3);
-    says(&cluster, "members drain 3 --cancel --timeout-ms 60000", 0, "").await;
+    expect_output(&cluster, "members drain 3 --cancel --timeout-ms 60000", 0, "").await;
     store.until(|view| view.is_settled() && view.ring.nodes.len() == 3).await.unwrap();
 }
 
@@ -77,9 +78,16 @@ async fn deleting_keys_and_dropping_a_keyspace_give_disk_space_back() {
     shrinks().await;
     fill_single(&store, 300_000).await;
     surely(async || store.put("other", "stays").await).await;
-    says(&cluster, "store keyspace drop default --timeout-ms 60000", 2, "cannot be dropped").await;
+    expect_output(
+        &cluster,
+        "store keyspace drop default --timeout-ms 60000",
+        2,
+        "cannot be dropped",
+    )
+    .await;
     surely(async || store.drop_keyspace("single").await).await;
-    says(&cluster, "store keyspace drop single --timeout-ms 60000", 2, "no keyspace").await;
+    expect_output(&cluster, "store keyspace drop single --timeout-ms 60000", 2, "no keyspace")
+        .await;
     assert_eq!(store.status().await.unwrap().ring.keyspaces.len(), 1);
     shrinks().await;
     assert_eq!(store.get("other").await.unwrap().values, ["stays"]);
@@ -91,14 +99,15 @@ async fn a_keyspace_is_not_dropped_before_every_node_is_upgraded() {
     let cluster = Cluster::start_with(2, knobs).await;
     let store = Client::new(&cluster.https).within(Duration::from_secs(60));
     fill_single(&store, 1).await;
-    says(&cluster, "store keyspace drop single --timeout-ms 2000", 3, "feature level 1").await;
+    expect_output(&cluster, "store keyspace drop single --timeout-ms 2000", 3, "feature level 1")
+        .await;
     assert!(store.status().await.unwrap().ring.keyspace("single").is_some());
 }
 
 #[tokio::test]
 async fn a_damaged_store_is_reported_and_the_survivor_of_recover_serves_its_rows() {
     let (mut cluster, store) = start().await;
-    says(&cluster, "store put k old --w all --timeout-ms 60000", 0, "written").await;
+    expect_output(&cluster, "store put k old --w all --timeout-ms 60000", 0, "written").await;
     cluster.kill(1);
     std::fs::write(cluster.path("node1/store/version"), "garbage").unwrap();
     cluster.run(1);
@@ -109,9 +118,9 @@ async fn a_damaged_store_is_reported_and_the_survivor_of_recover_serves_its_rows
     let dir = cluster.path("node3");
     let flags = ["--accept-data-loss", "--json"];
     let recovered = run(synod(Path::new(".")).arg("recover").arg(&dir).args(flags));
-    let told: serde_json::Value = serde_json::from_str(&recovered.out).unwrap();
+    let report: serde_json::Value = serde_json::from_str(&recovered.out).unwrap();
     let config = std::fs::read_to_string(cluster.config(3)).unwrap();
-    let config = config.replace("00000000000000c1", told["cluster"].as_str().unwrap());
+    let config = config.replace("00000000000000c1", report["cluster"].as_str().unwrap());
     std::fs::write(cluster.config(3), config).unwrap();
     cluster.run(3);
     store.until(|view| view.is_settled() && view.nodes.len() == 1).await.unwrap();

@@ -18,7 +18,7 @@ async fn node_of(cluster: &Cluster, app: &str) -> usize {
 
 async fn members(cluster: &Cluster, words: &str) {
     let words: Vec<_> = ["members"].into_iter().chain(words.split(' ')).collect();
-    let ran = cluster.patiently(&words);
+    let ran = cluster.synod_with_long_timeout(&words);
     assert_eq!(ran.code, Some(0), "{words:?}: {ran:?}");
 }
 

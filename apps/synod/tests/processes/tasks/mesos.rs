@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{done, start};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const JSON: &str = "content-type: application/json\r\n";
 const SCHEDULER: &str = "/api/v1/scheduler";
 
@@ -20,7 +20,7 @@ fn request(
     body: &str,
 ) -> (u16, String, BufReader<TcpStream>) {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let length = body.len();
     let text = format!(
         "{line} HTTP/1.0\r\nhost: {address}\r\n{headers}content-length: {length}\r\n\r\n{body}"
@@ -59,7 +59,7 @@ impl Scheduler {
     /// The body of the next event of this type.
     fn next(&mut self, kind: &str) -> Value {
         loop {
-            assert!(self.since.elapsed() < 3 * PATIENCE, "waited in vain for {kind}");
+            assert!(self.since.elapsed() < 3 * TIMEOUT, "waited in vain for {kind}");
             let mut length = String::new();
             self.events.read_line(&mut length).unwrap();
             let mut event: Value =
@@ -86,7 +86,7 @@ impl Scheduler {
     /// The next update, acknowledged: its task and its state.
     fn update(&mut self) -> String {
         let status = self.next("UPDATE")["status"].take();
-        let said = format!(
+        let text = format!(
             "{} {}",
             status["task_id"]["value"].as_str().unwrap(),
             status["state"].as_str().unwrap()
@@ -94,7 +94,7 @@ impl Scheduler {
         if !status["uuid"].is_null() {
             assert_eq!(self.call("ACKNOWLEDGE", status), 202);
         }
-        said
+        text
     }
 
     /// Reads updates until it has had all of these.

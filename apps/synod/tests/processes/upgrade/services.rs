@@ -32,7 +32,7 @@ async fn new_commands_wait_for_the_last_node_that_is_held_back() {
 #[tokio::test]
 async fn an_older_program_is_replaced_put_back_and_replaced_for_good() {
     let Some(program) = std::env::var_os("SYNOD_OLD") else {
-        return eprintln!("skipped: set SYNOD_OLD to the path of an older synod");
+        return synod_skip::skipped("set SYNOD_OLD to the path of an older synod");
     };
     let program = PathBuf::from(program).canonicalize().unwrap();
     let old = Version { program: program.to_str().unwrap(), limits: "" };
@@ -153,8 +153,8 @@ impl Upgrade {
         let earlier = std::fs::read(&log).unwrap().len();
         start(&mut self.site, 3, version);
         eventually(async || {
-            let said = std::fs::read_to_string(&log).unwrap().split_off(earlier);
-            ensure(said.contains(reason), || said)
+            let logged = std::fs::read_to_string(&log).unwrap().split_off(earlier);
+            ensure(logged.contains(reason), || logged)
         })
         .await;
         assert!(!self.site.cluster.status(3).await.is_some_and(|report| report.is_ready));

@@ -91,7 +91,7 @@ fn one(key: &'static str, from: Revision) -> Watch {
 #[derive(Default)]
 struct Received {
     begun: BTreeMap<u64, Revision>,
-    deliveries: BTreeMap<u64, Vec<check::Told>>,
+    deliveries: BTreeMap<u64, Vec<check::Batch>>,
     ended: BTreeMap<u64, Ended>,
     progress: Vec<Revision>,
 }
@@ -110,12 +110,12 @@ impl Received {
                 }
                 FromServer::Told(id, WatchMessage::Events { through, events }) => {
                     let events = events.iter().map(checked).collect();
-                    self.deliveries.entry(id).or_default().push(check::Told { through, events });
+                    self.deliveries.entry(id).or_default().push(check::Batch { through, events });
                 }
                 FromServer::Progress(through) => {
                     self.progress.push(through);
                     for id in self.begun.keys().filter(|id| !self.ended.contains_key(id)) {
-                        let delivery = check::Told { through, events: vec![] };
+                        let delivery = check::Batch { through, events: vec![] };
                         self.deliveries.entry(*id).or_default().push(delivery);
                     }
                 }
@@ -328,7 +328,7 @@ struct Scenario {
 struct Client {
     watch: Watch,
     next: Revision,
-    deliveries: Vec<check::Told>,
+    deliveries: Vec<check::Batch>,
     at: Option<(usize, Watches, Received)>,
     compacted: bool,
 }

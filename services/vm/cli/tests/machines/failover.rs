@@ -48,7 +48,7 @@ fn a_connection_survives_one_replica_after_another() {
 #[test]
 fn a_connection_survives_when_new_backups_start_from_snapshots() {
     if Command::new("wasm-opt").arg("--version").output().is_err() {
-        return eprintln!("skipped: wasm-opt (of binaryen) is not installed");
+        return synod_skip::skipped("wasm-opt (of binaryen) is not installed");
     }
     survives("--snapshots").expect("replay counter --until 3", 2, "begins with a snapshot");
 }
@@ -117,7 +117,7 @@ fn own_link_local_address() -> Option<String> {
 #[test]
 fn relay_and_replicas_work_on_an_address_with_a_zone() {
     let Some(host) = own_link_local_address() else {
-        return eprintln!("skipped: this machine has no link-local IPv6 address");
+        return synod_skip::skipped("this machine has no link-local IPv6 address");
     };
     let sandbox = Sandbox::new();
     let run = format!("run -d --listen [{host}]:0 --arbiter . --tcplisten [{host}]:0 COUNTER");

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_consensus::{Change, Index, Outcome, Refusal, Request, Role, Seat};
+use synod_consensus::{Change, Index, MemberRole, Outcome, Refusal, Request, Role};
 use synod_engine::{NodeId, Sound, Token};
 use synod_engines::Wired;
-use synod_engines::knobs::LogKnobs;
+use synod_engines::settings::LogSettings;
 use synod_sim::replicated::{Answer, Call};
 
 use crate::conformance::stage::Stage;
@@ -80,7 +80,7 @@ pub(crate) fn a_distant_member_becomes_a_voter_under_load<L: Wired<Rules = Sound
 }
 
 pub(crate) fn nothing_acknowledged_is_lost_with_the_leader<L: Wired<Rules = Sound>>() {
-    let mut stage = Stage::<L>::new(5, 0, &LogKnobs::default());
+    let mut stage = Stage::<L>::new(5, 0, &LogSettings::default());
     for (round, line) in lines(4).into_iter().enumerate() {
         let leader = stage.leader();
         stage.write(leader, line);
@@ -170,7 +170,7 @@ pub(crate) fn a_write_is_acknowledged_only_once_a_majority_has_synced_it<
 
 pub(crate) fn a_late_member_gets_a_snapshot<L: Wired<Rules = Sound>>() {
     let (snapshot_every, keep_log_bytes) = (Some(20), Some(0));
-    let options = LogKnobs { snapshot_every, keep_log_bytes, ..LogKnobs::default() };
+    let options = LogSettings { snapshot_every, keep_log_bytes, ..LogSettings::default() };
     let mut stage = Stage::<L>::new(3, 0, &options);
     let leader = stage.settle();
     let late = others(&stage, leader)[0];
@@ -193,7 +193,7 @@ pub(crate) fn a_late_member_gets_a_snapshot<L: Wired<Rules = Sound>>() {
 
 pub(crate) fn a_member_that_was_down_catches_up_from_the_log<L: Wired<Rules = Sound>>() {
     // Entries that are no longer in memory are read from disk.
-    let options = LogKnobs { max_cached_log_bytes: Some(0), ..LogKnobs::default() };
+    let options = LogSettings { max_cached_log_bytes: Some(0), ..LogSettings::default() };
     let mut stage = Stage::<L>::new(3, 0, &options);
     let leader = stage.settle();
     let late = others(&stage, leader)[0];
@@ -222,7 +222,7 @@ fn change<L: Wired<Rules = Sound>>(stage: &mut Stage<L>, promotion: &Change) {
 }
 
 pub(crate) fn members_come_and_go<L: Wired<Rules = Sound>>() {
-    let mut stage = Stage::<L>::new(3, 1, &LogKnobs::default());
+    let mut stage = Stage::<L>::new(3, 1, &LogSettings::default());
     let newcomer = NodeId(4);
     let leader = stage.leader();
     stage.write(leader, "line 0");
@@ -230,7 +230,7 @@ pub(crate) fn members_come_and_go<L: Wired<Rules = Sound>>() {
     change(&mut stage, &Change::Add { node: newcomer, contact });
     let leader = stage.settle();
     let seat = |stage: &Stage<L>, node| stage.status(leader).members.member(node).map(|it| it.seat);
-    assert_eq!(seat(&stage, newcomer), Some(Seat::Learner));
+    assert_eq!(seat(&stage, newcomer), Some(MemberRole::Learner));
     assert_eq!(stage.read(newcomer), lines(1), "a learner serves reads");
     change(&mut stage, &Change::Promote(newcomer));
     let first = stage.settle();
@@ -261,7 +261,7 @@ pub(crate) fn leadership_is_handed_over<L: Wired<Rules = Sound>>() {
 }
 
 pub(crate) fn invalid_requests_are_refused<L: Wired<Rules = Sound>>() {
-    let options = LogKnobs { max_command_bytes: Some(100), ..LogKnobs::default() };
+    let options = LogSettings { max_command_bytes: Some(100), ..LogSettings::default() };
     let mut stage = Stage::<L>::new(3, 0, &options);
     let leader = stage.settle();
     let long = stage.ask(leader, Call::Write(Bytes::from(vec![b'x'; 101])));
@@ -282,7 +282,8 @@ pub(crate) fn invalid_requests_are_refused<L: Wired<Rules = Sound>>() {
 /// Uncommitted data is bounded. Proposals beyond the limit are refused, and accepted ones end.
 pub(crate) fn a_leader_alone_refuses_what_it_cannot_keep<L: Wired<Rules = Sound>>() {
     let (max_command_bytes, max_uncommitted_bytes) = (Some(1_000), Some(4_000));
-    let options = LogKnobs { max_command_bytes, max_uncommitted_bytes, ..LogKnobs::default() };
+    let options =
+        LogSettings { max_command_bytes, max_uncommitted_bytes, ..LogSettings::default() };
     let mut stage = Stage::<L>::new(3, 0, &options);
     let leader = stage.settle();
     others(&stage, leader).into_iter().for_each(|node| stage.sim.stall_disk(node, 2 * SECOND));

@@ -11,7 +11,7 @@ use synod_consensus::{
 };
 use synod_engine::{NodeId, Sound};
 use synod_engines::Wired;
-use synod_engines::knobs::LogKnobs;
+use synod_engines::settings::LogSettings;
 use synod_log::Part;
 use synod_sim::replicated::{Answer, Call, Replica, Replicated};
 use synod_sim::{ClientId, Mix, Outside, Plan, Sim, Span, Workload};
@@ -106,17 +106,17 @@ pub(crate) struct Stage<L: Wired> {
 
 impl<L: Wired<Rules = Sound>> Stage<L> {
     /// Creates a cluster of founding members, and spares that may join them.
-    pub(crate) fn new(founders: u64, spares: u64, options: &LogKnobs) -> Self {
+    pub(crate) fn new(founders: u64, spares: u64, options: &LogSettings) -> Self {
         Self::within(Mix::CALM, founders, spares, options)
     }
 
     /// Creates three founding members and a spare, with this message delay.
     pub(crate) fn apart(delay: Duration) -> Self {
         let delay = Span { low: delay, high: delay + delay / 20 };
-        Self::within(Mix { delay, ..Mix::CALM }, 3, 1, &LogKnobs::default())
+        Self::within(Mix { delay, ..Mix::CALM }, 3, 1, &LogSettings::default())
     }
 
-    fn within(mix: Mix, founders: u64, spares: u64, options: &LogKnobs) -> Self {
+    fn within(mix: Mix, founders: u64, spares: u64, options: &LogSettings) -> Self {
         let count = founders + spares;
         let engines = (1..=count).map(|node| {
             let initial_voters = (node <= founders).then(|| (1..=founders).map(NodeId).collect());
@@ -131,7 +131,7 @@ impl<L: Wired<Rules = Sound>> Stage<L> {
 
     /// Creates three founding members with the default settings.
     pub(crate) fn of_three() -> Self {
-        Self::new(3, 0, &LogKnobs::default())
+        Self::new(3, 0, &LogSettings::default())
     }
 
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> + use<L> {

@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 
 use super::{Secure, TLS};
 use crate::cluster::until;
-use crate::manual::Desk;
+use crate::manual::Terminal;
 
 /// Appends a byte again and again, until it is told to stop; how often. No write may fail.
 fn keep_writing(clerk: Clerk, stop: &Arc<AtomicBool>) -> JoinHandle<usize> {
@@ -44,7 +44,7 @@ async fn a_plain_cluster_becomes_secure_while_it_serves() {
     let before = keep_writing(secure.clerk(&plain).await, &stop);
     roll(&mut secure, &plain, |text| format!("{text}{TLS}accept_plain = true\n")).await;
 
-    secure.tell_clients();
+    secure.configure_clients();
     secure.ready().await;
     secure.done("roles grant counter write kv count");
     secure.done("users add ann --role counter");
@@ -72,7 +72,7 @@ async fn snapshots_chunks_and_forwarded_requests_travel_over_tls() {
     let log = "[log]\nsnapshot_every = 10\nkeep_log_bytes = 0\n";
     let mut secure =
         Secure::make(3, &format!("services = [\"kv\", \"queue\", \"fs\"]\n{TLS}{log}"));
-    secure.tell_clients();
+    secure.configure_clients();
     secure.0.run_all();
     secure.ready().await;
     let root = secure.user("root");
@@ -113,21 +113,21 @@ async fn snapshots_chunks_and_forwarded_requests_travel_over_tls() {
 
 #[test]
 fn up_makes_a_cluster_secure_that_was_plain_and_commands_need_no_flags() {
-    let desk = Desk::new();
+    let terminal = Terminal::new();
     let steps = [
         "synod up --nodes 1 --detach && synod kv put greeting hello && synod down",
         "synod up --secure --detach | grep https://",
         "synod kv get greeting --cluster synod-data/cluster.toml | grep hello && synod users me | grep root",
         "synod down && synod up --detach && synod users me",
     ];
-    let failed = steps.iter().map(|step| desk.bash(step)).find(|ran| ran.code != Some(0));
-    desk.bash("synod down");
+    let failed = steps.iter().map(|step| terminal.bash(step)).find(|ran| ran.code != Some(0));
+    terminal.bash("synod down");
     assert!(failed.is_none(), "{failed:?}");
 }
 
 #[test]
 fn a_restored_cluster_has_its_users_and_does_not_come_up_open() {
-    let desk = Desk::new();
+    let terminal = Terminal::new();
     let steps = [
         "synod up --secure --nodes 1 --dir old --detach",
         "export SYNOD_CLUSTER=old/cluster.toml; synod roles grant app read,write kv app/ && synod users add ann --role app && synod users token ann ci >token",
@@ -141,7 +141,7 @@ fn a_restored_cluster_has_its_users_and_does_not_come_up_open() {
         "until synod doctor --cluster new/cluster.toml | grep 'certificates: node 1: .* expires in'; do sleep 0.2; done",
     ];
     let failed =
-        steps.iter().map(|step| (step, desk.bash(step))).find(|(_, ran)| ran.code != Some(0));
-    desk.bash("synod down --dir old; synod down --dir new");
+        steps.iter().map(|step| (step, terminal.bash(step))).find(|(_, ran)| ran.code != Some(0));
+    terminal.bash("synod down --dir old; synod down --dir new");
     assert!(failed.is_none(), "{failed:?}");
 }
