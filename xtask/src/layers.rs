@@ -130,7 +130,7 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
         let table = if is_plumbing { PLUMBING } else { ALLOWED };
         let rows: Vec<_> = table.iter().filter(|(from, _)| matches(from, home)).collect();
         if rows.is_empty() {
-            report("has no known layer or role; add it to ARROWS in xtask/src/layers.rs".into());
+            report("has no known layer or role; add it to ALLOWED in xtask/src/layers.rs".into());
             continue;
         }
         let service = home.split('/').nth(1).unwrap_or_default();
@@ -156,7 +156,7 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
                 None if PURE_THIRD_PARTY.contains(&dependency.name.as_str()) => {}
                 None => report(format!(
                     "is pure but depends on {}; do without, or show that it does no I/O and add it \
-                     to PURE_OUTSIDERS in xtask/src/layers.rs",
+                     to PURE_THIRD_PARTY in xtask/src/layers.rs",
                     dependency.name
                 )),
             }
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn an_unknown_crate_gets_a_hint_where_to_register() {
         let findings = findings("services/kv/nobody", vec![]);
-        assert!(findings[0].contains("add it to ARROWS"), "{findings:?}");
+        assert!(findings[0].contains("add it to ALLOWED"), "{findings:?}");
     }
 
     #[test]

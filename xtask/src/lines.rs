@@ -43,7 +43,8 @@ pub fn table(repository: &Repository) -> String {
     let mut table = "| part | code | invariants | tests |\n|---|---|---|---|\n".to_owned();
     for (name, paths) in PARTS {
         let Lines { code, invariants, tests } = count(repository, paths);
-        writeln!(table, "| {name} | {code} | {invariants} | {tests} |").expect("memory takes it");
+        writeln!(table, "| {name} | {code} | {invariants} | {tests} |")
+            .expect("writing to a string cannot fail");
     }
     table
 }

@@ -14,8 +14,8 @@ const BANNED: &[(&str, &str)] = &[
     ("std", "use core and alloc, so that nothing impure compiles"),
     ("HashMap", "its order differs from run to run; use BTreeMap"),
     ("HashSet", "its order differs from run to run; use BTreeSet"),
-    ("RandomState", "hash seeds are chance; use core/codec's hash"),
-    ("SystemTime", "time is lent by the driver; use the context's now"),
+    ("RandomState", "hash seeds are random; use core/codec's hash"),
+    ("SystemTime", "the driver supplies the time; use the context's now"),
     ("thread", "engines do not know threads"),
     ("f32", "floats differ between machines; use integers"),
     ("f64", "floats differ between machines; use integers"),
@@ -63,7 +63,7 @@ fn check_with(repository: &Repository, allowed: &[(&str, &str, &str)]) -> Vec<Fi
     for (path, name, _) in allowed {
         if !used.iter().any(|(file, used)| file == path && used == name) {
             let what =
-                format!("`{name}` is allowed in xtask/src/purity.rs but not used; strike it");
+                format!("`{name}` is allowed in xtask/src/purity.rs but not used; remove it");
             findings.push(Finding::about(path, what));
         }
     }

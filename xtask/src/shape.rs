@@ -43,8 +43,7 @@ impl Functions<'_> {
         let lines = block.span().end().line + 1 - first;
         if lines > MAX_FUNCTION_LINES {
             let name = &signature.ident;
-            let what =
-                format!("{name} has {lines} lines; carve it up, at most {MAX_FUNCTION_LINES}");
+            let what = format!("{name} has {lines} lines; split it, at most {MAX_FUNCTION_LINES}");
             self.findings.push(Finding::at(self.path, first, what));
         }
     }

@@ -185,7 +185,7 @@ impl Batch<'_> {
     /// The failures, how to see them again, and how fast it went.
     #[must_use]
     pub fn as_text(&self, program: Program) -> String {
-        const ANY_TEXT: &str = "memory takes any text";
+        const ANY_TEXT: &str = "writing to a string cannot fail";
         let Self { runs, summary, small, seconds } = self;
         let (mut text, mut small) = (String::new(), small.iter());
         for report in &summary.failures {

@@ -48,16 +48,17 @@ pub(crate) struct CanariesArgs {
 pub(crate) fn run(args: &CanariesArgs) -> Result<Exit> {
     let bugs = bugs(args)?;
     let end = args.seed.checked_add(args.seeds).filter(|end| *end < u64::MAX - (1 << 20));
-    let end = end.ok_or_else(|| Failure::usage("there are not so many seeds; nothing was run"))?;
+    let end =
+        end.ok_or_else(|| Failure::usage("the range of seeds is too large; nothing was run"))?;
     let swarm = Swarm::new(args.seed..end);
     let swarm = Swarm { jobs: args.jobs.unwrap_or(swarm.jobs), ..swarm };
     let bar = if args.json { ProgressBar::hidden() } else { ProgressBar::new(bugs.len() as u64) };
     let style = ProgressStyle::with_template("{bar:40} {pos}/{len} rules, {elapsed}, {msg}");
-    bar.set_style(style.expect("a template that was tried"));
+    bar.set_style(style.expect("the template is valid"));
     // A panic is reported as the verdict of its run.
     std::panic::set_hook(Box::new(|_| {}));
     let mut results =
-        table(&["protocol", "rule", "what it says", "seed", "broken", "draws", "events", "s"]);
+        table(&["protocol", "rule", "meaning", "seed", "broken", "draws", "events", "s"]);
     results.set_content_arrangement(ContentArrangement::Dynamic);
     interrupt::listen()?;
     let should_continue = || !interrupt::is_stop_requested();
@@ -83,7 +84,7 @@ pub(crate) fn run(args: &CanariesArgs) -> Result<Exit> {
     }
     bar.finish_and_clear();
     if !args.json {
-        outln!("{results}\n\n{} of {tried} planted faults were found", tried - missed);
+        outln!("{results}\n\n{} of {tried} injected bugs were found", tried - missed);
     }
     Ok(if missed == 0 { Exit::Done } else { Exit::Missed })
 }

@@ -18,10 +18,10 @@ pub(super) struct RunArgs {
     /// The transport: sessions or datagrams [default: in turn]
     #[arg(long, value_parser = transport)]
     transport: Option<Transport>,
-    /// The length of each run
+    /// The length of each run, in events
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u64).range(1..))]
     events: u64,
-    /// Break this rule, to see it found; `--without help` lists them
+    /// Disable this safety rule to inject a bug; `--without help` lists the rules
     #[arg(long, value_name = "RULE", default_value = "nothing", hide_default_value = true)]
     without: String,
 }
@@ -53,7 +53,7 @@ fn transport(name: &str) -> std::result::Result<Transport, String> {
     match name {
         "sessions" => Ok(Transport::Sessions),
         "datagrams" => Ok(Transport::Datagrams),
-        _ => Err("messages travel by sessions or datagrams".into()),
+        _ => Err("the transport must be sessions or datagrams".into()),
     }
 }
 

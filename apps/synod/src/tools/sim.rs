@@ -33,7 +33,7 @@ const OF_ONE_RUN: [&str; 10] = [
 
 #[derive(Args, Debug)]
 pub(crate) struct SimArgs {
-    /// A replicated log, with the key-value store on it, or a protocol by itself
+    /// A replicated log with the key-value store on it, another service, or a protocol by itself
     #[arg(value_enum, default_value_t)]
     protocol: Subject,
     /// The seed; equal seeds give equal runs on every machine
@@ -107,7 +107,7 @@ fn play(args: &SimArgs, runs: &Runs, plan: Plan) -> Result<Run> {
     }
     runs.narrate(plan).ok_or_else(|| {
         let of = runs.of;
-        Failure::usage(format!("{of} cannot be told as a story yet, only traced; nothing was run"))
+        Failure::usage(format!("{of} cannot be narrated; use --trace; nothing was run"))
     })
 }
 
@@ -118,14 +118,14 @@ fn replay(args: &SimArgs, file: &Path) -> Result<Exit> {
     let text = read_text(file)?;
     let decisions: Decisions = text.parse().map_err(|error| refuse(format!("{error}")))?;
     let (runs, seed) = Runs::from_words(&decisions.config)
-        .ok_or_else(|| refuse(format!("nobody can run {:?}", decisions.config)))?;
+        .ok_or_else(|| refuse(format!("this version cannot run {:?}", decisions.config)))?;
     let mut plan = runs.plan(seed);
     plan.trace = args.trace;
     let (ended, plan) = (decisions.ended.clone(), plan.replaying(decisions));
     let run = play(args, &runs, plan)?;
     let now = run.report.verdict.name();
     if now != ended && !args.json {
-        outln!("It ended otherwise when it was recorded, by another version perhaps: {ended}.");
+        outln!("The recorded run, perhaps of another version, had a different verdict: {ended}.");
     }
     print_run(args, &run, file)
 }
@@ -155,7 +155,8 @@ fn shrunk(args: &SimArgs, run: &Run, file: &Path) -> Result<()> {
     let log = run.decisions.as_ref().expect("it was recorded, or replayed");
     let small = Small::of(log, time, &|| !interrupt::is_stop_requested(), file);
     let Some(small) = small.map_err(|error| write_failure(file, &error))? else {
-        let what = "the run failed, and its replay ends otherwise: something is not deterministic";
+        let what =
+            "the run failed, but its replay has a different verdict, so it is not deterministic";
         return Err(Failure::new(Exit::Parted, what));
     };
     if args.json {

@@ -19,7 +19,7 @@ use crate::sim::{Runs, Subject};
 
 #[derive(Args, Debug)]
 pub(crate) struct SwarmArgs {
-    /// A replicated log, with the key-value store on it, or a protocol by itself
+    /// A replicated log with the key-value store on it, another service, or a protocol by itself
     #[arg(value_enum)]
     protocol: Subject,
     /// The first seed
@@ -28,7 +28,7 @@ pub(crate) struct SwarmArgs {
     /// Number of seeds to run [default: 1000, or as many as --minutes allows]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
-    /// Begin no run later than this
+    /// Start no run after this many minutes
     #[arg(long, value_name = "M")]
     minutes: Option<u64>,
     /// Number of threads [default: all]
@@ -100,7 +100,8 @@ fn swarm(args: &SwarmArgs, begin: Instant) -> Result<Swarm> {
     };
     let threads = args.jobs.map_or(1 << 20, |jobs| jobs.get() as u64);
     let end = args.seed.checked_add(many).filter(|end| end.checked_add(threads).is_some());
-    let end = end.ok_or_else(|| Failure::usage("there are not so many seeds; nothing was run"))?;
+    let end =
+        end.ok_or_else(|| Failure::usage("the range of seeds is too large; nothing was run"))?;
     let swarm = Swarm::new(args.seed..end);
     Ok(Swarm {
         jobs: args.jobs.unwrap_or(swarm.jobs),
@@ -130,7 +131,7 @@ impl Bar {
         } else {
             "{bar:40} {pos}/{len} runs, {per_sec}, {eta} left, {msg}"
         };
-        bar.set_style(ProgressStyle::with_template(style).expect("a template that was tried"));
+        bar.set_style(ProgressStyle::with_template(style).expect("the template is valid"));
         bar.set_message("0 failures");
         Self { bar, by_time, begin, failures: AtomicUsize::new(0), print_lock: Mutex::new(()) }
     }

@@ -144,7 +144,7 @@ fn errands<L: Measured>(setting: &Setting, errand: Errand, follower: bool) -> Er
         };
         let token = stand.ask(asked, request);
         stand.sim.run_for(QUIET);
-        let done = stand.done(asked, token).expect("nothing stands in its way");
+        let done = stand.done(asked, token).expect("there are no faults");
         all.answered = all.answered.max(done.at - began);
         if errand == Errand::Write {
             let committed_at = stand.nodes().map(|node| stand.committed_at(node, done.index));

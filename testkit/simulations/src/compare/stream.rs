@@ -64,7 +64,7 @@ fn stream<L: Measured>(count: u64, follower: bool) -> (Duration, Spent) {
     };
     let mut times: Vec<Duration> =
         probe.done_since(first).map(|(token, done)| took(token, done.at)).collect();
-    assert_eq!(times.len() as u64, count * TURNS, "nothing stands in their way");
+    assert_eq!(times.len() as u64, count * TURNS, "there are no faults");
     times.sort();
     (times[times.len() / 2], stand.spent().since(&before))
 }

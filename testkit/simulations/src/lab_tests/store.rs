@@ -79,8 +79,8 @@ pub(super) fn one_partition(service: &mut Service) -> Checked {
     service.part(&[]);
     (0..3).for_each(|clerk| service.clerks.reaches(clerk, &[]));
     let end = service.peers.nodes.now() + ELECTION + 3 * SECOND;
-    service.answer_by(end, 1, "what was asked of the minority")?;
-    service.answer_by(end, 2, "what was asked of the minority")?;
+    service.answer_by(end, 1, "the request to the minority")?;
+    service.answer_by(end, 2, "the request to the minority")?;
     service.has(0, "1", "15")
 }
 

@@ -249,7 +249,7 @@ impl<W: Simulated> ClientSet for Callers<W> {
         if let Some(busy) = self.lanes.iter().position(|lane| lane.task.is_some()) {
             return Some(format!("client {busy} has no answer"));
         }
-        (!self.has_seen_all).then(|| "not all that is left was looked at".into())
+        (!self.has_seen_all).then(|| "the final state has not been read".into())
     }
 
     fn may_change_members(&self) -> bool {

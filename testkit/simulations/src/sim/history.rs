@@ -159,7 +159,8 @@ impl History {
         let floor = self.floors[call];
         if revision < floor || is_own && revision == floor {
             let Operation { input, .. } = &self.calls[call];
-            let detail = format!("{input} at revision {revision} began when {floor} had been told");
+            let detail =
+                format!("{input} at revision {revision} began when {floor} had been returned");
             return Err(Violation { invariant: "Linearizability", detail });
         }
         self.newest = self.newest.max(revision);

@@ -189,7 +189,10 @@ impl ValueEnum for Subject {
         match self {
             Self::Store(engine) => {
                 let help = engine.to_possible_value()?.get_help()?.to_string();
-                Some(PossibleValue::new(engine.name()).help(format!("The store on {help}")))
+                Some(
+                    PossibleValue::new(engine.name())
+                        .help(format!("The key-value store on {help}")),
+                )
             }
             Self::Alone(trial) => Some(PossibleValue::new(trial.name).help(trial.about)),
         }
