@@ -5,10 +5,6 @@ use synod_engine::Violation;
 
 use crate::{Action, Callers, Leadership};
 
-/// The former name of [`Action`].
-#[deprecated(note = "renamed to `Action`")]
-pub type Heard<S, C> = Action<S, C>;
-
 impl<S: StateMachine, C> Callers<S, C> {
     /// The former name of [`handle_event`](Self::handle_event).
     ///

@@ -44,9 +44,9 @@ mod pending;
 mod replica;
 mod runner;
 
+#[doc(hidden)]
+pub use callers::Action as Heard;
 pub use callers::{Action, Answer, Asked, Callers, NOBODY, Work};
-#[allow(deprecated, reason = "released names")]
-pub use deprecated::Heard;
 pub use duties::Duties;
 pub use interactive::{InteractiveDuties, NotLeader};
 pub use leadership::Leadership;

@@ -3,11 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use crate::{DirectedLink, LinkSpeed, LinkState, Network};
-
-/// The former name of [`LinkState`].
-#[deprecated(note = "renamed to `LinkState`")]
-pub type Fate = LinkState;
+use crate::{DirectedLink, LinkSpeed, Network};
 
 /// The former name of [`LinkSpeed`].
 #[deprecated(note = "renamed to `LinkSpeed`")]

@@ -42,8 +42,10 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
+#[doc(hidden)]
+pub use LinkState as Fate;
 #[allow(deprecated)]
-pub use deprecated::{Fate, Pace, Way};
+pub use deprecated::{Pace, Way};
 
 /// The treatment of bytes sent from one node to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

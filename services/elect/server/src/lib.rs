@@ -52,3 +52,5 @@ pub use config::{Algorithm, Command, Config, Error};
 pub use deprecated::Standing;
 pub use node::{Event, run};
 pub use synod_election::Leadership;
+#[allow(deprecated)]
+pub use synod_election::Reign;

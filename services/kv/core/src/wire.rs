@@ -30,7 +30,9 @@ mod watch;
 pub(crate) use command::{decode_cluster_command, is_write_of_one_key};
 pub use command::{encode_cluster_command, is_for_hosts, txn_of_ranges};
 #[allow(deprecated, reason = "released names")]
-pub use deprecated::{Said, TELLS_MEMBERS, write_said};
+pub use deprecated::{TELLS_MEMBERS, write_said};
+#[doc(hidden)]
+pub use watch::WatchMessage as Said;
 pub use watch::{
     Ended, Filter, Watch, WatchMessage, write_cancel, write_events, write_progress, write_watch,
     write_watch_message,

@@ -8,10 +8,6 @@ use super::{MEMBERS_PROTOCOL, WatchMessage, write_watch_message};
 #[deprecated(note = "renamed to `MEMBERS_PROTOCOL`")]
 pub const TELLS_MEMBERS: u16 = MEMBERS_PROTOCOL;
 
-/// The former name of [`WatchMessage`].
-#[deprecated(note = "renamed to `WatchMessage`")]
-pub type Said = WatchMessage;
-
 /// The former name of [`write_watch_message`].
 #[deprecated(note = "renamed to `write_watch_message`")]
 pub fn write_said(id: u64, message: &WatchMessage, out: &mut Vec<u8>) {
