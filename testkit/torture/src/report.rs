@@ -196,7 +196,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut report = Report::new(&Plan {
             dir: dir.path().into(),
-            program: PathBuf::new(),
             version: "test".into(),
             resume: false,
             service: Subject::Kv,

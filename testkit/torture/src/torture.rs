@@ -1,6 +1,6 @@
 //! Runs the rounds of a torture and writes the report after each.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,8 +39,6 @@ const WORKER_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Plan {
     /// The directory for the nodes' data and the report.
     pub dir: PathBuf,
-    /// The `synod` executable under test, as an absolute path.
-    pub program: PathBuf,
     /// The program version, for the report.
     pub version: String,
     /// Whether to resume the run in `dir`.
@@ -251,13 +249,18 @@ async fn check_support(plan: &Plan, service: Subject) -> Result<()> {
         } else if !plan.attached.is_empty() && !service.can_attach() {
             format!("torture {name} does not support --attach")
         } else if service == Subject::Vm
-            && let Err(why) = vm::check_engine(&plan.program).await
+            && let Err(why) = vm::check_engine(&this_executable()?).await
         {
             format!("torture vm cannot run: {why}")
         } else {
             return Ok(());
         };
     Err(synod_cluster::Error::new(synod_cluster::Kind::Usage, refusal).into())
+}
+
+/// The program under test, which is the one that runs the torture.
+fn this_executable() -> Result<PathBuf> {
+    std::env::current_exe().map_err(cannot_use(Path::new("this program's executable")))
 }
 
 /// Creates the directory of the run. A new run that starts processes needs an empty one.
@@ -273,5 +276,5 @@ fn prepare_dir(plan: &Plan) -> Result<Program> {
         );
         return Err(synod_cluster::Error::new(synod_cluster::Kind::Data, what).into());
     }
-    Ok(Program { executable: plan.program.clone(), dir: dir.canonicalize().map_err(&cannot)? })
+    Ok(Program { executable: this_executable()?, dir: dir.canonicalize().map_err(&cannot)? })
 }

@@ -163,9 +163,6 @@ fn plan(args: &TortureArgs) -> Result<Plan> {
         true => service.default_faults(),
         false => args.faults.clone(),
     };
-    let program = std::env::current_exe().map_err(|error| {
-        Failure::new(Exit::Fatal, format!("cannot find the path of this program: {error}"))
-    })?;
     let attached = match &args.attach[..] {
         [file] if Path::new(file).exists() => {
             Cluster::read(Path::new(file))?.nodes.iter().map(server).collect()
@@ -177,7 +174,6 @@ fn plan(args: &TortureArgs) -> Result<Plan> {
     };
     Ok(Plan {
         dir: args.dir.clone(),
-        program,
         version: VERSION.into(),
         resume: args.resume,
         service,

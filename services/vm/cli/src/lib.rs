@@ -45,7 +45,7 @@ pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {
                 report_panic(panic);
                 std::process::exit(Exit::Fatal as i32);
             }));
-            match block_on(async { replica::run(&ticket, id, log).await.map_err(failure) })? {
+            match block_on(async { replica::serve(&ticket, id, log).await.map_err(failure) })? {
                 replica::End::Saved => Ok(Exit::Done),
                 replica::End::Disconnected => Ok(Exit::Unknown),
             }

@@ -88,11 +88,16 @@ struct Replica {
     end: Option<Result<End>>,
 }
 
+/// Like [`serve`], but does not report how the replica ended.
+pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<()> {
+    serve(ticket, id, log).await.map(drop)
+}
+
 /// Serves the relay of `ticket` until it closes the link, and stores the log in the file `log`. A
 /// replica that the relay started has an `id`.
 ///
 /// The guest cannot be interrupted: the process must end when this returns.
-pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> {
+pub async fn serve(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> {
     let unreachable =
         |error| Error::Unreachable(format!("no relay answers at {}: {error}", ticket.address));
     let mut connection = ticket.connect().await.map_err(unreachable)?;
