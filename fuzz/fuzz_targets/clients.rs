@@ -1,5 +1,6 @@
-//! What clients and servers say to each other: read without a panic, and what a client's message means does
-//! not change when it is written again. Its commands are applied: nonsense is answered, and changes nothing.
+//! Fuzzes the client protocol of the key-value store. Decoding must not panic in either direction.
+//! Decoded reads and writes are run against a store, which must handle invalid ones without a
+//! panic.
 #![no_main]
 
 use bytes::{Bytes, BytesMut};
@@ -14,7 +15,7 @@ const MAX_REQUEST_BYTES: usize = 64 << 10;
 fuzz_target!(|frames: Vec<(u8, Vec<u8>)>| {
     let mut bytes = Vec::new();
     for (kind, payload) in &frames {
-        // Kinds that mean something, mostly.
+        // Limit the frame kind to a range in which most values are valid.
         frame::write(kind % 20, 0, &mut bytes, |out| out.extend_from_slice(payload));
     }
     let mut buffer = BytesMut::from(&bytes[..]);
@@ -35,7 +36,8 @@ fuzz_target!(|frames: Vec<(u8, Vec<u8>)>| {
     }
 });
 
-/// A command that makes no sense changes nothing; two stores come to the same.
+/// Applies `command` to `store` and to a copy restored from its snapshot. Both must give the same
+/// response and reach the same state.
 fn apply(store: &mut Store, index: u64, command: &Bytes) {
     let mut other = restored(store);
     let answer = store.apply(Index(index), command);

@@ -1,5 +1,5 @@
-//! Frames: however a stream is cut into pieces, the same frames come out of it, none above the bound, and
-//! each is written again as it was read.
+//! Fuzzes the frame decoder. A stream must yield the same frames however it is split. No payload
+//! may exceed the size limit, and encoded frames must decode unchanged.
 #![no_main]
 
 use bytes::BytesMut;
@@ -10,12 +10,12 @@ const MAX_PAYLOAD_BYTES: usize = 1000;
 
 fuzz_target!(|input: (Vec<Vec<u8>>, Vec<(u8, u32, Vec<u8>)>)| {
     let (pieces, sound) = input;
-    // As it comes: garbage, mostly.
+    // Arbitrary bytes, mostly invalid, must decode the same whole and in pieces.
     let whole: Vec<u8> = pieces.concat();
     let (at_once, in_pieces) = (read([whole.as_slice()]), read(pieces.iter().map(Vec::as_slice)));
     assert_eq!(at_once, in_pieces);
 
-    // What was written is read, whatever follows it.
+    // Valid frames must decode, whatever bytes follow them.
     let mut bytes = Vec::new();
     for (kind, group, payload) in &sound {
         frame::write(*kind, *group, &mut bytes, |out| out.extend_from_slice(payload));

@@ -1,5 +1,6 @@
-//! The log on disk, with bytes changed and files cut: it is opened to a beginning of what was written, or
-//! refused; nothing is invented, and what was opened once opens again to the same.
+//! Fuzzes the recovery of a write-ahead log with corrupt files. Opening must either fail without
+//! changing the files, or return consecutive records that were really written. A second opening
+//! must return the same records.
 #![no_main]
 
 use std::sync::{Arc, OnceLock};
@@ -12,15 +13,15 @@ use synod_wal::{Entry, Kind, Log, OpenError, Options, Preparation};
 
 #[derive(Arbitrary, Debug)]
 enum Edit {
-    /// These bytes stand in this file at this place.
+    /// Overwrites bytes at `offset`, without extending the file.
     Write { file: u8, offset: u16, bytes: Vec<u8> },
-    /// One bit is another.
+    /// Flips one bit.
     Flip { file: u8, offset: u16, bit: u8 },
-    /// The file ends here.
+    /// Truncates the file to `length` bytes.
     Cut { file: u8, length: u16 },
-    /// The file is gone.
+    /// Deletes the file.
     Remove { file: u8 },
-    /// The two files have changed names.
+    /// Swaps the contents of two files.
     Swap { file: u8, other: u8 },
 }
 
@@ -36,7 +37,7 @@ fn options() -> Options {
     }
 }
 
-/// A log of several segments and two groups, as files and as what it holds.
+/// The files and the entries of an intact log with several segments and two groups.
 fn written() -> &'static (Files, Vec<Entry>) {
     static WRITTEN: OnceLock<(Files, Vec<Entry>)> = OnceLock::new();
     WRITTEN.get_or_init(|| {
@@ -79,7 +80,7 @@ fuzz_target!(|edits: Vec<Edit>| {
                 .collect()
         };
         let (found, whole) = (of(&recovered.entries), of(all));
-        // Before a checkpoint became durable, older records were live.
+        // If the checkpoint is lost, up to three older records are recovered as well.
         let is_run = found.windows(2).all(|pair| pair[0] + 1 == pair[1]);
         assert!(is_run && found.len() <= whole.len() + 3, "{found:?} of {whole:?}");
     }

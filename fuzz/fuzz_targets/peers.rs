@@ -1,5 +1,5 @@
-//! What nodes say to each other, and what they write down: bytes that are a message or record of an engine
-//! are the same one when they are written again; all others are refused.
+//! Fuzzes the decoding of peer messages and log records of Raft, Multi-Paxos and Zab. Input must
+//! either be rejected, or decode to a value that survives encoding and decoding unchanged.
 #![no_main]
 
 use std::fmt::Debug;

@@ -1,4 +1,4 @@
-//! Lines of scripts: understood, or refused in words.
+//! Fuzzes the script parser. Each line must parse, or fail with a non-empty error message.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,5 +1,5 @@
-//! Snapshots of the store: arbitrary bytes in sound frames, and sound ones changed, are refused or make a
-//! store that freezes to the same bytes again.
+//! Fuzzes the snapshot reader of the key-value store. Input must either be rejected, or restore a
+//! store whose own snapshot survives another restore unchanged.
 #![no_main]
 
 use arbitrary::Arbitrary;
@@ -13,9 +13,9 @@ use synod_runtime::read_snapshot;
 
 #[derive(Arbitrary, Debug)]
 enum Input {
-    /// A file as it is.
+    /// Arbitrary bytes as the whole file.
     Raw(Vec<u8>),
-    /// Chunks whose own checksums are right.
+    /// Arbitrary chunks with valid framing and checksums.
     Chunks(Vec<Vec<u8>>),
     /// The snapshot of a store to which these commands were applied, with bytes changed.
     Changed { commands: Vec<Vec<u8>>, changes: Vec<(u16, u8)> },
@@ -52,7 +52,7 @@ fuzz_target!(|input: Input| {
     }
 });
 
-/// The chunks of the state that these bytes describe.
+/// Restores a store from the snapshot file `bytes`, and returns the chunks of its own snapshot.
 fn read(empty: &Store, bytes: &[u8]) -> Result<Vec<Bytes>, String> {
     let blob = Blob { id: 1, size_bytes: bytes.len() as u64, checksum: hash(bytes) };
     let store = read_snapshot(empty, bytes, blob)?;

@@ -1,3 +1,3 @@
-//! What the fuzz targets share. Next: `fuzz_targets/`.
+//! Code shared by the fuzz targets in `fuzz_targets/`.
 
 pub mod memory;

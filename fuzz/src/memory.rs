@@ -1,4 +1,4 @@
-//! A disk in memory, whose bytes can be changed behind the log's back.
+//! An in-memory disk whose files a fuzz target can corrupt directly.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -36,7 +36,7 @@ pub use repository::{Finding, ReadError, Repository};
 /// target folder that several clones share, the path at compile time may be another clone's.
 ///
 /// # Panics
-/// If it is not run by cargo.
+/// If the program is not run by cargo.
 #[must_use]
 pub fn root() -> PathBuf {
     let package = std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this");

@@ -35,7 +35,7 @@ pub struct Dependency {
     pub called: String,
     /// The dependency's folder, if it is a member of the workspace.
     pub home: Option<String>,
-    /// Whether only tests, examples and benchmarks may use it.
+    /// Whether only tests, examples and benchmarks may use this dependency.
     pub dev: bool,
 }
 
@@ -66,7 +66,7 @@ impl fmt::Display for Finding {
 pub enum ReadError {
     /// A file or folder.
     File(PathBuf, io::Error),
-    /// The manifests.
+    /// `cargo metadata` failed to read the manifests.
     Manifests(cargo_metadata::Error),
 }
 

@@ -89,7 +89,7 @@ pub fn facts(frozen: &Frozen) -> Map<String, Value> {
 
 /// A service of a backup, read into memory.
 pub struct Loaded {
-    /// The service.
+    /// The service that this data belongs to.
     pub service: Service,
     /// The service's initial state in the new cluster.
     pub state: Frozen,

@@ -25,7 +25,7 @@ const CHECKS: [(&str, Check); 5] =
 /// Checks the node of the file at `path`.
 ///
 /// # Errors
-/// If it would not start.
+/// If the node would not start.
 pub fn check(path: &Path, node: &Node) -> Result<Exit> {
     let mut problems = 0;
     for (name, check) in CHECKS {

@@ -178,7 +178,8 @@ impl Reader {
         (manifest.services.len()..).zip(&manifest.copied).map(count).collect()
     }
 
-    /// The chunks of the service at this place in the manifest. What is left of those before it is passed over.
+    /// The chunks of the service at index `service` in the manifest. Unread chunks of earlier
+    /// services are skipped.
     pub(crate) fn chunks_of(&mut self, service: usize) -> impl Iterator<Item = Bytes> {
         while self.ahead.take_if(|(whose, _)| *whose < service).is_some() {
             self.advance();

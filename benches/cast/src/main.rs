@@ -1,12 +1,14 @@
-//! A switch between network namespaces that loses packets: everybody who is compared is measured through it.
+//! A lossy Ethernet switch between network namespaces. All compared programs are measured through
+//! it.
 //!
 //! ```text
 //! relay LOSS SEED FD…
 //! ```
 //!
-//! Each FD is a TAP device, the only network of its namespace, whose hardware address ends with its place in this list. A
-//! frame for one host goes there, one for a group to all others, and each copy is lost or not by itself, on the way there
-//! and on the way back. Only UDP is lost: what finds neighbours and groups is not what is measured.
+//! Each FD is a TAP device, the only interface of its namespace. The last byte of its MAC address
+//! is its index in this list. A unicast frame goes to its destination, and a multicast frame to all
+//! other devices. Each copy is dropped independently, in both directions. Only UDP is dropped,
+//! because neighbour discovery and group management are not measured.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -18,7 +20,8 @@ fn main() {
     let seed: u64 = arguments.next().and_then(|it| it.parse().ok()).expect("a number");
     let taps = arguments.map(|fd| {
         let fd = fd.parse().expect("a number");
-        // SAFETY: whoever starts this program leaves these open for it, and nothing else here uses them.
+        // SAFETY: the parent process passes these descriptors open, and nothing else in this
+        // process uses them.
         unsafe { File::from_raw_fd(fd) }
     });
     let taps: Vec<File> = taps.collect();
@@ -34,7 +37,7 @@ fn main() {
     });
 }
 
-/// Hands on what comes from this place until its device is gone.
+/// Forwards the frames of device `from` until a read fails.
 fn forward(from: usize, taps: &[File], mut chance: Chance) {
     let mut buffer = vec![0; 1 << 16];
     while let Ok(length) = (&taps[from]).read(&mut buffer) {
@@ -49,16 +52,16 @@ fn forward(from: usize, taps: &[File], mut chance: Chance) {
             if !is_for_it || is_udp && chance.loses() {
                 continue;
             }
-            // A namespace that is gone gets nothing any more.
+            // A write fails if the namespace has been removed. The frame is then dropped.
             tap.write(frame).ok();
         }
     }
 }
 
-/// SplitMix64 (Steele, Lea and Flood, 2014).
+/// Decides which frames are dropped, using SplitMix64 (Steele, Lea and Flood, 2014).
 struct Chance {
     state: u64,
-    /// Of 2^32.
+    /// The loss probability, multiplied by 2^32.
     loss: u64,
 }
 

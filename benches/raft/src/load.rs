@@ -1,5 +1,5 @@
-//! The clients, the same for both sides: each is one async task that writes, waits for the answer,
-//! and writes again until it is told to stop.
+//! The load generator for both implementations. Each client is an async task that writes, waits for
+//! the response, and repeats until the run ends.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::tally::Tally;
 
-/// What one run asks for.
+/// The parameters of one run.
 #[derive(Clone, Copy)]
 pub(crate) struct Shape {
     pub(crate) clients: usize,
@@ -21,13 +21,13 @@ pub(crate) struct Shape {
     pub(crate) by: By,
 }
 
-/// By which clock the commits are counted.
+/// The clock against which throughput is measured.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum By {
-    /// The clock on the wall, as a user would.
+    /// Elapsed real time.
     Wall,
-    /// The time for which this process had a core: steadier where others are at work too, and fair
-    /// only between runs of one thread.
+    /// CPU time of this process. Varies less on a busy machine, but is comparable only between
+    /// single-threaded runs.
     Cpu,
 }
 
@@ -41,17 +41,17 @@ impl By {
     }
 }
 
-/// What one run found.
+/// The result of one run.
 pub(crate) struct Found {
-    /// Commits that their clients heard of, per second of the measured time.
+    /// Acknowledged commits per second, excluding the warm-up.
     pub(crate) per_second: f64,
-    /// All commits that clients heard of, the warm-up's too.
+    /// Number of acknowledged commits, including the warm-up.
     pub(crate) answered: u64,
-    /// The state machines of the three nodes, after all was applied everywhere.
+    /// The state machines of the three nodes, after each has applied all commands.
     pub(crate) states: Vec<Tally>,
 }
 
-/// Counts a client's answers, apart from those of the warm-up.
+/// The phase of the run (warm-up, measurement or stopped), shared with the clients.
 pub(crate) struct Clock {
     measuring: AtomicBool,
     stop: AtomicBool,
@@ -64,9 +64,9 @@ impl Clock {
     }
 }
 
-/// Commits per second, and commits in all, of `shape.clients` tasks that `spawn` starts. Each calls
-/// `write` in a loop as long as [`Clock::runs`], and returns how many answers it got in the warm-up and
-/// how many later.
+/// Runs `shape.clients` tasks that `spawn` starts. Returns the commits per second and the total
+/// number of commits. Each task writes as long as [`Clock::runs`], and returns its numbers of
+/// responses during and after the warm-up.
 pub(crate) async fn measure<T>(
     shape: Shape,
     mut spawn: impl FnMut(usize, Arc<Clock>) -> T,
@@ -86,11 +86,12 @@ where
         let (before, after) = client.await;
         (warm, counted) = (warm + before, counted + after);
     }
-    // The last answers, one for each client, came after the stop and count with their time.
+    // Each client's last response arrives after the stop, so the elapsed time includes that wait.
     (counted as f64 / (shape.by.now() - begin).as_secs_f64(), warm + counted)
 }
 
-/// One client: writes fresh values until the clock stops.
+/// Runs one client until the run ends. Returns its numbers of responses during and after the
+/// warm-up.
 pub(crate) async fn client<W>(
     client: usize,
     value_bytes: usize,
@@ -105,7 +106,7 @@ where
     while clock.runs() {
         let count = answers[0] + answers[1];
         value.iter_mut().zip(u64::to_le_bytes(count)).for_each(|(place, byte)| *place = byte);
-        // A value of its own for each write, as a client that reads from a socket would have.
+        // Allocate a buffer per write, as a server that reads from a socket would.
         write(Bytes::copy_from_slice(&value)).await;
         answers[usize::from(clock.measuring.load(Ordering::Relaxed))] += 1;
     }

@@ -1,12 +1,15 @@
-//! synod's Raft and openraft in one process, in memory, under the same clients.
+//! Compares the throughput of synod's Raft and openraft, in memory and under the same load.
 //!
-//! Three nodes, a network of function calls, a log and a state machine on each, one async task for each
-//! client, and a commit counts once its client was answered, after the leader applied it. Ours runs on
-//! one thread; openraft is given one thread and, in a column of its own, as many as there are cores.
-//! Runs take turns, so that noise falls on all alike; each figure is the median of its runs. In the end
-//! the state machines of the three nodes must be equal, or the run counts for nothing.
+//! Three nodes run in one process, each with a log and a state machine. Messages are function
+//! calls. Each client is an async task. A commit counts when the leader has applied it and the
+//! client has the response. synod runs on one thread. openraft is measured with one thread and with
+//! one thread per core.
 //!
-//! `ours` and `theirs` are the two sides, `load` the clients, `tally` the state machine.
+//! Runs are interleaved, so that noise affects all alike. Each figure is the median of its runs.
+//! The benchmark panics if the three state machines differ after a run.
+//!
+//! `ours` runs synod and `theirs` runs openraft. `load` has the clients, and `tally` the state
+//! machine.
 
 mod load;
 mod ours;
@@ -24,7 +27,7 @@ usage: synod-raft-bench [--clients 1,64,1024,4096] [--values 0,256] [--runs 5] [
 --cpu counts commits per second of processor time instead: for busy machines, one thread only
 ";
 
-/// What to run.
+/// The command-line arguments.
 struct Args {
     clients: Vec<usize>,
     values: Vec<usize>,
@@ -131,7 +134,8 @@ fn row(args: &Args, shape: Shape, cores: usize) {
     );
 }
 
-/// The rate of a run whose three state machines are the same and hold what was answered.
+/// Returns a run's commits per second. Panics unless all three state machines are equal and have
+/// applied as many commands as were acknowledged.
 fn checked(found: Found) -> f64 {
     let first = found.states[0];
     assert_eq!(found.states, [first; 3], "the state machines differ");
@@ -144,7 +148,7 @@ fn median(runs: &mut [f64]) -> f64 {
     runs.get(runs.len() / 2).copied().unwrap_or(0.0)
 }
 
-/// With thousands apart.
+/// Formats a rate as an integer with thousands separators.
 fn rounded(rate: f64) -> String {
     let digits = format!("{rate:.0}");
     let groups = digits.as_bytes().rchunks(3).rev();

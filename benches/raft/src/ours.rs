@@ -1,5 +1,6 @@
-//! Our side: three `Raft` engines, each in the host that real nodes run it in, on one thread. The
-//! network is a function call, the disk is done at once, and every node applies every command.
+//! The synod side: three `Raft` engines on one thread, each in the `Host` that production nodes
+//! use. Messages are function calls, disk writes complete immediately, and every node applies every
+//! command.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -18,13 +19,13 @@ use crate::tally::Tally;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// A write on its way to the leader.
+/// A client's write that has not been proposed yet.
 struct Call {
     command: Bytes,
     reply: oneshot::Sender<()>,
 }
 
-/// Where the clients leave their writes.
+/// The queue of writes from the clients to the task that owns the engines.
 #[derive(Default)]
 struct RequestQueue {
     calls: RefCell<Vec<Call>>,
@@ -41,7 +42,7 @@ impl RequestQueue {
     }
 }
 
-/// What the host of one node gives away.
+/// Receives one node's effects and holds its state machine.
 #[derive(Default)]
 struct Memory {
     sent: Vec<(NodeId, Message)>,
@@ -52,7 +53,7 @@ struct Memory {
     waiting: Waiting,
 }
 
-/// Who waits for an answer, by token: a slab.
+/// A slab of reply channels for pending proposals, indexed by token.
 #[derive(Default)]
 struct Waiting {
     places: Vec<Option<oneshot::Sender<()>>>,
@@ -81,7 +82,7 @@ impl Waiting {
 
 impl Outlets<Raft> for Memory {
     fn persist(&mut self, _: Position, _: Record) {
-        // The log in memory is the engine's own; this disk has written before it was asked.
+        // Nothing is stored: the engine keeps its own log in memory.
     }
 
     fn send(&mut self, to: NodeId, message: Message) {
@@ -115,13 +116,13 @@ impl Outlets<Raft> for Memory {
             Event::Refused { .. } | Event::Unknown { .. } => {
                 panic!("nothing is refused or lost here: {event}")
             }
-            // Reads and installs do not happen here; who the members are is known.
+            // The benchmark has no reads, snapshot installs or membership changes.
             _ => {}
         }
     }
 }
 
-/// A node and what arrived for it.
+/// A node with its incoming messages.
 struct Node {
     host: Host<Raft>,
     memory: Memory,
@@ -132,7 +133,7 @@ struct Node {
 impl Node {
     fn new(node: NodeId) -> Self {
         let others = NODES.into_iter().filter(|other| *other != node).collect();
-        // As openraft's default is: what both keep in memory should fit the same caches.
+        // Use openraft's default snapshot interval, so that both logs fit the same CPU caches.
         let mut config = Config::new(node, NODES);
         config.bounds.snapshot_every = 5_000;
         config.bounds.max_cached_log_bytes = 5_000 * 256;
@@ -145,7 +146,7 @@ impl Node {
         self.inbox.is_empty() && self.memory.tasks.is_empty()
     }
 
-    /// One batch of inputs, its flush, and the disk's report.
+    /// Steps the engine through its pending inputs, flushes it, and reports all records durable.
     fn batch(&mut self, now: Instant) {
         for (from, message) in self.inbox.drain(..) {
             self.host.step(now, Input::Message { from, message });
@@ -165,7 +166,7 @@ impl Node {
     }
 }
 
-/// The three nodes.
+/// The three nodes and their shared clock.
 struct Cluster {
     nodes: [Node; 3],
     clock: std::time::Instant,
@@ -194,7 +195,8 @@ impl Cluster {
         self.nodes.iter().position(|node| node.memory.leads)
     }
 
-    /// Proposes these calls as one batch, and lets the nodes talk until they have nothing to say.
+    /// Fires due timers, proposes `calls` as one batch, and delivers messages until all nodes are
+    /// idle.
     fn turn(&mut self, calls: &mut Vec<Call>) {
         let now = self.now();
         for node in &mut self.nodes {
@@ -219,7 +221,7 @@ impl Cluster {
         }
     }
 
-    /// Carries what was sent to where it goes; whether any node has something to do.
+    /// Moves sent messages to their recipients' inboxes. Returns whether any node has work.
     fn deliver(&mut self) -> bool {
         for (place, from) in NODES.into_iter().enumerate() {
             let mut sent = std::mem::take(&mut self.nodes[place].memory.sent);
@@ -232,7 +234,7 @@ impl Cluster {
     }
 }
 
-/// One run.
+/// Measures one run of synod.
 pub(crate) fn run(shape: Shape) -> Found {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.expect("a runtime of one thread");
@@ -256,7 +258,7 @@ pub(crate) fn run(shape: Shape) -> Found {
         .await;
         core.abort();
         yield_now().await;
-        // A heartbeat tells the followers of the last commit.
+        // Followers learn the final commit index from the next heartbeat.
         while cluster.borrow().nodes.iter().any(|node| node.memory.state.applied < answered) {
             std::thread::sleep(Duration::from_millis(1));
             cluster.borrow_mut().turn(&mut Vec::new());
@@ -266,7 +268,7 @@ pub(crate) fn run(shape: Shape) -> Found {
     })
 }
 
-/// The task that owns the engines: takes all calls that are at hand, as one batch.
+/// Drives the engines. Each iteration proposes all queued calls as one batch.
 async fn serve(cluster: Rc<RefCell<Cluster>>, requests: Rc<RequestQueue>) {
     let mut calls = Vec::new();
     loop {

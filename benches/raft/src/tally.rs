@@ -1,7 +1,7 @@
-//! The state machine that both sides apply: small, but it looks at every command, so that it can be
-//! compared in the end.
+//! The state machine of both implementations. It hashes every command cheaply, so that the replicas
+//! can be compared after a run.
 
-/// How many commands were applied, and a digest of them in their order.
+/// The number of applied commands, and an order-dependent digest of them.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Tally {
     pub(crate) applied: u64,
@@ -9,7 +9,7 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    /// Applies a command: the order, the lengths and the first bytes decide the digest.
+    /// Adds the command's length and its first eight bytes to the digest.
     pub(crate) fn apply(&mut self, command: &[u8]) {
         let mut word = [0; 8];
         let len = command.len().min(8);

@@ -1,8 +1,8 @@
-//! The other side: three openraft nodes, with the cheapest log and network that its traits allow.
+//! The openraft side: three nodes with the cheapest log and network that its traits allow.
 //!
-//! Shaped like openraft's own `benchmarks/minimal`: log and state machine in memory, appends by a
-//! function call, the same configuration. Two things cost less than there: the log is a queue instead
-//! of a tree, and a lock of the standard library guards it.
+//! The setup follows openraft's `benchmarks/minimal`: the log and the state machine are in memory,
+//! appends are function calls, and the configuration is the same. Two parts are cheaper here: the
+//! log is a queue instead of a tree, and its lock is the standard library's.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Debug};
@@ -39,11 +39,11 @@ use tokio::runtime::Builder;
 use crate::load::{Found, Shape, client, measure};
 use crate::tally::Tally;
 
-/// The types that openraft is built from here.
+/// The type configuration for openraft.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Types;
 
-/// A command; its bytes are shared, not copied.
+/// A command. Clones share its bytes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Command(#[serde(skip)] Bytes);
 
@@ -98,7 +98,7 @@ struct Stored {
 }
 
 impl Stored {
-    /// The place of the entry at `index`, or the nearest end.
+    /// The offset in `entries` of log index `index`, clamped to the stored range.
     fn place(&self, index: u64) -> usize {
         (index.saturating_sub(self.first) as usize).min(self.entries.len())
     }
@@ -253,7 +253,7 @@ impl RaftStateMachine<Types> for Machine {
     }
 }
 
-/// All nodes, by id: what the network is made of.
+/// The network: a table of all nodes by id.
 #[derive(Clone, Default)]
 struct Table(Arc<Mutex<BTreeMap<u64, Node>>>);
 
@@ -265,7 +265,7 @@ impl RaftNetworkFactory<Types> for Table {
     }
 }
 
-/// A network of function calls to one node.
+/// A connection to one node. Each RPC is a function call.
 struct Link(Node);
 
 fn unreachable<E: std::error::Error + 'static>(error: E) -> RPCError<Types> {
@@ -315,7 +315,7 @@ impl RaftNetworkV2<Types> for Link {
     }
 }
 
-/// One run, on `threads` threads.
+/// Measures one run of openraft on `threads` threads.
 pub(crate) fn run(shape: Shape, threads: usize) -> Found {
     let mut runtime = match threads {
         1 => Builder::new_current_thread(),
@@ -347,8 +347,8 @@ pub(crate) fn run(shape: Shape, threads: usize) -> Found {
     found
 }
 
-/// Writes until it is done: a leader that was not heard for a lease refuses at the door, and is given
-/// a moment.
+/// Writes a command, retrying every millisecond while the leader rejects it. A leader rejects
+/// writes if no quorum has responded within its lease.
 async fn write(leader: Node, command: Command) {
     loop {
         match leader.client_write(command.clone()).await {
@@ -361,7 +361,7 @@ async fn write(leader: Node, command: Command) {
     }
 }
 
-/// Three nodes, the first of them leading.
+/// Starts three nodes. Returns node 0, which is the leader, and all state machines.
 async fn start() -> (Node, Vec<Machine>) {
     let config = Config {
         election_timeout_min: 200,

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 /// Appends `value` to `out`.
 ///
 /// # Panics
-/// If the type cannot be written (a sequence of unknown length): a bug of the type.
+/// If the type cannot be encoded (a sequence of unknown length). That is a bug in the type.
 pub fn encode<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
     postcard::serialize_with_flavor::<T, _, ()>(value, Appender(out))
         .expect("encoding into memory cannot fail for a value of known length");

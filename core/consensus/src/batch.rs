@@ -129,7 +129,7 @@ impl Batch {
         Index(self.first.0 + self.len as u64 - 1)
     }
 
-    /// The epoch of all its entries.
+    /// The epoch of all entries in the batch.
     #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.epoch

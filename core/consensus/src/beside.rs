@@ -27,7 +27,7 @@ impl<E: Engine<Record = NoRecord, Task = Infallible>> Companion for E {}
 /// A log and a second engine, run as one engine.
 #[derive(Clone)]
 pub struct Beside<L, E: Engine> {
-    /// The log.
+    /// The replicated log's engine.
     pub log: L,
     /// The other engine.
     pub other: E,
@@ -49,7 +49,7 @@ pub struct BesideConfig<L, E, R> {
 /// A message or timer, tagged with the engine that it belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Of<L, E> {
-    /// The log.
+    /// A message or timer of the log.
     Log(L),
     /// The other engine.
     Other(E),

@@ -200,7 +200,7 @@ pub enum Refusal {
 /// The state of a state machine after everything up to an index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// The last entry that it contains.
+    /// The last entry that the snapshot covers.
     pub index: Index,
     /// The epoch of that entry.
     pub epoch: Epoch,
@@ -263,13 +263,13 @@ pub struct Status {
     pub leader: Option<NodeId>,
     /// This node's epoch.
     pub epoch: Epoch,
-    /// The last entry in its log, durable or not.
+    /// The last entry in the node's log, durable or not.
     pub last: Index,
-    /// The last entry it knows to be committed.
+    /// The last entry that the node knows to be committed.
     pub commit: Index,
-    /// The last entry that its state machine has applied.
+    /// The last entry that the node's state machine has applied.
     pub applied: Index,
-    /// The last entry in its newest snapshot.
+    /// The last entry in the node's newest snapshot.
     pub snapshot: Index,
     /// The group's membership.
     pub members: Arc<Membership>,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// A handle to durable bulk bytes (a snapshot, a chunk) held by a node's driver.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Blob {
-    /// Unique among all blobs of a group; drawn by the driver that wrote it.
+    /// An id that is unique among the blobs of a group. The driver that wrote the blob chooses it.
     pub id: u64,
     /// Length in bytes.
     pub size_bytes: u64,

@@ -13,7 +13,7 @@ pub enum Effect<E: Engine> {
     Send {
         /// The recipients.
         to: To,
-        /// The message.
+        /// The message to send.
         message: E::Message,
         /// Held until the records before it are durable, or now.
         when: When,
@@ -40,7 +40,7 @@ pub enum Effect<E: Engine> {
     AbortTask(TaskId),
     /// Report an event to the local user.
     Emit {
-        /// The event.
+        /// The event to report.
         event: E::Event,
         /// Held until the records before it are durable, or now.
         when: When,

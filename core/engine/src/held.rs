@@ -30,10 +30,11 @@ impl<T> Default for HeldQueue<T> {
 }
 
 impl<T> HeldQueue<T> {
-    /// Holds `effect` until `persisted`, everything persisted so far, is durable.
+    /// Queues `effect` until the log is durable up to `persisted`, the position of the last record
+    /// persisted so far.
     ///
     /// # Panics
-    /// If an earlier effect waits for a later position: a bug of the driver.
+    /// If an earlier effect waits for a later position. That is a bug in the driver.
     pub fn hold(&mut self, persisted: Position, effect: T) {
         if let Some((last, _)) = self.queue.back() {
             assert!(*last <= persisted, "held effects wait in the order of their records");

@@ -13,7 +13,7 @@ pub enum Input<E: Engine> {
     Message {
         /// The sender. For a held send to itself, the engine's own node.
         from: NodeId,
-        /// The message.
+        /// The received message.
         message: E::Message,
     },
     /// A timer fired and is no longer set.
@@ -22,7 +22,7 @@ pub enum Input<E: Engine> {
     Request {
         /// Identifies the request. No other unanswered request may use this token.
         token: Token,
-        /// The request.
+        /// The operation that the user asks for.
         request: E::Request,
     },
     /// The local user no longer waits for the answer. The request may still take effect.

@@ -80,7 +80,7 @@ pub struct Departure {
 #[serde(default)]
 #[non_exhaustive]
 pub struct DiskUsage {
-    /// All of it.
+    /// The total space in use, in bytes.
     pub used_bytes: u64,
     /// The part that the service can give back without losing live data.
     pub reclaimable_bytes: u64,

@@ -70,7 +70,7 @@ pub struct Promises {
     sent: VecDeque<(u64, Instant)>,
     /// For each node, the time until which it is guaranteed not to vote.
     until: BTreeMap<NodeId, Instant>,
-    /// Whether the leader gave up its lease for a leadership transfer.
+    /// Whether the leader released its lease for a leadership transfer.
     given_up: bool,
 }
 
@@ -132,7 +132,7 @@ impl Promises {
         self.until.clear();
     }
 
-    /// Gives up the lease for a leadership transfer, since the successor may be elected at any
+    /// Releases the lease for a leadership transfer, since the successor may be elected at any
     /// time.
     pub fn give_up(&mut self) {
         self.given_up = true;

@@ -71,7 +71,7 @@ pub enum Wanted {
 /// A snapshot that was built.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Built {
-    /// The last entry in it.
+    /// The last entry that the snapshot covers.
     pub index: Index,
     /// The snapshot's data.
     pub blob: Blob,

@@ -79,7 +79,7 @@ pub struct Scope<E: Engine, I> {
 /// A request that a local user may make.
 #[derive(Clone, Debug)]
 pub struct Ask<E: Engine> {
-    /// The request.
+    /// The request to submit to the engine.
     pub request: E::Request,
     /// The request as a [scenario](crate::Trail) command, with `*` for the node.
     pub words: String,

@@ -20,7 +20,7 @@ use crate::turn::Turn;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trail {
-    /// The commands.
+    /// The steps of the trail in order, one command each.
     pub commands: Vec<String>,
     /// The failure at the end of the history.
     pub end: End,

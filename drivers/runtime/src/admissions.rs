@@ -165,9 +165,9 @@ mod tests {
         assert!(incarnations.count(PEER, OLD, None));
     }
 
-    /// Nodes 1, 2 and 3 are founding members. 2 and 3 commit, 3 is repaired, 2 stops, and 1 starts
-    /// for the first time. Node 1 must not form a majority with the new incarnation of 3, although
-    /// it saw no other.
+    /// Nodes 1, 2 and 3 are founding members. Nodes 2 and 3 commit, node 3 is repaired, node 2
+    /// stops, and node 1 starts for the first time. Node 1 must not form a majority with the new
+    /// incarnation of 3, although it saw no other.
     #[test]
     fn a_repaired_founder_does_not_count_even_at_first_contact() {
         let incarnations = members(&[None]);

@@ -76,13 +76,13 @@ pub struct Limits {
     pub max_queued_requests: usize,
     /// Maximum bytes of commands that wait for the core. Further ones are refused as busy.
     pub max_queued_request_bytes: usize,
-    /// Requests without an answer yet; beyond it they are refused as busy.
+    /// Maximum number of unanswered requests. Further requests are refused as busy.
     pub max_unanswered_requests: usize,
     /// Maximum bytes of records not yet durable. Beyond it, proposals are refused as busy. Beyond
     /// twice this size, a leader's entries are dropped too, and the leader resends them.
     pub max_undurable_bytes: usize,
-    /// Entries and reads that the state machine has not taken in yet; beyond it requests are refused
-    /// as busy.
+    /// Maximum number of entries and reads waiting for the state machine. Further requests are
+    /// refused as busy.
     pub max_unapplied: usize,
     /// Threads that apply commands, for all groups together. One fewer groups may be stuck in a slow
     /// state machine before others wait.
@@ -92,11 +92,11 @@ pub struct Limits {
     pub max_message_bytes: usize,
     /// Maximum bytes queued for one peer. Beyond it, the session is closed and reopened.
     pub max_outbox_bytes: usize,
-    /// Bytes received from peers that the core has not taken in yet; beyond it nothing is read.
+    /// Maximum bytes from peers that wait for the core. Reading from peers pauses at this limit.
     pub max_inbox_bytes: usize,
     /// Maximum size of a received blob (a snapshot).
     pub max_blob_bytes: u64,
-    /// Inputs of one kind taken in at a time, so that none waits long for another kind.
+    /// Maximum number of inputs of one kind per turn, so that no kind delays the others for long.
     pub max_inputs_per_turn: usize,
     /// Maximum bytes of commands per turn. A leader's engine writes them as one record.
     pub max_command_bytes_per_turn: usize,

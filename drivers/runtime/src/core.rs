@@ -48,7 +48,7 @@ const HANDOVER: Duration = Duration::from_secs(2);
 /// Sleep time when no timer is set.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// The core.
+/// The task that steps the engines of all groups and dispatches their effects.
 pub(crate) struct Core {
     pub(crate) groups: Vec<Group>,
     pub(crate) shared: Shared,
@@ -68,7 +68,7 @@ pub(crate) struct Core {
     pub(crate) dirty: Vec<GroupSlot>,
     /// Groups with output to deliver at the end of this turn.
     pub(crate) with_output: Vec<GroupSlot>,
-    /// Requests on their way from callers to a log; empty between groups.
+    /// A buffer for passing callers' requests to a log. Empty between groups.
     pub(crate) asked: Vec<(Token, Request)>,
     pub(crate) wheel: Wheel,
     pub(crate) stall: Stall,

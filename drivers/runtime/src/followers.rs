@@ -1,9 +1,9 @@
 //! Groups that copy the membership of another group, the cluster's.
 //!
 //! Cluster membership is changed in one group. The leader of each group that
-//! [follows](crate::AnySeed::follows) it looks at the local copy of that membership, confirms it
-//! with a read, and makes the next change. An interrupted change thus resumes by itself, under the
-//! next leader if necessary.
+//! [follows](crate::AnySeed::follows) it checks the local copy of that membership, confirms it with
+//! a read, and makes the next change. An interrupted change thus resumes by itself, under the next
+//! leader if necessary.
 //!
 //! Next: [`Membership::follow`](synod_consensus::Membership::follow), which computes the next
 //! change.

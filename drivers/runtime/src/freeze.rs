@@ -23,7 +23,7 @@ const FIRST_TOKEN: u64 = 1 << 63;
 
 /// The state of a group after some entry.
 pub struct Frozen {
-    /// The last entry that it holds.
+    /// The last entry applied to this state.
     pub index: Index,
     /// Upper bound on the epoch of the leader duties that the state accepts; 0 if the service has
     /// no duties with a begin command.

@@ -27,7 +27,7 @@ pub enum Call<S: StateMachine, R> {
     },
     /// Read the state linearizably.
     Read {
-        /// The query.
+        /// The query to run against the state machine.
         query: S::Query,
         /// Receives the answer.
         reply: R,
@@ -36,7 +36,7 @@ pub enum Call<S: StateMachine, R> {
     /// back, except by up to a second after a restart. A node that does not know its earlier
     /// progress answers only after a leader has confirmed the commit index.
     Local {
-        /// The query.
+        /// The query to run against the local state machine.
         query: S::Query,
         /// Receives the answer.
         reply: R,
@@ -51,7 +51,7 @@ pub enum Call<S: StateMachine, R> {
     },
     /// Operate on the group.
     Operate {
-        /// The operation.
+        /// The operation to perform on the group.
         operation: Operation,
         /// Receives the answer.
         reply: R,
@@ -166,7 +166,8 @@ where
     S::Response: Send,
     S::Answer: Send,
 {
-    /// Proposes `command` and waits for its outcome. A caller that gives up does not take it back.
+    /// Proposes `command` and waits for its outcome. Cancelling the call does not withdraw the
+    /// proposal.
     pub async fn write(&self, command: impl Into<Bytes>) -> Outcome<S::Response> {
         let (reply, answer) = Oneshot::new();
         self.propose(command.into(), reply);
@@ -222,9 +223,9 @@ pub struct NodeStatus {
     pub log: Status,
     /// The incarnation of the node's directory.
     pub incarnation: Incarnation,
-    /// Whether there is room on its disk.
+    /// Whether the node's disk has free space.
     pub disk: Disk,
-    /// The state of its links.
+    /// The state of the node's links to its peers.
     pub peers: Vec<PeerStatus>,
     /// The end of this leader's lease, if the group uses leases. No other node can be elected
     /// before it. May be in the past.
@@ -236,7 +237,7 @@ pub struct NodeStatus {
 pub enum Disk {
     /// There is room.
     Ample,
-    /// Free space is below the reserve: proposals are refused, votes go on.
+    /// Free space is below the reserve. Proposals are refused, but the node still votes.
     Low,
 }
 
@@ -245,7 +246,7 @@ pub enum Disk {
 pub struct PeerStatus {
     /// The peer.
     pub node: NodeId,
-    /// The version of the protocol that its session speaks; `None` while there is no session.
+    /// The protocol version of the session with this peer. `None` while there is no session.
     pub version: Option<PeerVersion>,
 }
 

@@ -85,12 +85,12 @@ impl<E: Engine> Host<E> {
         Self { group: Some(group), ..self }
     }
 
-    /// The engine.
+    /// The engine that this host drives.
     pub fn engine(&self) -> &E {
         &self.engine
     }
 
-    /// The other members of its group.
+    /// The other members of the engine's group.
     pub fn others(&self) -> &[NodeId] {
         &self.others
     }

@@ -27,13 +27,13 @@ const FILE: &str = "identity.toml";
 /// The owner of a directory, and its known peers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
-    /// The cluster.
+    /// The cluster that the directory belongs to.
     pub cluster: ClusterId,
-    /// The node.
+    /// The node that owns the directory.
     pub node: NodeId,
     /// The incarnation of this directory.
     pub incarnation: Incarnation,
-    /// The name of the engine that wrote it, if that has one.
+    /// The name of the engine that wrote the directory, if the engine has a name.
     pub engine: Option<String>,
     peers: BTreeMap<NodeId, Incarnation>,
     /// Whether there has been a log: if it is gone, it was lost.
@@ -108,7 +108,7 @@ pub enum IdentityError {
         "{file} is damaged: {why}; nothing was changed; restore it, or start over in an empty directory"
     )]
     Damaged {
-        /// The file.
+        /// The path of the damaged file.
         file: PathBuf,
         /// A description of the damage.
         why: String,
@@ -199,8 +199,9 @@ impl Lock {
         &self.dir
     }
 
-    /// The identity of the locked directory; a new one, with a random incarnation, if it is empty: a
-    /// [newcomer](Incarnation::is_newcomer) if the node `joins` what others founded.
+    /// Returns the identity of the locked directory. An empty directory gets a new identity with a
+    /// random incarnation. If the node `joins` an existing cluster, that incarnation marks it as a
+    /// [newcomer](Incarnation::is_newcomer).
     ///
     /// # Errors
     /// [`IdentityError`]; nothing in the directory was changed.
@@ -325,7 +326,7 @@ impl Identity {
     /// changed, so the node may be running.
     ///
     /// # Errors
-    /// [`IdentityError`], as that start would have it.
+    /// The [`IdentityError`] that a start with `config` would return.
     pub fn peek(config: &NodeConfig) -> Result<Option<Self>, IdentityError> {
         let dir = config.dir.clone();
         let unlocked = match File::open(&dir) {

@@ -34,13 +34,14 @@ pub(crate) struct Arrivals {
     pub(crate) durable: Position,
     /// Applied indexes, at most one for each batch of work given to a state machine.
     pub(crate) applied: Vec<(GroupSlot, u64)>,
-    /// Taken in first: links, finished tasks, messages of the lowest lane.
+    /// Inputs with the highest priority: link changes, finished tasks and messages of the lowest
+    /// lane.
     pub(crate) control: VecDeque<Control>,
     /// Messages of the other lanes.
     pub(crate) messages: VecDeque<Arrived>,
     /// Bytes of all messages in both queues.
     pub(crate) bytes: usize,
-    /// The state of the disk, if it was looked at.
+    /// The state of the disk, if it was checked.
     pub(crate) disk: Option<Disk>,
     /// Whether the log waits for space, if that changed.
     pub(crate) log_full: Option<bool>,
@@ -109,7 +110,7 @@ pub(crate) struct Arrived {
     pub(crate) claim: Option<Claim>,
 }
 
-/// The way in which the node stops.
+/// The shutdown mode of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Stop {
     /// Finish what was begun.
@@ -118,7 +119,7 @@ pub(crate) enum Stop {
     Abruptly,
     /// At once, because what was written is damaged.
     Damaged(String),
-    /// At once, because it cannot go on.
+    /// Immediately, because of a fatal error.
     Fatal(String),
 }
 

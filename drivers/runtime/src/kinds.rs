@@ -34,9 +34,9 @@ pub(crate) const FILE: &str = "groups.toml";
 pub struct GroupKind {
     /// The name of the service.
     pub service: String,
-    /// The name of the replicated log that it runs on.
+    /// The name of the replicated log that the group runs on.
     pub log: String,
-    /// Whether the directory was last started with it.
+    /// Whether the directory was last started with this group.
     pub is_on: bool,
 }
 

@@ -88,7 +88,7 @@ fn entries<L: HostedLog>(record: &[u8]) -> Result<Option<Batch>, Malformed> {
 
 /// A group's engine while it replays the records of earlier runs. Most such engines are logs.
 pub(crate) trait Replay: Send {
-    /// Takes in the next record.
+    /// Replays the next record.
     fn replay(&mut self, record: &[u8]) -> Result<Replayed, String>;
 
     /// Restores the commit index saved by the previous run.

@@ -89,7 +89,7 @@ pub enum StartError {
         "cannot listen on {address}: {error}; nothing was changed; is another process using it?"
     )]
     Listen {
-        /// The address.
+        /// The address that could not be bound.
         address: SocketAddr,
         /// The underlying error.
         error: io::Error,
@@ -97,7 +97,8 @@ pub enum StartError {
     /// The log cannot be opened.
     #[error(transparent)]
     Log(#[from] synod_wal::OpenError),
-    /// The log holds records that this engine cannot take in: damage, or another version's.
+    /// The log holds records that this engine cannot replay. They are corrupt or from another
+    /// version.
     #[error("the log in {dir} cannot be replayed: {why}; nothing was changed")]
     Replay {
         /// The log directory.
@@ -392,7 +393,7 @@ impl AnyNode {
         }
     }
 
-    /// The groups that it hosts.
+    /// The groups that this node hosts.
     pub fn groups(&self) -> impl ExactSizeIterator<Item = GroupId> {
         self.handles.keys().copied()
     }

@@ -31,7 +31,7 @@ pub struct Checkup {
     pub records: usize,
     /// A torn end of the log, which the next start would cut: no damage.
     pub torn: Option<Cut>,
-    /// Everything that keeps it from being used.
+    /// All damage that prevents the use of the directory.
     pub damage: Vec<Damage>,
 }
 

@@ -25,7 +25,7 @@ use crate::{Frozen, Lock, NodeConfig, StartError};
 pub struct Restored<'a> {
     /// The group's id.
     pub group: GroupId,
-    /// The name of its service.
+    /// The name of the group's service.
     pub service: &'a str,
     /// The group's state.
     pub state: &'a Frozen,

@@ -65,7 +65,7 @@ impl Wheel {
         Self { heap: BinaryHeap::new(), armed: vec![None; groups] }
     }
 
-    /// Looks at the group at `slot` no later than at `deadline`.
+    /// Schedules a wake-up of the group at `slot` no later than `deadline`.
     pub(crate) fn arm(&mut self, slot: GroupSlot, deadline: Option<Instant>) {
         let Some(deadline) = deadline else { return };
         let armed = &mut self.armed[slot.0];
@@ -80,7 +80,7 @@ impl Wheel {
         self.heap.peek().map(|Reverse((deadline, _))| *deadline)
     }
 
-    /// Takes out a group to be looked at by `now`. It is not armed any more.
+    /// Returns a group whose deadline is at or before `now`, and disarms its timer.
     pub(crate) fn take_due(&mut self, now: Instant) -> Option<GroupSlot> {
         while self.next().is_some_and(|deadline| deadline <= now) {
             let Reverse((deadline, slot)) = self.heap.pop()?;

@@ -94,7 +94,7 @@ pub(crate) struct Net {
     pub(crate) newest_version: PeerVersion,
     /// The oldest version that a session may speak. Transfers of snapshots are not affected.
     pub(crate) oldest_session_version: AtomicU16,
-    /// The peers to and from whom a blob is under way.
+    /// The blob transfers in progress, to and from peers.
     pub(crate) transfers: Arc<Transfers>,
     pub(crate) sessions: AtomicU64,
     /// The disk is low: no bulk bytes are taken.

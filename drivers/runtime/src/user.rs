@@ -34,7 +34,7 @@ pub(crate) struct Portion {
     pub(crate) bytes: usize,
 }
 
-/// A summary of the requests taken in one turn.
+/// A summary of the requests accepted in one turn.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Taken {
     pub(crate) proposals: u64,

@@ -248,7 +248,7 @@ async fn a_snapshot_that_is_offered_again_while_it_is_cleared_away_is_not_lost()
     for round in 0..20u64 {
         index += 10;
         let (first, second) = (index, index + 1);
-        // A leader that lost its place offers one, and another checkpoint replaces it...
+        // A deposed leader offers a snapshot, and another checkpoint replaces it...
         stream(address, &offer_of(round, second, 4, &bytes), &bytes).await;
         stream(address, &offer_of(1000 + round, first, 5, &bytes), &bytes).await;
         // ...just when it is offered again by a leader that has it.

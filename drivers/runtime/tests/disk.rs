@@ -10,7 +10,8 @@ use crate::rig::Rig;
 use synod_consensus::Role;
 use synod_runtime::{Outcome, StopReason};
 
-/// A node whose disk gets this `fault` stops, says `why`, and has lost nothing that it acknowledged.
+/// Checks that a node whose disk gets `fault` stops, reports `why`, and loses no acknowledged
+/// write.
 async fn stops_at(fault: impl Fn(&Rig) -> &AtomicBool, why: &str) {
     let dir = tempfile::tempdir().unwrap();
     let rig = Rig::default();

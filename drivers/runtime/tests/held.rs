@@ -30,7 +30,7 @@ impl Outlets<Raft> for Wire {
 }
 
 impl Wire {
-    /// How often `node` was asked for its vote.
+    /// The number of vote requests that `node` received.
     fn votes(&self, node: NodeId) -> usize {
         let asked = |(to, message): &&(NodeId, Message)| {
             *to == node && matches!(message, Message::Vote { .. })

@@ -431,7 +431,7 @@ async fn neither_an_idle_group_nor_one_without_a_snapshot_due_lets_the_shared_lo
     config.limits.log_spare_segments = 2;
     let begin = || cluster.begin_with(&config, &cluster.gates[0]).unwrap();
     let nodes = [begin()];
-    // The idle one; its records lie at the very beginning.
+    // Group 3 then stays idle, so its records are at the start of the log.
     add(&nodes, 3, 7).await;
     let (mut most, mut written) = (0, 0);
     while written < 256 << 20 {

@@ -181,7 +181,8 @@ async fn a_returning_node_follows_an_unknown_leader() {
     })
     .await;
     one.shutdown().await;
-    // The founders' addresses are in no log: a newcomer that may have to call them must be told.
+    // The founders' addresses are in no log, so a new node that may dial them needs them in its
+    // configuration.
     let mut config = world.config(4);
     config.peers = world.config(1).peers;
     let mut raft = slow_elections(raft(&config));

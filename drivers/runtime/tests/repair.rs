@@ -14,7 +14,7 @@ use synod_runtime::{Lock, NodeConfig, Operation, repair};
 
 const LOST: NodeId = NodeId(3);
 
-/// Gives up the node's data and starts it as a newcomer.
+/// Discards the node's data and restarts it as a newcomer.
 fn reborn(config: &NodeConfig) -> (Incarnation, LineNode) {
     let lock = Lock::take_existing(&config.dir).unwrap();
     let renewed = repair::give_up(&lock, None).unwrap();

@@ -86,7 +86,7 @@ fn config(node: u64, dir: &Path, addresses: &[SocketAddr]) -> Config {
     Config::new(NodeId(node), CLUSTER, dir, addresses[node as usize - 1], peers)
 }
 
-/// Addresses that nobody listens at, each given out once.
+/// Returns unused addresses, each only once.
 fn addresses(count: usize) -> Vec<SocketAddr> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let start = std::process::id().wrapping_mul(83);

@@ -115,7 +115,7 @@ async fn a_node_that_was_away_gets_a_snapshot() {
     assert!(handle.status().log.snapshot.0 >= 50, "by a snapshot, not entry by entry");
     let blobs = || std::fs::read_dir(three.dirs[2].path().join("blobs")).unwrap();
     assert!(blobs().count() >= 1);
-    // It has the whole state: the cluster goes on with it and one other.
+    // The late node has the whole state: the cluster works with only it and one other node.
     let [first, second] = nodes;
     first.shutdown().await;
     let rest = [&second, &late];
@@ -142,7 +142,7 @@ async fn a_leader_whose_disk_gets_low_hands_over_and_writes_go_on() {
     until("another leads", || !leads(&nodes[first]) && nodes.iter().any(leads)).await;
     assert_eq!(nodes[first].handle().status().disk, Disk::Low);
     write(&all, "after").await;
-    // With all disks low one of them leads on: handing over would help nobody.
+    // If all disks are low, one node remains leader, because a transfer would not help.
     free.iter().for_each(|free| free.store(0, Ordering::Relaxed));
     let all_low = || nodes.iter().all(|node| node.handle().status().disk == Disk::Low);
     until("all are low", all_low).await;

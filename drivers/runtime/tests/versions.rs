@@ -60,7 +60,7 @@ fn welcome(version: u16, incarnation: Incarnation) -> Vec<u8> {
     welcome
 }
 
-/// Calls the node with these bytes; its answer, and the first frame that follows.
+/// Sends `request` to a new node. Returns its incarnation, its response and the next frame.
 async fn call(request: Vec<u8>) -> (Incarnation, Vec<u8>, Frame) {
     let (_dir, node, address) = leaderless();
     admit(&node).await;

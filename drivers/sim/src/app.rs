@@ -41,7 +41,7 @@ pub trait App<E: Engine>: Sized {
     /// Handles a client's request.
     fn call(&mut self, context: &mut AppContext<'_, E, Self>, caller: Caller, call: Self::Call);
 
-    /// Handles an alarm set by [`AppContext::alarm`].
+    /// Handles a timer set by [`AppContext::alarm`].
     fn alarm(&mut self, context: &mut AppContext<'_, E, Self>, tag: u64) {
         let _ = (context, tag);
     }

@@ -186,7 +186,7 @@ where
         self.workload.answered(&mut outside, caller.client, caller.call, answer);
     }
 
-    /// A node looks at its timers and its inbox.
+    /// Makes a node process its timers and its inbox.
     fn wake(&mut self, node: u32) {
         let body = &mut self.nodes[node as usize].body;
         if body.armed != self.world.now {

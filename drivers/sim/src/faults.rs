@@ -18,13 +18,13 @@ impl Span {
     /// No time.
     pub const NONE: Self = Self::micros(0, 0);
 
-    /// From `low` to `high` microseconds.
+    /// A duration between `low` and `high` microseconds.
     #[must_use]
     pub const fn micros(low: u64, high: u64) -> Self {
         Self { low: Duration::from_micros(low), high: Duration::from_micros(high) }
     }
 
-    /// From `low` to `high` milliseconds.
+    /// A duration between `low` and `high` milliseconds.
     #[must_use]
     pub const fn millis(low: u64, high: u64) -> Self {
         Self { low: Duration::from_millis(low), high: Duration::from_millis(high) }
@@ -49,7 +49,7 @@ pub struct Odds {
 }
 
 impl Odds {
-    /// Never.
+    /// Odds of zero: the fault is disabled in every run.
     pub const NEVER: Self = Self { runs_ppm: 0, low_ppm: 0, high_ppm: 0 };
 
     fn draw(self, rng: &mut Rng) -> u32 {
@@ -74,7 +74,7 @@ pub struct Often {
 }
 
 impl Often {
-    /// Never.
+    /// A frequency of zero: the fault is disabled in every run.
     pub const NEVER: Self = Self { runs_ppm: 0, gap: Span::NONE, length: Span::NONE };
 
     fn draw(self, rng: &mut Rng) -> Option<Recurring> {
@@ -98,7 +98,7 @@ pub struct Recurring {
 /// because a fault that is always present hides the behaviour without it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mix {
-    /// Its name.
+    /// The name by which the mix is selected.
     pub name: &'static str,
     /// The usual delay of a link, drawn per link and direction.
     pub delay: Span,

@@ -47,7 +47,7 @@ impl Mix {
         lie: Odds::NEVER,
     };
 
-    /// A little of everything that a sound protocol survives.
+    /// A low rate of every fault that a correct protocol tolerates.
     pub const DEFAULT: Self = Self {
         name: "default",
         delay: Span::micros(50, 15_000),

@@ -10,7 +10,7 @@ use crate::restart::Wipe;
 pub(crate) enum Due {
     /// A message in flight arrives.
     Deliver(u32),
-    /// A node has timers or waiting inputs to look at.
+    /// A node has timers or waiting inputs to process.
     Wake(u32),
     /// This sync of a node's disk ends.
     Synced { node: u32, sync: u32 },

@@ -65,9 +65,9 @@ pub struct Replica<S: StateMachine, D: Duties<S> = ()> {
     writing: Option<(TaskId, Index, Blob)>,
 }
 
-/// The alarm tag for the next delayed work.
+/// The timer tag for the next delayed work.
 const DELAYED: u64 = 0;
-/// The alarm tag for the duties. All other tags are numbers of calls to cancel.
+/// The timer tag for the duties. All other tags are numbers of calls to cancel.
 const DUTIES: u64 = u64::MAX;
 /// Maximum time to read old log entries. The constant below is the share of reads that fail.
 const READ_TIME: Duration = Duration::from_millis(20);
@@ -394,7 +394,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    /// Sets an alarm for the duties at `next`, unless an earlier one is set.
+    /// Sets a timer for the duties at `next`, unless an earlier one is set.
     fn attend_at<E: Log>(
         &mut self,
         context: &mut AppContext<'_, E, impl Host<E, S>>,

@@ -9,9 +9,9 @@ use synod_engine::{Corrupt, NodeId, Sometimes, Violation};
 /// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// Its seed.
+    /// The seed that reproduces the run.
     pub seed: u64,
-    /// The name of its mix of faults.
+    /// The name of the run's fault mix.
     pub mix: &'static str,
     /// The run's verdict.
     pub verdict: Verdict,
@@ -65,7 +65,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Its name.
+    /// The lower-case name of this kind of verdict, such as `liveness`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

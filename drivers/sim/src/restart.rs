@@ -10,7 +10,7 @@ use crate::rng::mix;
 use crate::sim::Sim;
 use crate::workload::Workload;
 
-/// The way in which a node loses all its data.
+/// The cause of a node's loss of all its data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wipe {
     /// An operator repaired the node. Its new incarnation is marked as a newcomer and founds no

@@ -82,7 +82,7 @@ pub struct Summary {
     pub runs: u64,
     /// The total number of events.
     pub events: u64,
-    /// The runs that were not sound, by seed.
+    /// The reports of the failed runs, ordered by seed.
     pub failures: Vec<Report>,
     /// Counts of the coverage points reached.
     pub sometimes: Sometimes,

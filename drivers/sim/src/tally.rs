@@ -9,7 +9,7 @@ use crate::report::Report;
 pub struct Tally {
     /// The number of runs.
     pub runs: u64,
-    /// The number of runs that were not sound.
+    /// The number of failed runs.
     pub failures: u64,
     /// Events of a run.
     pub events: Spread,

@@ -156,8 +156,8 @@ impl Connector {
     /// Connects to `host:port`, whose certificate must be for that host. Small writes are sent at once.
     ///
     /// # Errors
-    /// Those of the network; [`ErrorKind::PermissionDenied`] if either side does not accept the other, which
-    /// may only be reported by the first read.
+    /// A network error, or [`ErrorKind::PermissionDenied`] if either side does not accept the
+    /// other, which may only be reported by the first read.
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
         if let Some(fault) = &self.fault {
             return Err(io::Error::new(ErrorKind::PermissionDenied, fault.clone()));

@@ -68,7 +68,7 @@ impl Credential {
     /// Reads what follows the mark: the value of the header.
     ///
     /// # Errors
-    /// Those of the stream.
+    /// An I/O error of the stream.
     pub async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
         let mut header = vec![0; stream.read_u16_le().await?.into()];
         stream.read_exact(&mut header).await?;

@@ -42,7 +42,7 @@ pub enum Mode {
 /// The main fields of a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {
-    /// The common name of its subject; empty if it has none.
+    /// The common name of the certificate's subject, or an empty string if there is none.
     pub name: String,
     /// The serial number, which revocation lists refer to.
     pub serial: Vec<u8>,

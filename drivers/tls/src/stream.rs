@@ -158,7 +158,7 @@ impl Blocking {
     /// Hands all of `bytes` to the system.
     ///
     /// # Errors
-    /// Those of the connection.
+    /// An I/O error of the connection.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         let Some(secure) = &mut self.secure else { return self.socket.write_all(bytes) };
         secure.write_all(bytes)?;

@@ -31,7 +31,7 @@ pub struct Batch {
     "a record of {size_bytes} bytes where at most {max_bytes} are allowed; nothing was appended"
 )]
 pub struct RecordTooLarge {
-    /// The length of its payload.
+    /// The length of the record's payload, in bytes.
     pub size_bytes: usize,
     /// The bound: [`Options::max_record_bytes`](crate::Options::max_record_bytes).
     pub max_bytes: usize,
@@ -93,7 +93,7 @@ impl Batch {
         self.records == 0
     }
 
-    /// Bytes that its records take in the log.
+    /// The size of the batch's records in the log, in bytes.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         self.bytes.len() - self.start

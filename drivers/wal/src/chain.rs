@@ -42,7 +42,7 @@ struct Expected {
     previous: u64,
 }
 
-/// A chain that was read to its end and found sound.
+/// A chain that was read to its end and validated.
 pub(crate) struct SoundChain {
     /// The end of the last batch.
     pub(crate) end: Place,

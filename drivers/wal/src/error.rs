@@ -18,7 +18,7 @@ pub enum OpenError {
          repair the node so that it can rejoin", file = file.display()
     )]
     Damaged {
-        /// The file.
+        /// The path of the damaged file.
         file: PathBuf,
         /// The offset in the file, in bytes.
         offset: u64,
@@ -31,7 +31,7 @@ pub enum OpenError {
          the version that wrote it", file = file.display(), known = crate::format::FORMAT
     )]
     Version {
-        /// The file.
+        /// The path of the file with the unsupported format.
         file: PathBuf,
         /// The file's format version.
         found: u32,
@@ -71,7 +71,7 @@ pub enum SyncError {
     /// Records that were to be copied forward are corrupt. The log accepts no more records.
     #[error("{file} is damaged at offset {offset}: {why}; the log takes no more records", file = file.display())]
     Damaged {
-        /// The file.
+        /// The path of the damaged file.
         file: PathBuf,
         /// The offset in the file, in bytes.
         offset: u64,

@@ -177,7 +177,7 @@ pub(crate) struct RawRecord<'a> {
 }
 
 impl RawRecord<'_> {
-    /// Bytes that it takes in a batch.
+    /// The encoded size within a batch, in bytes.
     pub(crate) fn size_bytes(&self) -> usize {
         RECORD_HEADER_BYTES + self.payload.len()
     }

@@ -289,8 +289,8 @@ impl Log {
         Ok(())
     }
 
-    /// Goes on to the next segment. Everything in this one is synced first, so that batches which are
-    /// not proven lie in one segment only.
+    /// Switches to the next segment. The current segment is synced first, so that only one segment
+    /// can hold batches that are not proven synced.
     fn roll(&mut self) -> Result<(), SyncError> {
         self.make_durable()?;
         let next = self.supply.take().map_err(|error| {

@@ -23,7 +23,7 @@ use crate::segment::{Segment, UNFINISHED, name, sequence};
 /// The start of a tail that was cut off the log. The tail was written but never proven synced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// The file.
+    /// The segment file in which the cut tail starts.
     pub file: PathBuf,
     /// The offset in the file, in bytes.
     pub offset: u64,

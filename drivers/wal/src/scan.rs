@@ -28,7 +28,7 @@ impl<'a> Image<'a> {
         BatchHeader::decode(bytes, self.log, self.sequence)
     }
 
-    /// The batch at `offset`, if its header and its records are sound.
+    /// The batch at `offset`, if its header and its records are intact.
     pub(crate) fn batch_at(&self, offset: u64) -> Option<Sound<'a>> {
         let (header, checksum) = self.header_at(offset)?;
         let body = offset as usize + BATCH_HEADER_BYTES;

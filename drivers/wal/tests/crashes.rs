@@ -52,7 +52,7 @@ struct Run {
     seen: Seen,
 }
 
-/// Counts of the situations that a run reached.
+/// Coverage counters: the number of times that a run reached each case.
 #[derive(Default, Debug)]
 struct Seen {
     crashes_in_recovery: u64,

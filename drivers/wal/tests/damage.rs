@@ -44,7 +44,7 @@ fn log_of_three() -> FaultyDisk {
     disk.crash(Crash::PowerLosingAll)
 }
 
-/// A log of three segments, full but for the last.
+/// A log of three segments, of which the first two are full.
 fn log_of_three_segments() -> FaultyDisk {
     let disk = FaultyDisk::new(1);
     let (mut log, _) = open(&disk).expect("an empty disk is fine");
@@ -56,7 +56,8 @@ fn payloads(entries: &[Entry]) -> Vec<&[u8]> {
     entries.iter().map(|entry| &entry.payload[..]).collect()
 }
 
-/// Opens a log that must be refused, for damage in this place, and left as it is.
+/// Asserts that opening the log fails with damage in file `name` at offset `at`, and changes
+/// nothing.
 fn assert_damaged(disk: &FaultyDisk, name: &str, at: u64) {
     let before = disk.content();
     match open(disk).map(|(_, recovered)| recovered) {

@@ -33,7 +33,8 @@ fn unreadable(path: &Path, why: &dyn std::fmt::Display) -> Failure {
 /// Reads all of standard input.
 ///
 /// # Errors
-/// If it is closed, cannot be read, or has more than `max_bytes`; no more than that is read.
+/// If standard input is closed, cannot be read, or has more than `max_bytes`. Reading stops at that
+/// limit.
 pub fn stdin(max_bytes: usize) -> io::Result<Vec<u8>> {
     if is_closed()? {
         let what = "standard input is closed; use `</dev/null` for empty input";

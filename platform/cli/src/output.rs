@@ -1,4 +1,4 @@
-//! Command output: tables for people, and one JSON value per line for programs.
+//! Command output: human-readable tables, and one JSON value per line for programs.
 
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};

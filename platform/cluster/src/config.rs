@@ -41,7 +41,7 @@ pub struct Cluster {
     /// The cluster's id, in hexadecimal digits.
     #[serde(with = "hexadecimal")]
     pub cluster: u64,
-    /// The replicated log that its nodes run.
+    /// The replicated log that the cluster's nodes run.
     #[serde(default, skip_serializing_if = "EngineName::is_default")]
     pub engine: EngineName,
     /// The clients' TLS settings, if the nodes use TLS.
@@ -57,11 +57,12 @@ pub struct Cluster {
 pub struct Member {
     /// The node's id, above 0.
     pub id: u64,
-    /// `host:port` where clients reach it.
+    /// The node's address for clients, as `host:port`.
     pub client: String,
-    /// `host:port` where the other nodes reach it.
+    /// The node's address for other nodes, as `host:port`.
     pub peer: String,
-    /// `host:port` of metrics and health; none if it serves none.
+    /// The node's address for metrics and health checks, as `host:port`. `None` if it serves
+    /// neither.
     pub http: Option<String>,
 }
 
@@ -73,7 +74,7 @@ pub struct Node {
     pub id: u64,
     /// The data directory, relative to this file.
     pub dir: PathBuf,
-    /// The id of its cluster, in hexadecimal digits.
+    /// The id of the node's cluster, in hexadecimal digits.
     #[serde(with = "hexadecimal")]
     pub cluster: u64,
     /// The replicated log. Equal on all nodes of a cluster, and cannot be changed.
@@ -105,11 +106,11 @@ pub struct Node {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listen {
-    /// For clients, `host:port`.
+    /// The listen address for clients, as `host:port`.
     pub client: Option<String>,
-    /// For the other nodes.
+    /// The listen address for other nodes.
     pub peer: Option<String>,
-    /// For metrics and health.
+    /// The listen address for metrics and health checks.
     pub http: Option<String>,
 }
 
@@ -117,7 +118,7 @@ impl Cluster {
     /// Reads a `cluster.toml`.
     ///
     /// # Errors
-    /// If it cannot be read, or describes no cluster.
+    /// If the file cannot be read, or describes no cluster.
     pub fn read(path: &Path) -> Result<Self> {
         let mut cluster: Self = parse(path, &read_text(path)?)?;
         cluster.tls.iter_mut().for_each(|tls| tls.resolve(path));
@@ -180,7 +181,7 @@ impl Node {
         NodeId(self.id)
     }
 
-    /// The id of its cluster.
+    /// The id of the node's cluster.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
         ClusterId(self.cluster)

@@ -17,11 +17,11 @@ use crate::error::{Error, Kind, Result};
 /// A node's reserved addresses. Connections are refused until the node serves.
 #[derive(Debug)]
 pub struct Listening {
-    /// For clients.
+    /// The reserved addresses for clients.
     pub clients: Vec<Reserved>,
-    /// For the other nodes.
+    /// The reserved addresses for other nodes.
     pub peers: Vec<Reserved>,
-    /// For metrics and health.
+    /// The reserved addresses for metrics and health checks.
     pub http: Vec<Reserved>,
 }
 

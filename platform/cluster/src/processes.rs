@@ -100,7 +100,7 @@ impl Processes {
     /// Starts a node, which appends to its log file. Needs a Tokio runtime.
     ///
     /// # Errors
-    /// If its log cannot be written, or the system starts no process.
+    /// If the node's log file cannot be written, or the process cannot be started.
     pub fn start(&mut self, node: u64) -> Result<()> {
         self.spawn(node)?;
         self.started += 1;

@@ -128,7 +128,7 @@ impl EngineName {
         with_engine!(self, Log => Log::LACKS.contains(&setting))
     }
 
-    /// The names of its safety rules.
+    /// The names of the engine's safety rules.
     #[must_use]
     pub fn rules(self) -> &'static [&'static str] {
         with_engine!(self, Log => Log::RULES)

@@ -41,11 +41,11 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub struct Sources {
     /// The name of the replicated log.
     pub engine: &'static str,
-    /// The services that it holds, by name.
+    /// The services to back up, by name.
     pub held: Vec<(&'static str, Freezer)>,
     /// The services that the backup leaves out.
     pub left_out: Vec<LeftOut>,
-    /// Summarizes a state for people, for example its number of keys.
+    /// Returns a human-readable summary of a state, for example its number of keys.
     pub facts: fn(&Frozen) -> Map<String, Value>,
 }
 

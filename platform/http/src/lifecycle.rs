@@ -42,7 +42,8 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// Reports what would happen if `node` left the cluster now. It may be running or dead.
     ///
     /// Returns `None` unless this node can answer with certainty, which usually means that it leads
-    /// the service and has heard from the other nodes. Commands ask all nodes until one answers.
+    /// the service and has received messages from the other nodes. Commands ask all nodes until one
+    /// answers.
     fn departure(&self, node: NodeId) -> impl Future<Output = Option<Departure>> + Send;
 
     /// Brings the service in line with the cluster's state: moves data and tasks off draining

@@ -58,7 +58,7 @@ impl Journal {
     /// frames are written with this `kind`. The caller excludes other writers.
     ///
     /// # Errors
-    /// Those of [`read`], which leave the file unchanged, or any other I/O error.
+    /// The errors of [`read`], which leave the file unchanged, or any other I/O error.
     pub fn open<T: DeserializeOwned>(
         path: &Path,
         kind: u8,

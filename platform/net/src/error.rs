@@ -25,7 +25,7 @@ pub struct Error {
     pub outcome: Outcome,
     /// The server, as `host:port`. Empty if there was no server to try.
     pub address: String,
-    /// The cause, for people to read. The caller adds what the outcome means for its user.
+    /// The human-readable cause. The caller adds what the outcome means for its user.
     pub reason: String,
     /// The address that the server recommends instead. [`Failover`](crate::Failover) tries it next.
     pub redirect: Option<String>,

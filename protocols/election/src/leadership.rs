@@ -15,7 +15,7 @@ use synod_engine::{Engine, NodeId};
 pub struct Leadership {
     /// The epoch. Compared first.
     pub epoch: Epoch,
-    /// The leader.
+    /// The node that leads in this epoch.
     pub leader: NodeId,
 }
 

@@ -42,7 +42,7 @@ impl Detector {
         (peer.silent, peer.missed) = (0, 0);
     }
 
-    /// Records that a member has left for good.
+    /// Records that a member has left permanently.
     pub(crate) fn left(&mut self, member: Member) {
         self.peers.entry(member).or_default().has_left = true;
     }

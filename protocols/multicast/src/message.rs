@@ -56,7 +56,8 @@ pub enum Message {
         sent: u64,
         /// All members have the sender's packets up to this number.
         stable: u64,
-        /// For each member, the number up to which the sender has all its packets.
+        /// For each member, the sequence number up to which the sender has received all of that
+        /// member's packets.
         have: Vec<u64>,
         /// The share of the other members' recent packets that did not reach the sender.
         loss_percent: u8,

@@ -20,7 +20,7 @@ pub struct Packet {
     pub stable: u64,
     /// The number of the first message in the packet.
     pub first: u64,
-    /// The order of its messages.
+    /// The delivery order of the packet's messages.
     pub order: Order,
     /// Whether all members must have the packet before any delivers it. Such a packet is
     /// acknowledged at once.

@@ -42,14 +42,14 @@ enum Slot {
     Missing { at: Instant, asked: u32 },
     /// Received. Last retransmitted at `at`, to the members whose bits are set in `to`.
     Here { packet: Arc<Packet>, at: Instant, to: u32 },
-    /// Lost for good: no remaining member has the packet.
+    /// Permanently lost: no remaining member has the packet.
     Void,
 }
 
 /// The delivery progress of one order.
 #[derive(Clone)]
 struct Lane {
-    /// The packet to look at next.
+    /// The sequence number of the next packet to examine.
     next: u64,
     /// The fragments so far of a fragmented message.
     pieces: Vec<u8>,
@@ -104,7 +104,7 @@ impl Stream {
         self.delivered
     }
 
-    /// The number up to which all packets have been received.
+    /// The sequence number up to which all packets have been received.
     pub(crate) fn have(&self) -> u64 {
         self.have
     }

@@ -162,7 +162,7 @@ pub enum Message {
     Forwarded {
         /// The leader's term.
         term: Term,
-        /// The lane.
+        /// The lane of the `Forward` that this message answers.
         lane: u64,
         /// The number of the first proposal.
         first: u64,

@@ -48,7 +48,7 @@ pub(crate) struct Progress {
     window: Window,
 }
 
-/// The way in which entries are sent to a follower.
+/// The leader's replication mode for a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Mode {
     /// The point where the logs agree is unknown, so one append is sent at a time.

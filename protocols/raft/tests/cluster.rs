@@ -20,7 +20,8 @@ pub(crate) trait Founded {
     /// Starts a new cluster of `nodes` nodes.
     fn start(nodes: u64) -> Self;
 
-    /// Three nodes: 1 leads, and has compacted the 21 entries it committed with 2 while 3 was cut off.
+    /// Three nodes. Node 1 leads, and has compacted the 21 entries that it committed with node 2
+    /// while node 3 was cut off.
     fn with_one_behind() -> Self;
 }
 

@@ -154,7 +154,7 @@ fn run(seed: u64, run: Run) -> Report {
     Sim::<Raft<Without>, Replica<LastWrite>, _, _>::new(plan, engines, app, invariants, load).run()
 }
 
-/// Runs all seeds; every one must be sound.
+/// Runs all seeds and asserts that none fails.
 fn holds(lease: Option<Lease>, mix: Mix, transport: Transport, seeds: Range<u64>) {
     let mut all = Sometimes::default();
     let sound = Run { lease, rules: Without::default(), mix, transport };

@@ -99,7 +99,8 @@ pub enum Message {
         epoch: Epoch,
         /// The snapshot to install.
         snapshot: Snapshot,
-        /// The last index before the epoch of the snapshot's last entry.
+        /// The index just before the first entry of the snapshot's last epoch. Zxid counters start
+        /// there.
         began: Index,
         /// The membership as of the snapshot.
         members: Arc<Membership>,
@@ -147,7 +148,7 @@ pub enum Message {
         epoch: Epoch,
         /// The entry before them.
         previous: EntryId,
-        /// The entries.
+        /// The entries that follow `previous`, in log order.
         entries: Batch,
         /// The leader's commit index.
         commit: Index,
@@ -201,7 +202,7 @@ pub enum Message {
     Requested {
         /// The leader's epoch.
         epoch: Epoch,
-        /// The lane.
+        /// The lane of the `Request` that this message answers.
         lane: u64,
         /// The number of the first proposal.
         first: u64,

@@ -45,7 +45,8 @@ pub struct Checkpoint {
     pub members: Arc<Membership>,
     /// The state machine up to an index; `None` while that index is 0.
     pub snapshot: Option<Snapshot>,
-    /// The last index before the epoch of the snapshot's last entry. Zxid counters start there.
+    /// The index just before the first entry of the snapshot's last epoch. Zxid counters start
+    /// there.
     pub began: Index,
     /// The number of records directly before this one that are kept. They hold the entries after
     /// the snapshot, and some before it for lagging followers. If 0, the history is empty after the

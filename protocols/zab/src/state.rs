@@ -27,7 +27,7 @@ pub(crate) struct State<R> {
     pub(crate) log: Log,
     /// The newest snapshot that a checkpoint record names.
     pub(crate) snapshot: Option<Snapshot>,
-    /// The last index before the epoch of the snapshot's last entry.
+    /// The index just before the first entry of the snapshot's last epoch.
     pub(crate) snapshot_began: Index,
     /// The newest accepted epoch that any member has reported during this run.
     pub(crate) highest_seen: Epoch,
@@ -156,8 +156,8 @@ impl<R: Rules> State<R> {
         self.log.epoch_at(index).map(|epoch| EntryId { epoch, index })
     }
 
-    /// The last index before the epoch of `entry`. `entry` must be the snapshot's last entry or a
-    /// later one. An epoch later than the snapshot's begins after the snapshot.
+    /// The index just before the first entry of `entry`'s epoch. `entry` must be the snapshot's
+    /// last entry or a later one. An epoch later than the snapshot's begins after the snapshot.
     pub(crate) fn began(&self, entry: EntryId) -> Index {
         if entry.epoch == self.epochs.current {
             self.epochs.began

@@ -23,7 +23,7 @@ pub(crate) struct Past<'a> {
     pub(crate) accepted: u64,
     pub(crate) current: u64,
     pub(crate) snapshot: Option<Snapshot>,
-    /// The last index before the epoch of the snapshot's last entry.
+    /// The index just before the first entry of the snapshot's last epoch.
     pub(crate) began: u64,
     /// The epochs of the node's entries.
     pub(crate) history: &'a [u64],

@@ -30,7 +30,7 @@ pub enum Input {
         /// The list's key.
         #[serde(default, with = "text")]
         key: Bytes,
-        /// The element.
+        /// The element to append.
         #[serde(with = "text")]
         element: Bytes,
     },

@@ -44,7 +44,7 @@ pub enum Kind {
     Append,
     /// A key-value store: put, append, get, delete, compare-and-swap, and ranges.
     Kv,
-    /// Queues.
+    /// Operations on queues.
     Queue,
     /// Messages sent to a group.
     Multicast,
@@ -71,9 +71,9 @@ pub enum History {
     Registers(Vec<Operation<registers::Input, registers::Output>>),
     /// Operations on registers, with range reads.
     Maps(Vec<Operation<maps::Input, maps::Output>>),
-    /// Lists.
+    /// Operations on lists.
     Lists(Vec<Operation<lists::Input, lists::Output>>),
-    /// Queues.
+    /// Operations on queues.
     Queues(Vec<Operation<queues::Input, queues::Output>>),
     /// The sends and deliveries of a group of processes.
     Multicast(Vec<multicast::Event>),
@@ -81,7 +81,7 @@ pub enum History {
 
 /// The result of checking a history.
 pub struct Report {
-    /// The verdict.
+    /// The checker's conclusion about the history.
     pub verdict: Verdict,
     /// An explanation of the violation, if any.
     pub story: Option<String>,

@@ -49,7 +49,7 @@ impl Place {
 
 /// The result of checking a recording.
 pub struct Judgement {
-    /// The verdict.
+    /// The checker's conclusion about the recording.
     pub verdict: Verdict,
     /// The key with the violation, as spelled in the file. `None` if the history has no keys.
     pub key: Option<String>,

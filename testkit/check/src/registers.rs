@@ -33,14 +33,14 @@ pub enum Input {
     /// Reads the value.
     #[serde(alias = "read")]
     Get {
-        /// The key.
+        /// The key to read.
         #[serde(default, with = "text")]
         key: Bytes,
     },
     /// Sets the value.
     #[serde(alias = "write")]
     Put {
-        /// The key.
+        /// The key to set.
         #[serde(default, with = "text")]
         key: Bytes,
         /// The new value.
@@ -49,7 +49,7 @@ pub enum Input {
     },
     /// Appends to the value. An absent key counts as empty.
     Append {
-        /// The key.
+        /// The key to append to.
         #[serde(with = "text")]
         key: Bytes,
         /// The bytes to append.
@@ -58,13 +58,13 @@ pub enum Input {
     },
     /// Deletes the key.
     Delete {
-        /// The key.
+        /// The key to delete.
         #[serde(with = "text")]
         key: Bytes,
     },
     /// Sets the value if the current value equals `expect`.
     Cas {
-        /// The key.
+        /// The key to compare and set.
         #[serde(default, with = "text")]
         key: Bytes,
         /// The expected value. `None` means that the key must be absent.

@@ -19,7 +19,7 @@ use crate::{Model, Operation};
 /// A request on one key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Input {
-    /// The key.
+    /// The key to read or write.
     pub key: u64,
     /// The read or write to perform.
     pub act: Act,
@@ -31,12 +31,12 @@ pub struct Input {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Act {
-    /// A read.
+    /// Reads the key's current values.
     Read,
     /// A read after all replicas converged. Must reflect every acknowledged write, whatever its
     /// quorum.
     LastRead,
-    /// A write.
+    /// Writes or deletes a value.
     Write {
         /// A value unique to this write. `None` deletes.
         value: Option<u64>,

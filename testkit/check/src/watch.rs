@@ -175,9 +175,9 @@ fn compare(event: &Event, expected: &Event, prev: bool) -> Result<(), Broken> {
 pub struct Write {
     /// The revision in the acknowledgement.
     pub revision: u64,
-    /// The key.
+    /// The key that was written.
     pub key: Bytes,
-    /// The value; `None`: it deleted the key.
+    /// The written value, or `None` for a delete.
     pub value: Option<Bytes>,
 }
 

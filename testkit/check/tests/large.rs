@@ -156,7 +156,7 @@ fn many_clients_on_one_key_are_checked_by_revisions() {
     assert_legal(&record(1, Load { keys: 1, operations: 5_000, ..USUAL }), 100_000);
 }
 
-/// The gets that found something, by their places, in the order of the history.
+/// The gets that found a value, with their indices, in history order.
 fn found(history: &History) -> impl Iterator<Item = (usize, &Bytes)> {
     history.iter().enumerate().filter_map(|(place, operation)| match operation.output()? {
         Output::Value { value: Some(value), .. } => Some((place, value)),

@@ -5,7 +5,7 @@ use synod_check::registers::{Input, Output, Registers};
 use synod_check::{DEFAULT_MAX_STEPS, Model, Verdict, check};
 use synod_engine::Random;
 
-/// Whether some order of the operations in `left` goes on from `state`, tried one by one.
+/// Whether some order of the operations in `left` is valid from `state`. Tries every order.
 fn explains(state: &<Registers as Model>::State, left: &[Operation]) -> bool {
     if left.iter().all(|operation| operation.returned.is_none()) {
         return true;

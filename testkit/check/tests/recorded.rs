@@ -398,7 +398,8 @@ fn transactions_are_checked_as_strictly_serializable() {
             ("[:r :x [1]]", 2, 9),
             ("[:r :x [2]]", 2, 9),
         ],
-        // Found twice, of nobody, in part, and not what the same transaction wrote.
+        // Reads of a duplicate, of an element that was never appended, of half a transaction, and a
+        // read that misses its own transaction's write.
         &[("[:append :x 1]", 1, 2), ("[:r :x [1 1]]", 3, 4)],
         &[("[:append :x 1]", 1, 2), ("[:r :x [1 7]]", 3, 4)],
         &[("[:append :x 1] [:append :x 2]", 1, 4), ("[:r :x [1]]", 2, 5)],

@@ -215,7 +215,7 @@ fn session_guarantees_and_the_oracle_agree() {
             assert_eq!(verdict.is_ok(), explained, "{asked:?} {history:#?}");
             counts[usize::from(explained)] += 1;
         }
-        // Monotonic writes alone are broken by nobody who writes each value once.
+        // Monotonic writes alone cannot be violated if each value is written once.
         let never = asked == [Guarantee::MonotonicWrites];
         assert!(counts[1] > 500 && (never || counts[0] > 100), "{asked:?}: {counts:?}");
     }

@@ -80,7 +80,7 @@ pub const TABLES: [Table; 3] = [
 ];
 
 impl Table {
-    /// The means for one of its rows.
+    /// The means for one row of the table.
     #[must_use]
     pub fn simulate(&self, row: &Row) -> Epidemic {
         let (direction, judgement, stop) = self.variant;

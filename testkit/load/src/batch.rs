@@ -59,7 +59,7 @@ pub fn faults(seed: u64) -> (Mix, Transport) {
 /// Runs all seeds and returns the coverage points reached.
 ///
 /// # Panics
-/// With the report of the first run that is not sound.
+/// If a run fails. The message is the report of the first failed run.
 pub fn holds(seeds: Range<u64>, run: impl Fn(u64) -> Report) -> Sometimes {
     let mut all = Sometimes::default();
     for seed in seeds {

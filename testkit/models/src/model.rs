@@ -10,7 +10,7 @@ use crate::{basic_paxos, elections, fle, logs};
 pub struct Model {
     /// The model's name on the command line.
     pub name: &'static str,
-    /// The names of its safety rules.
+    /// The names of the protocol's safety rules.
     pub rules: &'static [&'static str],
     /// Sizes that are explored in half a minute each, at most.
     pub sizes: &'static [Size],

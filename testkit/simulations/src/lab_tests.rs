@@ -48,7 +48,7 @@ type Checked = Result<(), Verdict>;
 pub struct Scenario {
     /// The test's name in the course.
     pub name: &'static str,
-    /// The part of the lab that it belongs to, as of 2021.
+    /// The part of the lab that the scenario belongs to, as of 2021.
     pub part: &'static str,
     /// Number of nodes.
     pub nodes: u64,
@@ -169,7 +169,7 @@ pub struct Setting {
     pub planted: Planted,
     /// Determines the run.
     pub seed: u64,
-    /// Whether to write down what happens.
+    /// Whether to record a trace.
     pub trace: bool,
 }
 

@@ -14,7 +14,7 @@ use crate::sim::{Budget, Found, InjectedBug, Runs, Shrunk, shrink_while};
 /// A table.
 #[derive(Clone, Debug)]
 pub struct Rows {
-    /// The names of its columns.
+    /// The column headings.
     pub headings: &'static [&'static str],
     /// The cells of each row.
     pub rows: Vec<Vec<String>>,
@@ -67,7 +67,7 @@ pub fn spread(of: Spread) -> Value {
 /// Writes the decisions of a run, and makes the directory for them.
 ///
 /// # Errors
-/// Those of the file system.
+/// An I/O error if the file cannot be written.
 pub fn write(file: &Path, decisions: &Decisions) -> io::Result<()> {
     let dir = file.parent().unwrap_or(Path::new("."));
     std::fs::create_dir_all(dir)?;
@@ -258,7 +258,7 @@ pub fn bug_as_row(bug: &InjectedBug, found: Option<&Found>, seconds: f64) -> Vec
     row
 }
 
-/// A canary's result as JSON.
+/// The result of the search for an injected bug, as JSON.
 #[must_use]
 pub fn bug_as_json(bug: &InjectedBug, found: Option<&Found>, seconds: f64) -> Value {
     let shrunk = found.and_then(|found| found.small.as_ref()).map(|small| {

@@ -16,7 +16,7 @@ pub struct Envelope<M> {
     pub from: u64,
     /// The recipient's id.
     pub to: u64,
-    /// The message.
+    /// The message in flight.
     pub message: M,
 }
 
@@ -149,7 +149,7 @@ where
     /// Asserts that the invariants have held so far.
     ///
     /// # Panics
-    /// With the first violation.
+    /// If an invariant was violated. The message shows the first violation.
     pub fn assert_sound(&mut self) {
         assert_eq!(self.found(), None);
     }

@@ -179,7 +179,8 @@ impl Service for Jobs {
         let coordinator = Descendant::find_child(std::process::id(), job.coordinator.pid());
         let (role, victim, max_pause_ms) = match coordinator.filter(|_| random.below(3) == 0) {
             Some(coordinator) => ("the coordinator", coordinator, 3_000),
-            // The longest suspensions make the coordinator give up the worker, after 10 s.
+            // Pauses last up to 12 s, so some exceed the 10 s after which the coordinator declares
+            // a worker dead.
             None => ("a worker", worker, 12_000),
         };
         let _fault = target.timeline.fault(kind, format!("{role} of job {}", job.number));

@@ -230,7 +230,8 @@ async fn disturb_agent(target: &Target, random: &mut Random) {
     } else {
         let _fault = target.timeline.fault(Kind::Agent, format!("of node {node}, suspended"));
         let _suspension = agent.suspend();
-        // The longest suspensions make the master declare the agent unreachable, after 15 s.
+        // Pauses last up to 20 s, so some exceed the 15 s after which the master declares an agent
+        // unreachable.
         target.sleep_until_healing(log_uniform(random, 300, 20_000)).await;
     }
 }

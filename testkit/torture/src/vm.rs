@@ -34,7 +34,7 @@ const GUEST: &[u8] = include_bytes!("../counter.wasm");
 /// otherwise remove one replica just before a fault kills the other.
 const RUN: &str = "vm run --timeout-ms 2000 --tcplisten 127.0.0.1:0 counter.wasm";
 
-/// The longest suspension that replicas must ride out, well below their timeout.
+/// The longest process pause that replicas must tolerate, well below their timeout.
 const MAX_SHORT_PAUSE_MS: u64 = 400;
 
 /// Time limit for the machine to start and get its first backup.

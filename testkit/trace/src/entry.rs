@@ -96,7 +96,8 @@ impl Writer {
     }
 }
 
-/// `   0.002190315 n4   life 1 begins with 0 records`: the time, the node if there is one, what happened.
+/// Parses a trace line, which has the time, the node if any, and the event:
+/// `0.002190315 n4 life 1 begins with 0 records`.
 fn traced(line: &str) -> Option<Entry> {
     let (seconds, rest) = line.trim_start().split_once(' ')?;
     let at = Moment::read_seconds(seconds).filter(|_| seconds.contains('.'))?;

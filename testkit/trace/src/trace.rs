@@ -53,7 +53,7 @@ impl Trace {
     /// Opens these files; `-` is standard input.
     ///
     /// # Errors
-    /// If one cannot be read, or they have no time in common.
+    /// If a file cannot be read, or the files' time ranges do not overlap.
     pub fn open(files: &[PathBuf], filter: Filter) -> Result<Self, Unreadable> {
         let mut sources = Vec::new();
         for path in files {

@@ -14,7 +14,7 @@ pub struct Trial {
     pub name: &'static str,
     /// A short description of the protocol.
     pub about: &'static str,
-    /// The names of its safety rules.
+    /// The names of the protocol's safety rules.
     pub rules: &'static [&'static str],
     /// A description of each rule.
     pub meanings: &'static [&'static str],

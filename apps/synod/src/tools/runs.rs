@@ -66,7 +66,7 @@ pub(super) fn planted(of: impl Into<Subject>, name: &str) -> Result<Planted> {
     })
 }
 
-/// These rows as a table.
+/// Formats `rows` as a table.
 pub(super) fn rows(rows: &Rows) -> Table {
     let mut table = table(rows.headings);
     table.add_rows(&rows.rows);

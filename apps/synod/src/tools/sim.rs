@@ -1,4 +1,5 @@
-//! `synod sim run`: one run of a protocol in the simulator, looked at closely. Many are `swarm.rs`.
+//! `synod sim run`: inspects a single simulator run of a protocol. `swarm.rs` handles batches of
+//! runs.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -89,8 +89,8 @@ async fn all_keys(clerk: &Clerk) -> BTreeMap<Bytes, Entry> {
     }
 }
 
-/// Writes the backups `during`, which is being sent when the leader dies, and `after`, which is begun while nobody leads.
-/// Returns the revisions that were acknowledged before each.
+/// Writes the backups `during`, which is being sent when the leader dies, and `after`, which is
+/// begun while there is no leader. Returns the revisions that were acknowledged before each.
 async fn lose_the_leader(cluster: &mut Cluster, writes: &Writes) -> [u64; 2] {
     let leader = cluster.ready().await;
     let follower = 1 + leader % 3;

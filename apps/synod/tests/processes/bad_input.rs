@@ -37,7 +37,7 @@ fn an_address_in_use_is_named_and_nothing_is_made() {
     assert!(!cluster.path("node1").exists());
 }
 
-/// Neither listens while it looks at its directory, and each has taken its address before.
+/// Neither node listens while it checks its directory, but each reserves its address first.
 #[tokio::test]
 async fn of_two_nodes_with_one_address_that_are_started_together_one_changes_nothing() {
     let mut cluster = Cluster::make(2, "");

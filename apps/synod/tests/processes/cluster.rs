@@ -95,7 +95,7 @@ impl Cluster {
         Self { id, engine, dir, clients, https, members, running: BTreeMap::new(), network: None }
     }
 
-    /// Finds addresses for one node more; its `[listen]`.
+    /// Allocates addresses for one more node. Returns its `[listen]` section.
     fn enlist(&mut self) -> String {
         let first = three_ports();
         let [client, listen, http] =
@@ -274,7 +274,7 @@ impl Cluster {
         self.running.get_mut(&node).expect("it was started").try_wait().unwrap().is_some()
     }
 
-    /// Waits for a node to end by itself; its exit code.
+    /// Waits for a node to exit by itself. Returns its exit code.
     pub(crate) async fn ended(&mut self, node: usize) -> Option<i32> {
         let mut child = self.running.remove(&node).expect("it runs");
         let status = until("the node ends", async || child.try_wait().unwrap()).await;
@@ -348,7 +348,7 @@ impl Cluster {
         clerk.with_reads(Reads::LinearizableAnywhere)
     }
 
-    /// Runs a command about this cluster. Nothing else in the test goes on meanwhile.
+    /// Runs a command against this cluster, blocking the test's other tasks.
     pub(crate) fn synod(&self, arguments: &[&str]) -> Ran {
         run(&mut self.command(arguments))
     }
@@ -358,7 +358,7 @@ impl Cluster {
         self.synod(&[&AMPLE[..], arguments].concat())
     }
 
-    /// Runs a command about this cluster while the test's other tasks go on.
+    /// Runs a command against this cluster without blocking the test's other tasks.
     pub(crate) async fn synod_aside(&self, arguments: &[&str]) -> Ran {
         let mut command = self.command(arguments);
         tokio::task::spawn_blocking(move || run(&mut command)).await.unwrap()

@@ -128,7 +128,8 @@ async fn status_shows_the_leader_and_dead_nodes() {
 #[tokio::test]
 async fn a_benchmark_reports_what_it_measured() {
     let cluster = Cluster::start(1).await;
-    // A closed load counts what ends in its time, which must outlast a slow sync.
+    // A closed-loop load counts only calls that end during the run, so the run must be longer than
+    // a slow sync.
     let closed = ["--seconds", "3", "--warm-up-seconds", "0.1", "--keys", "100"];
     let mixed = ["--read-share", "0.5", "--distribution", "zipf", "--connections", "2", "--json"];
     let ran = cluster.synod_with_long_timeout(
@@ -181,7 +182,7 @@ fn handles_interrupts(pid: u32) -> bool {
     u64::from_str_radix(caught.trim(), 16).unwrap() & 1 << (Signal::TERM.as_raw() - 1) != 0
 }
 
-/// Runs a command that would go on for long, and interrupts it once it is at it.
+/// Starts a long-running command, and sends it SIGINT once `is_at_it` returns true.
 async fn interrupted(mut command: Command, is_at_it: impl Fn() -> bool) -> Ran {
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let pid = child.id();

@@ -42,7 +42,7 @@ pub(crate) async fn kill_leaders_of(
     gaps
 }
 
-/// Suspends the leader until another one serves, and lets it go on.
+/// Suspends the leader until another node serves, then resumes it.
 pub(crate) async fn suspend_the_leader(cluster: &mut Cluster, load: &Load) {
     load.next_write().await;
     let leader = cluster.ready().await;

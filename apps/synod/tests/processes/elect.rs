@@ -247,8 +247,8 @@ async fn the_command_of_a_leader_that_is_killed_stopped_or_cut_off_ends_before_t
     assert_one_at_a_time(&nodes.written());
 }
 
-/// A machine that stands still stops node, watchdog and command at once. When it goes on, the command writes in its old
-/// epoch before anybody can stop it: that is what epochs are for.
+/// A paused machine stops the node, the watchdog and the command together. After the pause, the
+/// command writes in its old epoch before it can be stopped. Epochs exist to fence such writes.
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_paused_command_has_a_lower_epoch_than_its_successor() {
@@ -285,7 +285,7 @@ async fn a_paused_command_has_a_lower_epoch_than_its_successor() {
 #[tokio::test]
 async fn each_side_of_a_partition_elects_a_bully_with_its_own_epoch() {
     let nodes = Nodes::start("bully");
-    // A part that never heard of the highest would choose its own in a lower epoch.
+    // A partition that never saw the highest node would elect its own leader in a lower epoch.
     let (old, highest) = until("all follow the highest, whose command is active", async || {
         nodes.led_all(NODES).filter(|leadership| nodes.written().contains(leadership))
     })

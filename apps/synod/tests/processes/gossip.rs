@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::cluster::{Ran, run, synod};
 
-/// A command that goes on running, with what it prints in the files `out` and `err`.
+/// A background command whose output goes to the files `out` and `err`.
 struct Running {
     child: Child,
     dir: TempDir,
@@ -110,8 +110,8 @@ fn facts_spread_and_a_stopped_member_announces_that_it_leaves() {
     assert_eq!(a.ask("get role").code, Some(1));
 }
 
-/// A busy machine may stall any round, so the fastest is held to the two seconds. The median must stay below the 4.8 s
-/// that a suspicion lasts which nobody confirms.
+/// A busy machine may stall any round, so only the fastest round must take under 2 s. The median
+/// must stay below 4.8 s, the timeout of an unconfirmed suspicion.
 #[test]
 fn a_killed_member_is_dead_everywhere_in_under_two_seconds_and_may_return() {
     let a = Running::first();

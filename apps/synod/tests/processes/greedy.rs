@@ -1,5 +1,5 @@
-//! Clients that want more than their share, or leave it behind: others are served, and nobody who behaves is cut
-//! off.
+//! Clients that use or abandon more than their share of resources. Other clients must still be
+//! served, and no well-behaved client may be disconnected.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

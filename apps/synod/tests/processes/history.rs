@@ -70,7 +70,8 @@ impl Load {
         self.shared.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Waits until a write is acknowledged that is asked for from now on; how long it took.
+    /// Waits for the acknowledgement of a write that starts after this call. Returns the time
+    /// waited.
     pub(crate) async fn next_write(&self) -> Duration {
         let now = Instant::now();
         let asked_after = self.shared.now();
@@ -115,7 +116,7 @@ impl Shared {
             0..3 => {
                 let answer = match clerk.get(key.clone()).await {
                     Ok(entry) => Answer::Is(found(entry)),
-                    // A read that was not answered says nothing.
+                    // An unanswered read does not constrain the history.
                     Err(ReadError(_)) => Answer::NotDone,
                 };
                 (Input::Get { key }, answer)

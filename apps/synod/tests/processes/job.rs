@@ -1,4 +1,4 @@
-//! `synod job`: programs of the shell as map and reduce, while their workers and their coordinator die.
+//! Tests `synod job` with shell scripts as map and reduce, while workers and the coordinator crash.
 //!
 //! [`lab`] has the tests of the first lab of MIT's course on distributed systems; [`faults`] has what they lack.
 
@@ -47,7 +47,7 @@ impl Site {
         fs::write(self.path(name), text).unwrap();
     }
 
-    /// A program of the shell.
+    /// Creates a shell script.
     pub(super) fn program(&self, name: &str, script: &str) {
         self.write(name, &format!("#!/bin/sh\n{script}\n"));
         fs::set_permissions(self.path(name), fs::Permissions::from_mode(0o755)).unwrap();

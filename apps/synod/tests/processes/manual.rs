@@ -1,10 +1,11 @@
 //! The README and the guides, tried as a reader would try them, so that no example in them rots.
 //!
-//! Every block of `sh` and `console` is run, page after page, at one desk. What a `console` block shows must come
-//! out, but for its numbers; `…` stands for any lines but errors. A comment above a block, which a page does not show,
-//! excuses it: `<!-- not run: needs root -->`. One that calls other programs than [`CALLS`], or other hosts, must be excused:
-//! it is never run. The program reads its commands all the same, and those in tables and running text, up to the
-//! first word that stands for something else (`FILE`, `N`). Blocks of Rust are parts of examples that are compiled.
+//! Every `sh` and `console` block is run, page by page, in one working directory. The output must
+//! match a `console` block except for numbers; `…` matches any lines other than errors. An HTML
+//! comment above a block skips it: `<!-- not run: needs root -->`. A block that calls programs
+//! outside [`CALLS`], or other hosts, must have such a comment and is never run. Its commands are
+//! still parsed, as are those in tables and prose, up to the first placeholder (`FILE`, `N`). Rust
+//! blocks are excerpts of compiled examples.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -124,7 +125,7 @@ impl Terminal {
         Self(terminal)
     }
 
-    /// Runs a script; what it leaves in the background ends with it.
+    /// Runs a script. Its background jobs are killed when it exits.
     pub(crate) fn bash(&self, script: &str) -> Ran {
         let (dir, path) = (self.0.path(), std::env::var("PATH").unwrap());
         let script =

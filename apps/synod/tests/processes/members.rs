@@ -109,8 +109,8 @@ pub(crate) async fn a_completed_change_may_be_repeated_and_an_invalid_one_is_ref
     assert_eq!(nowhere.code, Some(5), "{nowhere:?}");
 }
 
-/// Two nodes hold the log and one votes only; a fourth is hidden. Without the arbiter nobody would lead once a node
-/// is gone.
+/// Two nodes hold the log, a third only votes, and a fourth is hidden. Without the arbiter, no
+/// leader could be elected after a node fails.
 #[tokio::test]
 async fn an_arbiter_and_a_hidden_member_are_shown_and_named_to_no_client() {
     let mut cluster = Cluster::start(2).await;
@@ -228,7 +228,7 @@ async fn the_queue_has_the_members_of_the_cluster_and_outlives_its_founders() {
         let offer = ask(node, "take", json!({ "silence_ms": 60_000 })).await["Offered"].clone();
         left.retain(|task| offer["work"] != **task);
         let attempt = json!({ "attempt": offer["attempt"] });
-        // Only the leader knows, and the third was never told where the fourth is.
+        // Only the leader can answer, and node 3 was never configured with node 4's address.
         assert_eq!(ask(node, "working", attempt.clone()).await, "GoOn");
         assert_eq!(ask(7 - node, "done", attempt).await, "Done");
     }

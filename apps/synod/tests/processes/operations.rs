@@ -239,7 +239,7 @@ impl Scenario {
         self.site.synod(&format!("tasks scale {} {}", app::NAME, app::INSTANCES)).await;
     }
 
-    /// Two nodes of three are lost for good. The survivor keeps all that was on its disk.
+    /// Two of three nodes are permanently lost. The survivor keeps all data on its disk.
     async fn recover(&mut self) {
         self.give_last_copies_to(1).await;
         self.give_last_copies_to(2).await;

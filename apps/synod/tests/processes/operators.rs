@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::cluster::{Cluster, until};
 use crate::serving::get;
 
-/// Waits until the doctor ends with this code and says all this.
+/// Waits until `synod doctor` exits with `code` and prints all of `lines`.
 async fn doctor_reports(cluster: &Cluster, code: i32, lines: &[&str]) {
     let mut last = String::new();
     until(&format!("the doctor says {lines:?}"), async || {

@@ -1,6 +1,6 @@
-//! The network between the nodes is cut: whole, in one direction, or into odd shapes. Writes go on
-//! where a majority can still decide, nothing acknowledged is lost, and every history is linearizable,
-//! also what a node answers that is cut off itself.
+//! Tests network partitions: complete, one-way and partial. Writes continue wherever a majority can
+//! still commit, and no acknowledged write is lost. Every history is linearizable, including the
+//! responses of an isolated node.
 
 use std::time::Duration;
 
@@ -50,7 +50,8 @@ pub(crate) async fn ends_well(cluster: &mut Cluster, load: Load) {
     load.check().await;
 }
 
-/// Cuts the leader off in every way there is, and back again. The cut says which ways.
+/// Partitions the leader with each kind of link failure, and heals the partition. `cut` returns the
+/// directed links to cut between the leader and another node.
 async fn leader_is_cut_off(engine: EngineName, cut: impl Fn(usize, usize) -> Vec<(usize, usize)>) {
     let mut cluster = Cluster::start_in_network(engine, 3, "").await;
     let load = load(&cluster).await;

@@ -1,4 +1,5 @@
-//! A majority that is lost for good: one survivor is made the whole cluster, and the others fenced off.
+//! Recovery from the permanent loss of a majority: one survivor becomes the whole cluster, and the
+//! other nodes are fenced off.
 
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The reference and the page on troubleshooting, held against the program: what it takes, and what it says.
+//! Checks the reference and the troubleshooting page against the program's options and messages.
 
 use std::fs;
 use std::path::Path;

@@ -20,8 +20,8 @@ fn repair(cluster: &Cluster, node: usize, flags: &[&str]) -> Ran {
     run(synod(Path::new(".")).arg("repair").arg(dir).args(flags))
 }
 
-/// Flips a bit in the middle of what was written of the first file in `node/directory`: not in the zeros that
-/// fill a block, which are nobody's.
+/// Flips a bit in the middle of the data of the first file in `directory`. Avoids the zero padding
+/// of a block, which belongs to no record.
 fn damage(cluster: &Cluster, directory: &str) -> PathBuf {
     let mut files: Vec<PathBuf> = std::fs::read_dir(cluster.path(directory))
         .unwrap()
@@ -124,7 +124,8 @@ pub(crate) async fn a_founder_whose_directory_was_removed_is_refused_until_it_is
     engine: EngineName,
 ) {
     let mut cluster = Cluster::start_on(engine, 3, "").await;
-    // A majority leads before all have met, and whom it never met, a node cannot tell from another.
+    // A majority can elect a leader before all nodes have connected. A node detects a replaced peer
+    // only if it has recorded that peer's incarnation.
     let identity = cluster.path("node1/identity.toml");
     until("node 1 has met node 2", async || {
         std::fs::read_to_string(&identity).unwrap().contains("\n2 = ").then_some(())

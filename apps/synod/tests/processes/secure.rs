@@ -44,7 +44,7 @@ impl Secure {
         secure
     }
 
-    /// Waits until all nodes are ready, and know their users; which leads.
+    /// Waits until all nodes are ready and the users exist. Returns the leader.
     async fn ready(&mut self) -> usize {
         let leader = self.user("root").scope(self.0.ready()).await;
         until("there are users", async || (self.synod("users me").code == Some(0)).then_some(()))

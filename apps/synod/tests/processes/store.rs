@@ -25,7 +25,7 @@ async fn start() -> (Cluster, Client) {
     (cluster, store)
 }
 
-/// Runs a command until its outcome is known, which must be this code and say this.
+/// Repeats a command until its outcome is known. It must exit with `code` and print `words`.
 async fn expect_output(cluster: &Cluster, command: &str, code: i32, words: &str) {
     let arguments = Vec::from_iter(command.split(' '));
     let known = async || Some(cluster.synod(&arguments)).filter(|ran| ran.code != Some(4));

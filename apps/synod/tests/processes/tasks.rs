@@ -36,7 +36,7 @@ async fn start(nodes: usize, settings: &str) -> Cluster {
     cluster
 }
 
-/// `synod tasks WORDS`, with a script of the shell as the program if there is one.
+/// `synod tasks WORDS`, with a shell script as the program if there is one.
 fn tasks(cluster: &Cluster, words: &str, script: &str) -> Ran {
     let timeout = ["--timeout-ms", "60000"].into_iter().filter(|_| !words.contains("--timeout-ms"));
     let program = ["--", "sh", "-c", script].into_iter().filter(|_| !script.is_empty());

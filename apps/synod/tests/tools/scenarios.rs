@@ -1,5 +1,5 @@
-//! The scenarios in `examples/scenarios` do what they say, word by word. After a change that is meant,
-//! `synod sim script FILE --rewrite` writes what happens now.
+//! Checks that the scenarios in `examples/scenarios` produce exactly their recorded output. After
+//! an intended change, `synod sim script FILE --rewrite` records the new output.
 
 use std::fs;
 use std::path::{Path, PathBuf};

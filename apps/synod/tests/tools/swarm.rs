@@ -37,7 +37,7 @@ fn a_failure_is_made_small_and_fails_again_in_the_same_way() {
     assert!(differs.contains("ended otherwise"), "{differs}");
 }
 
-/// The example of the guide, which people type to see one.
+/// The guide's `--shrink` example must find a failure and shrink it.
 #[test]
 fn the_guide_has_a_failure_to_make_small() {
     let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guide/simulator.md");

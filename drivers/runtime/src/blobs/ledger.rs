@@ -19,7 +19,7 @@ pub(crate) struct Ledger {
     offered: Vec<Claim>,
 }
 
-/// A record names a blob that is not here: a bug of the engine.
+/// The error for a record that names a missing blob. This indicates a bug in the engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Missing(pub(crate) u64);
 
@@ -141,7 +141,7 @@ mod tests {
         ledger.persisted(Position(1), true, Some(1)).unwrap();
         ledger.learned(blob(&store, 2));
         ledger.persisted(Position(2), true, Some(2)).unwrap();
-        // The same message a second time: its bytes are here, so nothing is sent again.
+        // A duplicate of the message: its blob is already stored, so no bytes are sent again.
         let again = store.whole(1).unwrap();
         ledger.durable(Position(2));
         assert_eq!(left(&store, dir.path()), ["1", "2"], "a message on its way needs it");

@@ -1,6 +1,6 @@
 //! Receives a blob from a peer and delivers its message once every byte is durable.
 //!
-//! What arrived before a connection broke is kept, and asked for no more.
+//! Bytes received before a connection broke are kept and not requested again.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -248,7 +248,7 @@ mod tests {
     use crate::blobs::Store;
     use crate::disk::Room;
 
-    /// A file on a disk that is broken from the `sound`-th sync on.
+    /// A file whose syncs fail after `sound` successful ones.
     struct Broken {
         file: File,
         sound: usize,

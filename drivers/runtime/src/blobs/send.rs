@@ -16,8 +16,8 @@ use super::stream::{CHUNK_BYTES, Stream};
 use super::{Claim, Direction, Transfer, call};
 use crate::transport::{Net, kind};
 
-/// Sends the message of `group` that `write` appends, with its attachment `blob`, unless another blob is on
-/// its way to this peer.
+/// Sends the message of `group` that `write` appends, with its attachment `blob`, unless another
+/// blob is being sent to this peer.
 pub(crate) fn send(
     net: &Arc<Net>,
     group: GroupId,

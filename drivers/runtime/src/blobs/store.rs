@@ -42,7 +42,7 @@ struct Shared {
 #[derive(Debug)]
 struct Blob {
     claims: usize,
-    /// When the last claim was given up.
+    /// The time at which the last claim was released.
     idle_since: Instant,
     whole: bool,
     /// Whether the file is being removed.
@@ -211,7 +211,7 @@ impl Claim {
         self.store.0.room.fits(&self.store.0.dir, bytes)
     }
 
-    /// Makes a part whole; its bytes are durable.
+    /// Renames a fully received and synced part to the blob's final name.
     pub(crate) fn finish(&self) -> io::Result<()> {
         rename_durably(&self.part_path(), &self.path())?;
         if let Some(blob) = self.store.lock().get_mut(&self.id) {

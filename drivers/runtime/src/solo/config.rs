@@ -49,11 +49,12 @@ pub struct Limits {
     /// Maximum size of a sent or received datagram. Should fit in one packet, since a fragmented
     /// datagram is lost if any fragment is.
     pub max_datagram_bytes: usize,
-    /// Requests that the core has not taken in yet; beyond it they are refused.
+    /// Maximum number of requests waiting for the core. Further requests are refused.
     pub max_queued_requests: usize,
-    /// Datagrams taken in at a time, so that nothing else waits long.
+    /// Maximum number of datagrams handled per turn, so that other inputs are not delayed for long.
     pub max_inputs_per_turn: usize,
-    /// Bytes of records on their way to the disk; beyond it datagrams are dropped and requests wait.
+    /// Maximum bytes of records that are not yet durable. Beyond this limit, datagrams are dropped
+    /// and requests wait.
     pub max_undurable_bytes: usize,
     /// Maximum number of effects that wait for the disk. Beyond it, datagrams are dropped and
     /// requests wait.

@@ -32,7 +32,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Sleep time when no timer is set.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// The core.
+/// The task that steps the engine and dispatches its effects.
 pub(crate) struct Core<E: HostedEngine, U> {
     pub(crate) host: Host<E>,
     pub(crate) out: Out<E, U>,

@@ -20,7 +20,7 @@ pub trait User<E: Engine>: Send + 'static {
         let _ = sight;
     }
 
-    /// The core has taken in all that was at hand and performed what followed.
+    /// Called after the core has handled all pending inputs and performed their effects.
     fn settled(&mut self, now: Instant, host: &Host<E>) {
         let _ = (now, host);
     }
@@ -37,7 +37,7 @@ pub enum Sight<'a, E: Engine> {
     Heard {
         /// The sender.
         from: NodeId,
-        /// The message.
+        /// The incoming message.
         message: &'a E::Message,
     },
     /// A message is sent to a peer. Earlier records are durable, unless it was sent with
@@ -45,7 +45,7 @@ pub enum Sight<'a, E: Engine> {
     Said {
         /// The receiver.
         to: NodeId,
-        /// The message.
+        /// The outgoing message.
         message: &'a E::Message,
     },
     /// A record is being written. Held effects wait for it.

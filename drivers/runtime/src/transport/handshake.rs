@@ -73,8 +73,8 @@ pub(crate) enum Refusal {
     UnknownNode,
     /// The other side knew this node by another incarnation: its directory was emptied or replaced.
     Replaced {
-        /// The recorded incarnation; 0 if the other side never saw this node and can tell that it
-        /// is not a founding member.
+        /// The recorded incarnation; 0 if the other side never saw this node and knows that it is
+        /// not a founding member.
         known: Incarnation,
     },
     /// The other side knows the node, and no group of it has it as a member any more.

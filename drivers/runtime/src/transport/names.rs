@@ -144,7 +144,7 @@ mod tests {
         let (release, held) = std::sync::mpsc::channel::<()>();
         let held = Mutex::new(held);
         let resolver = Resolver::of(move |_| {
-            // Until the test lets go.
+            // Block until the test releases this thread.
             held.lock().unwrap().recv().ok();
             Ok(vec![at(1)])
         });

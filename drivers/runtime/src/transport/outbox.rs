@@ -42,7 +42,7 @@ struct Session {
 pub(crate) enum Sent {
     /// The message was queued.
     Queued,
-    /// That session is not open, or not any more.
+    /// The session is not open.
     NoSession,
     /// There is no room; nothing was queued.
     Full,
@@ -135,7 +135,7 @@ impl Outbox {
         replaced.session.map(|session| session.number)
     }
 
-    /// Ends `session`, if it is the present one; what waited is gone.
+    /// Closes `session` if it is the current one, and discards its queued messages.
     pub(crate) fn close(&self, session: u64) -> bool {
         let mut contents = self.lock();
         if !contents.is(session) {

@@ -81,7 +81,7 @@ impl Peers {
         self.hints.keys().copied()
     }
 
-    /// A peer.
+    /// Looks up a peer by its id.
     pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Peer>> {
         self.lock().peers.get(&node).cloned()
     }

@@ -77,8 +77,8 @@ pub(crate) fn config(node: u64, dir: &Path, addresses: &[SocketAddr]) -> NodeCon
     config
 }
 
-/// Addresses that nobody listens at, each given out once. Below the ports that the system gives to
-/// connections: a node that is down for a moment finds its own free again.
+/// Returns unused addresses, each only once. The ports are below the ephemeral range, so a
+/// restarting node finds its port still free.
 pub(crate) fn addresses(count: usize) -> Vec<SocketAddr> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let start = std::process::id().wrapping_mul(97);
@@ -97,8 +97,7 @@ pub(crate) fn raft(config: &NodeConfig) -> Config {
     if config.peers.len() == 1 { slow_elections(raft) } else { raft }
 }
 
-/// Sets election timeouts that outlast a pause of the machine, so that no election starts by
-/// itself.
+/// Sets election timeouts longer than any pause of the machine, to prevent spontaneous elections.
 pub(crate) fn slow_elections(mut raft: Config) -> Config {
     raft.timing.election_timeout_min_ms = 3_000;
     raft.timing.election_timeout_max_ms = 6_000;
@@ -113,8 +112,9 @@ pub(crate) fn begin_with(config: &NodeConfig, raft: Config) -> Result<LineNode, 
     start::<Raft, Lines, Oneshot<Lines>>(config, |_| raft, Lines::default())
 }
 
-/// Starts a cluster whose leader stays until it hands over. Nobody waits for a long timeout: the first node
-/// is elected with short ones, hands over to the second, and comes back as [`slow_elections`] as the others.
+/// Starts a cluster whose leader changes only by a transfer. To avoid waiting for a long timeout,
+/// the first node is elected with short timeouts. It then transfers leadership to the second node,
+/// and restarts with [`slow_elections`] like the others.
 pub(crate) async fn steady(configs: &[NodeConfig]) -> Vec<LineNode> {
     let begin_slow =
         |config: &NodeConfig| begin_with(config, slow_elections(raft(config))).unwrap();
@@ -137,7 +137,7 @@ pub(crate) fn leads(node: &LineNode) -> bool {
     node.handle().status().log.role == Role::Leader
 }
 
-/// Waits until one of them leads; its place among them.
+/// Waits until one of `nodes` is the leader. Returns its index in `nodes`.
 pub(crate) async fn leader(nodes: &[&LineNode]) -> usize {
     let mut position = None;
     until("a leader", || {

@@ -136,12 +136,12 @@ pub struct Fronted<S: StateMachine, D: InteractiveDuties<S>, F> {
 }
 
 impl<S: StateMachine, D: InteractiveDuties<S>, F> Fronted<S, D, F> {
-    /// The replica.
+    /// The replica that runs the state machine and the duties.
     pub fn replica(&self) -> &Replica<S, D> {
         &self.replica
     }
 
-    /// The front.
+    /// The simulated server that translates between clients and the duties.
     pub fn front(&self) -> &F {
         &self.front
     }

@@ -56,7 +56,7 @@ pub struct Issued {
     pub name: String,
     /// The certificate's fields.
     pub certificate: Certificate,
-    /// Whether the list names it.
+    /// Whether the certificate is on the revocation list.
     pub is_revoked: bool,
 }
 

@@ -268,7 +268,7 @@ impl ServerCertVerifier for AnyNode {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        // rustls looks at the host last, when chain, time and revocation are in order.
+        // rustls checks the host name last, after the chain, the validity period and revocation.
         match self.0.verify_server_cert(own, above, host, ocsp, now) {
             Ok(_)
             | Err(Error::InvalidCertificate(

@@ -85,7 +85,8 @@ async fn both_sides_report_why_a_handshake_failed() {
     ours.authority.revoke("bo").unwrap();
     ours.issue_node("stolen", "127.0.0.1", YEAR);
     ours.authority.revoke("stolen").unwrap();
-    // A node does not start with a certificate that has expired, so this one must outlast its start.
+    // A node does not start with a certificate that has expired, so this one must stay valid until
+    // the node has started.
     ours.issue_node("aging", "127.0.0.1", Duration::from_secs(4));
     let aging = ours.node("aging");
     tokio::time::sleep(Duration::from_millis(5_100)).await;

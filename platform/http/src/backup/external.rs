@@ -58,6 +58,6 @@ pub struct Source<'a> {
     pub chunks: &'a mut dyn Iterator<Item = Bytes>,
     /// The names that were given to [`Sink::missing`]. The chunks may hold parts of these items.
     pub missing: BTreeSet<&'a str>,
-    /// Reports an item that the cluster will never accept, with the reason. The restore goes on.
+    /// Reports an item that the cluster will never accept, with the reason. The restore continues.
     pub refused: &'a dyn Fn(&str, &str),
 }

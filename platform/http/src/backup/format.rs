@@ -4,9 +4,10 @@
 //!  "synodbak" version:u32 │ manifest │ chunk │ chunk │ … │ end │
 //! ```
 //!
-//! After the first twelve bytes all are [frames](synod_codec::frame), each with its own checksum. The manifest is JSON.
-//! A chunk is one that a state machine made, or a part of a copy; its group is the place of that service in the manifest. The end holds a
-//! hash of all frames before it, so that none can be missing, doubled or out of place.
+//! After the first twelve bytes, the file consists of [frames](synod_codec::frame), each with its
+//! own checksum. The manifest is JSON. A chunk comes from a state machine or is a part of a copy.
+//! Its group is the index of its service in the manifest. The last frame holds a hash of all
+//! earlier frames, which detects missing, duplicated and reordered frames.
 //!
 //! An incomplete backup has one more frame for each item that could not be read. Readers that do not know that
 //! frame refuse the file, so none of them takes a part of a file for the whole.
@@ -43,7 +44,7 @@ const MAX_TIME_MS: u64 = 253_402_300_799_000;
 pub struct Manifest {
     /// The cluster, in hexadecimal digits.
     pub cluster: String,
-    /// The node that it was taken from.
+    /// The node that the backup was taken from.
     pub node: u64,
     /// The time of the backup by that node's clock, in milliseconds since 1970.
     pub taken_ms: u64,
@@ -53,7 +54,7 @@ pub struct Manifest {
     pub engine: String,
     /// The number of voters in the cluster.
     pub voters: u64,
-    /// The services that it holds, in the order of their chunks.
+    /// The services in the backup, in the order of their chunks.
     pub services: Vec<Held>,
     /// Services whose data lies outside the log, as their clients saw it. Their chunks follow, in this order.
     #[serde(default)]
@@ -67,11 +68,11 @@ pub struct Manifest {
 pub struct Held {
     /// The service's name.
     pub name: String,
-    /// The last entry of its log that the state holds.
+    /// The last log entry that the saved state includes.
     pub index: u64,
     /// The leaders of a restored cluster must be of later epochs.
     pub epoch: u64,
-    /// A summary of the state, for people.
+    /// A human-readable summary of the state.
     pub facts: Map<String, Value>,
 }
 
@@ -196,7 +197,7 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// Takes in the next bytes. Take [all chunks](Self::chunk) out before more are fed.
+    /// Appends input to the buffer. Read [all chunks](Self::chunk) before feeding more bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
         self.size += bytes.len() as u64;
         self.buffer.extend_from_slice(bytes);
@@ -220,7 +221,8 @@ impl Decoder {
         &self.missing
     }
 
-    /// The next chunk, with the place of its service in the manifest; `None` if the bytes so far hold no more.
+    /// The next chunk, with the index of its service in the manifest. `None` if the bytes fed so
+    /// far hold no further chunk.
     ///
     /// # Errors
     /// [`Flaw`]; nothing more can be read.

@@ -40,7 +40,7 @@ pub enum Message {
 }
 
 impl Message {
-    /// The epoch that it names.
+    /// The epoch that the message carries.
     #[must_use]
     pub const fn epoch(self) -> Epoch {
         match self {

@@ -15,7 +15,7 @@ pub enum Role {
     Yielding,
     /// Follows a leader.
     Following(Leadership),
-    /// Leads.
+    /// This node is the leader.
     Leading(Leadership),
 }
 
@@ -24,7 +24,7 @@ pub enum Role {
 pub struct View {
     /// The node's role.
     pub role: Role,
-    /// The highest epoch that it knows of.
+    /// The highest epoch that the node knows of.
     pub known: Epoch,
 }
 

@@ -18,7 +18,8 @@ use super::{Round, State, Vote};
 pub struct Notification {
     /// The sender's state.
     pub state: State,
-    /// The round that it votes in or, once it no longer looks, in which its leader was elected.
+    /// The round in which the sender votes or, if it has stopped looking, in which its leader was
+    /// elected.
     pub round: Round,
     /// The sender's vote, or its leader once it no longer looks. `None` for a looking node without
     /// a vote, which only asks for the leader.

@@ -109,7 +109,7 @@ impl<R: Rules> Fle<R> {
         matches!(&self.role, Role::Settled(Settled { found: Found::Polled, .. }))
     }
 
-    /// The round it votes in, or in which its leader was elected.
+    /// The round in which this node votes, or in which its leader was elected.
     #[must_use]
     pub fn round(&self) -> Round {
         self.role.round()

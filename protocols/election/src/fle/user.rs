@@ -25,7 +25,7 @@ pub enum Request {
     /// followers of one leader then report the same, regardless of how and in which round they
     /// found it.
     Settle {
-        /// The leader.
+        /// The leader to report.
         leader: NodeId,
         /// The leader's epoch.
         epoch: u32,

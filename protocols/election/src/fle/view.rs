@@ -11,11 +11,11 @@ use super::{Round, Rules, State, Vote};
 pub struct View {
     /// The node's state.
     pub state: State,
-    /// The round it votes in, or in which its leader was elected; 0 if it never looked.
+    /// The round in which the node votes, or in which its leader was elected; 0 if it never looked.
     pub round: Round,
     /// The node's vote, or its leader.
     pub vote: Option<Vote>,
-    /// Whether a quorum votes as it does and it waits for a better vote.
+    /// Whether a quorum shares the node's vote, and the node is waiting for a better one.
     pub is_closing: bool,
 }
 

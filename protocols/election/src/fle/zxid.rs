@@ -22,7 +22,7 @@ impl Zxid {
         Self((epoch as u64) << 32 | counter as u64)
     }
 
-    /// The epoch of the leader that proposed it.
+    /// The epoch of the leader that proposed this write.
     #[must_use]
     pub const fn epoch(self) -> u32 {
         (self.0 >> 32) as u32

@@ -16,7 +16,7 @@ pub enum Role {
     Electing,
     /// Follows a leader.
     Following(Leadership),
-    /// Leads.
+    /// This node is the leader.
     Leading(Leadership),
 }
 
@@ -25,9 +25,9 @@ pub enum Role {
 pub struct View {
     /// The node's role.
     pub role: Role,
-    /// The latest round that it took part in; 0 if there was none.
+    /// The latest round that the node took part in; 0 if there was none.
     pub round: Epoch,
-    /// The highest candidate that it passed on in that round.
+    /// The highest candidate that the node forwarded in that round.
     pub best: Option<NodeId>,
     /// The node that receives this node's tokens; `None` if all others are considered dead.
     pub successor: Option<NodeId>,

@@ -99,7 +99,7 @@ fn joining_a_leader_without_a_quorum_is_detected() {
     assert_eq!(step(&mut safety, 1, &late), Ok(()));
     late.receive(3, leading(7, vote(3, 5)));
     assert_eq!(found(step(&mut safety.clone(), 1, &late)), Some("A quorum elects"));
-    // Two of three are settled on it, as their outer engine says.
+    // Nodes 2 and 3 have settled on leader 3, as reported by their outer engines.
     for id in [2, 3] {
         let mut settled = Harness::new(id, 3);
         settled.looks(1);

@@ -100,8 +100,8 @@ fn an_unknown_leader_is_joined_if_it_and_a_quorum_of_known_voters_confirm() {
     assert_eq!(node.receive(3, following(4, vote(9, 6))).elected(), Some((FOLLOWING, 9, 4)));
 }
 
-/// Voter 4 was added while 3 was away; then 1 died. Three of four are up. 2 and 4 have equal histories, so
-/// both vote for 4, which 3 does not know.
+/// Voter 4 was added while node 3 was away; then node 1 died. Three of four are up. Nodes 2 and 4
+/// have equal histories, so both vote for node 4, which node 3 does not know.
 #[test]
 fn a_voter_with_an_old_membership_votes_for_an_unknown_candidate() {
     let mut nodes =

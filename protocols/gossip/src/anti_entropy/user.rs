@@ -12,7 +12,7 @@ use super::Entry;
 pub enum Request {
     /// Sets or deletes a key. Ends at once in [`Event::Written`] or [`Event::Refused`].
     Write {
-        /// The key.
+        /// The key to set or delete.
         key: Bytes,
         /// The new value. `None` deletes the key.
         value: Option<Bytes>,
@@ -28,7 +28,7 @@ pub enum Request {
 /// An event for the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
-    /// The write is in this node's memory, and on its way to the others.
+    /// The write is in this node's memory, and is being propagated to the others.
     Written(Token, Entry),
     /// The write was refused. No state changed.
     Refused(Token, Refusal),

@@ -48,7 +48,7 @@ pub struct Config<R = Sound> {
     pub rules: R,
 }
 
-/// The way in which learners find out what the acceptors have accepted (§2.3).
+/// The strategy by which learners find out what the acceptors have accepted (§2.3).
 ///
 /// In every mode, a learner that misses the outcome asks all acceptors and learners for it. Losing
 /// distinguished learners therefore costs time, never the outcome.

@@ -19,7 +19,7 @@ use synod_engine::Class;
 
 use crate::basic::{Ballot, Proposal, Value};
 
-/// A message.
+/// A message between nodes of single-decree Paxos.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
     /// Asks a proposer to get a value chosen, this one if possible. A client resends it to the next

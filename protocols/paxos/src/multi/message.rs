@@ -90,7 +90,7 @@ pub enum Message {
     },
     /// Phase 2b (§2.2): from a follower, and from the leader's own disk, to the leader.
     Accepted {
-        /// The ballot.
+        /// The ballot in which the sender accepted the values.
         ballot: Ballot,
         /// The sender has all values up to this instance, either accepted in this ballot or known
         /// to be chosen.
@@ -103,7 +103,7 @@ pub enum Message {
     },
     /// Shows that the leader is alive, and carries its chosen index.
     Heartbeat {
-        /// The ballot.
+        /// The leader's ballot.
         ballot: Ballot,
         /// The last instance that the leader knows to be chosen.
         chosen: Index,
@@ -117,7 +117,7 @@ pub enum Message {
     },
     /// Answer to a `Heartbeat` that asks for one.
     HeartbeatReply {
-        /// The ballot.
+        /// The ballot that the sender has promised.
         ballot: Ballot,
         /// The round answered.
         round: u64,
@@ -139,7 +139,7 @@ pub enum Message {
     Learned {
         /// The ballot of the request. The sender had promised no higher one.
         ballot: Ballot,
-        /// The values.
+        /// The chosen values, in log order.
         values: Vec<Batch>,
         /// The last instance that the sender knows to be chosen.
         chosen: Index,
@@ -164,7 +164,7 @@ pub enum Message {
     /// Requests the index that reads must wait for. A follower or learner sends one to its leader
     /// for all its waiting reads.
     ReadIndex {
-        /// The ballot.
+        /// The ballot that the sender has promised.
         ballot: Ballot,
         /// The id of the request, echoed in the reply.
         id: ReadId,
@@ -180,7 +180,7 @@ pub enum Message {
     },
     /// Proposals of a follower's user (decision 0007).
     Forward {
-        /// The ballot.
+        /// The ballot of the leader that the sender follows.
         ballot: Ballot,
         /// The lane: the follower's randomly chosen sequence id.
         lane: u64,
@@ -191,9 +191,9 @@ pub enum Message {
     },
     /// Answer to all or part of a `Forward`. Sent before the values.
     Forwarded {
-        /// The ballot.
+        /// The leader's ballot.
         ballot: Ballot,
-        /// The lane.
+        /// The lane of the `Forward` that this message answers.
         lane: u64,
         /// The number of the first proposal.
         first: u64,

@@ -24,8 +24,8 @@ fn net(config: &Config) -> Net {
 
 #[test]
 fn each_learning_mode_needs_the_number_of_messages_in_the_paper() {
-    // 5 acceptors notify 5 learners, one that notifies 4, or two that notify 3. Messages to oneself
-    // are not counted.
+    // The three modes: each of 5 acceptors notifies 5 learners; or 1 learner, which notifies the
+    // other 4; or 2 learners, which notify the other 3. Messages to oneself are not counted.
     for (learning, messages) in ways().into_iter().zip([20, 4 + 4, 8 + 6]) {
         let mut net = net(&five(learning.clone()));
         net.ask(Duration::ZERO, 1, "v");

@@ -6,7 +6,7 @@ use synod_paxos::multi::{Config, Message, Timer};
 
 use crate::multi::cluster::{Cluster, Founded as _};
 
-/// Three nodes: 1 leads, and 20 values were chosen with 2 while 3 was cut off.
+/// Three nodes. Node 1 leads, and chose 20 values with node 2 while node 3 was cut off.
 fn with_one_behind(tune: impl Fn(&mut Config)) -> Cluster {
     let mut cluster = Cluster::with(3, tune);
     cluster.elect(1);

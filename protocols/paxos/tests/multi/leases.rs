@@ -16,7 +16,7 @@ fn without(rule: &str) -> Without {
     Without::named(RULES, &[rule]).expect("a rule")
 }
 
-/// 1 leads three nodes, and holds a lease since the time that is returned.
+/// Three nodes. Node 1 leads, and has held a lease since the returned time.
 fn leased<R: Rules>(rules: R) -> (Cluster<R>, Instant) {
     let mut cluster = Cluster::keeping(rules, 3, |config| {
         config.timing.lease = Some(Lease { max_drift_percent: 10 });

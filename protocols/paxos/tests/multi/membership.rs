@@ -25,7 +25,7 @@ fn refusal<R: Rules>(cluster: &Cluster<R>, id: u64, token: u64) -> Option<Refusa
     })
 }
 
-/// 1 leads 1, 2, 3; 4 has joined and caught up.
+/// Node 1 leads nodes 1, 2 and 3. Node 4 has joined and caught up.
 fn with_learner<R: Rules>(rules: R) -> Cluster<R> {
     let mut cluster = Cluster::keeping(rules, 3, |_| {});
     cluster.elect(1);
@@ -96,9 +96,9 @@ fn the_window_is_closed_behind_a_change_and_opens_again() {
     cluster.assert_sound();
 }
 
-/// 1 makes a change known to 2 alone. 2 leads and gets a later value chosen with 3, which lacks the
-/// change. Then 3 leads with 1. Neither knows that the change is chosen, so 3 decides on it with
-/// the old members, and must not forget the later value that it accepted.
+/// Node 1 sends a change to node 2 only. Node 2 leads and gets a later value chosen with 3, which
+/// lacks the change. Then 3 leads with 1. Neither knows that the change is chosen, so 3 decides on
+/// it with the old members, and must not forget the later value that it accepted.
 #[test]
 fn a_value_chosen_after_a_change_by_the_new_members_is_not_lost() {
     let broken = Without::named(RULES, &["values_behind_change_are_asked_for_again"]);
@@ -140,8 +140,8 @@ fn a_value_chosen_after_a_change_by_the_new_members_is_not_lost() {
     }
 }
 
-/// 1, cut off, is asked for a value, and then for the removal of 2. Instead of the value, the
-/// others choose another change, which removes 3. When 1 leads again, its change must have no
+/// Node 1, cut off, is asked for a value, and then for the removal of node 2. Instead of the value,
+/// the others choose another change, which removes 3. When 1 leads again, its change must have no
 /// effect, because it was derived from another membership.
 #[test]
 fn a_change_after_an_unchosen_value_has_no_effect() {
@@ -175,8 +175,8 @@ fn a_change_after_an_unchosen_value_has_no_effect() {
     }
 }
 
-/// 3 is dead and removed, so 1 and 2 must both know of the change. 1 loses leadership while it
-/// announces the change, and leads again without a restart.
+/// Node 3 is dead and removed, so nodes 1 and 2 must both know of the change. Node 1 loses
+/// leadership while it announces the change, and leads again without a restart.
 #[test]
 fn a_leader_finishes_a_change_that_it_began_in_an_earlier_ballot() {
     let mut cluster = Cluster::start(3);
@@ -226,9 +226,10 @@ fn members_are_settled_for_later_leaders_in_an_idle_group() {
     }
 }
 
-/// 4 now decides alone, and is the only node that does not know this. It accepted both steps of the
-/// change, but learned of neither that it is chosen. 1, which did not learn it either, campaigns,
-/// finds out, and then may not lead. By then the others have promised a higher ballot than 4 has.
+/// Node 4 now decides alone, and is the only node that does not know this. It accepted both steps
+/// of the change, but learned of neither that it is chosen. Node 1, which did not learn it either,
+/// campaigns, finds out, and then may not lead. By then the others have promised a higher ballot
+/// than 4 has.
 #[test]
 fn the_only_eligible_node_learns_from_ineligible_ones() {
     let mut cluster = with_learner(Sound);

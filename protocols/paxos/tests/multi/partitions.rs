@@ -76,7 +76,8 @@ fn constrained_election_the_hub_leads_whatever_it_has() {
     }
 }
 
-/// 1, 2 and 3 form a chain with the leader at one end. It reaches 2, but not 3.
+/// Nodes 1, 2 and 3 form a chain with the leader at one end. The leader reaches node 2, but not
+/// node 3.
 #[test]
 fn chained_the_leader_stays() {
     let mut cluster = Cluster::start(3);

@@ -69,8 +69,8 @@ fn values_are_accepted_in_any_order_and_delivered_in_order() {
     cluster.assert_sound();
 }
 
-/// Each value is counted by itself: 2 has the one, 3 the other, and together with the leader each is
-/// chosen.
+/// Acceptances are counted per value. Nodes 2 and 3 each accept a different value, and each forms a
+/// majority with the leader.
 #[test]
 fn values_are_chosen_without_any_follower_holding_them_all() {
     let mut cluster = Cluster::start(3);
@@ -95,7 +95,7 @@ fn a_new_leader_proposes_possibly_chosen_values_again_and_fills_gaps_with_no_ops
     for (token, word) in [(1, "a"), (2, "b"), (3, "c")] {
         cluster.at(1, |node| node.propose(token, word));
     }
-    // 2 and 3 lack the second value, and only 3 receives the third.
+    // Nodes 2 and 3 lack the second value, and only node 3 receives the third.
     cluster.settle_but(|envelope| match &envelope.message {
         Message::Accept { batch, .. } => {
             batch.first() == Index(2) || batch.first() == Index(3) && envelope.to == 2
@@ -229,7 +229,8 @@ fn a_node_with_a_live_leader_promises_no_other() {
     assert_eq!(cluster.node(3).view().leader.map(|leader| leader.0), Some(1), "no harm was done");
 }
 
-/// 3 reaches only 2, which has lost its leader and promises 3 a ballot with which it cannot win.
+/// Node 3 reaches only node 2, which has lost its leader and promises node 3 a ballot that cannot
+/// win.
 #[test]
 fn a_leader_that_a_member_refuses_takes_a_higher_ballot_at_once() {
     let mut cluster = Cluster::start(5);

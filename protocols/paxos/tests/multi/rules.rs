@@ -36,7 +36,8 @@ fn isolate_only(cluster: &mut Cluster<Without>, id: u64) {
     cluster.isolate(&[id]);
 }
 
-/// 1 leads, and 2 has accepted its value x as well: it is chosen. 3 knows nothing of it, 1 is cut off.
+/// Node 1 leads, and node 2 has also accepted its value x, so x is chosen. Node 3 does not know x,
+/// and node 1 is cut off.
 fn chosen_without_3(cluster: &mut Cluster<Without>) {
     cluster.elect(1);
     cluster.isolate(&[3]);

@@ -32,8 +32,8 @@ fn star<R: Rules>(cluster: &mut Cluster<R>, hub: u64) {
     }
 }
 
-/// The constrained partition: 1, 2, 3 and 4 continued while 5 was away. Then 1 died, and the others
-/// can reach only 5.
+/// The constrained partition: nodes 1 to 4 continued while node 5 was away. Then node 1 died, and
+/// the others can reach only node 5.
 fn constrained(logs: &[&[u64]], term: u64, max_append_bytes: usize) -> Cluster {
     let voters = logs.len() as u64;
     let mut cluster = Cluster::with_logs(term, logs, |id| {

@@ -115,7 +115,7 @@ fn a_change_waits_for_the_no_op_and_for_the_change_before() {
     assert!(refusal(&cluster.nodes[&2], 8).is_none() && !is_committed(&cluster.nodes[&2], 8));
 }
 
-/// A removal that leaves a majority of silent voters would stop the group for good.
+/// A removal that leaves a majority of silent voters would stop the group permanently.
 #[test]
 fn a_change_that_could_not_be_committed_is_refused() {
     let mut cluster = group(3, 0, Sound);

@@ -22,7 +22,7 @@ const SEEDS: u64 = 1000;
 /// A scenario. Returns the violation that it found, if any.
 type Scenario = fn(Without) -> Option<String>;
 
-/// The way in which a disabled rule is exposed.
+/// The test method that exposes a disabled rule.
 enum Shown {
     /// By random faults.
     Chaos,

@@ -107,7 +107,7 @@ fn a_node_that_sees_a_better_non_voter_during_discovery_looks_again_and_sends_it
 }
 
 /// Found by the simulator (the store's seeds 20123 with `drifting` and 20777 with `bad-clocks`,
-/// 6,000 events each). A leader gives up its epoch, and a follower misses that. The leader is
+/// 6,000 events each). A leader abandons its epoch, and a follower misses that. The leader is
 /// elected again and needs this very follower. Its pings were answered, but neither node noticed
 /// that the other was in a different phase.
 #[test]

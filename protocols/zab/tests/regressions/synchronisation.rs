@@ -64,7 +64,8 @@ fn the_history_that_a_leader_established_is_not_lost_with_a_follower() {
     assert!(scenario(rules).is_some(), "nobody misses the rule");
 }
 
-/// Three nodes: 3 leads and has compacted what it committed with 2 while 1 was cut off.
+/// Three nodes. Node 3 leads, and has compacted the entries that it committed with node 2 while
+/// node 1 was cut off.
 fn one_behind(entries: u64, snapshot: u64) -> Cluster {
     let mut cluster = Cluster::with(&[Past::default(), Past::default(), Past::default()], |id| {
         let mut config = config(id, 3);

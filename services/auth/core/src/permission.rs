@@ -97,7 +97,7 @@ impl Permission {
         Self { service: "*".into(), prefix: String::new(), kind: Kind::Admin }
     }
 
-    /// Whether it allows a request that has this need.
+    /// Whether this permission allows a request that requires `need`.
     #[must_use]
     pub fn covers(&self, need: Need<'_>) -> bool {
         let prefix = self.prefix.as_bytes();

@@ -74,7 +74,7 @@ async fn catch_up(group: &Group) -> bool {
 /// Starts publishing the rights once the node has caught up.
 async fn open(group: Group) {
     let mut leader = group.leader_changes();
-    // A node that joined a cluster without users waits here for good.
+    // A node that joined a cluster without users waits here forever.
     while group.status().log.leader.is_none() {
         drop(timeout(CATCH_UP_TIMEOUT, leader.changed()).await);
         sleep(RETRY_PAUSE).await;

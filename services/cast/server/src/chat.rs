@@ -109,7 +109,8 @@ pub struct Report {
     pub counts: Counts,
     /// The name of the requested order.
     pub order: String,
-    /// The reason why the order was broken, if it was. Lines that this process missed for good break it too.
+    /// The reason why the order was broken, if it was. Lines that this process missed permanently
+    /// break it too.
     pub broken: Option<String>,
 }
 
@@ -234,7 +235,8 @@ impl Chat {
         self.group.missed().values().sum()
     }
 
-    /// Whether other processes answered but could never be joined, so that the lines of this one reached nobody.
+    /// Whether other processes answered but could never be joined, so that the lines of this one
+    /// were delivered to no other process.
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
         matches!(self.search, Search::Failed)

@@ -40,7 +40,7 @@ pub(crate) struct RunningCommand {
     is_unstoppable: bool,
 }
 
-/// The way in which a command ended.
+/// The reason why a command ended.
 #[derive(Clone, Copy, Debug)]
 pub enum Ended {
     /// The command exited without being asked to.

@@ -49,7 +49,8 @@ pub struct Chunk {
     pub handle: Handle,
     /// The stamp of the committed state.
     pub stamp: Stamp,
-    /// The chunk's length in bytes. If the file goes on, the rest of the chunk reads as zeros.
+    /// The chunk's length in bytes. If the file continues past this chunk, the rest of the chunk
+    /// reads as zeros.
     pub length: u32,
     /// The servers that have synced this state.
     pub holders: Vec<NodeId>,

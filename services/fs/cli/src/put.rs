@@ -94,7 +94,7 @@ pub(crate) async fn put(
     copied
 }
 
-/// Removes a draft for good, if it exists.
+/// Permanently removes a draft, if it exists.
 async fn discard(client: &Client, draft: &Path) -> std::result::Result<(), Error> {
     for change in [Change::Delete { recursive: false }, Change::Purge] {
         match client.change(draft, change).await {

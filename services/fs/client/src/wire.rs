@@ -44,7 +44,7 @@ const DENIAL: u32 = u32::MAX;
 /// A node's greeting on a new connection.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Hello {
-    /// The id of its cluster.
+    /// The id of the node's cluster.
     pub cluster: u64,
     /// The node's id.
     pub node: NodeId,
@@ -87,11 +87,11 @@ impl Request {
 /// Announces bytes that a server keeps for a mutation, and forwards while it receives them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Push {
-    /// The name under which they are kept.
+    /// The id of the buffer in which the server keeps the bytes.
     pub buffer: u64,
     /// The length in bytes.
     pub length: u32,
-    /// Their checksum.
+    /// The checksum of the bytes.
     pub checksum: u64,
     /// The rest of the chain.
     pub onward: Vec<NodeId>,
@@ -116,7 +116,7 @@ pub enum Declined {
     Unknown,
 }
 
-/// Either end of a connection. After an error, or a call that was given up, drop it.
+/// Either end of a connection. After an error, or a cancelled call, drop it.
 pub struct Connection(Framed<Stream>);
 
 impl From<Framed<Stream>> for Connection {

@@ -71,7 +71,7 @@ pub enum Change {
     },
     /// Moves a file or directory.
     Rename {
-        /// Its new path, in a directory that exists.
+        /// The new path. Its parent directory must exist.
         to: Path,
         /// Whether a file that has the name makes way for a file, or an empty directory for a directory.
         replace: bool,
@@ -112,11 +112,11 @@ pub enum Attribute {
 /// Owner and permissions. They are kept for the clients of HDFS, and not enforced.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Access {
-    /// At most 255 bytes.
+    /// The owner's name, at most 255 bytes.
     pub owner: String,
-    /// At most 255 bytes.
+    /// The group's name, at most 255 bytes.
     pub group: String,
-    /// At most `0o1777`.
+    /// The permission bits, at most `0o1777`.
     pub mode: u16,
     /// The entries of an access control list, with commas between them; at most 4,096 bytes.
     pub acl: String,
@@ -214,7 +214,7 @@ pub struct Server {
     pub rack: String,
     /// Whether the leader receives the server's heartbeats.
     pub is_up: bool,
-    /// Whether its disk is down to the reserve.
+    /// Whether the server's free disk space has dropped to the reserve.
     pub is_full: bool,
     /// Whether the server is the only node of its cluster, so that one copy must suffice.
     pub is_alone: bool,

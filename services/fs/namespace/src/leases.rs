@@ -73,7 +73,7 @@ impl<R: Rules> Namespace<R> {
         };
         let chunk = Stored { copies: layout.copies, ..self.base(handle, Some(slot)).1 };
         let chain = placement::for_write(self, &chunk, &request.avoid)?;
-        // A copy is given up only for copies that have been checked.
+        // Verify the remaining copies before the new chain drops a current holder.
         let verify = chunk.holders.iter().any(|holder| !chain.contains(holder));
         Ok(Done::Leased(index, self.grant(handle, chain, Some(slot), verify)))
     }
@@ -96,7 +96,8 @@ impl<R: Rules> Namespace<R> {
 
     pub(crate) fn repair(&mut self, handle: Handle, chain: Vec<NodeId>) -> Response {
         self.chunks.get(&handle).ok_or(Error::NotFound)?;
-        // Writers go on under the repair's lease. If they took another, a busy chunk would never heal.
+        // Writers continue under the repair's lease. If they took another, a busy chunk would never
+        // heal.
         let slot = self.grants.get(&handle).and_then(|grant| grant.slot);
         Ok(Done::Repairing(self.grant(handle, chain, slot, true)))
     }

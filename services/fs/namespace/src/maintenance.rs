@@ -246,7 +246,7 @@ impl Maintenance {
         }
         let is_intact = |id: NodeId| reports.is_intact(id, handle, chunk);
         let copies = usize::from(chunk.copies);
-        // A chain of one would let writers go on with a single copy.
+        // A chain of one would let writers continue with a single copy.
         let least = copies.min(state.staying().count().clamp(1, 2));
         let present = state.staying().filter(|id| state.is_up(*id) || reports.is_restarting(*id));
         let wanted = present.count().clamp(least, copies);

@@ -43,7 +43,7 @@ impl Path {
         self.names().next_back()
     }
 
-    /// The directory that it is in; the root is its own.
+    /// The parent directory. The root is its own parent.
     #[must_use]
     pub fn parent(&self) -> Self {
         Self(self.0[..self.0.rfind('/').unwrap_or(0).max(1)].into())
@@ -57,7 +57,7 @@ impl Path {
         format!("{self}/{name}").parse()
     }
 
-    /// Whether it is `other`, or lies below it.
+    /// Whether this path equals `other` or lies below it.
     #[must_use]
     pub fn starts_with(&self, other: &Self) -> bool {
         let mut own = self.names();

@@ -96,7 +96,7 @@ pub struct Status {
 }
 
 impl Status {
-    /// Whether it is a directory.
+    /// Whether the entry is a directory.
     #[must_use]
     pub fn is_directory(&self) -> bool {
         self.layout.is_none()
@@ -150,7 +150,7 @@ pub struct Heartbeat {
 pub struct Holdings {
     /// The start of the next range; `None` if this is the last.
     pub next: Option<Handle>,
-    /// The chunks of which it is a holder, in order.
+    /// The chunks that the server holds, in order.
     pub held: Vec<Chunk>,
     /// The chunks whose lease has the server in its chain, in order.
     pub leased: Vec<Handle>,

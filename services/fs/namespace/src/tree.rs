@@ -89,7 +89,7 @@ impl<R: Rules> Namespace<R> {
         self.children(directory, after).filter(|(name, _)| *name != SNAPSHOTS)
     }
 
-    /// All that is visible at and below `root`.
+    /// Iterates over `root` and all visible entries below it.
     pub(crate) fn walk(&self, root: InodeId) -> impl Iterator<Item = (InodeId, &Inode)> {
         let mut stack = vec![root];
         from_fn(move || {

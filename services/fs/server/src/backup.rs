@@ -152,7 +152,7 @@ impl Files {
 
     async fn save_tree(&self, sink: &mut dyn Sink) -> Result<(), String> {
         let root = about(self.snapshot.clone(), self.take_snapshot()).await?;
-        // Directories, each with the name after which its listing goes on.
+        // Directories, each with the name after which its listing resumes.
         let mut stack = vec![(Piece::of(Path::root(), &root), String::new())];
         while let Some((directory, after)) = stack.pop() {
             let listed = about(directory.path.clone(), self.list(&directory.path, &after)).await?;

@@ -62,7 +62,7 @@ impl Master {
 
     pub(crate) async fn query(&self, query: Query) -> Result<Answered, Declined> {
         match &query {
-            // The contents of a heartbeat go into the log for good.
+            // The contents of a heartbeat are stored in the log permanently.
             Query::Repairs(id, Heartbeat { server, .. })
                 if server.address.len().max(server.rack.len()) > MAX_NAME_BYTES
                     || !self.is_server(*id).await =>

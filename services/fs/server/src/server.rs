@@ -126,7 +126,8 @@ impl FileServer {
             )
     }
 
-    /// Lets requests under way finish, within bounds. Their clients go on with other nodes.
+    /// Waits a bounded time for requests in flight to finish. Their clients continue with other
+    /// nodes.
     pub async fn stop(mut self) {
         self.node.stopping.send_replace(true);
         self.background.shutdown().await;

@@ -61,7 +61,8 @@ fn every_pass_of_the_audit_checks_listed_replicas_that_are_missing() {
     assert!(matches!(pass(vec![Chunk::default()]), Step::Check(missing) if missing.len() == 1));
 }
 
-/// Without `rule`, some run ends in this harm, and the same seed is sound with the rule.
+/// Asserts that some run without `rule` ends in `harm`, and that the same seed passes with the
+/// rule.
 fn finds(rule: &str, harm: &str) {
     let without = Without::named(RULES, &[rule]).unwrap();
     let shows =

@@ -20,7 +20,7 @@ pub(crate) enum Edit {
     RemoveAll,
 }
 
-/// Rights such as `r-x`, by whom they are for, such as `default:user:ann`.
+/// Maps an ACL subject, such as `default:user:ann`, to its permissions, such as `r-x`.
 type Entries<'a> = BTreeMap<&'a str, &'a str>;
 
 impl Call {

@@ -90,7 +90,7 @@ pub(crate) const HISTORY_CHUNK_EVENTS: usize = 256;
 /// Size in bytes at which a history chunk is full.
 pub(crate) const HISTORY_CHUNK_BYTES: usize = 256 << 10;
 
-/// Most events that one query for changes looks at.
+/// Maximum number of events that one query for changes scans.
 pub const MAX_CHANGES_LOOKED_AT: usize = 10_000;
 
 const _: () = assert!(MIN_LEASE_MS > 2 * MAX_TICK_MS);

@@ -34,8 +34,8 @@ pub type Revision = u64;
 /// A command in the replicated log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
-    /// Open a session that expires when replicated time has passed `lease_ms` beyond its last command.
-    /// Retrying is harmless: a session that nobody uses expires.
+    /// Open a session that expires when replicated time has passed `lease_ms` beyond its last
+    /// command. Retrying is harmless: an unused session expires.
     Open {
         /// In milliseconds of replicated time; clamped to the store's bounds.
         lease_ms: u64,

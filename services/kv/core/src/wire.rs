@@ -82,7 +82,7 @@ pub struct Welcome {
 pub struct Leader {
     /// The leader's node id.
     pub node: NodeId,
-    /// `host:port` where it serves clients; `None` if the server does not know.
+    /// The leader's address for clients, as `host:port`. `None` if the server does not know it.
     pub address: Option<String>,
 }
 
@@ -233,7 +233,7 @@ pub struct NodeReport {
     pub is_ready: bool,
     /// The node's process id.
     pub pid: u32,
-    /// The version of its software.
+    /// The version of the node's software.
     pub version: String,
     /// The node's uptime in milliseconds.
     pub uptime_ms: u64,

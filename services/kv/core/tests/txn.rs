@@ -197,7 +197,7 @@ fn the_cost_of_a_transaction_is_known_in_advance() {
     let newest = log.store.revision();
     let all = |relation, target| vec![compare(Span::all(), relation, target)];
     let cost = |compares, success| log.store.cost(&Txn { compares, success, failure: vec![] });
-    // Each key must be looked at.
+    // Each key must be examined.
     assert_eq!(cost(all(Relation::Equal, Target::Value(bytes("v"))), vec![]), Cost::Excessive);
     assert_eq!(cost(all(Relation::NotEqual, Target::Created(newest)), vec![]), Cost::Excessive);
     // True of all keys that there are; false of the first; unchanged since a moment ago.

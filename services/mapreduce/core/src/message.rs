@@ -34,7 +34,7 @@ pub struct Task {
 /// The id of one execution of a task. Unique within a job, across coordinator restarts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Attempt {
-    /// The task.
+    /// The task that this attempt executes.
     pub task: Task,
     /// The coordinator incarnation that issued the attempt, from 1.
     pub epoch: u32,

@@ -32,7 +32,7 @@ pub enum Fact {
     Begun,
     /// An attempt produced the result of its task.
     Done {
-        /// The attempt.
+        /// The attempt that produced the result.
         attempt: Attempt,
         /// The worker that holds the output, if the output is lost with it.
         holder: Option<Holder>,

@@ -21,7 +21,7 @@ pub enum View {
         /// The live workers and their running attempts.
         workers: Vec<(NodeId, Option<Running>)>,
     },
-    /// A worker.
+    /// The view of a worker: its current activity.
     Worker(Doing),
 }
 

@@ -162,7 +162,7 @@ impl Job {
     /// The job's current or final status.
     ///
     /// # Errors
-    /// If its folder cannot be read.
+    /// If the job's folder cannot be read.
     pub fn status(&self) -> Result<Status, JobError> {
         let path = self.folder.join(STATUS);
         let reading = || format!("read {}", path.display());
@@ -197,7 +197,7 @@ impl Job {
     /// The name and log of each attempt, optionally of one task, sorted by name.
     ///
     /// # Errors
-    /// If its folder cannot be read.
+    /// If the job's folder cannot be read.
     pub fn logs(&self, task: Option<&str>) -> Result<Vec<(String, Vec<u8>)>, JobError> {
         let folder = self.folder.join("tasks");
         let reading = || format!("read {}", folder.display());
@@ -254,7 +254,7 @@ impl Job {
     /// Cancels the job and frees its intermediate files. Returns true if it was still running.
     ///
     /// # Errors
-    /// If it is over already, or its folder cannot be written.
+    /// If the job has already ended, or its folder cannot be written.
     pub fn cancel(&self) -> Result<bool, JobError> {
         let mut status = self.status()?;
         if matches!(status.state, State::Done | State::Cancelled) {

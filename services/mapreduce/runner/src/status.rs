@@ -69,13 +69,13 @@ pub struct Phase {
     pub tasks: u64,
     /// Number of finished tasks.
     pub done: u64,
-    /// Bytes of its input, as far as they are known.
+    /// The phase's input size in bytes, as far as it is known.
     pub bytes: u64,
     /// Bytes of input read so far.
     pub bytes_done: u64,
 }
 
-/// A worker.
+/// The status of one worker.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Worker {
     /// The worker's number.

@@ -18,7 +18,7 @@ pub struct Config {
     pub peers: Peers,
     /// The directory for durable state. Created if it is missing.
     pub dir: PathBuf,
-    /// The way in which nodes learn the chosen value. Must be the same on all nodes.
+    /// The strategy by which nodes learn the chosen value. Must be the same on all nodes.
     pub learning: Way,
 }
 

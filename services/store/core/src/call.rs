@@ -88,7 +88,7 @@ pub enum Guarantee {
 /// A key as it was read.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    /// The key.
+    /// The key that was read.
     pub key: Bytes,
     /// The key's siblings, oldest first. Usually one; none if the key is absent.
     pub values: Vec<Bytes>,

@@ -61,7 +61,7 @@ pub enum Outcome {
     Digest(Digest),
     /// The spans in which rows differ.
     Difference {
-        /// These spans are to be compared next.
+        /// The smaller spans to compare next.
         finer: Vec<Span>,
         /// The rows of these spans are to be compared directly.
         rows: Vec<Span>,

@@ -142,7 +142,8 @@ impl Ring {
         (0..).zip(&self.keyspaces).filter(|(_, keyspace)| !keyspace.is_dropped())
     }
 
-    /// Whether data moves in this round.
+    /// Whether rows must be transferred in this round, because the set of nodes changes or a node
+    /// was lost.
     #[must_use]
     pub fn is_moving(&self) -> bool {
         self.nodes != self.next || !self.lost.is_empty()

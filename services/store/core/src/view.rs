@@ -29,7 +29,7 @@ pub struct NodeView {
     pub trouble: Option<String>,
     /// The node's holdings, if it is up.
     pub holdings: Option<Holdings>,
-    /// Whether it has done its part of this round of repair.
+    /// Whether the node has finished its part of the current repair round.
     pub is_repaired: bool,
 }
 

@@ -94,7 +94,7 @@ impl Lifecycle for StoreLifecycle {
     }
 
     /// Rows name their store by its ring, not by the cluster id. After `recover` the next ring
-    /// gives up the other nodes.
+    /// drops the other nodes.
     fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
         Ok(())
     }

@@ -31,7 +31,8 @@ fn reads_are_regular_and_nothing_is_lost_whatever_the_faults() {
     assert_eq!(run(plan(1), Without::default()).report, run(plan(1), Without::default()).report);
 }
 
-/// A lost node that still said hello counted as writable, so hints waited for ever for the ring to be complete.
+/// A lost node that still sent its hello message counted as writable, so hints waited forever for
+/// the ring to be complete.
 #[test]
 fn hints_are_handed_off_though_a_node_whose_data_is_lost_still_runs() {
     let report = run(plan(3_473), Without::default()).report;

@@ -116,7 +116,7 @@ fn wipe(cluster: &mut Cluster, node: NodeId, wiped: &mut Option<DiskIncarnation>
 /// Waits for the cluster to converge, then reads every key.
 fn conclude(cluster: &mut Cluster) {
     cluster.settle();
-    // Calls that were long on their way may have left hints since.
+    // Long-delayed calls may have left new hints.
     cluster.sim.still_missing(Duration::from_secs(2), |_| Some(String::new()));
     cluster.settle();
     let layout = Layout::of(cluster.world.borrow().ring.clone());

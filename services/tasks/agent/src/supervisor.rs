@@ -70,7 +70,7 @@ pub(crate) fn home(dir: &Path) -> PathBuf {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Stop {
-    /// The agent will be back. Its tasks go on, and the next agent takes them over.
+    /// The agent will be back. Its tasks keep running, and the next agent takes them over.
     Restart,
     /// The agent ends its tasks.
     Shutdown,

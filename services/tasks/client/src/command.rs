@@ -9,7 +9,7 @@ use crate::read::{Field, Result};
 /// A `CommandInfo`.
 #[derive(Clone, Debug)]
 pub struct Command {
-    /// The program; `/bin/sh` for a command of the shell.
+    /// The program to run. `/bin/sh` for a shell command.
     pub program: String,
     /// All arguments, with the program's own name.
     pub arguments: Vec<String>,

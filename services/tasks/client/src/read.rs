@@ -39,7 +39,7 @@ impl<'a> Field<'a> {
         Self(key, &self.1[key])
     }
 
-    /// `None` if it is missing.
+    /// Returns the field, or `None` if its value is missing.
     #[must_use]
     pub fn given(self) -> Option<Self> {
         (!self.1.is_null()).then_some(self)

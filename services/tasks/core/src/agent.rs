@@ -90,7 +90,7 @@ pub enum Effect {
     Destroy(ContainerId),
 }
 
-/// An agent.
+/// The agent's state machine, which manages the tasks of one machine.
 #[derive(Clone)]
 pub struct Agent<R = Sound> {
     rules: R,

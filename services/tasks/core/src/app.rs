@@ -44,7 +44,7 @@ pub struct AppSpec {
     pub instances: u32,
     /// The restart policy.
     pub restart: Restart,
-    /// Attributes that its agents must have.
+    /// Attributes that an agent must have to run the app.
     pub attributes: Vec<(Text, Text)>,
     /// The `TaskInfo` of each instance, without ids and resources.
     pub json: Json,
@@ -53,7 +53,7 @@ pub struct AppSpec {
 /// The latest task of one instance. It is in the log before it is launched, so no later master launches another.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Slot {
-    /// The task.
+    /// The task that occupies the slot.
     pub task: Arc<Task>,
     /// The agent on which the task was launched.
     pub agent: AgentId,
@@ -154,7 +154,8 @@ impl Cluster {
         app.due_ms(instance).is_some_and(|due| due <= self.now_ms) || self.must_move(app, instance)
     }
 
-    /// Whether a task of an app may go on: it has its slot, or its agent is draining and no replacement serves yet.
+    /// Whether a task of an app may keep running: it has its slot, or its agent is draining and no
+    /// replacement serves yet.
     pub(crate) fn is_wanted(&self, agent: &AgentId, key: &TaskKey) -> bool {
         let Some((app, instance)) = self.instance_of(key) else { return false };
         let Some(slot) = app.slots.get(&instance).filter(|_| instance < app.instances) else {

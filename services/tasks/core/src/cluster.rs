@@ -76,11 +76,11 @@ impl AgentView {
 /// A framework that is not removed.
 #[derive(Clone, Debug, Default)]
 pub struct FrameworkView {
-    /// The stream of its scheduler.
+    /// The stream of the framework's scheduler.
     pub link: Option<Link>,
     /// Standby schedulers, in order of takeover.
     pub standbys: VecDeque<(Link, Subscription)>,
-    /// Roles for which it wants no offers.
+    /// Roles for which the framework wants no offers.
     pub suppressed: BTreeSet<Role>,
     /// The framework's offers, each with its agent.
     pub offers: BTreeMap<OfferId, AgentId>,
@@ -106,7 +106,7 @@ pub struct Cluster {
     pub registry: Arc<Registry>,
     /// The nodes of the cluster.
     pub nodes: Arc<Nodes>,
-    /// The agents.
+    /// The master's view of each agent.
     pub agents: BTreeMap<AgentId, Arc<AgentView>>,
     /// The frameworks, without the built-in one.
     pub frameworks: BTreeMap<FrameworkId, Arc<FrameworkView>>,

@@ -161,7 +161,7 @@ impl fmt::Display for Refusal {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Registration {
     pub id: AgentId,
-    /// The cluster that has admitted it, if one has.
+    /// The cluster that has admitted the agent, if any.
     pub cluster: Option<u64>,
     /// The agent's start count, and its connection count since the last start.
     pub session: (u64, u64),
@@ -174,7 +174,7 @@ pub struct Registration {
     pub containers: Vec<Arc<Container>>,
 }
 
-/// From an agent to the master.
+/// A message from an agent to the master.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToMaster {
     Register(Arc<Registration>),
@@ -209,7 +209,7 @@ pub struct Launch {
     pub is_group: bool,
 }
 
-/// From the master to an agent.
+/// A message from the master to an agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToAgent {
     Registered {
@@ -237,7 +237,7 @@ pub enum ToAgent {
     },
 }
 
-/// From an agent to an executor.
+/// A message from an agent to an executor.
 #[derive(Clone, Debug)]
 pub enum ToExecutor {
     Subscribed { container: Arc<Container>, framework: Json },

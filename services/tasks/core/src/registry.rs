@@ -24,7 +24,7 @@ pub struct FrameworkInfo {
     pub failover_ms: u64,
     /// Whether the framework supports the states that are more specific than `TASK_LOST`.
     pub is_partition_aware: bool,
-    /// Whether it wants reservations in the form of Mesos 1.4 and later.
+    /// Whether the framework wants reservations in the form of Mesos 1.4 and later.
     pub refines_reservations: bool,
     /// The original `FrameworkInfo`.
     pub json: Json,

@@ -28,7 +28,7 @@ pub struct Resource {
     pub name: Text,
     /// The role for which the resource is reserved.
     pub role: Option<Role>,
-    /// The amount.
+    /// The quantity of the resource.
     pub amount: Amount,
 }
 

@@ -170,16 +170,16 @@ pub struct Task {
 /// An agent's report on a task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// The task.
+    /// The task that the report describes.
     pub task: Arc<Task>,
     /// The current status.
     pub status: Arc<Status>,
-    /// The oldest update that its scheduler has not acknowledged.
+    /// The oldest update that the task's scheduler has not acknowledged.
     pub pending: Option<Arc<Status>>,
 }
 
 impl Report {
-    /// Whether it may still use its resources.
+    /// Whether the task may still use its resources.
     #[must_use]
     pub fn is_live(&self) -> bool {
         !self.status.state.is_terminal()

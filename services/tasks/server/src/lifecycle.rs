@@ -73,8 +73,8 @@ impl Lifecycle for TasksLifecycle {
         Config::read(setup.dir).map(drop)
     }
 
-    /// Agents know their cluster by an id in the registry, which `recover` keeps. The master gives up the agents of the
-    /// lost nodes because these are no members any more.
+    /// Agents know their cluster by an id in the registry, which `recover` keeps. The master drops
+    /// the agents of the lost nodes, because those nodes are no longer members.
     fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
         Ok(())
     }

@@ -143,7 +143,7 @@ impl Front {
     }
 
     pub(crate) async fn send(&self, input: Input) {
-        // The pump ends with the node, and then nobody waits for an answer.
+        // The pump ends only with the node, and then no caller waits for an answer.
         self.inbox.send(input).await.ok();
     }
 

@@ -29,7 +29,7 @@ pub struct Machine {
     /// All containers that were ever started. A real agent keeps a pid file for each.
     started: BTreeSet<ContainerId>,
     pub(crate) executors: BTreeMap<ContainerId, Executor>,
-    /// Inputs on their way from executors to the agent.
+    /// Inputs in flight from executors to the agent.
     in_flight: VecDeque<Input>,
     is_disk_full: bool,
 }

@@ -34,7 +34,7 @@ impl Log {
     }
 }
 
-/// A request of the duties that is on its way to a majority.
+/// A request of the duties that has not yet reached a majority.
 enum LogRequest {
     Propose(Bytes),
     Confirm(Round),
@@ -51,9 +51,10 @@ pub(crate) struct MasterNode {
     /// The open connections, each with the client's node.
     links: BTreeMap<Link, NodeId>,
     sent_nodes: Arc<Nodes>,
-    /// The requests in flight with the epoch in which they were made, by alarm tag.
+    /// The requests in flight, keyed by the tag of the timer that completes them. Each has the
+    /// epoch in which it was made.
     requests: BTreeMap<u64, (Option<Epoch>, LogRequest)>,
-    /// The time for which the alarm of the duties is set.
+    /// The deadline of the duties' timer.
     alarm_at: Option<Instant>,
 }
 
@@ -284,7 +285,7 @@ impl Host<'_, '_> {
         self.context.alarm(delay, tag);
     }
 
-    /// Completes the request with this alarm tag, which has reached a majority.
+    /// Completes the request with this timer tag, which has reached a majority.
     pub(crate) fn log_answers(&mut self, tag: u64) {
         let (epoch, request) =
             self.master().requests.remove(&tag).expect("the alarm has a request");

@@ -134,7 +134,8 @@ impl Simulation {
 
     /// Kills all tasks of the frameworks. In the end, exactly the app's instances must run.
     fn kill_all(&mut self, schedulers: &[usize]) -> Result<(), String> {
-        // In some runs, the first agent dies before its kills take effect, and nobody repeats them.
+        // In some runs, the first agent dies before its kills take effect, and the kills are not
+        // repeated.
         let is_interrupted = self.on(SCHEDULERS, |host| host.context.rng().chance(250_000));
         self.world_mut().machines[0].ignores_kills = is_interrupted == Some(true);
         for (framework, &scheduler) in schedulers.iter().enumerate() {

@@ -23,7 +23,7 @@ pub(crate) const SCHEDULERS: NodeId = NodeId(201);
 /// Interval at which each node's models act.
 const TICK: Duration = Duration::from_millis(250);
 
-/// Alarm tags.
+/// Timer tags.
 const TICK_ALARM: u64 = 0;
 pub(crate) const EXECUTOR_ALARM: u64 = 1;
 pub(crate) const DUTIES_ALARM: u64 = 2;

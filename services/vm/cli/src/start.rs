@@ -122,7 +122,8 @@ fn setup(args: &RunArgs, listeners: usize) -> Result<(Setup, Vec<PathBuf>)> {
         setup
             .folders
             .push(folders::read(Path::new(host), guest, &mut room_bytes).map_err(failure)?);
-        // A link on the way to it may lie in another folder, where the guest can change it.
+        // Resolve symbolic links now: a link in the path may lie in another folder, where the guest
+        // can change it.
         let root = fs::canonicalize(host)
             .map_err(|error| Failure::new(Exit::Data, format!("cannot read {host}: {error}")))?;
         if roots.iter().any(|other| root.starts_with(other) || other.starts_with(&root)) {

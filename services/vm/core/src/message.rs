@@ -28,7 +28,7 @@ pub enum Message {
     Inputs {
         /// The number of the first input.
         first: u64,
-        /// The inputs.
+        /// Consecutive inputs, numbered from `first`.
         inputs: Vec<Inbound>,
         /// The relay has all outputs before this one.
         delivered: u64,
@@ -39,7 +39,7 @@ pub enum Message {
         epoch: u64,
         /// The number of the first output.
         first: u64,
-        /// The outputs.
+        /// Consecutive outputs, numbered from `first`.
         outputs: Vec<Outbound>,
         /// Any replica that goes live has all inputs before this number in its log.
         stable: u64,
@@ -50,7 +50,7 @@ pub enum Message {
     Log {
         /// The number of the first entry.
         first: u64,
-        /// The entries.
+        /// Consecutive log entries, numbered from `first`.
         entries: Vec<Entry>,
         /// The number of outputs that the relay has confirmed.
         delivered: u64,

@@ -13,7 +13,7 @@ use crate::Position;
 pub struct Status {
     /// The node's role.
     pub standing: Standing,
-    /// The guest's position in the log.
+    /// The position in the log up to which the guest program has executed.
     pub position: Position,
     /// Whether the guest has ended.
     pub has_ended: bool,
@@ -24,7 +24,7 @@ pub struct Status {
 /// The role of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum Standing {
-    /// The relay.
+    /// The node that holds the clients' connections.
     Relay,
     /// A replica that waits for a role.
     #[default]
@@ -42,7 +42,7 @@ pub enum Standing {
         /// Metrics of the logging channel.
         metrics: Metrics,
     },
-    /// A replica that has stopped for good.
+    /// A replica that has stopped permanently.
     Halted,
 }
 
@@ -100,7 +100,7 @@ impl fmt::Display for Suspicion {
 pub enum Notice {
     /// The replica has caught up and can go live.
     Protects,
-    /// The replica gives up its peer.
+    /// The replica suspects that its peer has failed.
     Suspects(NodeId, Suspicion),
     /// The first attempt at a test-and-set got no answer.
     NoArbiter(String),

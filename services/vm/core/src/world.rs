@@ -252,7 +252,7 @@ impl World {
         self.outputs.drain(..)
     }
 
-    /// The guest's position in the log.
+    /// The position in the log up to which the guest program has executed.
     #[must_use]
     pub fn position(&self) -> Position {
         self.position

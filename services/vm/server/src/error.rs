@@ -26,7 +26,7 @@ pub enum Error {
     /// The request cannot be carried out now. Nothing was changed.
     #[error("{0}")]
     Refused(String),
-    /// A replica, or the whole machine, cannot go on.
+    /// A replica, or the whole machine, cannot continue.
     #[error("{0}")]
     Halted(String),
     /// A replay diverged from its log.

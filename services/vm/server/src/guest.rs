@@ -28,7 +28,7 @@ pub(crate) trait Source: Send {
 #[derive(Debug)]
 pub(crate) enum Interrupt {
     Ended(Ending),
-    /// The source wants a snapshot; the guest goes on after it.
+    /// The source wants a snapshot; the guest continues after it.
     Snapshot,
     /// The source has no more entries, or has reached its limit.
     Break,

@@ -34,13 +34,13 @@ pub struct Moment {
     pub calls: u64,
     /// The rolling hash.
     pub hash: u64,
-    /// The guest's position in the log.
+    /// The position in the log up to which the guest program has executed.
     pub position: Position,
     /// The guest's clock readings.
     pub time: Time,
-    /// The size of its memory.
+    /// The size of the guest's memory, in bytes.
     pub memory_bytes: usize,
-    /// The hash of its memory.
+    /// The hash of the guest's memory.
     pub memory_hash: u64,
     /// The guest's outcome, if it has ended.
     pub outcome: Option<Outcome>,

@@ -69,9 +69,10 @@ pub struct Machine {
     unread_bytes: usize,
     /// This host's clock readings at the start of the run.
     clocks: Time,
-    /// The tag of the guest's current alarm. Alarms with other tags are obsolete.
+    /// The tag of the guest's current timer. Timers with other tags are obsolete.
     alarm_tag: u64,
-    /// Whether that alarm fires as soon as the guest can run, so that no other needs to be set.
+    /// Whether the current timer fires as soon as the guest can run, so that no other needs to be
+    /// set.
     is_runnable: bool,
     /// Number of answers that each client has received.
     answered: [u64; CLIENTS as usize],

@@ -9,7 +9,7 @@ pub(crate) type Before<M> = dyn Fn(
     &Operation<<M as Model>::Input, <M as Model>::Output>,
 ) -> bool;
 
-/// Whether some order of the operations in `left` goes on from `state`, tried one by one.
+/// Whether some order of the operations in `left` is valid from `state`. Tries every order.
 pub(crate) fn explains<M: Model>(
     model: &M,
     state: &M::State,

@@ -1,4 +1,5 @@
-//! Small clusters of every protocol: sound as they are, and broken as soon as one rule is.
+//! Explores small clusters of every protocol. Each must pass with all rules, and fail when a rule
+//! is disabled.
 
 mod history;
 
@@ -14,7 +15,7 @@ struct Planted {
     protocol: &'static str,
     rule: &'static str,
     invariant: &'static str,
-    /// Of the protocol's [sizes](Model::sizes), by place.
+    /// An index into the protocol's [sizes](Model::sizes).
     size: usize,
 }
 
@@ -45,7 +46,7 @@ fn explore(model: &Model, size: Size, missing: &[&str]) -> Findings {
     model.cluster(size, rules).explore(limits, &mut |_| {})
 }
 
-/// Looks at every protocol, each in a thread of its own.
+/// Calls `look` for every protocol, each in its own thread.
 fn each(look: impl Fn(Model) + Sync) {
     std::thread::scope(|scope| {
         for model in MODELS {

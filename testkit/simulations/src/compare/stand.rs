@@ -112,7 +112,7 @@ impl<L: Measured> Stand<L> {
         stand
     }
 
-    /// Waits until one leads, all follow it, and all have taken in all that it has.
+    /// Waits until a leader is elected, and all nodes follow it and have caught up.
     pub(super) fn settle(&mut self) -> NodeId {
         for _ in 0..PATIENCE {
             self.sim.run_for(self.heartbeat);

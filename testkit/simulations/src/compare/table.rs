@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 pub struct Table {
     /// The table's title.
     pub title: &'static str,
-    /// The names of its columns.
+    /// The column names.
     pub columns: Vec<String>,
     /// The cells of each row.
     pub rows: Vec<Vec<String>>,

@@ -124,8 +124,8 @@ pub(super) fn at_one_moment(peers: &mut Peers) -> Checked {
     must(false, "A Calm Group Keeps Its Leader", || "five epochs in a row were too short".into())
 }
 
-/// A leader comes back with commands that nobody else has: a log may drop them or take them in, but all
-/// come to the same.
+/// An old leader returns with commands that no other node has. The log may discard or commit them,
+/// but all nodes must agree.
 pub(super) fn an_old_leader_comes_back(peers: &mut Peers) -> Checked {
     peers.one(3)?;
     let first = peers.leader()?;
@@ -175,9 +175,9 @@ pub(super) fn logs_that_parted(peers: &mut Peers) -> Checked {
     peers.one(5).map(drop)
 }
 
-/// Elections, commands and idle time cost few messages. The course counts calls, which are two messages each.
-/// It allows 30 for an election; five more are for votes that were split once. ZAB elects by telling all others of
-/// every better vote, and begins an epoch with two rounds more.
+/// Elections, commands and idle time cost few messages. The course counts calls, which are two
+/// messages each. It allows 30 for an election; five more are for votes that were split once. ZAB
+/// broadcasts every better vote, and needs two more rounds to begin an epoch.
 pub(super) fn few_messages(peers: &mut Peers) -> Checked {
     let few = |sent: u64, calls: u64, what: &'static str| {
         must((2..=2 * calls).contains(&sent), what, || format!("{sent}, {} at most", 2 * calls))

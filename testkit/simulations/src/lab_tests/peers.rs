@@ -44,7 +44,7 @@ pub(super) struct Peers {
     commands: u64,
 }
 
-/// A command on its way to agreement.
+/// A proposed command that is not yet committed.
 struct Proposal {
     command: Bytes,
     /// The index at which a leader appended the command, and the time.

@@ -92,7 +92,7 @@ fn shuffle(service: &mut Service) -> Checked {
     Ok(())
 }
 
-/// Empties every clerk's key; how often each has appended before.
+/// Empties every clerk's key. Returns each clerk's number of earlier appends.
 fn all_keys_are_empty(service: &mut Service) -> Result<Vec<u64>, Verdict> {
     let clerks = 0..service.clerks.count();
     for clerk in clerks.clone() {

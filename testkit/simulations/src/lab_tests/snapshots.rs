@@ -57,7 +57,7 @@ fn thirty_rounds(peers: &mut Peers, trouble: Trouble) -> Checked {
     Ok(())
 }
 
-/// All crash, and the log goes on behind its snapshot.
+/// All nodes crash, and the log continues after its snapshot.
 pub(super) fn all_crash(peers: &mut Peers) -> Checked {
     let all = peers.all.clone();
     peers.one(3)?;

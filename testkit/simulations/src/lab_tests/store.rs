@@ -55,7 +55,8 @@ pub(super) fn one_key(service: &mut Service) -> Checked {
     Ok(())
 }
 
-/// A majority goes on without its old leader. Who asks that one is answered when all are back, and not before.
+/// A majority continues without its old leader. A client of the old leader gets its response only
+/// after the partition heals.
 pub(super) fn one_partition(service: &mut Service) -> Checked {
     let leader = service.peers.leader()?;
     let minority = [leader, service.peers.after(leader, 1)];
@@ -112,8 +113,8 @@ pub(super) fn behind_a_snapshot(service: &mut Service) -> Checked {
     Ok(())
 }
 
-/// A key that is written again and again takes no more room for it; what watchers may still ask for takes some bytes
-/// a write.
+/// Overwriting a key does not grow its entry in the snapshot. The history for watchers takes a few
+/// bytes per write.
 pub(super) fn small_snapshots(service: &mut Service) -> Checked {
     const ROUNDS: usize = 200;
     const MOST_BYTES: usize = 500 + 2 * ROUNDS * 20;

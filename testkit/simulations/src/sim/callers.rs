@@ -64,7 +64,7 @@ type World<'a, L, W> = Outside<'a, L, Serving<W>>;
 const WAKER: ClientId = ClientId(u32::MAX);
 const WAKE_EVERY: Duration = Duration::from_secs(10);
 
-/// All clients of one run. The last one only looks at what is left in the end.
+/// All clients of one run. The last client only reads the final state.
 pub(super) struct Callers<W: Simulated> {
     workload: W,
     settings: ClientSettings,

@@ -24,7 +24,7 @@ const MAX_COMMAND_BYTES: usize = 2 << 20;
 /// The settings of the simulated clients.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientSettings {
-    /// Sessions.
+    /// Number of client sessions.
     pub(crate) sessions: u32,
     /// Lanes of each session.
     pub(crate) lanes: u32,
@@ -46,7 +46,7 @@ pub(crate) struct ClientSettings {
     pub(crate) arbiters: bool,
     /// The longest pause of its rivals, if there are any.
     pub(crate) rivals: Option<Duration>,
-    /// Watches.
+    /// Number of clients that watch keys.
     pub(crate) watchers: usize,
     /// Minimum value size. Large values make the store compact its history.
     pub(crate) value_bytes: usize,
@@ -123,8 +123,8 @@ pub(super) fn draw(seed: u64, mix: &Mix) -> Drawn {
     }
 }
 
-/// The faults that rivals need: partitions that follow the leaders, one after the other, so that those who
-/// come back have what nobody else has.
+/// Adds the faults that rivals need: repeated partitions that isolate each new leader, so that
+/// returning nodes hold entries that no other node has.
 pub(super) fn stormy(mix: &Mix) -> Mix {
     let partition = Often {
         runs_ppm: 1_000_000,
@@ -175,7 +175,8 @@ fn draw_settings(shape: &mut Random, mix: &Mix) -> LogSettings {
 /// Timeouts in which a vote can still be written and answered, but not always at the first attempt.
 fn draw_timeouts(shape: &mut Random, mix: &Mix, options: &mut LogSettings, most: u64) {
     let is_slow = mix.sync.high > Duration::from_millis(50);
-    // A vote waits for two syncs, each behind another: with less, two slow disks elect somebody only after a long backoff.
+    // A vote waits for two syncs, each queued behind another. With a shorter timeout, two slow
+    // disks elect a leader only after a long backoff.
     let least = if is_slow { 800 } else { 150 };
     let min = shape.between(least, most.max(least));
     options.election_timeout_min_ms = Some(min);

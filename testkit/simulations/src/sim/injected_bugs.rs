@@ -1,7 +1,8 @@
 //! Measures how soon random runs find injected bugs. Each bug is a disabled safety rule.
 //!
-//! If no run fails without a rule, the rule is unnecessary or the simulator never produces the
-//! situation. All injected bugs are therefore searched for with the same runs that look for real bugs.
+//! If no run fails without a rule, the rule is unnecessary or the simulator never reaches the case
+//! that needs it. All injected bugs are therefore searched for with the same runs that look for
+//! real bugs.
 
 use std::time::Duration;
 

@@ -43,7 +43,8 @@ pub(super) struct Operator {
     waits: Option<(u64, Job, Duration)>,
     /// A wiped voter that the membership still counts on.
     wiped: Option<NodeId>,
-    /// A founder whose directory was emptied behind its back, and has not been repaired yet.
+    /// A founder whose directory was emptied without a repair, and that has not been repaired
+    /// since.
     emptied: Option<NodeId>,
     /// Nodes whose directories were emptied and that are to be members again.
     unadmitted: BTreeSet<NodeId>,

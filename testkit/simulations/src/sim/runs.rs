@@ -26,7 +26,7 @@ impl Default for Runs {
 }
 
 impl Runs {
-    /// The runs of this, with all of its rules.
+    /// The runs of `subject`, with all its rules enabled.
     #[must_use]
     pub fn of(subject: impl Into<Subject>) -> Self {
         let max_events = Plan::default().max_events;

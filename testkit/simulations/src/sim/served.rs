@@ -27,7 +27,7 @@ impl<L: ReplicatedLog, S: StateMachine + Clone, D: Duties<S>> Served<L> for Repl
 
 /// All clients of a run, whatever service they call.
 pub(super) trait ClientSet {
-    /// From here on nobody changes the members, but to finish what was begun, and one client alone goes on.
+    /// Stops new membership changes, and all clients except one. Changes in progress still finish.
     fn quieten(&mut self);
 
     /// Stops starting new calls. Pending calls finish, and the final state is read.

@@ -65,7 +65,7 @@ const POINTS: &[&str] = &[
     "a core works alone",
 ];
 
-/// The mixes that a sound log survives and that differ from each other.
+/// The distinct fault mixes that a correct log tolerates.
 pub(super) const MIXES: &[Mix] =
     &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::SLOW_DISKS, Mix::DRIFTING, Mix::STEPPING];
 
@@ -81,7 +81,7 @@ impl Subject {
         }
     }
 
-    /// The one that is called so.
+    /// Looks up a subject by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::value_variants().iter().copied().find(|subject| subject.name() == name)
@@ -105,7 +105,7 @@ impl Subject {
         }
     }
 
-    /// The safety rules of the service on it.
+    /// The safety rules of the service that runs on the log.
     #[must_use]
     pub fn service_rules(self) -> &'static [&'static str] {
         match self {
@@ -114,7 +114,8 @@ impl Subject {
         }
     }
 
-    /// A description of each service rule.
+    /// A description of each safety rule of the service that runs on the log. Empty for a protocol
+    /// that runs alone.
     #[must_use]
     pub fn service_meanings(self) -> &'static [&'static str] {
         match self {
@@ -132,14 +133,14 @@ impl Subject {
         }
     }
 
-    /// The mix of this name, of its own or of those that all have.
+    /// Looks up a fault mix by name, among the subject's own mixes and the shared ones.
     #[must_use]
     pub fn mix(self, name: &str) -> Option<Mix> {
         let own = self.mixes().iter().find(|mix| mix.name == name).cloned();
         own.or_else(|| Mix::named(name))
     }
 
-    /// The mixes of faults that its runs take in turn.
+    /// The fault mixes that this subject's runs cycle through.
     #[must_use]
     pub fn mixes(self) -> &'static [Mix] {
         match self {

@@ -14,7 +14,8 @@ fn without(rule: &str) -> Runs {
 
 #[test]
 fn a_vote_that_is_not_durable_is_found() {
-    // Most who forget their vote forget their term too, are not heard for it, and nobody leads. Not all.
+    // A node that forgets its vote usually forgets its term too. Its messages are then ignored and
+    // no leader is elected, so only some seeds show the violation.
     let runs = without("vote_is_durable");
     let expected = ["One Vote Per Term", "Election Safety"];
     let is_expected = |report: &Report| matches!(&report.verdict, Verdict::Violated(by) if expected.contains(&by.invariant));
@@ -47,7 +48,7 @@ fn seeds_that_failed_by_faults_of_the_simulation_are_sound() {
     }
 }
 
-/// Each message, record and event of an engine has a topic; new ones need a place in `testkit/trace`.
+/// Each message, record and event of an engine has a topic. Add new ones to `testkit/trace`.
 #[test]
 fn every_trace_line_has_a_topic() {
     for engine in EngineName::value_variants() {

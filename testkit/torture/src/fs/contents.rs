@@ -5,7 +5,7 @@ use std::fmt;
 use serde::Serialize;
 use synod_engine::Random;
 
-/// The way in which clients write a file.
+/// The pattern in which clients write a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Usage {

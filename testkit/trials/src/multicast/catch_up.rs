@@ -20,13 +20,14 @@ pub(super) enum Promise {
 pub(super) struct Survivor<'a> {
     pub(super) node: NodeId,
     pub(super) process: u64,
-    /// Whether the node crashed before. Messages of its earlier processes may be lost for good.
+    /// Whether the node crashed before. Messages of its earlier processes may be permanently lost.
     pub(super) has_restarted: bool,
     /// The counts of missed messages that it reports.
     pub(super) missed: &'a BTreeMap<NodeId, u64>,
 }
 
-/// The way in which a process received a message.
+/// Whether a process received a message by normal delivery, or as an earlier message during
+/// catch-up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Arrival {
     Delivered,

@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const NOTE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time without progress after which the command gives up, unless `--timeout-ms` is given.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
-/// Time for which a silent service is waited for if the command goes on without its answer anyway.
+/// Timeout for a service's answer when the command can continue without it.
 const OPTIONAL_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time that a node which was just started may take to answer.
 const START_TIMEOUT: Duration = Duration::from_secs(3);

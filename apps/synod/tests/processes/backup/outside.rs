@@ -13,7 +13,7 @@ use crate::cluster::{Cluster, Ran, until};
 use crate::serving::get;
 use crate::store::surely;
 
-/// Far enough that nobody could copy the zeros before it.
+/// An offset so large that copying the zeros before it would never finish.
 const BEYOND_A_HOLE: u64 = 1 << 40;
 
 struct Both {

@@ -49,7 +49,8 @@ async fn leader(cluster: &Cluster) -> usize {
     1 + until("the master has a leader", async || cluster.https.iter().position(leads)).await
 }
 
-/// Writes a file, overwrites a part of a shared one and appends a record, until it is stopped; how often.
+/// Repeatedly writes a file, overwrites a part of a shared file and appends a record, until `stop`
+/// is set. Returns the number of rounds.
 async fn load(client: Client, writer: u64, rounds: Arc<AtomicU64>, stop: Arc<AtomicBool>) -> u64 {
     let shared = client.open(&path("/shared")).await.unwrap();
     let (log, own) =

@@ -1,4 +1,4 @@
-//! Jobs over files as people have them, and over files that change.
+//! Jobs over realistic input files, and over files that change.
 
 use std::ffi::OsStr;
 use std::fs;

@@ -130,7 +130,7 @@ impl Site {
             .await;
     }
 
-    /// Runs `synod WORDS` while the test's other futures go on.
+    /// Runs `synod WORDS` without blocking the test's other futures.
     pub(crate) async fn attempt(&self, words: &str) -> Ran {
         self.cluster.synod_aside(&Vec::from_iter(words.split(' '))).await
     }

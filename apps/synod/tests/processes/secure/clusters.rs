@@ -11,7 +11,8 @@ use super::{Secure, TLS};
 use crate::cluster::until;
 use crate::manual::Terminal;
 
-/// Appends a byte again and again, until it is told to stop; how often. No write may fail.
+/// Appends one byte repeatedly until `stop` is set. Returns the number of appends. No write may
+/// fail.
 fn keep_writing(clerk: Clerk, stop: &Arc<AtomicBool>) -> JoinHandle<usize> {
     let stop = stop.clone();
     tokio::spawn(async move {

@@ -189,7 +189,7 @@ async fn passwords_and_tokens_count_until_they_are_taken_away_and_leave_lines() 
     secure.logs(1, "denied: ann lacks write on kv \"other\" user=\"ann\" address=127.0.0.1").await;
     secure.logs(1, "changed: grant to role \"app\", read on kv \"app/\", write on kv \"app/\" user=\"root\"").await;
 
-    // The users outlast a restart, and whoever has the node's key can set a password.
+    // Users survive a restart, and the node's key is enough to set a password.
     secure.0.kill(1);
     secure.0.run(1);
     secure.ready().await;

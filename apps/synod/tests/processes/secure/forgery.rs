@@ -88,7 +88,8 @@ async fn files_are_apart(secure: &Secure) {
     for (chunk, is_read) in chunks.iter().zip([false, true]) {
         let mut connection = bo.links().connect(chunk.holders[0]).await.unwrap();
         let read = within_own(&Request::Read(chunk.handle, chunk.stamp, 0..8));
-        // The first byte of the reply tells `Ok` from `Err`; a fault is one byte more, like the short number here.
+        // The first byte of the reply distinguishes `Ok` from `Err`. A fault takes one more byte,
+        // so it decodes as a `u8`.
         let reply = connection.call::<Result<u64, u8>>(&read).await.unwrap();
         assert_eq!(reply.is_ok(), is_read);
     }

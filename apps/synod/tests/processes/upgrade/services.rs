@@ -18,7 +18,7 @@ struct Version<'a> {
 }
 
 const NEW: Version<'static> = Version { program: PROGRAM, limits: "" };
-/// The new program, which tells its peers that it has no feature level.
+/// The new program, which reports to its peers that it has no feature level.
 const HELD_BACK: Version<'static> = Version { program: PROGRAM, limits: "peer_version = 5" };
 
 #[tokio::test]

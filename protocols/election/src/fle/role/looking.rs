@@ -201,8 +201,8 @@ impl Looking {
 
     /// Whether a quorum of voters follows the leader of this vote, and it leads.
     fn join<R: Rules>(&self, config: &Config<R>, vote: Vote) -> Option<Settled> {
-        // Rounds and zxids may differ among those who follow one leader, since they may have found it
-        // in different rounds. One epoch has one leader.
+        // Rounds and zxids may differ among the followers of one leader, since they may have found
+        // it in different rounds. One epoch has one leader.
         let follows = |notification: &Notification| {
             let alike = |other: Vote| (other.leader, other.epoch) == (vote.leader, vote.epoch);
             notification.state != State::Looking && notification.vote.is_some_and(alike)

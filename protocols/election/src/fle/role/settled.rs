@@ -13,11 +13,11 @@ pub(crate) struct Settled {
     pub(crate) vote: Vote,
     /// The round that elected it.
     pub(crate) round: Round,
-    /// The way in which the leader was found.
+    /// The evidence on which this node settled.
     pub(crate) found: Found,
 }
 
-/// The way in which a node found its leader.
+/// The evidence from which a node determined its leader.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Found {
     /// A quorum voted as it does.

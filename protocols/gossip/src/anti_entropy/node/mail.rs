@@ -1,4 +1,5 @@
-//! Direct mail: a write goes to every peer at once, and again until it is acknowledged or given up.
+//! Direct mail: a write is sent to every peer immediately, and retransmitted until it is
+//! acknowledged or the attempts run out.
 
 use synod_engine::{Context, NodeId};
 

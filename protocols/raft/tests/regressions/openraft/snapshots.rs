@@ -120,8 +120,8 @@ fn purge_strands_client_responder() {
     assert!((0..3).all(|token| endings(&node, token) == 1), "and never again");
 }
 
-/// openraft#1706: while a follower installs a large snapshot, the leader goes on, takes newer ones, and
-/// has purged what follows the first when it is done.
+/// openraft#1706: while a follower installs a large snapshot, the leader continues and takes newer
+/// snapshots. When the follower is done, the entries after its snapshot have been purged.
 #[test]
 fn leader_purges_on_while_a_follower_installs() {
     let mut config = config(1, 3);

@@ -43,7 +43,7 @@ pub struct Sending {
     pub receivers: usize,
     /// Maximum time to wait for receivers to join.
     pub wait: Duration,
-    /// The receiver timeout: a receiver that is silent for this long is given up.
+    /// The receiver timeout: a receiver that is silent for this long is dropped from the transfer.
     pub patience: Duration,
 }
 

@@ -6,7 +6,8 @@
 //! transfer is asked like any other.
 //!
 //! The slowest receiver sets the pace: the blocks in flight must fit its buffer. A briefly silent
-//! receiver delays no other, and gets the missed blocks later. One that stays silent is given up.
+//! receiver delays no other, and gets the missed blocks later. One that stays silent is dropped
+//! from the transfer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -101,7 +101,7 @@ pub enum Error {
     /// Another program has the address, or it belongs to another machine.
     #[error("{address} cannot be used: {error}{}", hint(error))]
     Listen {
-        /// The address.
+        /// The address that could not be bound.
         address: SocketAddr,
         /// The underlying error.
         error: io::Error,

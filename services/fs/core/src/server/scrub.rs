@@ -88,7 +88,7 @@ impl Scrub {
         self.advance()
     }
 
-    /// Returns the pause that pays for the next read, or else goes on to the next page or pass.
+    /// Returns the pause that pays for the next read, or else advances to the next page or pass.
     fn advance(&mut self) -> Step {
         while let Some(chunk) = self.chunks.front() {
             if self.offset < chunk.length {

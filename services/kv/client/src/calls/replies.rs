@@ -24,7 +24,7 @@ const HANDOVER: Duration = Duration::from_millis(500);
 /// The action on the connection after a reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
-    /// Go on.
+    /// Keep using this connection.
     GoOn,
     /// Send nothing for a moment.
     Pause,

@@ -35,7 +35,7 @@ pub(crate) enum Act {
     LoseRequest,
     /// Does nothing.
     Silence,
-    /// Refuses.
+    /// Responds with this refusal.
     Refuse(Refusal),
     /// Points at another server.
     Redirect(String),

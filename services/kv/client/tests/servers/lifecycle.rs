@@ -1,4 +1,4 @@
-//! Many calls at once, calls that are given up, sessions that are kept and closed.
+//! Tests concurrent calls, cancelled calls, and the keeping and closing of sessions.
 
 use std::sync::Arc;
 use std::time::Duration;

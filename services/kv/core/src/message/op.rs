@@ -52,7 +52,7 @@ pub enum Expect {
 }
 
 impl Op {
-    /// Bytes of the keys and values that it carries.
+    /// The total size of the operation's keys and values, in bytes.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         match self {

@@ -95,7 +95,7 @@ pub struct Entry {
     pub create_revision: Revision,
     /// The revision of the last change.
     pub mod_revision: Revision,
-    /// Changes since it was created; 1 for a new key.
+    /// The number of writes since the key was created. 1 for a new key.
     pub version: u64,
 }
 

@@ -52,7 +52,7 @@ pub enum Relation {
 /// The field that a comparison reads, with the operand.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Target {
-    /// The value.
+    /// Compares the key's value with these bytes.
     Value(Bytes),
     /// The number of changes since the key was created.
     Version(u64),

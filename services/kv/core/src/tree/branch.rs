@@ -14,8 +14,8 @@ use crate::key::Key;
 /// Children of a branch at most.
 pub(super) const BRANCH: usize = 64;
 
-/// Children, each with its first key; that of the first child may be any key up to its own, and is never
-/// looked at.
+/// An inner node: the children, each with its first key. The key stored for the first child is only
+/// a lower bound, and is never read.
 #[derive(Clone)]
 pub(super) struct Branch<V> {
     pub(super) firsts: Vec<Key>,
@@ -58,7 +58,7 @@ impl<V> Branch<V> {
         }
         let head = key.word(self.shared);
         let position = self.heads.partition_point(|other| *other < head);
-        // Keys with the same head, if there are any, have to be looked at.
+        // Keys with the same head, if any, must be compared in full.
         let same = self.heads[position..].partition_point(|other| *other == head);
         position + self.firsts[position + 1..][..same].partition_point(|first| first <= key)
     }

@@ -33,7 +33,7 @@ pub struct Watch {
 /// The kinds of events that a watch receives.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub enum Filter {
-    /// All.
+    /// Every kind of event.
     #[default]
     All,
     /// Only those that set a key.

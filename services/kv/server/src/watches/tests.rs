@@ -218,7 +218,7 @@ async fn progress_is_never_ahead_of_the_delivered_events() {
             let from = random.between(1, node.store.revision() + 3);
             begin(&mut watches, &mut received, round, one("k1", from));
         }
-        // One turn only: more may be at hand.
+        // Run only one turn, so more updates may be pending.
         watches.write_updates(&mut out);
         received.parse(&mut out);
         if let Some(through) = received.progress.pop() {
@@ -315,8 +315,8 @@ async fn watches_beyond_the_bounds_end_at_once() {
     assert!(!received.ended.contains_key(&31), "a place is given back");
 }
 
-/// Random writes at two nodes that apply the same log, one of which lags and is restored from snapshots;
-/// clients watch at one, break off anywhere, and go on at the other.
+/// Random writes at two nodes that apply the same log, one of which lags and is restored from
+/// snapshots; clients watch at one, disconnect at any point, and resume at the other.
 struct Scenario {
     random: Random,
     nodes: [Node; 2],

@@ -17,7 +17,8 @@ const ROW_BYTES: usize = 4 << 10;
 impl<D: Disk, R: Rules> Replica<D, R> {
     /// Does one page of the most urgent background work. Returns false if there is none.
     pub(super) fn chore(&mut self) -> Result<bool, Fault> {
-        // A node that was taken out of the ring keeps what it has until it is taken in again: that may have been a mistake.
+        // A node that was taken out of the ring keeps its data until it is added again, because the
+        // removal may have been a mistake.
         if !self.meta.stale.is_empty() && !self.me().is_empty() {
             self.remove_stale()?;
         } else if self.indexed < Address::END {
@@ -58,7 +59,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
                 keyspaces.get(usize::from(*number)).is_some_and(|keyspace| !keyspace.is_dropped())
             });
         }
-        // To remove it again after a crash does no harm, unless it has taken in new rows.
+        // Repeating the removal after a crash is harmless, unless new rows were stored there.
         match is_reused || self.meta.stale.is_empty() {
             true => save(&mut self.disk, META, &self.meta),
             false => Ok(()),

@@ -131,7 +131,7 @@ impl Tables {
         let tables = std::fs::read_dir(self.rows().path().join("tables")).into_iter().flatten();
         let journals = journals(&self.dir).unwrap_or_default();
         let paths = tables.flatten().map(|entry| entry.path()).chain(journals);
-        // A journal is a sparse file, so its length says nothing.
+        // A journal is a sparse file, so its length does not show its disk usage.
         paths.flat_map(std::fs::metadata).map(|file| 512 * file.blocks()).sum()
     }
 

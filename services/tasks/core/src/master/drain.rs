@@ -1,9 +1,10 @@
 //! Nodes that drain or leave.
 //!
-//! A draining agent gets no new tasks. The allocator gives each of its app instances a new task elsewhere, which takes
-//! over the instance's slot. The old task goes on until the new one serves (`Cluster::is_wanted`). Tasks of frameworks
-//! are killed, and their schedulers start them again. A new master derives all this from the slots and from the
-//! agents' reports, so the registry records nothing about a drain.
+//! A draining agent gets no new tasks. The allocator gives each of its app instances a new task
+//! elsewhere, which takes over the instance's slot. The old task keeps running until the new one
+//! serves (`Cluster::is_wanted`). Tasks of frameworks are killed, and their schedulers start them
+//! again. A new master derives all this from the slots and from the agents' reports, so the
+//! registry records nothing about a drain.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

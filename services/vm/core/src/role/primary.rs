@@ -17,7 +17,7 @@ use crate::{
     Standing, Status, Suspicion, Vm,
 };
 
-/// A backup that holds up the guest for this many consecutive ticks is given up.
+/// A backup that blocks the guest for this many consecutive ticks is declared failed.
 const MAX_PAUSE_TICKS: u32 = 20 * TICKS_PER_TIMEOUT;
 /// The total wait for one backup after which the user is notified.
 const NOTIFY_AFTER: Duration = Duration::from_secs(2);
