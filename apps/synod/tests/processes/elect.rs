@@ -419,7 +419,7 @@ fn what_cannot_work_is_refused_before_anybody_votes() {
         ran.err
     };
     assert!(refused(&["--id", "3"]).contains("does not name node 3"));
-    assert!(refused(&["--id", "1", "--exec", "./nothing"]).contains("no program ./nothing"));
+    assert!(refused(&["--id", "1", "--exec", "./nothing"]).contains("./nothing was not found"));
     assert!(refused(&["--id", "1", "--stop-ms", "600"]).contains("--stop-ms must be at most half"));
     assert!(refused(&["--id", "1", "--peers", "1=127.0.0.1:3"]).contains("twice"));
     assert!(refused(&["--id", "1", "--peers", "3=127.0.0.1:1"]).contains("that no other has"));

@@ -41,10 +41,10 @@ async fn the_doctor_finds_members_that_are_refused_full_or_down() {
     let greedy = "[limits]\ndisk_reserve_bytes = 1000000000000000000\n[[node]]";
     fs::write(cluster.config(3), file.replacen("[[node]]", greedy, 1)).unwrap();
     cluster.run(3);
-    let lines = ["PROBLEM  links: nodes 1 and 3 run", "PROBLEM  free disk: node 3"];
+    let lines = ["PROBLEM  links: nodes 1 and 3 are running", "PROBLEM  free disk: node 3"];
     doctor_reports(&cluster, 1, &lines).await;
     cluster.kill(2);
-    doctor_reports(&cluster, 1, &["PROBLEM  leaders: nobody leads kv"]).await;
+    doctor_reports(&cluster, 1, &["PROBLEM  leaders: kv has no leader"]).await;
 }
 
 #[tokio::test]

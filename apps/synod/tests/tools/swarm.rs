@@ -28,13 +28,13 @@ fn a_failure_is_made_small_and_fails_again_in_the_same_way() {
     let name = failure["verdict"].as_str().unwrap().split(" is violated").next().unwrap();
     assert!(replayed.contains(name), "{name}: {replayed}");
     let (_, as_recorded) = synod(dir.path(), &format!("sim run --replay {file}"));
-    assert!(!as_recorded.contains("ended otherwise"), "{as_recorded}");
+    assert!(!as_recorded.contains("a different verdict"), "{as_recorded}");
     let log = dir.path().join(file);
     let other =
         std::fs::read_to_string(&log).unwrap().replace("ended safety: ", "ended safety: No ");
     std::fs::write(&log, other).unwrap();
     let (_, differs) = synod(dir.path(), &format!("sim run --replay {file}"));
-    assert!(differs.contains("ended otherwise"), "{differs}");
+    assert!(differs.contains("a different verdict"), "{differs}");
 }
 
 /// The guide's `--shrink` example must find a failure and shrink it.
@@ -60,7 +60,7 @@ fn a_protocol_by_itself_fails_again_under_a_mix_of_its_own() {
     let file = printed["shrunk"][0]["shrunk"]["file"].as_str().unwrap();
     let (code, replayed) = synod(dir.path(), &format!("sim run --replay {file}"));
     assert_eq!(code, Some(9), "{replayed}");
-    assert!(!replayed.contains("ended otherwise"), "{replayed}");
+    assert!(!replayed.contains("a different verdict"), "{replayed}");
 }
 
 #[test]

@@ -246,7 +246,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_update_that_is_not_acknowledged_goes_again_however_much_else_is_heard() {
+    async fn an_unacknowledged_update_is_resent_despite_other_traffic() {
         let agent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (changes, mut changed) = mpsc::channel(1);
         let mut executor = Executor {
@@ -262,7 +262,8 @@ mod tests {
         executor.queue_update("task".into(), Status::new(State::Finished, Source::Executor, 0));
         let chatter = async {
             let (mut stream, _) = agent.accept().await.unwrap();
-            stream.readable().await.unwrap();
+            // An accepted socket starts as readable, so only a peek waits for the request.
+            stream.peek(&mut [0]).await.unwrap();
             stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
             for _ in 0..3_000 {
                 // The executor may just have disconnected.
