@@ -56,7 +56,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// Shared I/O code, and the only crates of the workspace that it may depend on. Every impure crate
 /// may use it, except those dependencies.
-const PLUMBING: &[(&str, &[&str])] = &[("platform/io", &[]), ("platform/net", &["drivers/tls"])];
+const PLUMBING: &[(&str, &[&str])] =
+    &[("platform/io", &["core/*"]), ("platform/net", &["drivers/tls"])];
 
 /// A server reaches other services through their clients, and checks permissions.
 const SERVER: &[&str] = &[

@@ -111,5 +111,8 @@ fn what_cannot_be_explored_is_refused_in_words() {
     std::fs::write(dir.path().join("odd.txt"), "nodes 3\ntick n1 election\ndeliver n2->n3 #1\n")
         .unwrap();
     let (code, text) = synod(dir.path(), "explore raft --follow odd.txt");
-    assert!(code == Some(2) && text.contains("odd.txt:3: `deliver n2->n3 #1` is not"), "{code:?} {text}");
+    assert!(
+        code == Some(2) && text.contains("odd.txt:3: `deliver n2->n3 #1` is not"),
+        "{code:?} {text}"
+    );
 }
