@@ -260,7 +260,7 @@ async fn check_support(plan: &Plan, service: Subject) -> Result<()> {
 
 /// The program under test, which is the one that runs the torture.
 fn this_executable() -> Result<PathBuf> {
-    std::env::current_exe().map_err(cannot_use(Path::new("this program's executable")))
+    Ok(std::env::current_exe().map_err(cannot_use(Path::new("this program's executable")))?)
 }
 
 /// Creates the directory of the run. A new run that starts processes needs an empty one.
