@@ -1,5 +1,7 @@
 //! The table of services that can be tortured, with the faults and settings that each supports.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::nemesis::Kind;
@@ -80,6 +82,16 @@ impl Subject {
     #[must_use]
     pub fn default_faults(self) -> Vec<Kind> {
         self.faults().iter().copied().filter(|kind| *kind != Kind::Disk).collect()
+    }
+
+    /// The default time limit for recovery.
+    #[must_use]
+    pub fn default_recovery_time(self) -> Duration {
+        Duration::from_secs(match self {
+            // A drain waits for unused leases that name the node. They expire after 60 s.
+            Self::Fs => 150,
+            Self::Kv | Self::Queue | Self::Store | Self::Tasks | Self::Job | Self::Vm => 60,
+        })
     }
 
     /// The default number of clients.

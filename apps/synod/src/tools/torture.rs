@@ -60,9 +60,9 @@ pub(crate) struct TortureArgs {
     /// Duration of the faults in each round, before repair and checking, in seconds
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     round_seconds: u64,
-    /// Time in which the service must recover after a round, in seconds
-    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
-    recovery_seconds: u64,
+    /// Time in which the service must recover after a round, in seconds [default: 60; fs: 150]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    recovery_seconds: Option<u64>,
     /// Seed for the schedule of faults and the requests of clients
     #[arg(long, default_value_t = 0, conflicts_with = "resume")]
     seed: u64,
@@ -184,7 +184,7 @@ fn plan(args: &TortureArgs) -> Result<Plan> {
         seed: args.seed,
         time: args.duration,
         round: Duration::from_secs(args.round_seconds),
-        bound: Duration::from_secs(args.recovery_seconds),
+        bound: args.recovery_seconds.map_or(service.default_recovery_time(), Duration::from_secs),
         clients: args.clients.unwrap_or(service.default_clients()),
         rate: args.rate.or(service.default_rate()).unwrap_or(UNLIMITED_RATE),
         keys: args.keys.unwrap_or(40),
