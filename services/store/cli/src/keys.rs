@@ -31,7 +31,7 @@ pub(crate) async fn write(
     let guarantee = tuned(store, &args.tuning).perform(put).await?.guarantee;
     match guarantee.caveat() {
         caveat if json => {
-            print_json(&json!({ "guarantee": guarantee.to_string(), "caveat": caveat }))
+            print_json(&json!({ "guarantee": guarantee.to_string(), "caveat": caveat }));
         }
         Some(caveat) => outln!("{done} ({guarantee}: {caveat})"),
         None => outln!("{done}"),
