@@ -54,7 +54,7 @@ async fn certificates_that_do_not_count_are_refused_in_words_on_both_sides() {
         ("SYNOD_TOKEN", "synod_0", "the token is unknown", "denied: the token is unknown"),
     ] {
         COMMANDS.iter().for_each(|words| {
-            assert_denied(&secure.with(&[(variable, value)], words, ""), expected)
+            assert_denied(&secure.with(&[(variable, value)], words, ""), expected);
         });
         secure.logs(1, logged).await;
     }
