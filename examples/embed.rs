@@ -1,5 +1,5 @@
 //! A replicated service of your own: three nodes hand out tickets, each number once, and a client finds the
-//! leader by itself. The guide explains it: `docs/guide/rust.md`.
+//! leader by itself. The guide explains it: `docs/use/rust.md`.
 //!
 //! Run it with `cargo run --package synod-runtime --example embed`.
 

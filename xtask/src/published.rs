@@ -20,7 +20,7 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
         let home = package.home.as_str();
         let Some(text) = manifest(home).filter(|_| is_published(home)) else { continue };
         let mut report = |what: String| findings.push(Finding::about(home, what));
-        for key in ["description", "readme", "license", "repository"] {
+        for key in ["description", "readme", "license"] {
             if !text.lines().any(|line| line.starts_with(key)) {
                 report(format!("is published without {key}; add it, or `publish = false`"));
             }

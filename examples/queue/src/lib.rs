@@ -1,6 +1,6 @@
 //! A replicated work queue: [push](Push) a task, [take](Take) one, report it as [done](Done). A task whose worker is
 //! silent for too long is offered again. It is also the example of how a service is written for synod; the guide is
-//! `docs/guide/adding-a-service.md`.
+//! `docs/use/adding-a-service.md`.
 //!
 //! | part | what it is |
 //! |---|---|

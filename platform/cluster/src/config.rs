@@ -404,7 +404,7 @@ mod tests {
     #[test]
     fn the_sample_in_the_guide_is_valid() {
         let guide =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guide/three-machines.md");
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operate/three-machines.md");
         let guide = std::fs::read_to_string(guide).unwrap();
         let (_, sample) = guide.split_once("```toml\n").unwrap();
         let node = read(sample.split_once("```").unwrap().0).unwrap();

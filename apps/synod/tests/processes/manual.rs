@@ -18,8 +18,9 @@ use crate::cluster::{Ran, run};
 /// Pages that run first and start their own cluster. The others run in order of name and find one
 /// running.
 const FIRST: [&str; 4] =
-    ["README.md", "docs/guide/fs.md", "docs/guide/tasks.md", "docs/guide/first-hour.md"];
-const FOLDERS: [&str; 3] = ["docs", "docs/guide", "docs/reference"];
+    ["README.md", "docs/use/fs.md", "docs/use/tasks.md", "docs/use/first-hour.md"];
+const FOLDERS: [&str; 5] =
+    ["docs", "docs/use", "docs/operate", "docs/understand", "docs/reference"];
 /// The programs that examples may call. None reaches beyond the test directory and its cluster.
 const CALLS: [&str; 11] =
     ["synod", "awk", "cat", "echo", "grep", "kill", "printf", "rm", "set", "sleep", "true"];
@@ -240,7 +241,7 @@ fn commands(text: &str) -> impl Iterator<Item = String> {
 /// The files of the page on three machines, on three addresses of this one.
 #[test]
 fn the_files_for_three_machines_make_a_cluster() {
-    let page = examples("docs/guide/three-machines.md");
+    let page = examples("docs/operate/three-machines.md");
     let file = &page.iter().find(|example| example.language == "toml").unwrap().text;
     let (terminal, process) = (Terminal::new(), std::process::id());
     let network = format!("127.{}.{}.", 1 + process % 250, 1 + process / 250 % 250);

@@ -57,7 +57,7 @@ fn errors_are_quoted_as_they_are_printed() {
     for folder in ["apps", "core", "drivers", "platform", "services"] {
         read_sources(&root().join(folder), &mut sources);
     }
-    let page = fs::read_to_string(root().join("docs/guide/troubleshooting.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/operate/troubleshooting.md")).unwrap();
     let rows = page.lines().skip_while(|line| !line.contains("it says"));
     let first =
         rows.take_while(|line| !line.contains("look at")).filter_map(|row| row.split('|').nth(1));

@@ -1,4 +1,4 @@
-//! Checks the tables of `docs/comparison.md` against the simulator and against theory.
+//! Checks the tables of `docs/understand/comparison.md` against the simulator and against theory.
 //!
 //! `SYNOD_REWRITE=1 cargo test -p synod --test tools comparison` writes them into the page.
 
@@ -72,7 +72,7 @@ fn printed_by_the_command() -> String {
 
 #[test]
 fn the_page_matches_the_simulator() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/comparison.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/understand/comparison.md");
     let page = std::fs::read_to_string(&path).expect("the page is there");
     let mut expected = page.clone();
     for table in tables(SEEDS) {
@@ -87,7 +87,7 @@ fn the_page_matches_the_simulator() {
     } else {
         assert!(
             page == expected,
-            "docs/comparison.md tells something else; SYNOD_REWRITE=1 writes this:\n{expected}"
+            "docs/understand/comparison.md tells something else; SYNOD_REWRITE=1 writes this:\n{expected}"
         );
     }
 }
