@@ -54,8 +54,8 @@ mod tests {
     use super::*;
     use crate::repository::{Dependency, Package};
 
-    const ABOUT: &str = "[package]\ndescription = \"a\"\nreadme.workspace = true\nlicense.workspace = true\n\
-                         repository.workspace = true\n";
+    const ABOUT: &str =
+        "[package]\ndescription = \"a\"\nreadme.workspace = true\nlicense.workspace = true\n";
 
     fn findings(manifest: &str, dev: bool) -> Vec<String> {
         let needs = Dependency {
@@ -84,7 +84,7 @@ mod tests {
         assert!(versioned.len() == 1 && versioned[0].contains("path alone"), "{versioned:?}");
         let needs = findings(ABOUT, false);
         assert!(needs.len() == 1 && needs[0].contains("needs synod-b"), "{needs:?}");
-        assert_eq!(findings("[package]\n", true).len(), 4, "it says nothing");
+        assert_eq!(findings("[package]\n", true).len(), 3, "it says nothing");
         assert_eq!(findings("[package]\npublish = false\n", false), [""; 0]);
     }
 }
