@@ -39,7 +39,7 @@ use crate::readiness::{Hosted, PROBE_TIMEOUT};
 use crate::request::{RequestContext, apply_timeout, limit_requests};
 use crate::security::{Origin, Security};
 use crate::slots::{ConnectionSlot, ConnectionSlots, SlotLimits};
-use crate::{machine, pages};
+use crate::{Page, machine, pages};
 
 /// Time that a new connection has to send a request before it can be evicted, in milliseconds.
 const MIN_IDLE_MS: u64 = 20;
@@ -203,6 +203,11 @@ impl HttpServer {
     /// The name and local status of each service.
     pub fn services(&self) -> impl Iterator<Item = (&str, NodeStatus)> {
         self.services.iter().map(|hosted| (hosted.service.name(), hosted.service.status()))
+    }
+
+    /// The name and console page of each service that the cluster has.
+    pub fn pages(&self) -> impl Iterator<Item = (&str, Page)> {
+        self.present().filter_map(|hosted| Some((hosted.service.name(), hosted.page?)))
     }
 
     /// The services that count for readiness. Those without members are left out, since the cluster

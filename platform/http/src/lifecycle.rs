@@ -6,12 +6,13 @@ use std::pin::Pin;
 use synod_engine::{ClusterId, NodeId};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
 
+use crate::Page;
 use crate::backup::external::ExternalData;
 
 /// A service's part in operating a cluster.
 ///
-/// The trait has no default methods, so a new service has to answer every question. [`Neutral`] is
-/// the implementation for services whose whole state is in the replicated log.
+/// Only [`page`](Self::page) has a default, so a new service has to answer every question.
+/// [`Neutral`] is the implementation for services whose whole state is in the replicated log.
 ///
 /// The associated functions need no running node. The methods run on a running node, possibly at
 /// the same time, and must not block its thread. Their futures may be dropped after a timeout.
@@ -57,6 +58,11 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// Gives back the disk space that holds no live data. The node calls it every few seconds while
     /// its [`DiskReserve`](synod_runtime::DiskReserve) leaves no room for services.
     fn reclaim(&self) -> impl Future<Output = ()> + Send;
+
+    /// The service's page in the web console, if it has one.
+    fn page(&self) -> Option<Page> {
+        None
+    }
 }
 
 /// The part of a node's configuration that services depend on.

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::lifecycle::DynLifecycle;
-use crate::{Lifecycle, Neutral, Service};
+use crate::{Lifecycle, Neutral, Page, Service};
 
 /// Timeout of a probe. HTTP health checkers often time out after one second.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
@@ -56,6 +56,7 @@ impl fmt::Display for Unready {
 pub struct Hosted {
     pub(crate) service: Arc<dyn Service>,
     pub(crate) lifecycle: Arc<dyn DynLifecycle>,
+    pub(crate) page: Option<Page>,
     readiness: Readiness,
 }
 
@@ -65,6 +66,7 @@ impl Hosted {
         Self {
             service: Arc::new(service),
             lifecycle: Arc::new(Neutral),
+            page: None,
             readiness: Readiness::default(),
         }
     }
@@ -72,7 +74,13 @@ impl Hosted {
     /// Sets the lifecycle, through which operator commands reach the service.
     #[must_use]
     pub fn with_lifecycle(self, lifecycle: impl Lifecycle) -> Self {
-        Self { lifecycle: Arc::new(lifecycle), ..self }
+        Self { page: lifecycle.page().or(self.page), lifecycle: Arc::new(lifecycle), ..self }
+    }
+
+    /// Sets the page in the web console, for a service that has no lifecycle of its own.
+    #[must_use]
+    pub fn with_page(self, page: Page) -> Self {
+        Self { page: Some(page), ..self }
     }
 
     /// Whether the service has answered a linearizable read since the node started.
