@@ -85,19 +85,27 @@ impl<'a> Remote<'a> {
         }
     }
 
-    /// Uploads local files into a new directory, which appears atomically.
-    pub(crate) fn publish(&self, results: &[PathBuf]) -> io::Result<()> {
+    /// Uploads local files into a new directory, which appears atomically. `marker` is the name of
+    /// an empty file to add.
+    pub(crate) fn publish(
+        &self,
+        parts: &[(&std::path::Path, String)],
+        marker: Option<&str>,
+    ) -> io::Result<()> {
         let (client, to) = self.resolve()?;
         let draft = to
             .parent()
             .join(&format!(".job-{:016x}", synod_io::random::u64()))
             .map_err(io::Error::other)?;
         wait(client.make_directory(&draft))?;
-        let uploaded = results.iter().zip(0..).try_for_each(|(local, number)| {
-            let path = draft.join(&format!("mr-out-{number}")).map_err(io::Error::other)?;
-            upload(&std::fs::File::open(local)?, &wait(client.create(&path, Layout::default()))?)
-        });
+        let create = |name: &str| {
+            wait(client.create(&draft.join(name).map_err(io::Error::other)?, Layout::default()))
+        };
+        let uploaded = parts
+            .iter()
+            .try_for_each(|(local, name)| upload(&std::fs::File::open(local)?, &create(name)?));
         let published = uploaded
+            .and_then(|()| marker.map(create).transpose().map(drop))
             .and_then(|()| wait(client.change(&draft, Change::Rename { to, replace: false })));
         if published.is_err() {
             // The first failure is the one to report.

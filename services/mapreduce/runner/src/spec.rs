@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::hadoop::keys::KeyOptions;
+use crate::hadoop::parts::PartOptions;
 
 /// The specification of a job. Start from [`Spec::new`] and change the fields that differ.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -55,6 +56,9 @@ pub struct Spec {
     pub(crate) timeout_ms: Option<u64>,
     #[serde(default)]
     pub(crate) keys: KeyOptions,
+    /// Read through [`Spec::part_name`] and [`Spec::success_marker`].
+    #[serde(default)]
+    pub(crate) parts: PartOptions,
 }
 
 /// The processing that a job applies to its input.
@@ -141,6 +145,7 @@ impl Spec {
             shipped_files: Vec::new(),
             timeout_ms: None,
             keys: KeyOptions::default(),
+            parts: PartOptions::default(),
         }
     }
 }

@@ -31,6 +31,11 @@ pub(super) fn publish(plan: &Plan, coordinator: &Node) -> Result<u64, JobError> 
     }
     let results = tasks.results(phase).map(|(source, _)| plan.output_of(source.attempt));
     let results: Vec<_> = results.collect();
+    let sizes = tasks.results(phase).map(|(_, output)| output.sizes.iter().sum());
+    let names = (0..).zip(sizes).map(|(number, bytes)| plan.spec.part_name(number, bytes));
+    let parts = results.iter().zip(names).filter_map(|(path, name)| Some((path.as_path(), name?)));
+    let parts: Vec<_> = parts.collect();
+    let marker = plan.spec.success_marker();
     let bytes: u64 = tasks.results(phase).flat_map(|(_, output)| &output.sizes).sum();
     let Some(output) = &plan.spec.output else {
         let mut out = io::stdout().lock();
@@ -44,16 +49,19 @@ pub(super) fn publish(plan: &Plan, coordinator: &Node) -> Result<u64, JobError> 
     };
     let moving = || format!("move the result to {}", output.display());
     if let Some(remote) = Remote::named(output) {
-        return remote.publish(&results).map(|()| bytes).map_err(JobError::system(moving()));
+        return remote.publish(&parts, marker).map(|()| bytes).map_err(JobError::system(moving()));
     }
     let whole = plan.scratch.join(RESULT_FOLDER);
-    if output.exists() && !whole.exists() && !results.iter().any(|path| path.exists()) {
+    if output.exists() && !whole.exists() && !parts.iter().any(|(path, _)| path.exists()) {
         // An earlier coordinator has already published the result.
         return Ok(bytes);
     }
     fs::create_dir_all(&whole).map_err(JobError::system(moving()))?;
-    for (from, number) in results.iter().zip(0..) {
-        let to = whole.join(format!("mr-out-{number}"));
+    if let Some(marker) = marker {
+        File::create(whole.join(marker)).map_err(JobError::system(moving()))?;
+    }
+    for (from, name) in &parts {
+        let to = whole.join(name);
         match fs::rename(from, &to) {
             // An earlier coordinator has already moved this file.
             Err(error) if error.kind() == ErrorKind::NotFound && to.exists() => {}

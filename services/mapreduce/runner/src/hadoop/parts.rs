@@ -1,0 +1,35 @@
+//! The names of the files in a job's output folder.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Spec;
+
+/// The settings that decide which files an output folder has.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct PartOptions {
+    /// Whether the files are `part-00000` and `_SUCCESS`, instead of `mr-out-0`.
+    pub(super) has_hadoop_names: bool,
+    /// The extension of compressed files, with its dot.
+    pub(super) extension: String,
+    /// Whether a task without output leaves no file.
+    pub(super) is_lazy: bool,
+}
+
+impl Spec {
+    /// The name of the output file of task `number`, which wrote `bytes` bytes. `None` if the task
+    /// leaves no file.
+    #[must_use]
+    pub fn part_name(&self, number: u32, bytes: u64) -> Option<String> {
+        let PartOptions { has_hadoop_names, extension, is_lazy } = &self.parts;
+        (bytes > 0 || !is_lazy).then(|| match has_hadoop_names {
+            true => format!("part-{number:05}{extension}"),
+            false => format!("mr-out-{number}{extension}"),
+        })
+    }
+
+    /// The name of the empty file that marks the output folder as complete, if the job has one.
+    #[must_use]
+    pub fn success_marker(&self) -> Option<&'static str> {
+        self.parts.has_hadoop_names.then_some("_SUCCESS")
+    }
+}
