@@ -14,7 +14,7 @@
 //! [`Watched`] is the state machine that the node runs. It publishes events to the [`Feed`], which
 //! each connection reads at its own pace (`watches`). [`SessionClock`], its leader duties, advances
 //! the store's time. `shown` reports the store's status over HTTP. `permit` defines the permission
-//! that each request needs.
+//! that each request needs. `http` serves the keys over HTTP.
 //!
 //! [`Limits`] bounds connections, requests in flight and unread replies. If a client reads too
 //! slowly, the server first stops reading from it, then disconnects it.
@@ -27,6 +27,7 @@ mod cluster;
 mod connection;
 mod deprecated;
 mod feed;
+mod http;
 mod limits;
 mod metrics;
 mod outbox;

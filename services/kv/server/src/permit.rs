@@ -94,13 +94,7 @@ impl Permit {
             return self.may(Kind::Write, Names::One(key));
         }
         match synod_codec::decode(command) {
-            Ok(Command::Write { op, .. }) => match &op {
-                Op::Put { key, .. } | Op::Append { key, .. } | Op::Delete { key } => {
-                    self.may(Kind::Write, Names::One(key))
-                }
-                Op::Cas { key, .. } => self.write(Names::One(key), true),
-                Op::Txn(txn) => self.transaction(txn),
-            },
+            Ok(Command::Write { op, .. }) => self.operation(&op),
             // A transaction that only reads needs a session too.
             Ok(Command::Open { .. }) if self.caller.has(Kind::Read.on(KV, Names::Any)) => Ok(()),
             Ok(Command::Open { .. }) => self.may(Kind::Write, Names::Any),
@@ -110,6 +104,17 @@ impl Permit {
             // A newer node might understand a command that this one cannot decode.
             Ok(Command::KeepAlive { .. } | Command::Close { .. } | Command::Tick { .. })
             | Err(_) => self.may(Kind::Admin, Names::All),
+        }
+    }
+
+    /// Checks the permission for a write.
+    pub(crate) fn operation(&self, op: &Op) -> Result<(), Denial> {
+        match op {
+            Op::Put { key, .. } | Op::Append { key, .. } | Op::Delete { key } => {
+                self.may(Kind::Write, Names::One(key))
+            }
+            Op::Cas { key, .. } => self.write(Names::One(key), true),
+            Op::Txn(txn) => self.transaction(txn),
         }
     }
 

@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use crate::addresses::Addresses;
 use crate::connection;
 use crate::feed::Feed;
+use crate::http::Gateway;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::outbox::{Outbox, ReplyTo};
@@ -106,7 +107,9 @@ impl Server {
             silence_ms: SILENCE_MS.max(limits.stall_timeout_ms + SILENCE_MS / 3),
         });
         let metrics = Metrics::register(&mut registry, &places, &feed);
+        let addresses = Arc::new(Addresses::new(clients.clone(), members, advertised));
         let hosted = Hosted::new(Shown {
+            gateway: Gateway::new(handle.clone(), feed.clone(), addresses.clone(), limits),
             handle: handle.clone(),
             places: places.clone(),
             connections: metrics.connections.clone(),
@@ -132,7 +135,7 @@ impl Server {
             metrics,
             contact,
             members: watch::Sender::default(),
-            addresses: Arc::new(Addresses::new(clients, members, advertised)),
+            addresses,
             hosted,
             http,
             shown: OnceLock::new(),

@@ -2,19 +2,22 @@
 
 use std::sync::Arc;
 
+use axum::Router;
 use bytes::Bytes;
 use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Map, Value};
 use synod_engine::NodeId;
 use synod_kv::message::Query;
-use synod_node::{ConnectionSlots, ReadinessProbe, Service};
+use synod_node::{ConnectionSlots, Needs, ReadinessProbe, Service};
 use synod_runtime::{Call, Handle, NodeStatus};
 
+use crate::http::Gateway;
 use crate::outbox::ReplyTo;
 use crate::watched::Watched;
 
 /// The store's implementation of `Service`.
 pub(crate) struct Shown {
+    pub(crate) gateway: Arc<Gateway>,
     pub(crate) handle: Handle<Watched, ReplyTo>,
     pub(crate) places: Arc<ConnectionSlots>,
     pub(crate) connections: Gauge,
@@ -41,6 +44,19 @@ impl Service for Shown {
     fn ask(&self, question: ReadinessProbe) {
         let query = Query::Get { key: Bytes::new() };
         self.handle.call_all([Call::Read { query, reply: ReplyTo::readiness(question) }]);
+    }
+
+    fn routes(&self) -> Router {
+        self.gateway.routes()
+    }
+
+    fn streams(&self) -> Router {
+        self.gateway.slash_route()
+    }
+
+    /// The routes check permissions by key.
+    fn needs(&self, _path: &str) -> Option<Needs> {
+        Some(Needs::User)
     }
 
     fn is_full(&self) -> Option<String> {

@@ -1,0 +1,196 @@
+//! The store over HTTP, at any node: `docs/use/kv-http.md`.
+//!
+//! The node checks the caller's [`Permit`], then passes the request to a [`Clerk`] of its own. The
+//! clerk finds the leader and retries within its session, so a request is applied at most once,
+//! even across a leader change. Watches and counts are served from this node's copy of the store.
+
+mod range;
+mod request;
+mod response;
+mod watch;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::http::header::ETAG;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, any};
+use axum::{Extension, Router};
+use bytes::Bytes;
+use serde_json::json;
+use synod_clerk::{Clerk, Deleted, Options, Reads};
+use synod_kv::limits::MAX_VALUE_BYTES;
+use synod_kv::message::{Action, Done, Op, Query, Rejected, Revision, Span, Txn};
+use synod_kv::wire::Ask;
+use synod_node::{Caller, RequestContext};
+use synod_runtime::Handle;
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::timeout;
+
+use crate::addresses::Addresses;
+use crate::feed::Feed;
+use crate::limits::Limits;
+use crate::outbox::ReplyTo;
+use crate::permit::Permit;
+use crate::watched::Watched;
+use request::{Conditions, Operation};
+use response::{Refusal, etag, json_response, value_response};
+
+/// Time that a request waits for a connection to the cluster, or for this node to catch up.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The state that the routes share.
+pub(crate) struct Gateway {
+    handle: Handle<Watched, ReplyTo>,
+    feed: Arc<Feed>,
+    addresses: Arc<Addresses>,
+    limits: Limits,
+    /// Connected at the first request, so that a node without HTTP clients holds no session.
+    clerk: OnceCell<Clerk>,
+    /// Allows one scan of the local store at a time.
+    scans: Arc<Semaphore>,
+}
+
+impl Gateway {
+    pub(crate) fn new(
+        handle: Handle<Watched, ReplyTo>,
+        feed: Arc<Feed>,
+        addresses: Arc<Addresses>,
+        limits: Limits,
+    ) -> Arc<Self> {
+        let scans = Arc::new(Semaphore::new(1));
+        Arc::new(Self { handle, feed, addresses, limits, clerk: OnceCell::new(), scans })
+    }
+
+    /// The routes `/kv` and `/kv/KEY`, without the service's prefix.
+    pub(crate) fn routes(self: &Arc<Self>) -> Router {
+        Router::new().route("/", self.route("/")).route("/{*key}", self.route("/"))
+    }
+
+    /// The route `/kv/`, which a nested router cannot match.
+    pub(crate) fn slash_route(self: &Arc<Self>) -> Router {
+        Router::new().route("/kv/", self.route("/kv/"))
+    }
+
+    /// A route whose key is the part of the path after `root`.
+    fn route(self: &Arc<Self>, root: &'static str) -> MethodRouter {
+        let handler = async move |State(gateway): State<Arc<Self>>,
+                                  Extension(caller): Extension<Caller>,
+                                  Extension(context): Extension<RequestContext>,
+                                  request: Request| {
+            let (head, body) = request.into_parts();
+            let key = head.uri.path().strip_prefix(root).unwrap_or_default();
+            let operation = request::parse(key, &head)?;
+            gateway.serve(operation, body, Permit::new(caller), &context).await
+        };
+        any(handler).with_state(self.clone())
+    }
+
+    async fn serve(
+        &self,
+        operation: Operation,
+        body: Body,
+        permit: Permit,
+        context: &RequestContext,
+    ) -> Result<Response, Refusal> {
+        match operation {
+            Operation::Get { key, reads, conditions } => {
+                permit.check(&Ask::Read(Query::Get { key: key.clone() }))?;
+                self.get(key, reads, &conditions).await
+            }
+            Operation::Put { key, conditions } => {
+                let too_long = Rejected::ValueSize { max_bytes: MAX_VALUE_BYTES as u64 };
+                let value = to_bytes(body, MAX_VALUE_BYTES).await.map_err(|_| {
+                    let why = format!("the body is incomplete or too long: {too_long}");
+                    Refusal::unchanged(StatusCode::PAYLOAD_TOO_LARGE, why)
+                })?;
+                // The store keeps the value. A copy does not keep the connection's buffer alive.
+                let value = Bytes::copy_from_slice(&value);
+                let put = Action::Put { key: key.clone(), value, prev: false };
+                let revision = self.write(&permit, &key, put, &conditions).await?;
+                let body = json_response(&json!({ "revision": revision }));
+                Ok(([(ETAG, etag(revision))], body).into_response())
+            }
+            Operation::Delete { key, conditions } => {
+                let delete = Action::Delete { keys: Span::One(key.clone()), prev: false };
+                let revision = self.write(&permit, &key, delete, &conditions).await?;
+                Ok(json_response(&json!({ "revision": revision })))
+            }
+            Operation::DeletePrefix(prefix) => self.delete_prefix(&permit, prefix).await,
+            Operation::Range(range) => range::serve(self, &permit, range).await,
+            Operation::Watch(watch) => watch::serve(self, permit, watch, context).await,
+        }
+    }
+
+    async fn get(
+        &self,
+        key: Bytes,
+        reads: Reads,
+        conditions: &Conditions,
+    ) -> Result<Response, Refusal> {
+        let entry = self.clerk().await?.with_reads(reads).get(key).await?;
+        let entry = entry.ok_or_else(Refusal::no_such_key)?;
+        if conditions.if_match.is_some_and(|tag| !tag.matches(entry.mod_revision)) {
+            return Err(Refusal::differs());
+        }
+        if conditions.if_none_match.is_some_and(|tag| tag.matches(entry.mod_revision)) {
+            let headers = [(ETAG, etag(entry.mod_revision))];
+            return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
+        }
+        Ok(value_response(entry))
+    }
+
+    /// Applies `action` to `key` if the conditions hold. Returns the new revision.
+    async fn write(
+        &self,
+        permit: &Permit,
+        key: &Bytes,
+        action: Action,
+        conditions: &Conditions,
+    ) -> Result<Revision, Refusal> {
+        let txn =
+            Txn { compares: conditions.compares(key), success: vec![action], failure: vec![] };
+        permit.operation(&Op::Txn(txn.clone()))?;
+        let done = self.clerk().await?.txn(txn).await?;
+        match done.results.first() {
+            _ if !done.succeeded => Err(Refusal::differs()),
+            Some(Done::Delete { deleted: 0, .. }) => Err(Refusal::no_such_key()),
+            _ => Ok(done.revision),
+        }
+    }
+
+    async fn delete_prefix(&self, permit: &Permit, prefix: Bytes) -> Result<Response, Refusal> {
+        // The clerk reads the keys to delete them in batches, as `synod kv delete --prefix` does.
+        let keys = Span::prefix(prefix.clone());
+        let success = vec![
+            Action::Delete { keys: keys.clone(), prev: false },
+            Action::Get { keys, limit: 0 },
+        ];
+        permit.operation(&Op::Txn(Txn { success, ..Txn::default() }))?;
+        match self.clerk().await?.delete_prefix(prefix, |_| {}).await {
+            Ok(Deleted { count, revision }) => {
+                Ok(json_response(&json!({ "deleted": count, "revision": revision })))
+            }
+            Err(partial) if partial.deleted.count == 0 => Err(partial.why.into()),
+            // Status 503 would claim that nothing was changed.
+            Err(partial) => Err(Refusal::new(StatusCode::GATEWAY_TIMEOUT, partial)),
+        }
+    }
+
+    async fn clerk(&self) -> Result<&Clerk, Refusal> {
+        let connect = || Clerk::connect(self.addresses.all(), Options::default());
+        match timeout(TIMEOUT, self.clerk.get_or_try_init(connect)).await {
+            Ok(connected) => connected.map_err(Refusal::unavailable),
+            Err(_) => Err(Refusal::unavailable("no server could be reached in time")),
+        }
+    }
+
+    /// The store's current revision.
+    async fn revision(&self, reads: Reads) -> Result<Revision, Refusal> {
+        let clerk = self.clerk().await?.with_reads(reads);
+        Ok(clerk.range(Bytes::new(), Some(Bytes::new()), 0).await?.revision)
+    }
+}
