@@ -111,7 +111,7 @@ impl Lifecycle for StoreLifecycle {
         };
         let (history, condition, cluster) = {
             let shared = self.server.mail.lock();
-            (shared.history.clone(), shared.condition.clone(), shared.cluster.borrow().clone())
+            (shared.history.clone(), shared.condition.clone(), shared.cluster.clone())
         };
         health.problems.extend(problems::of_node(&view, &history, &condition));
         if log.role == Role::Leader {
@@ -139,7 +139,7 @@ impl Lifecycle for StoreLifecycle {
     /// The leader takes draining nodes out of the next ring. A restarting node needs nothing: the
     /// store never replaces the copies of a member.
     async fn follow(&self, cluster: &ClusterState) {
-        self.server.mail.lock().cluster.send_replace(Some(cluster.clone()));
+        self.server.mail.lock().cluster = Some(cluster.clone());
     }
 
     async fn disk_usage(&self) -> DiskUsage {

@@ -12,7 +12,7 @@ use synod_runtime::{AnyNode, AnySeed, EngineHandle, Handle, NodeConfig, Oneshot}
 use synod_store::{
     Answer, Batch, Call, Config, Error, Event, Request, Ring, RingProposer, Store, View,
 };
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, oneshot};
 
 use crate::lifecycle::{History, StoreLifecycle};
 use crate::metrics::Metrics;
@@ -29,7 +29,7 @@ pub(crate) type Rings = Handle<Ring, Oneshot<Ring>>;
 #[must_use]
 pub fn seed(node: &NodeConfig, rings: GroupId, group: GroupId) -> (AnySeed, Dormant) {
     let (config, mail) = (Config::new(node.node, Sound), Mail::default());
-    mail.lock().cluster.send_replace(Some(ClusterState::default()));
+    mail.lock().cluster = Some(ClusterState::default());
     let (worker, batches) = mpsc::channel();
     let seed = AnySeed::engine::<Store, _>(group, config, Listener { mail: mail.clone(), worker });
     (
@@ -60,7 +60,7 @@ impl Dormant {
     /// that has just started would otherwise give rows back to a draining node.
     #[must_use]
     pub fn awaiting_cluster_state(self) -> Self {
-        self.mail.lock().cluster.send_replace(None);
+        self.mail.lock().cluster = None;
         self
     }
 
@@ -118,7 +118,7 @@ pub(crate) struct Shared {
     proposed: Arc<Notify>,
     metrics: Metrics,
     /// `None` until the node has caught up with the cluster's state.
-    pub(crate) cluster: watch::Sender<Option<ClusterState>>,
+    pub(crate) cluster: Option<ClusterState>,
     pub(crate) condition: Condition,
     pub(crate) history: History,
 }
@@ -126,7 +126,7 @@ pub(crate) struct Shared {
 impl Mail {
     /// The cluster's state, once the node has caught up with it.
     pub(crate) fn cluster(&self) -> Option<ClusterState> {
-        self.lock().cluster.borrow().clone()
+        self.lock().cluster.clone()
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Shared> {
