@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`exit`] | exit codes and failures |
 //! | [`output`], [`outln!`], [`note!`] | text and JSON output |
+//! | [`absent`], [`listing`] | the flags shared by commands that delete, and by those that list keys |
 //! | [`input`] | bounded reads of files and standard input |
 //! | [`interrupt`] | Ctrl-C and other stop signals |
 //! | [`target`] | selection of the cluster |
@@ -12,10 +13,12 @@
 //! A service's commands are a crate on top of this one, with a clap type and a function that runs
 //! it. `synod-job-cli` is a good example to copy.
 
+pub mod absent;
 mod deprecated;
 pub mod exit;
 pub mod input;
 pub mod interrupt;
+pub mod listing;
 pub mod output;
 pub mod program;
 pub mod target;
