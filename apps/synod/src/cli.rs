@@ -71,11 +71,11 @@ pub(crate) enum Command {
     /// Discover processes, detect failures and share small values by gossip, without a cluster
     #[cfg(feature = "gossip")]
     Gossip(synod_gossip_cli::Gossip),
-    /// Run a MapReduce job over files of any size, on all cores of this machine
+    /// Run a MapReduce job over files of any size, on this machine or on a cluster
     #[cfg(feature = "job")]
     Job {
-        #[command(subcommand)]
-        what: synod_job_cli::Job,
+        #[command(flatten)]
+        what: synod_job_cli::JobArgs,
     },
     /// Run programs on the machines of a cluster, and keep them running; `synod up tasks` starts it
     #[cfg(feature = "tasks")]

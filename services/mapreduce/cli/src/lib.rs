@@ -3,16 +3,27 @@
 
 mod args;
 pub mod hadoop;
+mod place;
 mod progress;
 mod show;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
 use synod_mapreduce::{Jobs, Kind, Launch, Spec};
 
 use args::{BuiltIn, RunArgs};
+use place::{PlaceArgs, RunOn};
+
+/// The arguments of `synod job`.
+#[derive(Args, Debug)]
+pub struct JobArgs {
+    #[command(flatten)]
+    place: PlaceArgs,
+    #[command(subcommand)]
+    job: Job,
+}
 
 /// The subcommands of `synod job`.
 #[derive(Subcommand, Debug)]
@@ -69,7 +80,19 @@ pub enum Job {
 }
 
 /// Runs `synod job`.
-pub fn run(job: Job) -> Result<Exit> {
+pub fn run(args: JobArgs) -> Result<Exit> {
+    let JobArgs { place, job } = args;
+    match place.run_on {
+        _ if matches!(job, Job::Worker) => run_locally(job),
+        RunOn::Local => run_locally(job),
+        RunOn::Cluster => Err(Failure::usage("this program cannot run jobs on a cluster")),
+        RunOn::Spark(master) => {
+            Err(Failure::usage(format!("this program cannot run jobs on {master}")))
+        }
+    }
+}
+
+fn run_locally(job: Job) -> Result<Exit> {
     let jobs = Jobs::default();
     match job {
         Job::Run(args) => args.spec().and_then(|(spec, json)| start(spec, json)),

@@ -47,6 +47,7 @@
 //! | `local`, `page`, `status`, `folder` | the coordinator process: worker pool, records, status page and status file |
 //! | `worker`, `link`, `work` | the worker process, its socket, and the execution of one task |
 //! | `input`, `sort` | reading splits; sorting within a bound of memory |
+//! | [`portable`] | a job as one file, and single attempts on any machine |
 //! | `remote` | input and output in synod's file system |
 //! | `functions`, `builtin` | map and reduce in Rust: the user's functions and the built-in jobs |
 
@@ -62,6 +63,7 @@ mod link;
 mod local;
 mod page;
 mod plan;
+pub mod portable;
 mod prepare;
 mod remote;
 mod replan;

@@ -43,8 +43,14 @@ impl Job {
         let sources = tasks.sources();
         let work = Work { attempt, failures: 0, is_last: false, sources };
         let (progress, log) = (Progress::default(), PathBuf::from("/dev/stderr"));
-        let context =
-            TaskContext { plan: &plan, work: &work, factory: None, progress: &progress, log };
+        let context = TaskContext {
+            plan: &plan,
+            work: &work,
+            factory: None,
+            progress: &progress,
+            log,
+            segments: None,
+        };
         context.show(command).map_err(|failure| JobError::new(Kind::Failed, failure.to_string()))
     }
 }

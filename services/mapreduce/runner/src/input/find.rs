@@ -76,7 +76,9 @@ fn examine(path: &Path, mode: Mode) -> io::Result<InputFile> {
         needs_conversion = detect::encoding(&path, format, &head)? != Encoding::Bytes
             || detect::has_cr_line_ends(&head);
     }
-    Ok(InputFile { path, format, bytes, needs_conversion, stamp })
+    let status = Remote::named(&path).map(|remote| remote.status()).transpose()?;
+    let chunk_bytes = status.and_then(|status| Some(status.layout?.chunk_bytes.into()));
+    Ok(InputFile { path, format, bytes, needs_conversion, stamp, chunk_bytes })
 }
 
 /// The path by which workers open a local file.

@@ -8,6 +8,7 @@
 //!   read:  stored bytes ─▶ compression ─▶ detect ─▶ text ─▶ lines that end with LF
 //! ```
 
+mod chunks;
 mod compression;
 mod detect;
 mod find;
@@ -68,6 +69,9 @@ pub(crate) struct InputFile {
     /// The version of the file that was planned. Plans of older releases have none.
     #[serde(default)]
     stamp: Option<stamp::Stamp>,
+    /// The chunk size of a file in synod's file system.
+    #[serde(default)]
+    chunk_bytes: Option<u64>,
 }
 
 impl InputFile {
@@ -131,11 +135,12 @@ pub(crate) fn cut(files: &[InputFile], spec: &Spec) -> Vec<Split> {
             splits.push(std::mem::take(&mut small));
             small_bytes = 0;
         }
-        if file.is_splittable() && file.bytes > split_bytes.saturating_add(split_bytes / 4) {
-            let bytes = file.bytes.div_ceil(file.bytes.div_ceil(split_bytes));
-            let offsets = (0..file.bytes).step_by(bytes as usize);
-            splits.extend(offsets.map(|offset| {
-                vec![Piece { file: number, offset, bytes: bytes.min(file.bytes - offset) }]
+        let ranges = chunks::ranges(file.bytes, file.chunk_bytes, split_bytes);
+        if file.is_splittable() && ranges.len() > 1 {
+            splits.extend((!small.is_empty()).then(|| std::mem::take(&mut small)));
+            small_bytes = 0;
+            splits.extend(ranges.into_iter().map(|range| {
+                vec![Piece { file: number, offset: range.start, bytes: range.end - range.start }]
             }));
         } else {
             small_bytes += file.bytes;

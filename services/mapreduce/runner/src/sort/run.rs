@@ -12,6 +12,7 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -166,6 +167,23 @@ impl Run {
             bytes: number(&part[16..]),
         });
         Ok(Self { path: path.into(), parts: parts.collect() })
+    }
+
+    /// The run of one partition whose blocks are in `range` of the file at `path`.
+    pub(crate) fn of_segment(path: &Path, range: Range<u64>) -> io::Result<Self> {
+        let file = File::open(path)?;
+        let (mut at, mut bytes) = (range.start, 0);
+        while at < range.end {
+            let mut lengths = [0; 8];
+            file.read_exact_at(&mut lengths, at)?;
+            bytes += u64::from(number(&lengths) as u32);
+            at += HEADER_BYTES as u64 + (number(&lengths) >> 32);
+        }
+        if at != range.end {
+            return Err(damaged());
+        }
+        let part = Part { begin: range.start, end: range.end, bytes };
+        Ok(Self { path: path.into(), parts: vec![part] })
     }
 
     /// The records of one partition.

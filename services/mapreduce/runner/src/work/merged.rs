@@ -25,6 +25,13 @@ pub(super) fn open(context: &TaskContext<'_>) -> Try<Merge<'static>> {
     let TaskContext { plan, work, progress, .. } = context;
     let number = work.attempt.task.number as usize;
     let mut parts = Vec::new();
+    for segment in context.segments.unwrap_or_default() {
+        if !segment.range.is_empty() {
+            let run = Run::of_segment(&segment.path, segment.range.clone());
+            let run = run.map_err(|_| Failure::Missing(segment.made_by))?;
+            parts.push(Part { run, number: 0, made_by: Some(segment.made_by) });
+        }
+    }
     for source in &*work.sources {
         let path = plan.output_of(source.attempt);
         let run = Run::open(&path, plan.reduces as usize);

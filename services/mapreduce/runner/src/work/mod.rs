@@ -23,6 +23,7 @@ use crate::builtin;
 use crate::failure::Try;
 use crate::functions::{Emit, MapReduce};
 use crate::plan::Plan;
+use crate::portable::Segment;
 
 /// Creates the user's map and reduce functions for one task.
 pub(crate) type Factory<'a> = dyn Fn() -> Box<dyn MapReduce> + Sync + 'a;
@@ -36,6 +37,8 @@ pub(crate) struct TaskContext<'a> {
     pub(crate) progress: &'a Progress,
     /// The path of the log for a program's standard error.
     pub(crate) log: PathBuf,
+    /// The input of a reduce. `None` if it is in the outputs of `work.sources` in the scratch folder.
+    pub(crate) segments: Option<&'a [Segment]>,
 }
 
 /// An attempt's progress: input bytes read, out of a total.

@@ -1,0 +1,18 @@
+//! A job that runs on any machine: its [`Bundle`], and single attempts of its tasks.
+//!
+//! ```text
+//!  submitter   Spec ─▶ Bundle::plan ─▶ Bundle::write ─▶ one file
+//!  worker      file ─▶ Unpacked::unpack ─▶ map ─▶ one file with a segment for each reduce task
+//!                                          reduce ◀─ its segment of every map, by map number
+//! ```
+//!
+//! Attempts run the same code as in a local job, so their output has the same bytes. The caller
+//! schedules the attempts, moves the segments and publishes the result.
+
+mod attempt;
+mod bundle;
+mod shipment;
+
+pub use attempt::{AttemptOptions, Finished, Segment, TIMEOUT_EXIT_CODE, Unpacked};
+pub use bundle::Bundle;
+pub use synod_jobs::{Attempt, Counters, Failure, Output, Phase, Task};
