@@ -5,17 +5,18 @@ use std::io::ErrorKind;
 
 use bytes::Bytes;
 use serde_json::json;
-use synod_clerk::{Clerk, Deleted, Entry, Expect, Range, Reads, Reason, Span, Swap, WriteError};
+use synod_clerk::{Clerk, Deleted, Entry, Expect, Reason, Span, Swap, WriteError};
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::listing::EscapeArgs;
 use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
 use synod_cli::{input, note, outln};
 use synod_kv::limits::{MAX_RANGE_ENTRIES, MAX_VALUE_BYTES};
 use synod_kv::message::Rejected;
 
-use crate::cli::KvArgs;
+use crate::cli::{KvArgs, StatusArgs};
 
 pub(crate) use args::Operation;
-use args::{ExpectArgs, Keys, Level};
+use args::{ExpectArgs, Keys};
 
 mod args;
 mod txn;
@@ -23,6 +24,9 @@ mod watch;
 
 pub(crate) async fn run(args: KvArgs) -> Result<Exit> {
     let KvArgs { cluster, mut operation } = args;
+    if matches!(operation, Operation::Status) {
+        return super::status::run(StatusArgs { cluster }).await;
+    }
     let json = cluster.json;
     let work = async {
         // Input is read first, so that bad input fails before connecting and slow input does not
@@ -47,8 +51,12 @@ impl Operation {
                     *value = read_value()?;
                 }
             }
-            Self::Txn { file, txn } => *txn = txn::read(file)?,
-            Self::Get { .. } | Self::Delete { .. } | Self::Range { .. } | Self::Watch(_) => {}
+            Self::Txn { file, txn, .. } => *txn = txn::read(file)?,
+            Self::Get { .. }
+            | Self::Delete { .. }
+            | Self::Range { .. }
+            | Self::Watch(_)
+            | Self::Status => {}
         }
         Ok(())
     }
@@ -70,15 +78,20 @@ fn read_value() -> Result<Bytes> {
 
 async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit> {
     match operation {
-        Operation::Get { keys, raw, reads } => {
+        Operation::Get { keys, raw, reads, escape } => {
             let clerk = clerk.with_reads(reads.into());
             let key = match keys.keys() {
                 Keys::One(key) => key,
-                Keys::Prefix(prefix) => return show_all(&clerk, prefix.into(), json).await,
+                Keys::Prefix(prefix) => {
+                    let count =
+                        show_range(&clerk, bounds(prefix.into()), u64::MAX, escape, json).await?;
+                    return Ok(if count > 0 { Exit::Done } else { Exit::No });
+                }
             };
             let entry = clerk.get(key.clone()).await?;
             match &entry {
                 Some(entry) if raw => write_raw(&entry.value),
+                Some(entry) if escape.escape => escape.print(&[&entry.value]),
                 _ => return Ok(show_entry(&key, entry.as_ref(), json)),
             }
             Ok(Exit::Done)
@@ -87,12 +100,13 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
         Operation::Append { key, value } => {
             Ok(show_revision(clerk.append(key, value).await?, json))
         }
-        Operation::Delete { keys } => match keys.keys() {
-            Keys::Prefix(prefix) => delete_all(clerk, prefix, json).await,
-            Keys::One(key) => Ok(match clerk.delete(key.clone()).await? {
-                Some(revision) => show_revision(revision, json),
-                None => show_entry(&key, None, json),
-            }),
+        Operation::Delete { keys, absent } => match keys.keys() {
+            Keys::Prefix(prefix) => delete_all(clerk, prefix, absent.if_exists, json).await,
+            Keys::One(key) => match clerk.delete(key.clone()).await? {
+                Some(revision) => Ok(show_revision(revision, json)),
+                None if absent.if_exists => absent.apply(Err(not_found(&key)), json),
+                None => Ok(show_entry(&key, None, json)),
+            },
         },
         Operation::Cas { key, value, expect } => {
             let swap = clerk.cas(key.clone(), expected(expect), value).await?;
@@ -101,23 +115,17 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
                 Swap::Differs { revision } => show_difference(&key, revision, json),
             })
         }
-        Operation::Txn { txn, .. } => txn::run(clerk, txn, json).await,
+        Operation::Txn { txn, escape, .. } => txn::run(clerk, txn, escape, json).await,
         Operation::Watch(args) => watch::run(clerk, args, json).await,
-        Operation::Range { start, end, prefix, limit, reads } => {
-            let (start, end) = match prefix.keys(start) {
+        Operation::Range { start, end, prefix, limit, reads, escape } => {
+            let bounds = match prefix.keys(start) {
                 Keys::One(start) => (start.into(), end.map(Bytes::from)),
                 Keys::Prefix(prefix) => bounds(prefix.into()),
             };
-            let range = clerk.with_reads(reads.into()).range(start, end, limit).await?;
-            show_range(&range, json);
-            if range.more {
-                note!(
-                    "there are more keys: --limit or the maximum size of a reply was reached; \
-                     continue from the last key"
-                );
-            }
+            show_range(&clerk.with_reads(reads.into()), bounds, limit, escape, json).await?;
             Ok(Exit::Done)
         }
+        Operation::Status => unreachable!("`run` shows the status without a clerk"),
     }
 }
 
@@ -130,7 +138,7 @@ fn bounds(prefix: Bytes) -> (Bytes, Option<Bytes>) {
 }
 
 /// Deletes all keys with this prefix.
-async fn delete_all(clerk: &Clerk, prefix: String, json: bool) -> Result<Exit> {
+async fn delete_all(clerk: &Clerk, prefix: String, if_exists: bool, json: bool) -> Result<Exit> {
     if prefix.is_empty() {
         return Err(Failure::usage(
             "an empty prefix would delete all keys; name a prefix; nothing was changed",
@@ -140,34 +148,38 @@ async fn delete_all(clerk: &Clerk, prefix: String, json: bool) -> Result<Exit> {
     match revision {
         _ if json => print_json(&json!({ "deleted": count, "revision": revision })),
         Some(revision) => outln!("{count} deleted, revision {revision}"),
+        None if if_exists => {}
         None => note!("no key begins with {prefix:?}"),
     }
-    Ok(if count > 0 { Exit::Done } else { Exit::No })
+    Ok(if count > 0 || if_exists { Exit::Done } else { Exit::No })
 }
 
-/// Prints all keys with this prefix, page by page.
-async fn show_all(clerk: &Clerk, prefix: Bytes, json: bool) -> Result<Exit> {
-    let (mut start, end) = bounds(prefix);
-    let mut exit = Exit::No;
+/// Prints up to `limit` keys within `bounds`, page by page. Returns their number.
+async fn show_range(
+    clerk: &Clerk,
+    bounds: (Bytes, Option<Bytes>),
+    limit: u64,
+    escape: EscapeArgs,
+    json: bool,
+) -> Result<u64> {
+    let ((mut start, end), mut count) = (bounds, 0);
     loop {
-        let range = clerk.range(start, end.clone(), MAX_RANGE_ENTRIES as u64).await?;
-        show_range(&range, json);
-        let Some((last, _)) = range.entries.last() else { return Ok(exit) };
-        exit = Exit::Done;
-        if !range.more {
-            return Ok(exit);
+        let page_limit = (limit - count).min(MAX_RANGE_ENTRIES as u64);
+        let page = clerk.range(start, end.clone(), page_limit).await?;
+        for (key, entry) in &page.entries {
+            if json {
+                print_json(&entry_as_json(key, entry));
+            } else {
+                escape.print(&[key, &entry.value]);
+            }
+        }
+        count += page.entries.len() as u64;
+        let Some((last, _)) = page.entries.last().filter(|_| page.more) else { return Ok(count) };
+        if count >= limit {
+            note!("there are more keys than these {count}; raise --limit to see them");
+            return Ok(count);
         }
         start = [last, &b"\0"[..]].concat().into();
-    }
-}
-
-fn show_range(range: &Range, json: bool) {
-    for (key, entry) in &range.entries {
-        if json {
-            print_json(&entry_as_json(key, entry));
-        } else {
-            write_bytes(&[&key[..], b"\t", &entry.value].concat());
-        }
     }
 }
 
@@ -192,10 +204,17 @@ fn show_entry(key: &str, entry: Option<&Entry>, json: bool) -> Exit {
     match entry {
         Some(entry) if json => print_json(&entry_as_json(key.as_bytes(), entry)),
         Some(entry) => write_bytes(&entry.value),
-        None if json => print_json(&json!({ "key": key, "value": null })),
-        None => note!("there is no key {key:?}"),
+        None if json => {
+            let error = not_found(key).what;
+            print_json(&json!({ "key": key, "value": null, "error": error, "kind": "no" }));
+        }
+        None => note!("{}", not_found(key).what),
     }
     if entry.is_some() { Exit::Done } else { Exit::No }
+}
+
+fn not_found(key: &str) -> Failure {
+    Failure::new(Exit::No, format!("there is no key {key:?}"))
 }
 
 fn show_difference(key: &str, revision: Option<u64>, json: bool) -> Exit {
@@ -217,14 +236,4 @@ fn entry_as_json(key: &[u8], entry: &Entry) -> serde_json::Value {
         "mod_revision": entry.mod_revision,
         "version": entry.version,
     })
-}
-
-impl From<Level> for Reads {
-    fn from(level: Level) -> Self {
-        match level {
-            Level::Leader => Self::Linearizable,
-            Level::Any => Self::LinearizableAnywhere,
-            Level::Stale => Self::Stale,
-        }
-    }
 }

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
-use synod_clerk::{Span, Txn};
+use synod_clerk::{Reads, Span, Txn};
+use synod_cli::absent::AbsentArgs;
+use synod_cli::listing::EscapeArgs;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Operation {
@@ -14,11 +16,12 @@ pub(crate) enum Operation {
         #[command(flatten)]
         keys: KeyArgs,
         /// Print only the value, without a trailing newline
-        #[arg(long, conflicts_with_all = ["json", "prefix"])]
+        #[arg(long, conflicts_with_all = ["json", "prefix", "escape"])]
         raw: bool,
-        /// The consistency of the read
-        #[arg(long, value_enum, default_value_t)]
-        reads: Level,
+        #[command(flatten)]
+        reads: ReadArgs,
+        #[command(flatten)]
+        escape: EscapeArgs,
     },
     /// Set a key
     #[command(visible_alias = "set")]
@@ -39,10 +42,12 @@ pub(crate) enum Operation {
     },
     /// Remove a key, or all keys with a prefix (in batches, so others may see a partial removal);
     /// exit code 1 if there is none
-    #[command(visible_alias = "del", alias = "rm")]
+    #[command(visible_aliases = ["del", "rm"])]
     Delete {
         #[command(flatten)]
         keys: KeyArgs,
+        #[command(flatten)]
+        absent: AbsentArgs,
     },
     /// Compare and swap: set a key if it is as expected; exit code 1 if it is not
     Cas {
@@ -55,7 +60,7 @@ pub(crate) enum Operation {
         expect: ExpectArgs,
     },
     /// Print keys and values in order
-    #[command(visible_aliases = ["list", "ls"])]
+    #[command(visible_aliases = ["list", "ls"], alias = "scan")]
     Range {
         /// The first key
         #[arg(default_value = "", allow_negative_numbers = true)]
@@ -65,12 +70,13 @@ pub(crate) enum Operation {
         end: Option<String>,
         #[command(flatten)]
         prefix: PrefixArgs,
-        /// Maximum number of keys
+        /// Maximum number of keys. A long range is read in pages, each at its own revision
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
         limit: u64,
-        /// The consistency of the read
-        #[arg(long, value_enum, default_value_t)]
-        reads: Level,
+        #[command(flatten)]
+        reads: ReadArgs,
+        #[command(flatten)]
+        escape: EscapeArgs,
     },
     /// Run a transaction: compare, then apply one of two branches atomically; exit code 1 if a
     /// comparison fails
@@ -82,9 +88,13 @@ pub(crate) enum Operation {
         /// The parsed contents of `file`.
         #[arg(skip)]
         txn: Txn,
+        #[command(flatten)]
+        escape: EscapeArgs,
     },
     /// Print the changes of a key, one line per event; exit code 1 if they were compacted
     Watch(WatchArgs),
+    /// Show the status of the nodes, as `synod status` does
+    Status,
 }
 
 /// Help text on the syntax of transactions.
@@ -159,9 +169,29 @@ impl From<Keys> for Span {
     }
 }
 
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct ReadArgs {
+    /// The consistency of the read
+    #[arg(long, value_enum, default_value_t)]
+    reads: Level,
+    /// The same as `--reads stale`
+    #[arg(long, conflicts_with = "reads")]
+    stale: bool,
+}
+
+impl From<ReadArgs> for Reads {
+    fn from(args: ReadArgs) -> Self {
+        match if args.stale { Level::Stale } else { args.reads } {
+            Level::Leader => Self::Linearizable,
+            Level::Any => Self::LinearizableAnywhere,
+            Level::Stale => Self::Stale,
+        }
+    }
+}
+
 /// The consistency level of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
-pub(crate) enum Level {
+enum Level {
     /// Read at the leader; linearizable
     #[default]
     Leader,
@@ -187,6 +217,8 @@ pub(crate) struct WatchArgs {
     /// Exit after this number of events
     #[arg(long)]
     pub(crate) count: Option<u64>,
+    #[command(flatten)]
+    pub(crate) escape: EscapeArgs,
 }
 
 /// A kind of event.

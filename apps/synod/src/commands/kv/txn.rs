@@ -6,19 +6,20 @@ use serde_json::{Value, json};
 use synod_clerk::{Action, Clerk, Done, Txn, TxnDone, script};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_text;
-use synod_cli::output::{bytes_as_json, print_json, write_bytes};
+use synod_cli::listing::EscapeArgs;
+use synod_cli::output::{bytes_as_json, print_json};
 use synod_cli::{note, outln};
 
 use super::entry_as_json;
 
-pub(super) async fn run(clerk: &Clerk, txn: Txn, json: bool) -> Result<Exit> {
+pub(super) async fn run(clerk: &Clerk, txn: Txn, escape: EscapeArgs, json: bool) -> Result<Exit> {
     let branches = (txn.success.clone(), txn.failure.clone());
     let done = clerk.txn(txn).await?;
     let actions = if done.succeeded { branches.0 } else { branches.1 };
     if json {
         print_json(&as_json(&done));
     } else {
-        show(&done, &actions);
+        show(&done, &actions, escape);
     }
     Ok(if done.succeeded { Exit::Done } else { Exit::No })
 }
@@ -30,21 +31,21 @@ pub(super) fn read(file: &Path) -> Result<Txn> {
     })
 }
 
-fn show(done: &TxnDone, actions: &[Action]) {
+fn show(done: &TxnDone, actions: &[Action], escape: EscapeArgs) {
     let branch = if done.succeeded { "then" } else { "else" };
     outln!("{branch}, revision {}", done.revision);
     for (action, result) in actions.iter().zip(&done.results) {
         match (action, result) {
             (Action::Put { key, .. }, Done::Put { prev }) => {
-                write_bytes(&[b"put ", &key[..]].concat());
+                escape.print(&[&[b"put ", &key[..]].concat()]);
                 if let Some(prev) = prev {
-                    write_bytes(&[b"was\t", &prev.value[..]].concat());
+                    escape.print(&[b"was", &prev.value]);
                 }
             }
             (_, Done::Put { .. }) => {}
             (_, Done::Get { entries, more }) => {
                 for (key, entry) in entries {
-                    write_bytes(&[&key[..], b"\t", &entry.value].concat());
+                    escape.print(&[key, &entry.value]);
                 }
                 if *more {
                     note!("there are more keys");
@@ -53,7 +54,7 @@ fn show(done: &TxnDone, actions: &[Action]) {
             (_, Done::Delete { deleted, prev }) => {
                 outln!("deleted {deleted}");
                 for (key, entry) in prev {
-                    write_bytes(&[b"was\t", &key[..], b"\t", &entry.value].concat());
+                    escape.print(&[b"was", key, &entry.value]);
                 }
             }
         }

@@ -5,14 +5,15 @@ use std::io::Write;
 use serde_json::json;
 use synod_clerk::{Clerk, Event, Filter, WatchOptions, Watcher};
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::listing::EscapeArgs;
 use synod_cli::note;
-use synod_cli::output::{as_text, bytes_as_json, escape_for_terminal, print_json};
+use synod_cli::output::{as_text, bytes_as_json, print_json};
 
 use super::args::{Only, WatchArgs};
 use super::entry_as_json;
 
 pub(super) async fn run(clerk: &Clerk, args: WatchArgs, json: bool) -> Result<Exit> {
-    let WatchArgs { keys, rev, prev, only, count } = args;
+    let WatchArgs { keys, rev, prev, only, count, escape } = args;
     let keys = keys.keys().into();
     let filter = match only {
         None => Filter::All,
@@ -26,7 +27,7 @@ pub(super) async fn run(clerk: &Clerk, args: WatchArgs, json: bool) -> Result<Ex
         note!("watching from revision {from}; Ctrl-C ends it");
     }
     tokio::select! {
-        shown = show(&mut watcher, count, json) => shown,
+        shown = show(&mut watcher, count, escape, json) => shown,
         interrupted = tokio::signal::ctrl_c() => {
             let cannot = |error| Failure::new(Exit::Fatal, format!("cannot listen for signals: {error}"));
             interrupted.map_err(cannot).map(|()| Exit::Done)
@@ -35,14 +36,19 @@ pub(super) async fn run(clerk: &Clerk, args: WatchArgs, json: bool) -> Result<Ex
 }
 
 /// Prints `count` events, or all events without limit.
-async fn show(watcher: &mut Watcher, count: Option<u64>, json: bool) -> Result<Exit> {
+async fn show(
+    watcher: &mut Watcher,
+    count: Option<u64>,
+    escape: EscapeArgs,
+    json: bool,
+) -> Result<Exit> {
     let mut left = count.unwrap_or(u64::MAX);
     while left > 0 {
         let event = watcher.next().await?;
         let line = if json {
             format!("{}\n", as_text(&as_json(&event))).into_bytes()
         } else {
-            escape_for_terminal(&as_line(&event)).into_owned()
+            as_line(&event, escape)
         };
         // Flushed per line, because the reader is waiting. The command ends when the reader has
         // gone.
@@ -57,20 +63,16 @@ async fn show(watcher: &mut Watcher, count: Option<u64>, json: bool) -> Result<E
 
 /// Formats an event as tab-separated fields: revision, kind, key, value and, on request, the
 /// previous value.
-fn as_line(event: &Event) -> Vec<u8> {
-    let mut line = format!("{}\t", event.revision()).into_bytes();
-    line.extend_from_slice(if event.entry().is_some() { b"put\t" } else { b"delete\t" });
-    line.extend_from_slice(event.key());
-    if let Some(entry) = event.entry() {
-        line.push(b'\t');
-        line.extend_from_slice(&entry.value);
-    }
+fn as_line(event: &Event, escape: EscapeArgs) -> Vec<u8> {
+    let revision = event.revision().to_string();
+    let mut fields: Vec<&[u8]> = match event.entry() {
+        Some(entry) => vec![revision.as_bytes(), b"put", event.key(), &entry.value],
+        None => vec![revision.as_bytes(), b"delete", event.key()],
+    };
     if let Some(prev) = event.prev() {
-        line.extend_from_slice(b"\twas\t");
-        line.extend_from_slice(&prev.value);
+        fields.extend([b"was", &prev.value[..]]);
     }
-    line.push(b'\n');
-    line
+    escape.line(&fields)
 }
 
 fn as_json(event: &Event) -> serde_json::Value {
