@@ -3,8 +3,10 @@
 use std::ffi::OsString;
 
 use clap::{Args, Subcommand};
+use synod_cli::absent::AbsentArgs;
+use synod_cli::listing::EscapeArgs;
 use synod_cli::target::ClusterArgs;
-use synod_store::{DEFAULT_KEYSPACE, Level, Tuning};
+use synod_store::{DEFAULT_KEYSPACE, Error, Level, Tuning};
 
 /// The command line of `synod store`.
 #[derive(Args, Debug)]
@@ -19,36 +21,49 @@ pub struct StoreArgs {
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
     /// Write a key
+    #[command(visible_alias = "set")]
     Put {
+        /// The key
+        key: OsString,
         #[command(flatten)]
         write: WriteArgs,
         /// The value; `-` reads it from standard input
         #[arg(allow_negative_numbers = true)]
         value: OsString,
     },
-    /// Print the value of a key, or its siblings, a line each; exit code 1 if there is none
+    /// Print the value of a key or its siblings, a line each, or all keys with a prefix; exit code 1
+    /// if there is none
     Get {
-        /// The key
-        key: OsString,
+        #[command(flatten)]
+        keys: KeyArgs,
         /// Print the value's bytes and nothing else; exit code 3 if it has siblings
-        #[arg(long)]
+        #[arg(long, conflicts_with_all = ["prefix", "escape"])]
         raw: bool,
         #[command(flatten)]
-        tuning: TuningArgs,
+        read: ReadArgs,
     },
-    /// Delete a key
-    #[command(aliases = ["del", "rm"])]
-    Delete(WriteArgs),
+    /// Delete a key, or all keys with a prefix. Deleting one key is a write, which succeeds even if
+    /// the key is absent, unless --must-exist is given. Exit code 1 if no key has the prefix
+    #[command(visible_aliases = ["del", "rm"])]
+    Delete {
+        #[command(flatten)]
+        keys: KeyArgs,
+        #[command(flatten)]
+        write: WriteArgs,
+        #[command(flatten)]
+        absent: AbsentArgs,
+    },
     /// Print keys with their values, in no useful order
+    #[command(visible_aliases = ["list", "ls"])]
     Scan {
-        /// Only keys that begin so; all others are still read
+        /// Only keys with this prefix; all others are still read
         #[arg(long)]
         prefix: Option<OsString>,
-        /// At most so many keys
+        /// Maximum number of keys
         #[arg(long)]
         limit: Option<usize>,
         #[command(flatten)]
-        tuning: TuningArgs,
+        read: ReadArgs,
     },
     /// Print which nodes hold a key
     Where {
@@ -82,19 +97,65 @@ pub(crate) enum Keyspaces {
         #[arg(long, alias = "lww")]
         last_writer_wins: bool,
     },
-    /// Delete a keyspace and all its keys; this cannot be undone
+    /// Delete a keyspace and all its keys; this cannot be undone. Exit code 1 if there is none
+    #[command(visible_aliases = ["delete", "del", "rm"])]
     Drop {
         /// The keyspace
         name: String,
+        #[command(flatten)]
+        absent: AbsentArgs,
     },
     /// Print all keyspaces
+    #[command(visible_alias = "ls")]
     List,
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct WriteArgs {
+pub(crate) struct KeyArgs {
     /// The key
-    pub(crate) key: OsString,
+    #[arg(required_unless_present = "prefix")]
+    key: Option<OsString>,
+    /// All keys with this prefix, as `--prefix KEY` or `KEY --prefix`; all others are still read
+    #[arg(long, value_name = "KEY", require_equals = true)]
+    prefix: Option<Option<OsString>>,
+}
+
+/// The selected keys.
+pub(crate) enum Keys {
+    One(OsString),
+    Prefix(OsString),
+}
+
+impl KeyArgs {
+    pub(crate) fn keys(self) -> Result<Keys, Error> {
+        match (self.key, self.prefix) {
+            (Some(key), None) => Ok(Keys::One(key)),
+            (Some(prefix), Some(None)) | (None, Some(Some(prefix))) => Ok(Keys::Prefix(prefix)),
+            (None, None | Some(None)) => Ok(Keys::Prefix(OsString::new())),
+            (Some(_), Some(Some(_))) => Err(Error::Invalid("name either a key or a prefix".into())),
+        }
+    }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ReadArgs {
+    #[command(flatten)]
+    tuning: TuningArgs,
+    /// Accept one node's answer, which may be old; the same as `--r one`
+    #[arg(long, conflicts_with = "r")]
+    stale: bool,
+    #[command(flatten)]
+    pub(crate) escape: EscapeArgs,
+}
+
+impl ReadArgs {
+    pub(crate) fn tuning(&self) -> TuningArgs {
+        TuningArgs { r: self.tuning.r.or(self.stale.then_some(Level::ONE)), ..self.tuning.clone() }
+    }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct WriteArgs {
     /// Replace only the values of the read that gave this context (`get --json`)
     #[arg(long)]
     pub(crate) context: Option<String>,

@@ -3,13 +3,18 @@
 
 use std::ffi::OsString;
 
+use futures_util::future::join_all;
 use serde_json::{Value, json};
+use synod_cli::absent::AbsentArgs;
 use synod_cli::exit::Exit;
 use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
 use synod_cli::{note, outln};
 use synod_store_client::{Client, Entry, Error, Guarantee, Operation};
 
-use crate::args::{TuningArgs, WriteArgs};
+use crate::args::{Keys, ReadArgs, TuningArgs, WriteArgs};
+
+/// The number of calls that fit into one request.
+const PARALLEL_DELETES: usize = 64;
 
 pub(crate) fn bytes(typed: OsString) -> bytes::Bytes {
     typed.into_encoded_bytes().into()
@@ -21,13 +26,13 @@ fn tuned(store: &Client, args: &TuningArgs) -> Client {
 
 pub(crate) async fn write(
     store: &Client,
+    key: OsString,
     args: WriteArgs,
     value: Option<OsString>,
     json: bool,
 ) -> Result<Exit, Error> {
     let done = if value.is_some() { "written" } else { "deleted" };
-    let put =
-        Operation::Put { key: bytes(args.key), value: value.map(bytes), context: args.context };
+    let put = Operation::Put { key: bytes(key), value: value.map(bytes), context: args.context };
     let guarantee = tuned(store, &args.tuning).perform(put).await?.guarantee;
     match guarantee.caveat() {
         caveat if json => {
@@ -39,27 +44,110 @@ pub(crate) async fn write(
     Ok(Exit::Done)
 }
 
+pub(crate) async fn delete(
+    store: &Client,
+    keys: Keys,
+    args: WriteArgs,
+    absent: AbsentArgs,
+    json: bool,
+) -> Result<Exit, Error> {
+    let tuned = tuned(store, &args.tuning);
+    let prefix = match keys {
+        Keys::One(key) => {
+            if absent.must_exist && tuned.get(bytes(key.clone())).await?.values.is_empty() {
+                return Ok(not_found(json!({}), json));
+            }
+            return write(store, key, args, None, json).await;
+        }
+        Keys::Prefix(prefix) => prefix,
+    };
+    if prefix.is_empty() {
+        return Err(Error::Invalid("an empty prefix would delete all keys; name a prefix".into()));
+    }
+    if args.context.is_some() {
+        return Err(Error::Invalid("--context is for one key, not for --prefix".into()));
+    }
+    let mut count = 0;
+    match delete_prefix(&tuned, bytes(prefix.clone()), &mut count).await {
+        Err(Error::Invalid(why) | Error::Unavailable(why) | Error::Unknown(why)) if count > 0 => {
+            return Err(Error::Unknown(format!("after {count} keys were deleted: {why}")));
+        }
+        result => result?,
+    }
+    match count {
+        _ if json => print_json(&json!({ "deleted": count })),
+        0 if absent.if_exists => {}
+        0 => note!("no key begins with {prefix:?}"),
+        _ => outln!("{count} deleted"),
+    }
+    Ok(if count > 0 || absent.if_exists { Exit::Done } else { Exit::No })
+}
+
+/// Deletes the values that a scan finds, and counts their keys. Values written meanwhile survive.
+async fn delete_prefix(store: &Client, prefix: bytes::Bytes, count: &mut u64) -> Result<(), Error> {
+    let mut cursor = Some(0);
+    while let Some(position) = cursor {
+        let page = store.scan(prefix.clone(), position).await?;
+        for batch in page.entries.chunks(PARALLEL_DELETES) {
+            let deletes = batch.iter().map(|Entry { key, context, .. }| {
+                let (key, context) = (key.clone(), Some(context.clone()));
+                store.perform(Operation::Put { key, value: None, context })
+            });
+            let results = join_all(deletes).await;
+            *count += results.iter().flatten().count() as u64;
+            // An unknown outcome must not be hidden by another call's refusal.
+            let errors = results.into_iter().filter_map(Result::err);
+            errors.max_by_key(|error| matches!(error, Error::Unknown(_))).map_or(Ok(()), Err)?;
+        }
+        cursor = page.cursor;
+    }
+    Ok(())
+}
+
+/// Reports an absent key. `fields` are printed with the error in JSON.
+fn not_found(mut fields: Value, json: bool) -> Exit {
+    const MESSAGE: &str = "there is no such key";
+    if json {
+        (fields["error"], fields["kind"]) = (MESSAGE.into(), "no".into());
+        print_json(&fields);
+    } else {
+        note!("{MESSAGE}");
+    }
+    Exit::No
+}
+
 pub(crate) async fn get(
     store: &Client,
-    key: OsString,
-    args: &TuningArgs,
+    keys: Keys,
+    args: &ReadArgs,
     raw: bool,
     json: bool,
 ) -> Result<Exit, Error> {
-    let answer = tuned(store, args).perform(Operation::Get(bytes(key))).await?;
+    let key = match keys {
+        Keys::One(key) => key,
+        Keys::Prefix(prefix) => {
+            let count = scan(store, prefix, args, None, json).await?;
+            return Ok(if count > 0 { Exit::Done } else { Exit::No });
+        }
+    };
+    let print = |value: &[u8]| match args.escape.escape {
+        true => args.escape.print(&[value]),
+        false => write_bytes(value),
+    };
+    let answer = tuned(store, &args.tuning()).perform(Operation::Get(bytes(key))).await?;
     let Some(entry @ Entry { values, context, .. }) = answer.entries.first() else {
-        return Ok(Exit::No);
+        return Ok(not_found(json!({}), json));
     };
     let siblings =
         format!("{} siblings; a put with --context {context} replaces them", values.len());
     match &values[..] {
+        [] => _ = not_found(as_json(entry, answer.guarantee), json),
         _ if json => print_json(&as_json(entry, answer.guarantee)),
-        [] => note!("there is no such key"),
         [value] if raw => write_raw(value),
-        [value] => write_bytes(value),
+        [value] => print(value),
         _ if raw => return Err(Error::Unavailable(siblings)),
         _ => {
-            values.iter().for_each(|value| write_bytes(value));
+            values.iter().for_each(|value| print(value));
             note!("{siblings}");
         }
     }
@@ -67,30 +155,31 @@ pub(crate) async fn get(
     Ok(if values.is_empty() { Exit::No } else { Exit::Done })
 }
 
+/// Prints up to `limit` keys with their values. Returns their number.
 pub(crate) async fn scan(
     store: &Client,
     prefix: OsString,
-    args: &TuningArgs,
+    args: &ReadArgs,
     limit: Option<usize>,
     json: bool,
-) -> Result<Exit, Error> {
-    let (store, prefix) = (tuned(store, args), bytes(prefix));
-    let (mut left, mut cursor) = (limit.unwrap_or(usize::MAX), 0);
+) -> Result<usize, Error> {
+    let (store, prefix) = (tuned(store, &args.tuning()), bytes(prefix));
+    let limit = limit.unwrap_or(usize::MAX);
+    let (mut left, mut cursor) = (limit, 0);
     loop {
         let page = store.scan(prefix.clone(), cursor).await?;
         for entry in page.entries.iter().take(left) {
             match json {
                 true => print_json(&as_json(entry, page.guarantee)),
-                false => entry
-                    .values
-                    .iter()
-                    .for_each(|value| write_bytes(&[&entry.key[..], value].join(&b'\t'))),
+                false => {
+                    entry.values.iter().for_each(|value| args.escape.print(&[&entry.key, value]));
+                }
             }
         }
         left = left.saturating_sub(page.entries.len());
         let Some(next) = page.cursor.filter(|_| left > 0) else {
             warn(page.guarantee, json);
-            return Ok(Exit::Done);
+            return Ok(limit - left);
         };
         cursor = next;
     }

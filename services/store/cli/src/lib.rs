@@ -33,11 +33,18 @@ pub async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> 
     let target = cluster.target()?;
     let store = client(&target);
     let done = match command {
-        Command::Put { write, value } => keys::write(&store, write, Some(value), json).await,
-        Command::Delete(write) => keys::write(&store, write, None, json).await,
-        Command::Get { key, raw, tuning } => keys::get(&store, key, &tuning, raw, json).await,
-        Command::Scan { prefix, limit, tuning } => {
-            keys::scan(&store, prefix.unwrap_or_default(), &tuning, limit, json).await
+        Command::Put { key, write, value } => {
+            keys::write(&store, key, write, Some(value), json).await
+        }
+        Command::Delete { keys, write, absent } => {
+            async { keys::delete(&store, keys.keys()?, write, absent, json).await }.await
+        }
+        Command::Get { keys, raw, read } => {
+            async { keys::get(&store, keys.keys()?, &read, raw, json).await }.await
+        }
+        Command::Scan { prefix, limit, read } => {
+            let prefix = prefix.unwrap_or_default();
+            keys::scan(&store, prefix, &read, limit, json).await.map(|_| Exit::Done)
         }
         Command::Where { key, keyspace } => ring::locate(&store, &keyspace, key, json).await,
         Command::Status { wait } => {

@@ -121,7 +121,16 @@ pub(crate) async fn keyspaces(
                 if last_writer_wins { Conflicts::LastWriterWins } else { Conflicts::Siblings };
             store.create(&Keyspace { name, n, conflicts }).await?;
         }
-        Keyspaces::Drop { name } => store.drop_keyspace(&name).await?,
+        Keyspaces::Drop { name, absent } => match store.drop_keyspace(&name).await {
+            Err(Error::Invalid(_)) if store.status().await?.ring.keyspace(&name).is_none() => {
+                if !absent.if_exists {
+                    let what = format!("there is no keyspace {name:?}");
+                    Failure::new(Exit::No, what).in_json(json).report();
+                    return Ok(Exit::No);
+                }
+            }
+            dropped => dropped?,
+        },
         Keyspaces::List => {}
     }
     let ring = store.until(|view| view.ring.epoch > 0).await?.ring;
@@ -136,7 +145,7 @@ pub(crate) async fn keyspaces(
         table.add_row([name, &*n, json!(conflicts).as_str().unwrap_or_default()]);
     }
     if json {
-        print_json(&json!(ring.keyspaces));
+        ring.keyspaces.iter().for_each(|keyspace| print_json(&json!(keyspace)));
     } else {
         outln!("{table}");
     }

@@ -86,7 +86,7 @@ async fn deleting_keys_and_dropping_a_keyspace_give_disk_space_back() {
     )
     .await;
     surely(async || store.drop_keyspace("single").await).await;
-    expect_output(&cluster, "store keyspace drop single --timeout-ms 60000", 2, "no keyspace")
+    expect_output(&cluster, "store keyspace drop single --timeout-ms 60000", 1, "no keyspace")
         .await;
     assert_eq!(store.status().await.unwrap().ring.keyspaces.len(), 1);
     shrinks().await;
