@@ -57,7 +57,8 @@ fn done(cluster: &Cluster, words: &str, script: &str) -> String {
 }
 
 fn json(cluster: &Cluster, words: &str) -> Vec<Value> {
-    serde_json::from_str(&done(cluster, &format!("{words} --json"), "")).unwrap()
+    let printed = done(cluster, &format!("{words} --json"), "");
+    printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// The first line that an app prints, a pid.
@@ -123,12 +124,12 @@ async fn each_end_has_its_reason() {
         (
             "run --name b --wait",
             "echo sorry >&2; exit 7",
-            "sorry\nerror: b.0.3 is failed: exit code 7",
+            "sorry\nerror: b.0.3 failed: exit code 7",
         ),
         (
             "run --name b --wait --mem 8M -- dd if=/dev/zero of=/dev/null bs=64M count=1",
             "",
-            "is failed: exit code 1",
+            "failed: exit code 1",
         ),
         (
             "run --name b --wait --disk 1M --sandbox",

@@ -5,10 +5,10 @@ use std::io::Write;
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
-use synod_cli::output::{escape_for_terminal, is_lost, write_raw};
+use synod_cli::output::{bytes_as_json, escape_for_terminal, is_lost, print_json, write_raw};
 use synod_tasks_client::http::Ask;
 use tokio::time::{Instant, sleep};
 
@@ -79,33 +79,52 @@ pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Resul
     }
 }
 
-/// Prints the output of an app until it is over.
-pub(crate) async fn wait(master: &mut Master, name: &str, json: bool) -> Result<Exit> {
-    let overview = logs(master, name, true).await?;
-    if latest(&overview).is_empty() {
+/// Prints the output of an app until it is over. With `passes_code`, the process exits with the code
+/// of the first task that failed.
+pub(crate) async fn wait(
+    master: &mut Master,
+    name: &str,
+    passes_code: bool,
+    json: bool,
+) -> Result<Exit> {
+    let overview = logs(master, name, true, json).await?;
+    let tasks = latest(&overview);
+    if tasks.is_empty() {
         return Err(Failure::new(Exit::No, format!("{name} was stopped before it ran")));
     }
-    let failed = latest(&overview).into_iter().find(|task| task["state"] != "finished");
     if json {
-        show::tasks(&latest(&overview), true);
+        show::tasks(&tasks, true);
     }
-    match failed {
-        Some(task) if !json => Err(Failure::new(
-            Exit::No,
-            format!(
-                "{} is {}: {}",
-                text(&task["id"]),
-                text(&task["state"]),
-                text(&task["message"])
-            ),
-        )),
-        Some(_) => Ok(Exit::No),
-        None => Ok(Exit::Done),
+    let Some(task) = tasks.iter().find(|task| task["state"] != "finished") else {
+        return Ok(Exit::Done);
+    };
+    let [id, state, message] = ["id", "state", "message"].map(|field| text(&task[field]));
+    let state = if state == "failed" { state } else { format!("is {state}") };
+    let failure = Failure::new(Exit::No, format!("{id} {state}: {message}"));
+    if let Some(code) = exit_code(&message).filter(|_| passes_code) {
+        failure.in_json(json).report();
+        is_lost();
+        std::process::exit(code.into());
+    }
+    Err(failure)
+}
+
+/// The exit code that a shell would give a task. As in Mesos, a task's status has no field for it:
+/// the executor's message, written by `describe_exit`, is its only record.
+fn exit_code(message: &str) -> Option<u8> {
+    match message.strip_prefix("killed by signal ") {
+        Some(signal) => signal.parse::<u8>().ok()?.checked_add(128),
+        None => message.strip_prefix("exit code ")?.parse().ok().filter(|code| *code != 0),
     }
 }
 
 /// Copies the tasks' stdout and stderr to the matching streams. Returns the last overview.
-pub(crate) async fn logs(master: &mut Master, name: &str, follow: bool) -> Result<Value> {
+pub(crate) async fn logs(
+    master: &mut Master,
+    name: &str,
+    follow: bool,
+    json: bool,
+) -> Result<Value> {
     let (begin, mut offsets, mut last, mut is_explained) =
         (Instant::now(), BTreeMap::new(), String::new(), false);
     loop {
@@ -126,6 +145,12 @@ pub(crate) async fn logs(master: &mut Master, name: &str, follow: bool) -> Resul
             let id = text(&task["id"]);
             let offset = offsets.entry((text(&task["container"]), file)).or_insert(0);
             while let Some(bytes) = piece(master, task, file, offset, is_last).await {
+                if json {
+                    print_json(
+                        &json!({ "task": id, "stream": file, "data": bytes_as_json(&bytes) }),
+                    );
+                    continue;
+                }
                 if tasks.len() > 1 && std::mem::replace(&mut last, id.clone()) != id {
                     note!("== {id}");
                 }

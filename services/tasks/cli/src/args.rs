@@ -1,10 +1,11 @@
 //! The command-line arguments of `synod tasks`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use synod_cli::absent::AbsentArgs;
 use synod_io::{random, size};
 use synod_tasks_client::write::{nanoseconds, sparse};
 
@@ -29,6 +30,7 @@ pub(crate) enum Command {
     /// Run a program on any machine that has room, and keep it running
     Run(Box<Run>),
     /// Show tasks
+    #[command(visible_aliases = ["list", "ls"])]
     Ps {
         /// Show only the tasks of this app, framework or task
         name: Option<String>,
@@ -36,7 +38,13 @@ pub(crate) enum Command {
         #[arg(long, short)]
         all: bool,
     },
+    /// Show the agents or, with a name, the tasks of an app, including those that have ended
+    Status {
+        /// An app, a framework or a task; exit code 1 if there is none
+        name: Option<String>,
+    },
     /// Print the output of one task, or of all tasks of an app
+    #[command(visible_alias = "log")]
     Logs {
         /// An app or a task
         name: String,
@@ -44,10 +52,14 @@ pub(crate) enum Command {
         #[arg(long, short)]
         follow: bool,
     },
-    /// End all instances of an app: TERM, and KILL after the grace period
+    /// End all instances of an app: TERM, and KILL after the grace period. Exit code 1 if there is
+    /// no such app
+    #[command(visible_aliases = ["kill", "cancel"], aliases = ["delete", "del", "rm"])]
     Stop {
         /// The app
         name: String,
+        #[command(flatten)]
+        absent: AbsentArgs,
     },
     /// Change how many instances an app has
     Scale {
@@ -81,9 +93,9 @@ pub(crate) enum Command {
 
 #[derive(Args, Debug)]
 pub(crate) struct Run {
-    /// The app's name: letters, digits, - and _
+    /// The app's name: letters, digits, - and _ [default: the program's name and a random suffix]
     #[arg(long)]
-    pub(crate) name: String,
+    pub(crate) name: Option<String>,
     /// Cores for each instance
     #[arg(long, default_value = "0.1", value_parser = cores)]
     cpus: f64,
@@ -129,15 +141,32 @@ pub(crate) struct Run {
     health_interval: Duration,
     /// Print the program's output until it has ended; exit code 1 if it failed
     #[arg(long)]
-    pub(crate) wait: bool,
+    wait: bool,
+    /// Like --wait, and exit with the program's own code, or with 128 plus the signal that killed it
+    #[arg(long)]
+    pub(crate) exit_code: bool,
     /// The program and its arguments. No shell reads them, and no file is copied
     #[arg(last = true, required = true, value_name = "PROGRAM")]
     command: Vec<String>,
 }
 
 impl Run {
+    /// Whether the command waits for the app's end.
+    pub(crate) fn waits(&self) -> bool {
+        self.wait || self.exit_code
+    }
+
+    /// A new name for an app that has none, such as `echo-3f9a1c07`.
+    pub(crate) fn default_name(&self) -> String {
+        let program = Path::new(&self.command[0]).file_stem().unwrap_or_default().to_string_lossy();
+        let is_allowed = |letter: &char| letter.is_ascii_alphanumeric() || "-_".contains(*letter);
+        let stem: String = program.chars().filter(is_allowed).take(40).collect();
+        let stem = if stem.starts_with(char::is_alphanumeric) { &stem } else { "app" };
+        format!("{stem}-{:08x}", random::u64() as u32)
+    }
+
     /// The body of `/tasks/run`.
-    pub(crate) fn app(&self) -> Value {
+    pub(crate) fn app(&self, name: &str) -> Value {
         let here = std::env::current_dir().ok().filter(|_| !self.sandbox);
         let workdir =
             here.and_then(|dir| Some(("SYNOD_WORKDIR".to_owned(), dir.to_str()?.to_owned())));
@@ -154,14 +183,14 @@ impl Run {
         });
         let policy = json!({ "grace_period": nanoseconds(self.grace.as_millis().try_into().unwrap_or(u64::MAX)) });
         json!({
-            "name": self.name,
+            "name": name,
             // 52 bits, which a JSON double holds exactly.
             "request": random::u64() >> 12,
             "role": self.role,
             "resources": sparse(json!({ "cpus": self.cpus, "mem": self.mem, "disk": self.disk })),
             "ports": self.ports.max(self.health_http.is_some().into()),
             "instances": self.instances,
-            "restart": self.restart.as_deref().unwrap_or(if self.wait { "never" } else { "on-failure" }),
+            "restart": self.restart.as_deref().unwrap_or(if self.waits() { "never" } else { "on-failure" }),
             "attributes": Value::from_iter(self.on.iter().cloned()),
             "task": sparse(json!({ "command": command, "kill_policy": policy, "health_check": self.health_check() })),
         })

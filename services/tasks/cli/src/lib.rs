@@ -17,7 +17,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::start_logging;
 use synod_cli::target::ClusterArgs;
-use synod_cli::{LogFormat, block_on};
+use synod_cli::{LogFormat, block_on, note};
 use synod_io::process::die_with_parent;
 
 use args::Command;
@@ -49,25 +49,36 @@ async fn dispatch(
     match command {
         Command::Run(run) => {
             let mut master = master()?;
-            master.post("run", &run.app()).await?;
-            match run.wait {
-                true => apps::wait(&mut master, &run.name, json).await,
-                false => apps::settle(&mut master, &run.name, json).await,
+            let name = run.name.clone().unwrap_or_else(|| run.default_name());
+            if run.name.is_none() && !json {
+                note!("the app is called {name}");
+            }
+            master.post("run", &run.app(&name)).await?;
+            match run.waits() {
+                true => apps::wait(&mut master, &name, run.exit_code, json).await,
+                false => apps::settle(&mut master, &name, json).await,
             }
         }
-        Command::Stop { name } => scale(master()?, &name, 0, json).await,
+        Command::Stop { name, absent } => {
+            absent.apply(scale(master()?, &name, 0, json).await, json)
+        }
         Command::Scale { name, instances } => scale(master()?, &name, instances, json).await,
         Command::Logs { name, follow } => {
-            apps::logs(&mut master()?, &name, follow).await.map(|_| Exit::Done)
+            apps::logs(&mut master()?, &name, follow, json).await.map(|_| Exit::Done)
         }
-        Command::Ps { name, all } => show::ps(&mut master()?, name.as_deref(), all, json).await,
+        Command::Ps { name, all } => {
+            Ok(show::ps(&master()?.overview(name.as_deref()).await?, all, json))
+        }
         Command::Address { name } => {
-            Ok(show::lines(&master()?.about("addresses", &name).await?, json))
+            Ok(show::lines(&master()?.about("addresses", &name).await?, "address", json))
         }
         Command::Explain { name } => {
-            Ok(show::lines(&master()?.about("explain", &name).await?, json))
+            Ok(show::lines(&master()?.about("explain", &name).await?, "reason", json))
         }
-        Command::Agents => Ok(show::agents(&master()?.overview(None).await?, json)),
+        Command::Status { name: Some(name) } => show::status(&mut master()?, &name, json).await,
+        Command::Agents | Command::Status { name: None } => {
+            Ok(show::agents(&master()?.overview(None).await?, json))
+        }
         Command::Agent { dir } => supervise(&dir, addresses(cluster)?, log_format).await,
         Command::AgentProcess { parent, placement } => {
             die_with_parent(parent).map_err(|error| Failure::new(Exit::Fatal, error))?;

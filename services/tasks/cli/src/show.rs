@@ -1,7 +1,7 @@
 //! Output as tables or as JSON.
 
-use serde_json::Value;
-use synod_cli::exit::{Exit, Result};
+use serde_json::{Value, json};
+use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
 
@@ -37,7 +37,7 @@ fn size(mib: &Value) -> String {
 
 pub(crate) fn tasks(tasks: &[&Value], json: bool) {
     if json {
-        return print_json(&tasks.iter().copied().cloned().collect());
+        return tasks.iter().copied().for_each(print_json);
     }
     let mut table = table(&["task", "state", "for", "agent", "cpus", "mem", "address", "message"]);
     for task in tasks {
@@ -60,13 +60,16 @@ pub(crate) fn tasks(tasks: &[&Value], json: bool) {
     outln!("{table}");
 }
 
-pub(crate) async fn ps(
-    master: &mut Master,
-    name: Option<&str>,
-    all: bool,
-    json: bool,
-) -> Result<Exit> {
-    let overview = master.overview(name).await?;
+/// Like `ps NAME --all`, but an unknown name is an error.
+pub(crate) async fn status(master: &mut Master, name: &str, json: bool) -> Result<Exit> {
+    let overview = master.overview(Some(name)).await?;
+    if list(&overview["apps"]).is_empty() && list(&overview["tasks"]).is_empty() {
+        return Err(Failure::new(Exit::No, format!("there is no app or task {name}")));
+    }
+    Ok(ps(&overview, true, json))
+}
+
+pub(crate) fn ps(overview: &Value, all: bool, json: bool) -> Exit {
     let apps: Vec<_> =
         list(&overview["apps"]).iter().filter(|app| app["is_over"] == false).collect();
     // An app that keeps failing is shown between its tasks too.
@@ -90,12 +93,12 @@ pub(crate) async fn ps(
     if overview["more_tasks"] != 0 {
         note!("and {} more; name an app or a framework", overview["more_tasks"]);
     }
-    Ok(Exit::Done)
+    Exit::Done
 }
 
 pub(crate) fn agents(overview: &Value, json: bool) -> Exit {
     if json {
-        print_json(&overview["agents"]);
+        list(&overview["agents"]).iter().for_each(print_json);
         return Exit::Done;
     }
     let mut table =
@@ -117,10 +120,10 @@ pub(crate) fn agents(overview: &Value, json: bool) -> Exit {
     Exit::Done
 }
 
-/// Exit code 1 if there are none.
-pub(crate) fn lines(lines: &Value, json: bool) -> Exit {
+/// Prints each line, in JSON as an object with this `field`. Exit code 1 if there are none.
+pub(crate) fn lines(lines: &Value, field: &str, json: bool) -> Exit {
     match json {
-        true => print_json(lines),
+        true => list(lines).iter().for_each(|line| print_json(&json!({ field: line }))),
         false => list(lines).iter().for_each(|line| outln!("{}", text(line))),
     }
     if list(lines).is_empty() { Exit::No } else { Exit::Done }
