@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use clap::{Args, Subcommand};
+use synod_cli::absent::AbsentArgs;
 
 const PORT: u16 = 7460;
 
@@ -21,11 +22,13 @@ pub(crate) enum Command {
     /// Run a member until Ctrl-C, and print what it learns. Without seeds it starts a group
     Join(JoinArgs),
     /// List all members with their health and facts
+    #[command(visible_aliases = ["list", "ls", "status"])]
     Members {
         #[command(flatten)]
         at: Local,
     },
     /// Publish a fact about the local member
+    #[command(visible_alias = "put")]
     Set {
         /// At most 64 bytes, without spaces or '='
         key: String,
@@ -35,10 +38,13 @@ pub(crate) enum Command {
         #[command(flatten)]
         at: Local,
     },
-    /// Withdraw a fact about the local member
+    /// Withdraw a fact about the local member; an absent fact is an error only with --must-exist
+    #[command(visible_aliases = ["delete", "del", "rm"])]
     Unset {
         /// The key of the fact
         key: String,
+        #[command(flatten)]
+        absent: AbsentArgs,
         #[command(flatten)]
         at: Local,
     },

@@ -37,10 +37,20 @@ pub(crate) fn watch(port: u16, json: bool) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn publish(port: u16, key: String, value: Option<String>, json: bool) -> Result<()> {
-    check_fact(&key, value.as_deref().unwrap_or_default()).map_err(failure)?;
+/// Sets or withdraws a fact. With `must_exist`, fails if the member did not have it.
+pub(crate) fn publish(
+    port: u16,
+    key: &str,
+    value: Option<String>,
+    must_exist: bool,
+    json: bool,
+) -> Result<()> {
+    check_fact(key, value.as_deref().unwrap_or_default()).map_err(failure)?;
     let done = json!({ "key": key, "value": value });
-    ask(port, &Request::Publish { key, value })?.next().transpose()?;
+    let before = ask(port, &Request::Publish { key: key.into(), value })?.next().transpose()?;
+    if must_exist && before.is_some_and(|member| !member.facts.contains_key(key)) {
+        return Err(Failure::new(Exit::No, format!("there is no fact {key:?}")));
+    }
     if json {
         print_json(&done);
     }

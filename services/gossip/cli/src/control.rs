@@ -65,7 +65,15 @@ async fn answer(stream: &mut TcpStream, mesh: &Mesh) -> io::Result<()> {
         Request::Publish { key, value: Some(value) } => {
             mesh.set(key, value).await.map_err(io::Error::other)
         }
-        Request::Publish { key, value: None } => mesh.unset(key).await.map_err(io::Error::other),
+        Request::Publish { key, value: None } => {
+            // The reply is the local member as it was, which shows whether it had the fact.
+            let mut members = mesh.members().await.map_err(io::Error::other)?.into_iter();
+            let own =
+                members.find(|member| member.address == mesh.address() && member.health.is_live());
+            mesh.unset(key).await.map_err(io::Error::other)?;
+            let Some(own) = own else { return Ok(()) };
+            writer.write_all(&line(&Reply::Member(own))).await
+        }
         Request::Members => {
             for member in mesh.members().await.map_err(io::Error::other)? {
                 writer.write_all(&line(&Reply::Member(member))).await?;

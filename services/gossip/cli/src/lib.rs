@@ -25,8 +25,10 @@ pub fn run(Gossip { command, json }: Gossip, log_format: LogFormat) -> Result<Ex
     let done = match command {
         Command::Join(args) => block_on(join::run(args, json, log_format)),
         Command::Members { at } => client::members(at.port, json),
-        Command::Set { key, value, at } => client::publish(at.port, key, Some(value), json),
-        Command::Unset { key, at } => client::publish(at.port, key, None, json),
+        Command::Set { key, value, at } => client::publish(at.port, &key, Some(value), false, json),
+        Command::Unset { key, absent, at } => {
+            client::publish(at.port, &key, None, absent.must_exist, json)
+        }
         Command::Get { key, of, at } => client::get(at.port, &key, of.as_deref(), json),
         Command::Watch { at } => client::watch(at.port, json),
     };

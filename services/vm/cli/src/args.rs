@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, value_parser};
+use synod_cli::absent::AbsentArgs;
 use synod_vm::Config;
 use synod_vm_server::Ticket;
 use synod_vm_server::relay::TICKET;
@@ -13,10 +14,22 @@ pub enum Vm {
     /// Run a WASI program on a primary and a backup; exits with its exit code, or with 134 if it traps
     Run(Box<RunArgs>),
     /// List the running and ended virtual machines of this host
+    #[command(visible_aliases = ["list", "ls", "status"])]
     Ps {
+        /// Show only this machine; exit code 1 if there is none
+        name: Option<String>,
         /// Print JSON
         #[arg(long)]
         json: bool,
+    },
+    /// Print the output of a guest that was started with --detach
+    #[command(visible_alias = "log")]
+    Logs {
+        /// The machine's name
+        name: String,
+        /// Keep printing until the machine has ended
+        #[arg(long, short)]
+        follow: bool,
     },
     /// Connect to a guest's standard streams; Ctrl-C leaves it running
     Attach {
@@ -27,8 +40,13 @@ pub enum Vm {
     Move {
         /// The machine's name
         name: String,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
     },
-    /// Stop a machine and write its folders back; if it has already ended, remove its log
+    /// Stop a machine and write its folders back; if it has already ended, remove its log. Exit code
+    /// 1 if there is none
+    #[command(visible_aliases = ["stop", "cancel"], aliases = ["delete", "del", "rm"])]
     Kill {
         /// The machine's name
         name: String,
@@ -38,6 +56,12 @@ pub enum Vm {
         /// Kill only the backup, so that a new one starts
         #[arg(long)]
         backup: bool,
+        /// Whether an unknown name is an error
+        #[command(flatten)]
+        absent: AbsentArgs,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
     },
     /// Run a guest again from its log, exactly as it ran, up to any call
     Replay(ReplayArgs),

@@ -18,7 +18,8 @@ pub use args::{ReplayArgs, RunArgs, Vm};
 
 /// Runs `synod vm`. `prefix` holds the arguments between the program's name and these subcommands.
 pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {
-    if !HAS_ENGINE {
+    // These commands only read a machine's directory or talk to its relay.
+    if !HAS_ENGINE && !matches!(command, Vm::Logs { .. } | Vm::Kill { .. }) {
         return Err(failure(Error::NoEngine));
     }
     let program = std::env::current_exe().map_err(|error| Failure::new(Exit::Fatal, error))?;
@@ -26,16 +27,21 @@ pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {
     let replica: Vec<_> = std::iter::once(program.into()).chain(words).collect();
     match command {
         Vm::Run(args) => start::run(&args, replica),
-        Vm::Ps { json } => block_on(show::list(json)),
+        Vm::Ps { name, json } => {
+            block_on(show::list(name.as_deref(), json)).map_err(|failure| failure.in_json(json))
+        }
+        Vm::Logs { name, follow } => show::logs(&name, follow),
         Vm::Attach { name } => block_on(operate::attach(&name)),
-        Vm::Move { name } => block_on(operate::fail_over(&name, Command::Move)),
-        Vm::Kill { name, primary: true, .. } => {
-            block_on(operate::fail_over(&name, Command::KillPrimary))
+        Vm::Move { name, json } => block_on(operate::fail_over(&name, Command::Move, json))
+            .map_err(|failure| failure.in_json(json)),
+        Vm::Kill { name, primary, backup, absent, json } => {
+            let killed = match (primary, backup) {
+                (true, _) => block_on(operate::fail_over(&name, Command::KillPrimary, json)),
+                (_, true) => block_on(operate::fail_over(&name, Command::KillBackup, json)),
+                _ => block_on(operate::kill(&name, json)),
+            };
+            absent.apply(killed, json).map_err(|failure| failure.in_json(json))
         }
-        Vm::Kill { name, backup: true, .. } => {
-            block_on(operate::fail_over(&name, Command::KillBackup))
-        }
-        Vm::Kill { name, .. } => block_on(operate::kill(&name)),
         Vm::Replay(args) => show::replay(&args).map_err(|failure| failure.in_json(args.json)),
         Vm::Join { ticket, log } => block_on(join::run(&ticket, log, &replica)),
         Vm::Replica { ticket, log, id } => {

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
+use synod_cli::output::print_json;
 use synod_cli::{note, outln};
 use synod_vm_server::Home;
 use synod_vm_server::control::{self, Command, Report};
@@ -49,7 +51,7 @@ pub(crate) async fn attach(name: &str) -> Result<Exit> {
 }
 
 /// Removes the primary or the backup, and waits until the other replica continues without it.
-pub(crate) async fn fail_over(name: &str, command: Command) -> Result<Exit> {
+pub(crate) async fn fail_over(name: &str, command: Command, json: bool) -> Result<Exit> {
     let home = find(name)?;
     let epoch = |report: &Report| match report.primary()?.status.standing {
         synod_vm::Standing::Primary { epoch, .. } => Some(epoch),
@@ -58,21 +60,15 @@ pub(crate) async fn fail_over(name: &str, command: Command) -> Result<Exit> {
     let before = epoch(&control::ask(&home, command).await.map_err(failure)?);
     let report = wait_until(&home, |report| epoch(report) > before).await?;
     let primary = report.primary().expect("only a primary has an epoch");
-    outln!(
-        "{name} runs on replica {} (process {} on {})",
-        primary.id,
-        primary.pid,
-        primary.address.ip()
-    );
-    Ok(Exit::Done)
+    let (id, pid, host) = (primary.id, primary.pid, primary.address.ip());
+    Ok(print_state(name, &format!("runs on replica {id} (process {pid} on {host})"), json))
 }
 
-pub(crate) async fn kill(name: &str) -> Result<Exit> {
+pub(crate) async fn kill(name: &str, json: bool) -> Result<Exit> {
     let home = find(name)?;
     if !home.is_running() {
         home.remove().map_err(failure)?;
-        outln!("{name} had ended; its log is removed");
-        return Ok(Exit::Done);
+        return Ok(print_state(name, "had ended; its log is removed", json));
     }
     control::ask(&home, Command::Stop).await.map_err(failure)?;
     let deadline = Instant::now() + 2 * TIMEOUT;
@@ -88,6 +84,14 @@ pub(crate) async fn kill(name: &str) -> Result<Exit> {
     if home.is_unsaved() {
         return Err(Failure::new(Exit::Fatal, unsaved(&home)));
     }
-    outln!("{name} {}", ending(&home));
-    Ok(Exit::Done)
+    Ok(print_state(name, &ending(&home), json))
+}
+
+fn print_state(name: &str, state: &str, json: bool) -> Exit {
+    if json {
+        print_json(&json!({ "name": name, "state": state }));
+    } else {
+        outln!("{name} {state}");
+    }
+    Exit::Done
 }

@@ -1,6 +1,8 @@
-//! `synod vm ps` and `synod vm replay`.
+//! `synod vm ps`, `synod vm logs` and `synod vm replay`.
 
-use std::io::Write;
+use std::fs::File;
+use std::io::{self, Write};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
@@ -13,6 +15,9 @@ use synod_vm_server::{Home, replay};
 use crate::operate::find;
 use crate::{ReplayArgs, failure};
 
+/// Interval between reads of a guest's output with `logs --follow`.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Prints what a guest wrote to its standard streams.
 pub(crate) fn print(stream: StreamId, data: &[u8]) {
     if stream == StreamId::STDOUT {
@@ -20,7 +25,7 @@ pub(crate) fn print(stream: StreamId, data: &[u8]) {
         // This flushes: a prompt does not end its line.
         is_lost();
     } else if stream == StreamId::STDERR {
-        std::io::stderr().write_all(data).ok();
+        io::stderr().write_all(data).ok();
     }
 }
 
@@ -97,10 +102,14 @@ fn as_row(home: &Home, report: Option<&Report>) -> Vec<String> {
     row
 }
 
-pub(crate) async fn list(json: bool) -> Result<Exit> {
+pub(crate) async fn list(name: Option<&str>, json: bool) -> Result<Exit> {
     let mut table =
         table(&["name", "state", "primary", "backup", "listens on", "lag", "ack", "log"]);
-    for home in Home::all().map_err(|error| failure(error).in_json(json))? {
+    let homes = match name {
+        Some(name) => vec![find(name)?],
+        None => Home::all().map_err(failure)?,
+    };
+    for home in homes {
         let report = control::ask(&home, Command::Report).await.ok();
         if json {
             print_json(&as_json(&home, report.as_ref()));
@@ -112,6 +121,29 @@ pub(crate) async fn list(json: bool) -> Result<Exit> {
         outln!("{}", table.trim_fmt());
     }
     Ok(Exit::Done)
+}
+
+pub(crate) fn logs(name: &str, follow: bool) -> Result<Exit> {
+    let home = find(name)?;
+    let mut output = File::open(home.output()).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => Failure::new(
+            Exit::No,
+            format!(
+                "{name} was started without --detach; `synod vm replay {name}` prints its output"
+            ),
+        ),
+        _ => Failure::new(Exit::Data, format!("cannot read the output of {name}: {error}")),
+    })?;
+    loop {
+        // Checked before the copy, so that the guest's last output is not missed.
+        let is_last = !follow || !home.is_running();
+        match io::copy(&mut output, &mut io::stdout()).and_then(|_| io::stdout().flush()) {
+            Ok(()) if is_last => return Ok(Exit::Done),
+            Ok(()) => std::thread::sleep(FOLLOW_INTERVAL),
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(Exit::Done),
+            Err(error) => return Err(Failure::new(Exit::Untold, format!("cannot print: {error}"))),
+        }
+    }
 }
 
 pub(crate) fn replay(args: &ReplayArgs) -> Result<Exit> {
