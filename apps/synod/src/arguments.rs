@@ -155,7 +155,7 @@ mod tests {
         let cli = Cli::command();
         let names = cli.get_subcommands().map(Command::get_name);
         let rest: Vec<_> = names.filter(|name| !OPTIONAL.contains(name)).collect();
-        let serving = "up down node kv members status log repair recover version completions";
+        let serving = "up down node kv queue members status log repair recover version completions";
         assert_eq!(rest.join(" "), serving);
     }
 }

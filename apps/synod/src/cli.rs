@@ -37,6 +37,8 @@ pub(crate) enum Command {
     Node(NodeArgs),
     /// Read and write keys in the key-value store
     Kv(KvArgs),
+    /// Push tasks into the work queue, and take them; `synod up queue` starts it
+    Queue(crate::commands::queue::QueueArgs),
     /// Read and write the tunable store, which has no leader: each request chooses its consistency
     #[cfg(feature = "store")]
     Store(synod_store_cli::StoreArgs),
@@ -73,12 +75,14 @@ pub(crate) enum Command {
     Gossip(synod_gossip_cli::Gossip),
     /// Run a MapReduce job over files of any size, on this machine or on a cluster
     #[cfg(feature = "job")]
+    #[command(visible_alias = "jobs")]
     Job {
         #[command(flatten)]
         what: synod_job_cli::JobArgs,
     },
     /// Run programs on the machines of a cluster, and keep them running; `synod up tasks` starts it
     #[cfg(feature = "tasks")]
+    #[command(visible_alias = "task")]
     Tasks(synod_tasks_cli::TasksArgs),
     /// Run a WASI program with a backup replica that takes over if its machine fails
     #[cfg(feature = "vm-commands")]

@@ -6,6 +6,7 @@
 //! | [`load`], `schedule` | generates a closed or open load |
 //! | [`kv`], [`keys`] | the workload for the key-value store |
 //! | [`service`] | the benchmark for any service that nodes serve as JSON |
+//! | [`fs`], [`tasks`] | the benchmarks of the file system and the cluster manager |
 //! | [`report`] | formats the results |
 //! | [`failover`] | repeatedly kills the leader of a cluster |
 //! | [`succession`] | repeatedly kills the leader of a `synod elect` group |
@@ -17,6 +18,7 @@
 
 mod error;
 pub mod failover;
+pub mod fs;
 pub mod keys;
 pub mod kv;
 pub mod load;
@@ -26,6 +28,7 @@ mod schedule;
 pub mod service;
 pub mod store;
 pub mod succession;
+pub mod tasks;
 
 use synod_clerk::{Clerk, Options};
 use synod_workload::Server;

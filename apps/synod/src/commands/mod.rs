@@ -5,6 +5,7 @@ pub(crate) mod kv;
 pub(crate) mod log;
 mod members;
 mod node;
+pub(crate) mod queue;
 mod recover;
 mod repair;
 mod status;
@@ -25,6 +26,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         Command::Down(args) => block_on(up::down::run(args)),
         Command::Node(args) => node::run(&args, cli.log_format),
         Command::Kv(args) => block_on(kv::run(args)),
+        Command::Queue(args) => block_on(queue::run(args)),
         #[cfg(feature = "store")]
         Command::Store(args) => block_on(synod_store_cli::run(args)),
         Command::Members(args) => block_on(members::run(args)),

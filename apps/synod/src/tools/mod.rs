@@ -81,6 +81,10 @@ pub(crate) enum Bench {
     Queue(QueueArgs),
     /// Benchmark the tunable store; the keys that it writes under `synod-bench/` are kept
     Store(bench::store::StoreArgs),
+    /// Benchmark the file system: write and read throughput, and metadata operations
+    Fs(bench::fs::FsArgs),
+    /// Benchmark the cluster manager: the rate and latency of tasks that end at once
+    Tasks(bench::tasks::TasksArgs),
     /// Kill the leader of the local cluster, and measure how long writes are unavailable
     Failover(FailoverArgs),
     /// Kill the leaders of `synod elect`, and measure the time to detect and replace them
@@ -116,6 +120,8 @@ pub(crate) fn run(tool: Tool, log_format: LogFormat) -> Result<Exit> {
             Bench::Kv(args) => bench::run(&args),
             Bench::Queue(args) => bench::queue::run(&args),
             Bench::Store(args) => bench::store::run(&args),
+            Bench::Fs(args) => bench::fs::run(&args),
+            Bench::Tasks(args) => bench::tasks::run(&args),
             Bench::Failover(args) => bench::failover::run(&args),
             Bench::Elect(args) => bench::elect::run(&args),
             Bench::Machine(args) => bench::machine::run(&args),

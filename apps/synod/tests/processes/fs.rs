@@ -4,6 +4,7 @@ mod commands;
 mod faults;
 mod full_disk;
 mod lifecycle;
+mod shell;
 mod webhdfs;
 
 use synod_files::{Change, Client, Error, Layout, Options, Path};

@@ -40,4 +40,5 @@ mod tasks;
 mod torture;
 mod up;
 mod upgrade;
+mod verbs;
 mod watches;

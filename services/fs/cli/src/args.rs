@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand, value_parser};
+use clap::{ArgAction, Args, Subcommand, value_parser};
+use synod_cli::absent::AbsentArgs;
 use synod_files::{Layout, Path};
 
 const EXAMPLES: &str = "\
@@ -10,7 +11,11 @@ Examples:
   synod up fs --detach
   synod fs put -r photos /photos
   synod fs snapshot /photos /photos-monday
-  tail -f app.log | synod fs append /logs/app";
+  tail -f app.log | synod fs append /logs/app
+  synod fs ls -lh '/photos/*.jpg'
+
+get, cat, ls, stat, du, cp, mv and rm expand the patterns *, ? and [...] as a shell does. Quote
+them, so that your shell does not. A name that exists is never taken as a pattern.";
 
 /// The arguments of `synod fs`.
 #[derive(Args, Debug)]
@@ -31,10 +36,12 @@ pub struct FsArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Upload a local file or folder; each file appears when it is complete
+    /// Upload local files or folders; each file appears when it is complete
+    #[command(visible_alias = "set")]
     Put {
-        /// The file or folder to copy; - is standard input
-        local: PathBuf,
+        /// The files or folders to copy; - is standard input
+        #[arg(required = true)]
+        local: Vec<PathBuf>,
         /// The destination path, or a directory to copy into
         path: Path,
         #[command(flatten)]
@@ -44,7 +51,7 @@ pub(crate) enum Command {
     },
     /// Download a file or directory
     Get {
-        /// The file or directory to copy
+        /// The file or directory to copy, or a pattern
         path: Path,
         /// The local name, or a folder to copy into; - is standard output
         #[arg(default_value = ".")]
@@ -52,7 +59,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         flags: CopyArgs,
     },
-    /// Print a file
+    /// Print files
     Cat {
         #[command(flatten)]
         source: ReadArgs,
@@ -82,26 +89,31 @@ pub(crate) enum Command {
         records: Vec<String>,
     },
     /// List a directory: copies, bytes, time of the last change, path
-    Ls {
-        #[command(flatten)]
-        source: ReadArgs,
-        /// Also list all subdirectories
-        #[arg(long, short)]
-        recursive: bool,
-    },
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
     /// Show a file or directory, and where its chunks are
     Stat(ReadArgs),
     /// Count the files and bytes of a tree, and of what was deleted from it
-    Du(ReadArgs),
-    /// Create a directory and its missing parents
+    Du(UsageArgs),
+    /// Show each chunk server's disk: its size, the bytes of chunks on it, and the room for more
+    Df(SizeArgs),
+    /// Create directories and their missing parents; a directory that exists is no error
     Mkdir {
-        /// The directory
-        path: Path,
+        /// The directories
+        #[arg(required = true)]
+        paths: Vec<Path>,
+        /// Create missing parents, and accept a directory that exists; this is the default
+        #[arg(long, short)]
+        parents: bool,
     },
-    /// Move or rename, atomically
+    /// Copy files or trees. A copy shares its chunks with the original until either is written, and
+    /// keeps its owner and times
+    Cp(CpArgs),
+    /// Move or rename, each source atomically
     Mv {
-        /// A file or directory
-        from: Path,
+        /// Files or directories
+        #[arg(required = true)]
+        from: Vec<Path>,
         /// The new path, or a directory to move into
         to: Path,
         /// Replace an existing file, which goes to the trash
@@ -123,13 +135,20 @@ pub(crate) enum Command {
         #[arg(value_parser = value_parser!(u8).range(1..=16))]
         copies: u8,
     },
-    /// Move a file or directory to the trash
+    /// Move files or directories to the trash; exit code 1 if one does not exist
+    #[command(visible_aliases = ["delete", "del"])]
     Rm {
-        /// The file or directory to delete
-        path: Path,
+        /// The files or directories to delete
+        #[arg(required = true)]
+        paths: Vec<Path>,
         /// Delete a directory with all its contents
-        #[arg(long, short)]
+        #[arg(long, short, short_alias = 'R')]
         recursive: bool,
+        /// The same as --if-exists
+        #[arg(long, short, conflicts_with = "must_exist")]
+        force: bool,
+        #[command(flatten)]
+        absent: AbsentArgs,
     },
     /// Restore the most recent deletion at a path
     Undelete {
@@ -146,29 +165,100 @@ pub(crate) enum Command {
         empty: bool,
     },
     /// Show the chunk servers and the files that lack copies; exit code 1 if a chunk lacks copies
+    #[command(visible_alias = "status")]
     Health,
 }
 
 impl Command {
     pub(crate) fn is_stale(&self) -> bool {
-        matches!(self, Self::Cat { source, .. } | Self::Ls { source, .. } | Self::Stat(source) | Self::Du(source) if source.stale)
+        matches!(self, Self::Cat { source, .. } | Self::Ls(ListArgs { source, .. }) | Self::Stat(source) | Self::Du(UsageArgs { source, .. }) if source.stale)
     }
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct ReadArgs {
-    /// A path in the file system
+    /// Paths or patterns
     #[arg(default_value = "/")]
-    pub(crate) path: Path,
+    pub(crate) paths: Vec<Path>,
     /// Accept one node's answer, even without a majority, and print its maximum age
     #[arg(long)]
     stale: bool,
 }
 
+// `-h` has the shell's meaning in these commands, so only `--help` prints their help.
+#[derive(Args, Debug)]
+#[command(disable_help_flag = true)]
+pub(crate) struct SizeArgs {
+    /// Print sizes with units, such as 1.50 GiB
+    #[arg(long, short = 'h', conflicts_with = "json")]
+    pub(crate) human_readable: bool,
+    /// Print help
+    #[arg(long, action = ArgAction::Help)]
+    help: Option<bool>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ListArgs {
+    #[command(flatten)]
+    pub(crate) source: ReadArgs,
+    /// Also list all subdirectories
+    #[arg(long, short = 'R', visible_short_alias = 'r')]
+    pub(crate) recursive: bool,
+    /// Also print permissions, owner and group
+    #[arg(long, short)]
+    pub(crate) long: bool,
+    /// Also list .snapshot, the only name that is hidden
+    #[arg(long, short)]
+    pub(crate) all: bool,
+    /// List a directory itself instead of its entries
+    #[arg(long, short, conflicts_with = "recursive")]
+    pub(crate) directory: bool,
+    /// Print only the paths
+    #[arg(short = '1', conflicts_with_all = ["long", "human_readable", "json"])]
+    pub(crate) paths_only: bool,
+    #[command(flatten)]
+    pub(crate) sizes: SizeArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct UsageArgs {
+    #[command(flatten)]
+    pub(crate) source: ReadArgs,
+    /// Also print the sums of subdirectories, down to this depth
+    #[arg(long, short = 'd', default_value_t = 0, value_name = "N")]
+    pub(crate) max_depth: usize,
+    /// Print only the sum of each path; this is the default
+    #[arg(long, short, conflicts_with = "max_depth")]
+    summarize: bool,
+    /// Print sizes in bytes; the default is -h
+    #[arg(long, short, conflicts_with = "human_readable")]
+    pub(crate) bytes: bool,
+    #[command(flatten)]
+    sizes: SizeArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct CpArgs {
+    /// Files or directories
+    #[arg(required = true)]
+    pub(crate) from: Vec<Path>,
+    /// The path of the copy, or a directory to copy into
+    pub(crate) to: Path,
+    /// Copy a directory with all its contents, also into a copy that exists
+    #[arg(long, short, short_alias = 'R')]
+    pub(crate) recursive: bool,
+    /// Keep existing files
+    #[arg(long, short)]
+    pub(crate) no_clobber: bool,
+    /// Replace existing files, which go to the trash; this is the default
+    #[arg(long, short, conflicts_with = "no_clobber")]
+    force: bool,
+}
+
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct CopyArgs {
     /// Copy a folder with all its contents
-    #[arg(long, short)]
+    #[arg(long, short, short_alias = 'R')]
     pub(crate) recursive: bool,
     /// Replace existing files
     #[arg(long, short)]

@@ -2,6 +2,7 @@
 //! keep the others from being copied.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
@@ -14,8 +15,11 @@ use synod_files::{Client, Error, LossDetector, Path, Refusal, SNAPSHOTS};
 
 use crate::About;
 use crate::args::CopyArgs;
-use crate::plan::{NEEDS_FORCE, NEEDS_RECURSIVE, Plan, refuse};
-use crate::show::one_line;
+use crate::pattern::{expand, for_each};
+use crate::plan::{
+    NEEDS_DIRECTORY, NEEDS_FORCE, NEEDS_RECURSIVE, NOT_A_FILE, Plan, SAME_NAME, refuse,
+};
+use crate::show::{done, one_line};
 use crate::stream::{blocking, cat};
 
 /// Maximum number of files in the final error. Every file is also named when it fails.
@@ -24,19 +28,21 @@ const MAX_NAMED: usize = 20;
 pub(crate) async fn get(
     client: &Client,
     from: Path,
-    mut to: PathBuf,
+    to: PathBuf,
     flags: CopyArgs,
+    json: bool,
 ) -> Result<()> {
+    let sources = expand(client, &[from]).await?;
     if to.as_os_str() == "-" {
-        if client.status(&from).await.about(&from)?.is_directory() {
-            return refuse(from, "is a directory, and standard output takes only a file");
-        }
-        return cat(client, &from, 0..u64::MAX).await;
+        let print = async |from: &Path| {
+            if client.status(from).await.about(from)?.is_directory() {
+                return refuse(from, "is a directory, and standard output takes only a file");
+            }
+            cat(client, from, 0..u64::MAX, json).await
+        };
+        return for_each(&sources, print, json).await;
     }
-    if to.is_dir() {
-        to.extend(from.name());
-    }
-    let plan = plan(client, from, to, flags).await?;
+    let plan = plan(client, sources, &to, flags).await?;
     for (local, _) in &plan.directories {
         fs::create_dir_all(local).about(local.display())?;
     }
@@ -56,10 +62,14 @@ pub(crate) async fn get(
             failure => failure,
         }
     });
-    copied.await?;
+    let mut summary = copied.await?;
+    summary["local"] = to.to_string_lossy().into();
     let mut failed = failed.into_inner();
     failed.sort_by(|a, b| a.0.cmp(&b.0));
-    let Some(&(_, exit)) = failed.first() else { return Ok(()) };
+    let Some(&(_, exit)) = failed.first() else {
+        done(json, &summary);
+        return Ok(());
+    };
     let names: Vec<_> = failed.iter().take(MAX_NAMED).map(|(name, _)| name.as_str()).collect();
     let more = if failed.len() > MAX_NAMED { ", ..." } else { "" };
     let (count, total, names) = (failed.len(), plan.files.len(), names.join(", "));
@@ -100,13 +110,31 @@ async fn download(
     }
 }
 
-async fn plan(client: &Client, from: Path, to: PathBuf, flags: CopyArgs) -> Result<Plan> {
-    let status = client.status(&from).await.about(&from)?;
-    let (mut plan, mut stack) = (Plan::default(), vec![(to, from, status)]);
+async fn plan(
+    client: &Client,
+    sources: Vec<Path>,
+    to: &std::path::Path,
+    flags: CopyArgs,
+) -> Result<Plan> {
+    if sources.len() > 1 && !to.is_dir() {
+        return refuse(to.display(), NEEDS_DIRECTORY);
+    }
+    let (mut plan, mut stack, mut taken) = (Plan::default(), Vec::new(), BTreeSet::new());
+    for from in sources {
+        let mut local = to.to_owned();
+        local.extend(from.name().filter(|_| to.is_dir()));
+        if !taken.insert(local.clone()) {
+            return refuse(local.display(), SAME_NAME);
+        }
+        let status = client.status(&from).await.about(&from)?;
+        stack.push((local, from, status));
+    }
     while let Some((local, path, status)) = stack.pop() {
         if !status.is_directory() {
-            if local.symlink_metadata().is_ok_and(|found| !found.is_file() || !flags.force) {
-                return refuse(local.display(), NEEDS_FORCE);
+            match local.symlink_metadata() {
+                Ok(found) if !found.is_file() => return refuse(local.display(), NOT_A_FILE),
+                Ok(_) if !flags.force => return refuse(local.display(), NEEDS_FORCE),
+                Ok(_) | Err(_) => {}
             }
             plan.bytes = plan.bytes.saturating_add(status.size);
             plan.files.push((local, path));

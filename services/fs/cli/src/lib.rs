@@ -1,25 +1,34 @@
 //! `synod fs`: the commands of the file system.
 //!
 //! `args` defines the arguments. `put` and `get` copy files and folders according to a `plan`.
-//! `stream` handles standard input and output, and `show` prints the master's metadata.
+//! `stream` handles standard input and output, `tree` changes names, and `draft` cleans up after a
+//! failure. `list`, `space` and `show` print metadata. `pattern` expands wildcards.
 
 mod args;
+mod draft;
 mod get;
+mod list;
+mod pattern;
 mod plan;
 mod put;
 mod show;
+mod space;
 mod stream;
+mod tree;
 
 use std::fmt::Display;
 use std::io;
 
+use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::target::ClusterArgs;
 use synod_cli::{block_on, note};
-use synod_files::{Attribute, Change, Client, Error, Options, Path, Refusal, check_visible};
+use synod_files::{Attribute, Change, Client, Error, Options, Path, Refusal};
 
 use args::Command;
 pub use args::FsArgs;
+use pattern::{expand, for_each};
+use show::done;
 
 /// Runs the command.
 pub fn run(args: FsArgs) -> Result<Exit> {
@@ -51,63 +60,64 @@ fn connect(cluster: Option<String>, mut options: Options) -> Result<Client> {
 }
 
 async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit> {
-    let change = async |path: &Path, change| client.change(path, change).await.about(path);
     match command {
         Command::Put { local, path, flags, layout } => {
-            put::put(client, local, path, flags, layout.into()).await?;
+            done(json, &put::put(client, local, path, flags, layout.into()).await?);
         }
-        Command::Get { path, local, flags } => get::get(client, path, local, flags).await?,
-        Command::Cat { source, records: true, .. } => {
-            stream::cat_records(client, &source.path).await?;
+        Command::Get { path, local, flags } => get::get(client, path, local, flags, json).await?,
+        Command::Cat { source, offset, length, records } => {
+            let range = offset..offset.saturating_add(length.unwrap_or(u64::MAX));
+            let cat = async |path: &Path| match records {
+                true => stream::cat_records(client, path, json).await,
+                false => stream::cat(client, path, range.clone(), json).await,
+            };
+            for_each(&expand(client, &source.paths).await?, cat, json).await?;
         }
-        Command::Cat { source, offset, length, .. } => {
-            stream::cat(
-                client,
-                &source.path,
-                offset..offset.saturating_add(length.unwrap_or(u64::MAX)),
-            )
-            .await?;
+        Command::Write { path, offset } => {
+            let bytes = stream::write(client, &path, offset).await?;
+            done(json, &json!({ "path": path, "offset": offset, "bytes": bytes }));
         }
-        Command::Write { path, offset } => stream::write(client, &path, offset).await?,
-        Command::Append { path, records } => stream::append(client, &path, &records).await?,
-        Command::Ls { source, recursive } => {
-            show::list(client, source.path, recursive, json).await?;
+        Command::Append { path, records } => {
+            let records = stream::append(client, &path, &records).await?;
+            done(json, &json!({ "path": path, "records": records }));
         }
-        Command::Stat(source) => show::status(client, &source.path, json).await?,
-        Command::Du(source) => show::usage(client, &source.path, json).await?,
+        Command::Ls(args) => {
+            let list = async |path: &Path| list::list(client, path, &args, json).await;
+            for_each(&expand(client, &args.source.paths).await?, list, json).await?;
+        }
+        Command::Stat(source) => {
+            let status = async |path: &Path| show::status(client, path, json).await;
+            for_each(&expand(client, &source.paths).await?, status, json).await?;
+        }
+        Command::Du(args) => {
+            let usage = async |path: &Path| space::usage(client, path, &args, json).await;
+            for_each(&expand(client, &args.source.paths).await?, usage, json).await?;
+        }
+        Command::Df(sizes) => space::free(client, sizes.human_readable, json).await?,
         Command::Health => return show::health(client, json).await,
-        Command::Mkdir { path } => client.make_directory(&path).await.about(&path)?,
-        Command::Mv { from, to, force } => {
-            let to = inside(client, to, from.name()).await?;
-            if check_visible(&from).is_ok() {
-                check_visible(&to).about(&to)?;
-            }
-            let both = format!("{from} to {to}");
-            client.change(&from, Change::Rename { to, replace: force }).await.about(both)?;
+        Command::Mkdir { paths, parents: _ } => {
+            tree::make_directories(client, &paths, json).await?;
         }
+        Command::Cp(args) => tree::copy(client, &args, json).await?,
+        Command::Mv { from, to, force } => tree::rename(client, &from, &to, force, json).await?,
         Command::Snapshot { from, to } => {
             let both = format!("{from} to {to}");
-            client.change(&from, Change::Snapshot(to)).await.about(both)?;
+            client.change(&from, Change::Snapshot(to.clone())).await.about(both)?;
+            done(json, &json!({ "from": from, "to": to }));
         }
         Command::Copies { path, copies } => {
-            change(&path, Change::Set(vec![Attribute::Copies(copies)])).await?;
+            client
+                .change(&path, Change::Set(vec![Attribute::Copies(copies)]))
+                .await
+                .about(&path)?;
+            done(json, &json!({ "path": path, "copies": copies }));
         }
-        Command::Rm { path, recursive } => change(&path, Change::Delete { recursive }).await?,
-        Command::Undelete { path } => match client.change(&path, Change::Undelete).await {
-            Err(Error::Refused(Refusal::NotFound)) => {
-                return Err(failure(
-                    Exit::No,
-                    path,
-                    "is not in the trash; `fs trash` lists what is",
-                ));
-            }
-            undeleted => undeleted.about(path)?,
-        },
+        Command::Rm { paths, recursive, force, absent } => {
+            tree::remove(client, &paths, recursive, force || absent.if_exists, json).await?;
+        }
+        Command::Undelete { path } => tree::undelete(client, &path, json).await?,
         Command::Trash { path, empty: false } => show::trash(client, &path, json).await?,
-        Command::Trash { path, empty: true } => match client.change(&path, Change::Purge).await {
-            Err(Error::Refused(Refusal::NotFound)) => {}
-            purged => purged.about(path)?,
-        },
+        Command::Trash { path, empty: true } => tree::purge(client, &path, json).await?,
     }
     Ok(Exit::Done)
 }

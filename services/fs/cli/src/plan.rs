@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::{ProgressBar, ProgressStyle};
+use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_files::Path;
@@ -22,11 +23,11 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Copies each file, until one fails or the user interrupts.
+    /// Copies each file, until one fails or the user interrupts. Returns a summary for JSON output.
     pub(crate) async fn run(
         &self,
         copy: impl AsyncFn(&(PathBuf, Path), &ProgressBar) -> Result<()>,
-    ) -> Result<()> {
+    ) -> Result<Value> {
         let style = ProgressStyle::with_template("{bar:40} {bytes}/{total_bytes}, {bytes_per_sec}");
         let progress =
             ProgressBar::new(self.bytes).with_style(style.expect("the template is valid"));
@@ -35,8 +36,12 @@ impl Plan {
             copied = files.try_for_each_concurrent(PARALLEL, |file| copy(file, &progress)) => copied,
             () = stop.requested() => Err(Failure::new(Exit::NotDone, "interrupted; complete files are kept")),
         };
+        let bytes = progress.position();
         progress.finish_and_clear();
-        copied
+        copied?;
+        Ok(
+            json!({ "files": self.files.len(), "directories": self.directories.len(), "bytes": bytes }),
+        )
     }
 }
 
@@ -45,4 +50,8 @@ pub(crate) fn refuse<T>(subject: impl std::fmt::Display, why: &str) -> Result<T>
 }
 
 pub(crate) const NEEDS_RECURSIVE: &str = "is a directory, which -r copies";
-pub(crate) const NEEDS_FORCE: &str = "already exists, and --force replaces only a file";
+pub(crate) const NEEDS_FORCE: &str = "already exists; use --force to replace it";
+pub(crate) const NOT_A_FILE: &str =
+    "already exists and is no plain file, so a file cannot replace it";
+pub(crate) const NEEDS_DIRECTORY: &str = "is no directory, which several sources need";
+pub(crate) const SAME_NAME: &str = "would be the destination of two sources";

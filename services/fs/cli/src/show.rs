@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
-use synod_files::{Affected, Chunk, Client, Error, Health, Path, Status, Usage};
+use synod_files::{Affected, Chunk, Client, Error, Health, Path, Status};
 
 use crate::About;
 
@@ -21,6 +21,18 @@ pub(crate) fn one_line(name: impl Display) -> String {
     name.to_string().chars().map(escape).collect()
 }
 
+/// Prints the result of a change, which only JSON output has.
+pub(crate) fn done(json: bool, result: &Value) {
+    if json {
+        print_json(result);
+    }
+}
+
+/// Formats a size in bytes, or with a unit.
+pub(crate) fn size(bytes: u64, is_human: bool) -> String {
+    if is_human { HumanBytes(bytes).to_string() } else { bytes.to_string() }
+}
+
 fn as_json(path: &Path, status: &Status) -> Value {
     json!({
         "path": path.as_str(),
@@ -29,35 +41,24 @@ fn as_json(path: &Path, status: &Status) -> Value {
         "copies": status.layout.map(|layout| layout.copies),
         "chunk_bytes": status.layout.map(|layout| layout.chunk_bytes),
         "owner": status.access.owner,
+        "group": status.access.group,
+        "mode": format!("{:o}", status.access.mode),
         "modified_ms": status.modified_ms,
     })
 }
 
-fn entry(path: &Path, status: &Status, json: bool) {
+pub(crate) fn entry(path: &Path, status: &Status, is_human: bool, json: bool) {
     if json {
         return print_json(&as_json(path, status));
     }
     let time = Duration::from_millis(status.modified_ms);
     let (time, path) = (synod_io::clock::format(time), one_line(path));
     match status.layout {
-        Some(layout) => outln!("{:>2}x {:>13}  {time}  {path}", layout.copies, status.size),
+        Some(layout) => {
+            outln!("{:>2}x {:>13}  {time}  {path}", layout.copies, size(status.size, is_human));
+        }
         None => outln!("dir {:>13}  {time}  {path}", "-"),
     }
-}
-
-pub(crate) async fn list(client: &Client, root: Path, recursive: bool, json: bool) -> Result<()> {
-    let mut stack = vec![(root.clone(), client.status(&root).await.about(&root)?)];
-    while let Some((path, status)) = stack.pop() {
-        if path != root || !status.is_directory() {
-            entry(&path, &status, json);
-        }
-        if status.is_directory() && (recursive || path == root) {
-            for (name, status) in client.list(&path).await.about(&path)?.into_iter().rev() {
-                stack.push((path.join(&name).about(&name)?, status));
-            }
-        }
-    }
-    Ok(())
 }
 
 pub(crate) async fn status(client: &Client, path: &Path, json: bool) -> Result<()> {
@@ -73,7 +74,7 @@ pub(crate) async fn status(client: &Client, path: &Path, json: bool) -> Result<(
         print_json(&value);
         return Ok(());
     }
-    entry(path, &status, false);
+    entry(path, &status, false, false);
     let mut rows = table(&["offset", "bytes", "chunk", "version", "nodes"]);
     for (offset, Chunk { handle, stamp, length, holders }) in &chunks {
         let nodes: Vec<String> = holders.iter().map(|node| node.0.to_string()).collect();
@@ -86,7 +87,7 @@ pub(crate) async fn status(client: &Client, path: &Path, json: bool) -> Result<(
 }
 
 /// Waits for optional details of a command's output, and prints a note if they do not arrive.
-async fn details<T>(
+pub(crate) async fn details<T>(
     what: &str,
     query: impl Future<Output = std::result::Result<T, Error>>,
 ) -> Option<T> {
@@ -99,29 +100,9 @@ async fn details<T>(
     None
 }
 
-pub(crate) async fn usage(client: &Client, path: &Path, json: bool) -> Result<()> {
-    let usage = client.usage(path).await.about(path)?;
-    let trash = details("the size of the trash", client.trash_usage(path)).await;
-    if json {
-        let mut value = json!(usage);
-        value["trash"] = json!(trash);
-        print_json(&value);
-        return Ok(());
-    }
-    let line = |Usage { directories, files, bytes, bytes_with_copies }| {
-        let (bytes, with_copies) = (HumanBytes(bytes), HumanBytes(bytes_with_copies));
-        format!("{bytes} ({with_copies} with copies); files: {files}, directories: {directories}")
-    };
-    outln!("{}", line(usage));
-    if let Some(trash) = trash.filter(|trash| *trash != Usage::default()) {
-        outln!("in the trash: {}", line(trash));
-    }
-    Ok(())
-}
-
 pub(crate) async fn trash(client: &Client, path: &Path, json: bool) -> Result<()> {
     for deleted in client.trash(path).await.about(path)? {
-        entry(&deleted.path, &deleted.status, json);
+        entry(&deleted.path, &deleted.status, false, json);
     }
     Ok(())
 }

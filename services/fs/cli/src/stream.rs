@@ -5,8 +5,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use indicatif::ProgressBar;
+use serde_json::json;
 use synod_cli::exit::{Exit, Result};
-use synod_cli::output::escape_for_terminal;
+use synod_cli::output::{as_text, bytes_as_json, escape_for_terminal};
 use synod_files::{Client, Error, File, Layout, Path, Refusal, Writer, check_visible};
 use tokio::task::spawn_blocking;
 
@@ -47,25 +48,30 @@ pub(crate) async fn upload(
     }
 }
 
-pub(crate) async fn write(client: &Client, path: &Path, offset: u64) -> Result<()> {
+/// Returns the number of bytes written.
+pub(crate) async fn write(client: &Client, path: &Path, offset: u64) -> Result<u64> {
     let file = open_or_create(client, path).await.about(path)?;
     let explain = |error| Err(error).about(path);
-    upload(Box::new(io::stdin()), file.writer(offset), explain, &ProgressBar::hidden()).await?;
-    file.check_not_deleted().await.about(path)
+    let progress = ProgressBar::hidden();
+    upload(Box::new(io::stdin()), file.writer(offset), explain, &progress).await?;
+    file.check_not_deleted().await.about(path)?;
+    Ok(progress.position())
 }
 
-pub(crate) async fn append(client: &Client, path: &Path, records: &[String]) -> Result<()> {
+/// Returns the number of records appended.
+pub(crate) async fn append(client: &Client, path: &Path, records: &[String]) -> Result<u64> {
     let file = open_or_create(client, path).await.about(path)?;
-    if records.is_empty() {
-        append_lines(&file, path).await?;
+    let count = if records.is_empty() {
+        append_lines(&file, path).await?
     } else {
-        file.append(records).await.map(drop).or_else(|error| failed_append(path, error))?;
-    }
-    file.check_not_deleted().await.about(path)
+        file.append(records).await.or_else(|error| failed_append(path, error))?.len() as u64
+    };
+    file.check_not_deleted().await.about(path)?;
+    Ok(count)
 }
 
 /// Appends each line of standard input as a record.
-async fn append_lines(file: &File, path: &Path) -> Result<()> {
+async fn append_lines(file: &File, path: &Path) -> Result<u64> {
     let (mut pending, mut done) = (Vec::new(), 0);
     loop {
         // Whatever has arrived is appended at once, so that a slow pipe is not held back.
@@ -89,7 +95,7 @@ async fn append_lines(file: &File, path: &Path) -> Result<()> {
         done += lines.len() as u64;
         pending.drain(..complete);
         if read.is_empty() {
-            return Ok(());
+            return Ok(done);
         }
     }
 }
@@ -119,20 +125,39 @@ async fn open_or_create(client: &Client, path: &Path) -> std::result::Result<Fil
     }
 }
 
-pub(crate) async fn cat(client: &Client, path: &Path, range: Range<u64>) -> Result<()> {
+/// Prints a range of a file; in JSON, as one object for each piece.
+pub(crate) async fn cat(client: &Client, path: &Path, range: Range<u64>, json: bool) -> Result<()> {
+    let mut offset = range.start;
     let mut reader = client.open(path).await.about(path)?.reader(range);
-    while let Some(piece) = reader.next().await.about(path)?
-        && print(piece).await?
-    {}
+    while let Some(piece) = reader.next().await.about(path)? {
+        let length = piece.len() as u64;
+        let output = match json {
+            true => {
+                let object =
+                    json!({ "path": path, "offset": offset, "data": bytes_as_json(&piece) });
+                (as_text(&object) + "\n").into()
+            }
+            false => piece,
+        };
+        if !print(output).await? {
+            break;
+        }
+        offset += length;
+    }
     Ok(())
 }
 
-pub(crate) async fn cat_records(client: &Client, path: &Path) -> Result<()> {
+pub(crate) async fn cat_records(client: &Client, path: &Path, json: bool) -> Result<()> {
     let (mut records, mut lines) = (client.open(path).await.about(path)?.records(), Vec::new());
     loop {
         let next = records.next().await.about(path);
         let Ok(Some(record)) = next else { return print(lines.into()).await.and(next.map(drop)) };
-        lines.extend_from_slice(&record);
+        match json {
+            true => lines.extend(
+                as_text(&json!({ "path": path, "record": bytes_as_json(&record) })).bytes(),
+            ),
+            false => lines.extend_from_slice(&record),
+        }
         lines.push(b'\n');
         if lines.len() >= BATCH_BYTES && !print(std::mem::take(&mut lines).into()).await? {
             return Ok(());

@@ -11,7 +11,7 @@ use synod_io::random;
 use synod_io::sync::lock;
 use synod_namespace::{Answer, Command, Done, InodeId, PAGE, Query, Response};
 
-use crate::wire::Request;
+use crate::wire::{DiskSpace, Request};
 use crate::{
     Access, Change, Deleted, Error, File, Health, Layout, Links, Path, Refusal, SNAPSHOTS, Server,
     Status, Survey, Usage,
@@ -141,6 +141,15 @@ impl Client {
     /// The chunk servers.
     pub async fn servers(&self) -> Result<BTreeMap<NodeId, Server>, Error> {
         Ok(ask!(self, Servers))
+    }
+
+    /// The size and the available space of a chunk server's disk.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if the server is down, or runs a program without this request.
+    pub async fn disk_space(&self, server: NodeId) -> Result<DiskSpace, Error> {
+        let reply = self.links().call(server, &Request::DiskSpace, self.timeout()).await;
+        reply.flatten().map_err(|fault| Error::Unavailable(fault.to_string()))
     }
 
     /// The replication health of all chunks.

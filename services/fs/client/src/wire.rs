@@ -72,6 +72,17 @@ pub enum Request {
     Read(Handle, Stamp, Range<u32>),
     /// An encoded request about a file or its chunks, with the path of that file, to which the caller has a right.
     Within(Path, Vec<u8>),
+    /// `Result<DiskSpace, Fault>`. Nodes of an older version close the connection.
+    DiskSpace,
+}
+
+/// The disk that holds a chunk server's directory.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct DiskSpace {
+    /// The size of the disk's file system.
+    pub size_bytes: u64,
+    /// The room for further chunks: the free space beyond the node's reserve.
+    pub available_bytes: u64,
 }
 
 impl Request {

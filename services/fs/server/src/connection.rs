@@ -95,6 +95,7 @@ impl Node {
             Request::Write(lease, write) => to.send(&self.write(lease, write).await).await,
             Request::Prepare(mutation) => to.send(&self.prepare(mutation).await).await,
             Request::Read(handle, stamp, range) => self.read(handle, stamp, range, to).await,
+            Request::DiskSpace => to.send(&self.on_disk(|store| store.space.measure()).await).await,
             Request::Within(..) => Err(io::Error::other("a request is within two paths")),
         }
     }

@@ -138,6 +138,7 @@ fn authorize_by_path(caller: &Caller, request: &Request) -> Result<(), Denial> {
             | Query::Roster(_)
             | Query::Reports => require_node(),
         },
+        Request::DiskSpace => may(caller, Kind::Read, &Path::root()),
         Request::Push(_) => caller.may(Kind::Write.on(FS, Names::Any)),
         Request::Command(
             Command::Lease(_) | Command::Commit(_) | Command::Duty(..) | Command::Adopt(..),

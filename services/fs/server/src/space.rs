@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use synod_chunks::Fault;
-use synod_files::wire::fault;
+use synod_files::wire::{DiskSpace, fault};
 use synod_runtime::DiskReserve;
 
 pub(crate) struct Space {
@@ -38,6 +38,15 @@ impl Space {
             return Err(Fault::Full);
         }
         Ok(booking)
+    }
+
+    pub(crate) fn measure(&self) -> Result<DiskSpace, Fault> {
+        let system = rustix::fs::statvfs(&self.dir).map_err(|error| fault(error.into()))?;
+        let available_bytes = self.reserve.available(&self.dir).map_err(fault)?;
+        Ok(DiskSpace {
+            size_bytes: system.f_blocks.saturating_mul(system.f_frsize),
+            available_bytes,
+        })
     }
 
     pub(crate) fn is_full(&self) -> bool {

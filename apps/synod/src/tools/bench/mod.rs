@@ -1,17 +1,18 @@
 //! `synod bench kv`: puts load on a running cluster and reports the results. It uses its own keys
 //! and removes them afterwards.
 //!
-//! [`synod_bench`] generates the load, `load` has its options, and `report` prints. The other
-//! benchmarks are `synod bench queue` ([`queue`]), `synod bench failover` ([`failover`]), `synod
-//! bench elect` ([`elect`]) and `synod bench machine` ([`machine`]).
+//! [`synod_bench`] generates the load, `load` has its options, and `report` prints. Each other
+//! benchmark has a module of its name.
 
 pub(crate) mod elect;
 pub(crate) mod failover;
+pub(crate) mod fs;
 mod load;
 pub(crate) mod machine;
 pub(crate) mod queue;
 mod report;
 pub(crate) mod store;
+pub(crate) mod tasks;
 
 use std::time::Duration;
 

@@ -125,5 +125,7 @@ async fn a_put_that_finds_no_space_leaves_no_file() {
     fs::create_dir(cluster.path("in")).unwrap();
     (0..20).for_each(|name| fs::write(cluster.path(&format!("in/{name}")), "text").unwrap());
     assert!(fs(&cluster, "put -r in /in", "", 3).contains("no space left"));
-    assert_eq!(client.list(&path("/in")).await.unwrap(), []);
+    assert!(fs(&cluster, "put in/0 /new/deep/file", "", 3).contains("no space left"));
+    assert_eq!(client.list(&path("/")).await.unwrap(), []);
+    assert_eq!(fs(&cluster, "trash", "", 0), "");
 }

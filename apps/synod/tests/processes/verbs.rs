@@ -1,0 +1,240 @@
+//! The conventions that the commands of all services share: verbs, exit codes and JSON.
+
+use std::fs;
+use std::process::Stdio;
+
+use serde_json::{Value, json};
+use synod_clerk::{Action, Txn};
+
+use crate::cluster::{AMPLE, Cluster, Ran, TIMEOUT, run, synod, until};
+
+/// Runs a command, whose words are separated by spaces, and checks its exit code.
+pub(crate) fn expect(cluster: &Cluster, words: &str, code: i32) -> Ran {
+    let ran = cluster.synod_with_long_timeout(&words.split(' ').collect::<Vec<_>>());
+    assert_eq!(ran.code, Some(code), "{words}: {ran:?}");
+    ran
+}
+
+/// Runs each command, and checks its exit code and a part of its output or of its messages.
+pub(crate) fn expect_all(cluster: &Cluster, rows: &[(&str, i32, &str)]) {
+    for (words, code, part) in rows {
+        let Ran { out, err, .. } = expect(cluster, words, *code);
+        assert!(out.contains(part) || err.contains(part), "{words}: {out}{err}");
+    }
+}
+
+/// Runs a command with `--json`, and checks that each line of its output is an object.
+pub(crate) fn objects(cluster: &Cluster, words: &str, code: i32) -> Vec<Value> {
+    let out = expect(cluster, &format!("--json {words}"), code).out;
+    let objects: Vec<Value> = out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert!(objects.iter().all(Value::is_object), "{words}: {out}");
+    objects
+}
+
+async fn start(service: &str) -> Cluster {
+    let mut cluster = Cluster::make(1, &format!("services = [\"kv\", \"{service}\"]"));
+    if service == "tasks" {
+        let agent =
+            "[agent]\ncgroups = []\nreserve_bytes = 0\nresources = { cpus = 4, mem = 4096 }";
+        fs::create_dir(cluster.path("node1")).unwrap();
+        fs::write(cluster.path("node1/tasks.toml"), agent).unwrap();
+    }
+    cluster.run_all();
+    cluster.ready().await;
+    cluster
+}
+
+#[tokio::test]
+async fn both_stores_take_the_same_verbs_and_flags() {
+    let cluster = start("store").await;
+    expect(&cluster, "store status --wait", 0);
+    for service in ["kv", "store"] {
+        let run = |words: &str, code| expect(&cluster, &format!("{service} {words}"), code).out;
+        for words in ["set a/1 one", "put a/2 two", "set b 3", "set nl\n\t\x1b x\\\ny", "status"] {
+            run(words, 0);
+        }
+        assert_eq!(run("get a/1 --stale", 0), "one\n");
+        for words in
+            ["list --prefix a/", "ls --prefix a/ --stale", "get --prefix a/", "get a/ --prefix"]
+        {
+            let out = run(words, 0);
+            assert!(out.lines().count() == 2 && out.contains("a/2\ttwo\n"), "{words}: {out}");
+        }
+        assert_eq!(run("get --prefix nl", 0), "nl\n\t\x1b\tx\\\ny\n");
+        for words in ["get --prefix nl --escape", "ls --prefix nl --escape"] {
+            assert_eq!(run(words, 0), "nl\\n\\t\\u{1b}\tx\\\\\\ny\n");
+        }
+        assert!(run("del --prefix a/", 0).starts_with("2 deleted"));
+        for words in ["get --prefix a/", "rm --prefix a/", "delete nope --must-exist", "get nope"] {
+            run(words, 1);
+        }
+        for words in ["rm --prefix a/ --if-exists", "delete nope --if-exists", "rm b --must-exist"]
+        {
+            run(words, 0);
+        }
+        run("delete --prefix=", 2);
+        for words in ["get nope", "delete nope --must-exist"] {
+            assert_eq!(objects(&cluster, &format!("{service} {words}"), 1)[0]["kind"], "no");
+        }
+        assert_eq!(objects(&cluster, &format!("{service} list"), 0).len(), 1);
+    }
+    expect_all(
+        &cluster,
+        &[
+            ("kv delete nope", 1, "there is no key"),
+            ("store delete nope", 0, "deleted"),
+            ("store keyspace rm nope", 1, "there is no keyspace"),
+            ("store keyspace rm nope --if-exists", 0, "default"),
+            ("queue status", 3, "hosts no queue"),
+        ],
+    );
+    assert_eq!(objects(&cluster, "store keyspace ls", 0)[0]["name"], "default");
+
+    let clerk = cluster.clerk(TIMEOUT).await;
+    for batch in 0..21 {
+        let put = |number| Action::Put {
+            key: format!("many/{batch}/{number}").into(),
+            value: "v".into(),
+            prev: false,
+        };
+        clerk.txn(Txn { success: (0..100).map(put).collect(), ..Txn::default() }).await.unwrap();
+    }
+    for (limit, lines, has_more) in
+        [(1_000_000, 2_100, false), (2_100, 2_100, false), (1_001, 1_001, true)]
+    {
+        let ran = expect(&cluster, &format!("kv range --prefix many/ --limit {limit}"), 0);
+        assert_eq!((ran.out.lines().count(), ran.err.contains("more keys")), (lines, has_more));
+    }
+}
+
+#[tokio::test]
+async fn the_queue_has_a_command_for_each_request() {
+    let cluster = start("queue").await;
+    expect_all(
+        &cluster,
+        &[
+            ("queue take", 1, "no task is waiting"),
+            ("queue push first", 0, "task 1\n"),
+            ("queue put two\nlines", 0, "task 2\n"),
+            ("queue take --silence 10m", 0, "1\tfirst\n"),
+            ("queue status", 0, "1 waiting, 1 taken\n"),
+            ("queue working 1", 0, "extended"),
+            ("queue done 1", 0, "done"),
+            ("queue done 1", 1, "there is no attempt 1"),
+            ("queue working 1", 1, "there is no attempt 1"),
+            ("queue take --silence 1s --escape", 0, "2\ttwo\\nlines\n"),
+        ],
+    );
+    let again = json!({ "task": 2, "attempt": 3, "work": "two\nlines", "silence_ms": 600_000 });
+    assert_eq!(objects(&cluster, "queue take --wait 1m --silence 10m", 0), [again]);
+    assert_eq!(objects(&cluster, "queue take --wait 50ms", 1)[0]["kind"], "no");
+
+    fs::write(cluster.path("work"), "from a file").unwrap();
+    let input = fs::File::open(cluster.path("work")).unwrap();
+    assert_eq!(
+        run(cluster.command(&["queue", "push", "-"]).args(AMPLE).stdin(input)).out,
+        "task 3\n"
+    );
+    assert_eq!(objects(&cluster, "queue size", 0), [json!({ "waiting": 1, "taken": 1 })]);
+    assert_eq!(expect(&cluster, "queue take", 0).out, "4\tfrom a file\n");
+}
+
+#[tokio::test]
+async fn tasks_have_default_names_pass_on_exit_codes_and_can_be_measured() {
+    let cluster = start("tasks").await;
+    let has_agent = async || (objects(&cluster, "tasks status", 0).len() == 1).then_some(());
+    until("the agent is there", has_agent).await;
+    fs::write(cluster.path("fails"), "echo out; exit 42").unwrap();
+    fs::write(cluster.path("dies"), "kill -9 $$").unwrap();
+    expect_all(
+        &cluster,
+        &[
+            ("task run -- /bin/echo hi", 0, "the app is called echo-"),
+            ("tasks run --wait -- sh fails", 1, "failed: exit code 42"),
+            ("tasks run --exit-code -- sh fails", 42, "out\n"),
+            ("tasks run --wait --exit-code -- sh dies", 137, "signal 9"),
+            ("tasks run --exit-code -- ./nothing", 1, "cannot run"),
+            ("tasks run --name web --instances 2 --ports 1 -- sleep 600", 0, "web.1."),
+            ("tasks status web", 0, "running"),
+            ("tasks status nope", 1, "there is no"),
+            ("tasks log nope", 1, "there is no"),
+            ("tasks kill nope", 1, "there is no"),
+            ("tasks cancel nope --if-exists", 0, ""),
+        ],
+    );
+    for words in ["tasks ps web", "tasks list web", "tasks address web", "tasks kill web"] {
+        assert_eq!(objects(&cluster, words, 0).len(), 2, "{words}");
+    }
+    assert!(objects(&cluster, "tasks ls web", 0).is_empty());
+    let failed = objects(&cluster, "tasks run --exit-code -- sh fails", 42);
+    assert_eq!(
+        [&failed[0]["data"], &failed[1]["state"], &failed[2]["kind"]],
+        ["out\n", "failed", "no"]
+    );
+
+    let bench = "bench tasks --rate 2 --seconds 1 --warm-up-seconds 0 --in-flight 2";
+    let report = &objects(&cluster, bench, 0)[0];
+    assert!(
+        report["tasks"]["requests"].as_u64() > Some(0) && report["errors"]["last"].is_null(),
+        "{report}"
+    );
+}
+
+#[tokio::test]
+async fn gossip_takes_the_verbs_of_the_stores() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), crate::cluster::three_ports().to_string());
+    let command = |words: &str| {
+        let mut command = synod(dir.path());
+        command.arg("gossip").args(words.split(' ')).args(["--port", &port]);
+        command
+    };
+    let mut member = tokio::process::Command::from(command("join"));
+    let _member =
+        member.stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    until("the member answers", async || {
+        (run(&mut command("put role db")).code == Some(0)).then_some(())
+    })
+    .await;
+    for words in ["list", "ls", "status"] {
+        assert!(run(&mut command(words)).out.contains("role=db"), "{words}");
+    }
+    for (words, code) in
+        [("rm role --must-exist", 0), ("del role --must-exist", 1), ("delete role", 0)]
+    {
+        assert_eq!(run(&mut command(words)).code, Some(code), "{words}");
+    }
+}
+
+#[test]
+fn the_output_of_an_ended_machine_is_kept_until_it_is_stopped() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = dir.path().join("synod/vm/guest");
+    fs::create_dir_all(&home).unwrap();
+    fs::write(home.join("lock"), "").unwrap();
+    fs::write(home.join("output"), "hello\n").unwrap();
+    for (words, code, part) in [
+        ("vm logs guest --follow", 0, "hello\n"),
+        ("vm stop guest --json", 0, "\"name\":\"guest\""),
+        ("vm logs guest", 1, ""),
+        ("vm kill guest --json", 1, "\"kind\":\"no\""),
+        ("vm cancel guest --if-exists", 0, ""),
+        ("vm ls --help", 0, "virtual machines"),
+        ("jobs --help", 0, "MapReduce"),
+    ] {
+        let ran = run(synod(dir.path()).env("XDG_STATE_HOME", dir.path()).args(words.split(' ')));
+        assert!(ran.code == Some(code) && ran.out.contains(part), "{words}: {ran:?}");
+    }
+}
+
+#[test]
+fn every_tool_knows_the_file_system_and_the_cluster_manager() {
+    let dir = tempfile::tempdir().unwrap();
+    for service in ["fs", "tasks"] {
+        let ran = run(synod(dir.path()).args(["sim", service, "--events", "200"]));
+        assert!(ran.out.starts_with("seed 0: sound"), "{ran:?}");
+        for tool in ["swarm", "torture"] {
+            let help = run(synod(dir.path()).args([tool, "--help"])).out;
+            assert!(help.contains(&format!("- {service}:")), "{help}");
+        }
+    }
+}
