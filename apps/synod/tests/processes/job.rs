@@ -4,9 +4,11 @@
 
 mod faults;
 mod files;
+mod habits;
 mod hadoop;
 mod lab;
 mod requests;
+mod tables;
 
 use std::collections::BTreeMap;
 use std::fs;

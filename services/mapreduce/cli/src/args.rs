@@ -4,14 +4,15 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use synod_cli::exit::{Failure, Result};
-use synod_mapreduce::{Code, Items, Order, Spec};
+use synod_mapreduce::{Code, Items, Order, Spec, TableOptions};
 
 use super::hadoop::HadoopArgs;
+use super::table_args::{NumberArgs, Selection, TableArgs};
 
 /// The options that all jobs share.
 #[derive(Args, Debug)]
 pub struct Common {
-    /// Files, folders, patterns or `synod://HOST:PORT/PATH`: plain, gzip, zstd, bzip2, xz or lz4. May be given more than once
+    /// Files, folders, patterns or `synod://HOST:PORT/PATH`: plain, gzip, zstd, bzip2, xz or lz4. May be given more than once. `-` or no input reads standard input
     #[arg(long, short, value_name = "FILE|FOLDER|PATTERN", num_args = 1..)]
     input: Vec<PathBuf>,
     /// A new folder for the result. By default the result is printed
@@ -29,8 +30,8 @@ pub struct Common {
     /// Large files are cut into pieces of this size
     #[arg(long, value_name = "SIZE", value_parser = synod_io::size::parse, default_value = "32M")]
     split: u64,
-    /// Print JSON; needs --output
-    #[arg(long, requires = "output")]
+    /// Print each result as a JSON object; with --output, print the job's status
+    #[arg(long)]
     json: bool,
 }
 
@@ -93,6 +94,11 @@ pub enum BuiltIn {
         #[command(flatten)]
         items: ItemArgs,
     },
+    /// Give the count, sum, minimum, maximum and mean of a column, for each key
+    ///
+    /// The sum is exact. The mean is rounded to 15 significant digits. Empty and null values are not counted.
+    #[command(after_help = "Example: synod job sum --value amount --by city sales.csv")]
+    Sum(SumArgs),
     /// Sort all lines; the output files continue each other in order
     Sort(SortArgs),
     /// Print the lines that match a pattern
@@ -104,8 +110,13 @@ pub enum BuiltIn {
         /// Print the lines that do not match
         #[arg(long, short = 'v')]
         invert: bool,
+        /// Search only this column of CSV or JSON Lines: a name, a number from 1, or a path such as `user.name`. May be given more than once
+        #[arg(long, short, value_name = "COLUMN", alias = "field", short_alias = 'f')]
+        column: Vec<String>,
         #[command(flatten)]
         common: Common,
+        #[command(flatten)]
+        table: TableArgs,
     },
 }
 
@@ -114,19 +125,46 @@ pub struct ItemArgs {
     /// The input, as with --input
     inputs: Vec<PathBuf>,
     /// Count this field of each line; the first is 1
-    #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    field: Option<u32>,
-    /// The field separator; by default white space
-    #[arg(long, value_name = "CHARACTER", requires = "field", value_parser = byte)]
-    separator: Option<u8>,
+    #[arg(long, short, value_name = "N")]
+    field: Option<String>,
+    /// Count this column of CSV or JSON Lines: a name, a number from 1, or a path such as `user.name`. May be given more than once
+    #[arg(
+        long,
+        short,
+        visible_alias = "by",
+        alias = "key",
+        value_name = "COLUMN",
+        conflicts_with = "field"
+    )]
+    column: Vec<String>,
     /// Count whole lines
-    #[arg(long, conflicts_with = "field")]
+    #[arg(long, conflicts_with_all = ["field", "column"])]
     lines: bool,
     /// Count the matches of a regular expression, or of its first group
-    #[arg(long = "match", value_name = "PATTERN", conflicts_with_all = ["field", "lines"])]
+    #[arg(long = "match", value_name = "PATTERN", conflicts_with_all = ["field", "column", "lines"])]
     matches: Option<String>,
     #[command(flatten)]
     common: Common,
+    #[command(flatten)]
+    table: TableArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct SumArgs {
+    /// The input, as with --input
+    inputs: Vec<PathBuf>,
+    /// The column of numbers: a name, a number from 1, or a path in JSON such as `order.total`
+    #[arg(long, visible_alias = "column", alias = "field", short_aliases = ['c', 'f'], value_name = "COLUMN")]
+    value: String,
+    /// Group by this column. May be given more than once; by default there is one total
+    #[arg(long, alias = "key", value_name = "COLUMN")]
+    by: Vec<String>,
+    #[command(flatten)]
+    common: Common,
+    #[command(flatten)]
+    table: TableArgs,
+    #[command(flatten)]
+    numbers: NumberArgs,
 }
 
 #[derive(Args, Debug)]
@@ -134,11 +172,18 @@ pub struct SortArgs {
     /// The input, as with --input
     inputs: Vec<PathBuf>,
     /// Sort by this field (the first is 1), then by the whole line
-    #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    field: Option<u32>,
-    /// The field separator; by default white space
-    #[arg(long, value_name = "CHARACTER", requires = "field", value_parser = byte)]
-    separator: Option<u8>,
+    #[arg(long, short, value_name = "N")]
+    field: Option<String>,
+    /// Sort by this column of CSV or JSON Lines: a name, a number from 1, or a path such as `user.name`. May be given more than once. Each output file starts with the header
+    #[arg(
+        long,
+        short,
+        visible_alias = "by",
+        alias = "key",
+        value_name = "COLUMN",
+        conflicts_with = "field"
+    )]
+    column: Vec<String>,
     /// Sort numerically
     #[arg(long, short = 'n')]
     numeric: bool,
@@ -150,6 +195,10 @@ pub struct SortArgs {
     unique: bool,
     #[command(flatten)]
     common: Common,
+    #[command(flatten)]
+    table: TableArgs,
+    #[command(flatten)]
+    numbers: NumberArgs,
 }
 
 impl Common {
@@ -159,6 +208,20 @@ impl Common {
         (spec.reduces, spec.workers) = (self.reduces, self.workers);
         (spec.memory_bytes, spec.split_bytes) = (self.memory, self.split);
         (spec, self.json)
+    }
+
+    /// A built-in job. It reads a table if it has `options`.
+    fn built_in(
+        self,
+        code: Code,
+        inputs: Vec<PathBuf>,
+        table: &TableArgs,
+        options: Option<TableOptions>,
+    ) -> (Spec, bool) {
+        let (mut spec, json) = self.spec(code, inputs);
+        spec.json_results = json && spec.output.is_none();
+        (spec.table, spec.skip_records) = (options, table.skip_bad_records.unwrap_or(0));
+        (spec, json)
     }
 }
 
@@ -170,10 +233,14 @@ impl RunArgs {
         }
         self.hadoop.check()?;
         let Some(map) = self.map else {
-            let what = "--map is missing; name a map program, or use `count`, `top`, `sort` or \
-                        `grep`; nothing was changed";
+            let what = "--map is missing; name a map program, or use `count`, `top`, `sum`, \
+                        `sort` or `grep`; nothing was changed";
             return Err(Failure::usage(what));
         };
+        if self.common.json && self.common.output.is_none() {
+            let what = "--json needs --output when programs make the result; nothing was changed";
+            return Err(Failure::usage(what).in_json(true));
+        }
         let has_no_reduce_phase = self.reduce.as_deref() == Some("NONE");
         let reduce = self.reduce.filter(|_| !has_no_reduce_phase);
         let needs_sorting = reduce.is_some() || self.combine.is_some();
@@ -204,47 +271,73 @@ impl RunArgs {
 }
 
 impl ItemArgs {
-    fn split(self) -> (Items, Vec<PathBuf>, Common) {
-        let items = match (self.field, self.matches) {
-            (Some(field), _) => Items::Field(field, self.separator),
-            (None, Some(pattern)) => Items::Matches(pattern),
-            (None, None) if self.lines => Items::Lines,
-            (None, None) => Items::Words,
+    fn spec(self, code: impl FnOnce(Items) -> Code) -> Result<(Spec, bool)> {
+        let (items, options) = match (self.table.select(self.field, self.column)?, self.matches) {
+            (Selection::Table(options), None) if !self.lines => (Items::Lines, Some(options)),
+            (Selection::Table(_), _) => {
+                let what =
+                    "--lines and --match do not read tables; use --column; nothing was changed";
+                return Err(Failure::usage(what));
+            }
+            (Selection::Text(Some(field), separator), _) => (Items::Field(field, separator), None),
+            (Selection::Text(..), Some(pattern)) => (Items::Matches(pattern), None),
+            (Selection::Text(..), None) if self.lines => (Items::Lines, None),
+            (Selection::Text(..), None) => (Items::Words, None),
         };
-        (items, self.inputs, self.common)
+        Ok(self.common.built_in(code(items), self.inputs, &self.table, options))
+    }
+}
+
+impl SortArgs {
+    fn spec(self) -> Result<(Spec, bool)> {
+        let (field, separator, options) = match self.table.select(self.field, self.column)? {
+            Selection::Table(options) => (None, None, Some(self.numbers.apply(options))),
+            Selection::Text(..) if self.numbers.is_given() => {
+                let what = "--decimal-mark and --missing need --column; nothing was changed";
+                return Err(Failure::usage(what));
+            }
+            Selection::Text(field, separator) => (field, separator, None),
+        };
+        let (is_numeric, is_reversed, is_unique) = (self.numeric, self.reverse, self.unique);
+        let order = Order { field, separator, is_numeric, is_reversed, is_unique };
+        Ok(self.common.built_in(Code::Sort(order), self.inputs, &self.table, options))
     }
 }
 
 impl BuiltIn {
     /// Returns the job, and whether JSON output was requested.
     pub(super) fn spec(self) -> Result<(Spec, bool)> {
-        Ok(match self {
-            Self::Count(items) => {
-                let (items, inputs, common) = items.split();
-                common.spec(Code::Count(items), inputs)
+        let json = match &self {
+            Self::Count(items) | Self::Top { items, .. } => items.common.json,
+            Self::Sum(SumArgs { common, .. })
+            | Self::Sort(SortArgs { common, .. })
+            | Self::Grep { common, .. } => common.json,
+        };
+        let job = match self {
+            Self::Count(items) => items.spec(Code::Count),
+            Self::Top { most, items } => items.spec(|items| Code::Top(items, most)),
+            Self::Sum(SumArgs { inputs, value, by, common, table, numbers }) => {
+                let mut options = numbers.apply(table.options(by));
+                options.summed = Some(value);
+                Ok(common.built_in(Code::Count(Items::Lines), inputs, &table, Some(options)))
             }
-            Self::Top { most, items } => {
-                let (items, inputs, common) = items.split();
-                common.spec(Code::Top(items, most), inputs)
+            Self::Sort(args) => args.spec(),
+            Self::Grep { pattern, inputs, invert, column, common, table } => {
+                table.select(None, column).map(|selection| {
+                    let options = match selection {
+                        Selection::Table(options) => Some(options),
+                        Selection::Text(..) => None,
+                    };
+                    let code = Code::Grep { pattern, is_inverted: invert };
+                    common.built_in(code, inputs, &table, options)
+                })
             }
-            Self::Sort(args) => {
-                let order = Order {
-                    field: args.field,
-                    separator: args.separator,
-                    is_numeric: args.numeric,
-                    is_reversed: args.reverse,
-                    is_unique: args.unique,
-                };
-                args.common.spec(Code::Sort(order), args.inputs)
-            }
-            Self::Grep { pattern, inputs, invert, common } => {
-                common.spec(Code::Grep { pattern, is_inverted: invert }, inputs)
-            }
-        })
+        };
+        job.map_err(|failure| failure.in_json(json))
     }
 }
 
-fn byte(text: &str) -> std::result::Result<u8, String> {
+pub(super) fn byte(text: &str) -> std::result::Result<u8, String> {
     match text.as_bytes() {
         [byte] => Ok(*byte),
         b"\\t" => Ok(b'\t'),

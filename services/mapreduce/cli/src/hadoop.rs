@@ -48,7 +48,7 @@ const UNSUPPORTED: &[&str] = &[
 /// The command line, with Hadoop's flags of `job run` replaced by ours.
 pub fn translated(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut words: Vec<_> = words.collect();
-    if words.get(1).is_some_and(|word| word == "job")
+    if words.get(1).is_some_and(|word| word == "job" || word == "jobs")
         && words.get(2).is_some_and(|word| word == "run")
     {
         let flags = words[3..].iter_mut().take_while(|word| *word != "--");

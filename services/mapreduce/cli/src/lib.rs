@@ -6,6 +6,8 @@ pub mod hadoop;
 mod place;
 mod progress;
 mod show;
+mod stdin;
+mod table_args;
 
 use clap::{Args, Subcommand};
 use synod_cli::exit::{Exit, Failure, Result};
@@ -34,6 +36,7 @@ pub enum Job {
     #[command(flatten)]
     BuiltIn(BuiltIn),
     /// Show all jobs
+    #[command(visible_aliases = ["ls", "ps"])]
     List {
         /// Print JSON
         #[arg(long)]
@@ -48,6 +51,7 @@ pub enum Job {
         json: bool,
     },
     /// Print what the tasks of a job printed on standard error
+    #[command(visible_alias = "log")]
     Logs {
         /// The job's number; by default the latest job
         id: Option<String>,
@@ -55,9 +59,19 @@ pub enum Job {
         task: Option<String>,
     },
     /// Cancel a job and free its disk space
+    #[command(visible_aliases = ["stop", "kill"])]
     Cancel {
         /// The job's number; by default the latest job
         id: Option<String>,
+        /// Succeed if there is no such job
+        #[arg(long)]
+        if_exists: bool,
+        /// Exit with 1 if there is no such job; the default
+        #[arg(long, conflicts_with = "if_exists")]
+        must_exist: bool,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
     },
     /// Continue an interrupted or failed job; finished tasks are kept
     Resume {
@@ -98,24 +112,25 @@ fn run_locally(job: Job) -> Result<Exit> {
         Job::Run(args) => args.spec().and_then(|(spec, json)| start(spec, json)),
         Job::BuiltIn(job) => job.spec().and_then(|(spec, json)| start(spec, json)),
         Job::List { json } => show::list(&jobs, json),
-        Job::Status { id, json } => show::status(&jobs.find(id.as_deref()).map_err(failure)?, json),
-        Job::Logs { id, task } => {
-            show::logs(&jobs.find(id.as_deref()).map_err(failure)?, task.as_deref())
-        }
-        Job::Cancel { id } => {
-            let job = jobs.find(id.as_deref()).map_err(failure)?;
-            let ran = job.cancel().map_err(failure)?;
-            outln!("job {} {}", job.id, if ran { "is being cancelled" } else { "is cancelled" });
-            Ok(Exit::Done)
-        }
+        Job::Status { id, json } => show::status(&find(&jobs, id.as_deref(), json)?, json),
+        Job::Logs { id, task } => show::logs(&find(&jobs, id.as_deref(), false)?, task.as_deref()),
+        Job::Cancel { id, if_exists, json, .. } => match find(&jobs, id.as_deref(), json) {
+            Err(absent) if if_exists && absent.exit == Exit::No => {
+                if json {
+                    print_json(&serde_json::json!({ "id": id, "state": "absent" }));
+                }
+                Ok(Exit::Done)
+            }
+            job => cancel(&job?, json),
+        },
         Job::Resume { id, json } => {
-            let job = jobs.find(id.as_deref()).map_err(failure)?;
+            let job = find(&jobs, id.as_deref(), json)?;
             let mut progress = progress::Progress::new(json);
             let status = launch(jobs)?.resume(&job, &mut |status| progress.show(status));
             progress.end(status, json)
         }
         Job::Try { id, task } => {
-            let job = jobs.find(Some(&id)).map_err(failure)?;
+            let job = find(&jobs, Some(&id), false)?;
             job.try_task(&task).map_err(failure)?;
             Ok(Exit::Done)
         }
@@ -125,8 +140,31 @@ fn run_locally(job: Job) -> Result<Exit> {
 
 fn start(spec: Spec, json: bool) -> Result<Exit> {
     let mut progress = progress::Progress::new(json);
-    let status = launch(Jobs::default())?.run(spec, &mut |status| progress.show(status));
-    progress.end(status, json)
+    let prints_status = json && !spec.json_results;
+    let ended = stdin::with_copy(spec, |spec| {
+        let status = launch(Jobs::default())?.run(spec, &mut |status| progress.show(status));
+        progress.end(status, prints_status)
+    });
+    ended.map_err(|failure| failure.in_json(json))
+}
+
+/// The job of this number, or the latest.
+fn find(jobs: &Jobs, id: Option<&str>, json: bool) -> Result<synod_mapreduce::Job> {
+    jobs.find(id).map_err(|error| match error.kind {
+        Kind::Usage => Failure::new(Exit::No, error).in_json(json),
+        _ => failure(error).in_json(json),
+    })
+}
+
+fn cancel(job: &synod_mapreduce::Job, json: bool) -> Result<Exit> {
+    let ran = job.cancel().map_err(|error| failure(error).in_json(json))?;
+    if json {
+        let state = if ran { "cancelling" } else { "cancelled" };
+        print_json(&serde_json::json!({ "id": job.id, "state": state }));
+    } else {
+        outln!("job {} {}", job.id, if ran { "is being cancelled" } else { "is cancelled" });
+    }
+    Ok(Exit::Done)
 }
 
 fn launch(jobs: Jobs) -> Result<Launch> {

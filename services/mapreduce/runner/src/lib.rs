@@ -76,6 +76,7 @@ mod stored_path;
 mod work;
 mod worker;
 
+pub use builtin::tabular::{TableFormat, TableOptions};
 pub use error::{JobError, Kind};
 pub use folder::{Job, Jobs};
 pub use functions::{Emit, Failed, MapReduce};

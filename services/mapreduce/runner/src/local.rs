@@ -249,6 +249,9 @@ fn describe(spec: &Spec) -> String {
         Code::Programs { map, reduce: Some(reduce), .. } => format!("{map} | sort | {reduce}"),
         Code::Programs { map, reduce: None, .. } => map.clone(),
         Code::Functions => "functions".to_owned(),
+        Code::Count(_) if spec.table.as_ref().is_some_and(|table| table.summed.is_some()) => {
+            "sum".to_owned()
+        }
         Code::Count(_) => "count".to_owned(),
         Code::Top(_, most) => format!("top {most}"),
         Code::Sort(_) => "sort".to_owned(),

@@ -29,6 +29,7 @@ pub(crate) fn plan(
     let shipped = shipped::resolve(&spec.shipped_files, &cwd)?;
     check(&spec, &cwd, &shipped)?;
     let files = input::find(&spec, &cwd)?;
+    builtin::tabular::prepare(&mut spec, &files)?;
     let splits = input::cut(&files, &spec);
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
     let workers = spec.workers.unwrap_or(cores).max(1);
@@ -41,7 +42,7 @@ pub(crate) fn plan(
         _ => spec.reduces.unwrap_or(workers),
     };
     let cuts = match spec.code {
-        Code::Sort(order) if reduces > 1 => sample(&files, &splits, order, reduces),
+        Code::Sort(order) if reduces > 1 => sample(&files, &splits, &spec, order, reduces),
         _ => Vec::new(),
     };
     let memory = spec.memory_bytes.map_or(WORKER_BYTES, |bytes| bytes / u64::from(workers));
@@ -122,7 +123,13 @@ fn scratch(output: Option<&Path>, cwd: &Path, id: &str) -> Option<PathBuf> {
 }
 
 /// Estimates from a sample the keys that divide the input into even partitions.
-fn sample(files: &[InputFile], splits: &[Split], order: Order, reduces: u32) -> Vec<Vec<u8>> {
+fn sample(
+    files: &[InputFile],
+    splits: &[Split],
+    spec: &Spec,
+    order: Order,
+    reduces: u32,
+) -> Vec<Vec<u8>> {
     use std::io::Read;
     let pieces: Vec<_> = splits.iter().flatten().collect();
     let mut keys = Vec::new();
@@ -140,6 +147,11 @@ fn sample(files: &[InputFile], splits: &[Split], order: Order, reduces: u32) -> 
         let mut reader = Reader::new(files, std::slice::from_ref(&piece), Mode::Lines, &read);
         // Ignore read errors here: the map task reports them.
         reader.by_ref().take(SAMPLE_BYTES).read_to_end(&mut text).ok();
+        if let Some(table) = &spec.table {
+            let file = &files[piece.file as usize];
+            keys.extend(builtin::tabular::sample_keys(file, &text, order, table));
+            continue;
+        }
         let whole = memchr::memrchr(b'\n', &text).map_or(text.len(), |end| end + 1);
         let lines = crate::functions::lines(&text[..whole]);
         keys.extend(lines.map(|line| builtin::sort::Sort::key_of(order, line)));

@@ -28,6 +28,12 @@ pub struct Spec {
     pub workers: Option<u32>,
     /// Total memory for sorting across all workers. The default is 128 MiB per worker.
     pub memory_bytes: Option<u64>,
+    /// Makes a built-in job read its input as a table.
+    #[serde(default)]
+    pub table: Option<crate::TableOptions>,
+    /// Makes a built-in job write each result as a JSON object.
+    #[serde(default)]
+    pub json_results: bool,
     /// Large files are cut into pieces of this size.
     pub split_bytes: u64,
     /// Each file is one record, and one task. The file is decompressed and otherwise unchanged.
@@ -132,6 +138,8 @@ impl Spec {
             reduces: None,
             workers: None,
             memory_bytes: None,
+            table: None,
+            json_results: false,
             split_bytes: 32 << 20,
             whole_files: false,
             max_attempts: 4,

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::items::Finder;
+use super::print::Printer;
 use super::table::Table;
 use super::warnings::Warnings;
 use crate::Items;
@@ -14,6 +15,7 @@ pub(super) struct Count {
     items: Finder,
     table: Table,
     warnings: Warnings,
+    printer: Printer,
     max_bytes: usize,
     /// For a top job, the number of items wanted; `best` holds the leaders so far. Ties go to the
     /// item that sorts first.
@@ -22,12 +24,18 @@ pub(super) struct Count {
 }
 
 impl Count {
-    pub(super) fn new(items: &Items, most: Option<usize>, max_bytes: usize) -> Self {
+    pub(super) fn new(
+        items: &Items,
+        most: Option<usize>,
+        max_bytes: usize,
+        printer: Printer,
+    ) -> Self {
         let (items, table) = (Finder::new(items), Table::default());
         Self {
             items,
             table,
             warnings: Warnings::default(),
+            printer,
             max_bytes,
             most,
             best: BinaryHeap::new(),
@@ -53,7 +61,7 @@ impl MapReduce for Count {
         self.table.empty(out);
         self.warnings.report(out);
         for Reverse((count, Reverse(item))) in std::mem::take(&mut self.best).into_sorted_vec() {
-            out.emit(item, count.to_string());
+            self.printer.row(&item, [("count", count.to_string().as_bytes())], out);
         }
         Ok(())
     }
@@ -78,8 +86,11 @@ impl MapReduce for Count {
         values: &mut Values<'_>,
         out: &mut Emit<'_>,
     ) -> Result<(), Failed> {
-        let Some(most) = self.most else { return self.combine(key, values, out) };
         let count = values.sum();
+        let Some(most) = self.most else {
+            self.printer.row(key, [("count", count.to_string().as_bytes())], out);
+            return Ok(());
+        };
         let is_better = self.best.peek().is_none_or(|Reverse((least, _))| count > *least);
         if self.best.len() < most || is_better {
             self.best.push(Reverse((count, Reverse(key.to_vec()))));

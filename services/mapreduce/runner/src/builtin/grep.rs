@@ -1,22 +1,24 @@
 //! Prints the lines that match a pattern, with their original bytes.
 
 use super::pattern::Pattern;
+use super::print::Printer;
 use crate::functions::{Emit, Failed, MapReduce, lines, without_cr};
 
 pub(super) struct Grep {
     pattern: Pattern,
     is_inverted: bool,
+    printer: Printer,
     /// Searching many lines at once would miss results: the search is inverted, or the pattern may
     /// be anchored to the whole text.
     needs_single_lines: bool,
 }
 
 impl Grep {
-    pub(super) fn new(pattern: Pattern, is_inverted: bool) -> Self {
+    pub(super) fn new(pattern: Pattern, is_inverted: bool, printer: Printer) -> Self {
         let source = pattern.regex.as_str();
         let may_clear_multi_line = source.contains("(?") && source.contains('-');
         let is_anchored = may_clear_multi_line || source.contains(r"\A") || source.contains(r"\z");
-        Self { pattern, is_inverted, needs_single_lines: is_inverted || is_anchored }
+        Self { pattern, is_inverted, printer, needs_single_lines: is_inverted || is_anchored }
     }
 }
 
@@ -24,7 +26,7 @@ impl MapReduce for Grep {
     fn map(&mut self, line: &[u8], out: &mut Emit<'_>) -> Result<(), Failed> {
         let text = self.pattern.searchable(without_cr(line));
         if self.pattern.regex.is_match(&text) != self.is_inverted {
-            out.emit(line, "");
+            self.printer.line(line, out);
         }
         Ok(())
     }

@@ -1,27 +1,39 @@
-//! Jobs that need no code: count, top, sort and grep.
+//! Jobs that need no code: count, top, sum, sort and grep.
 
 mod count;
 mod grep;
 mod items;
 mod pattern;
+mod print;
 pub(crate) mod sort;
+mod sum;
 mod table;
+pub(crate) mod tabular;
 mod warnings;
+
+use synod_jobs::Task;
 
 use self::pattern::Pattern;
 use crate::functions::MapReduce;
-use crate::{Code, JobError};
+use crate::{Code, JobError, Spec};
 
 /// Creates a built-in job's code for one task, limited to `max_bytes` of memory. `None` if the job
-/// is not built in.
-pub(crate) fn make(code: &Code, max_bytes: usize) -> Option<Box<dyn MapReduce>> {
-    Some(match code {
+/// is not built in. The maps over a table are in [`tabular`] instead.
+pub(crate) fn make(spec: &Spec, task: Task, max_bytes: usize) -> Option<Box<dyn MapReduce>> {
+    let printer = print::Printer::new(spec, task);
+    let is_sum = spec.table.as_ref().is_some_and(|table| table.summed.is_some());
+    Some(match &spec.code {
         Code::Programs { .. } | Code::Functions => return None,
-        Code::Count(items) => Box::new(count::Count::new(items, None, max_bytes)),
-        Code::Top(items, most) => Box::new(count::Count::new(items, Some(*most), max_bytes)),
-        Code::Sort(order) => Box::new(sort::Sort::new(*order)),
+        Code::Count(_) if is_sum => Box::new(sum::Sum(printer)),
+        Code::Count(items) => Box::new(count::Count::new(items, None, max_bytes, printer)),
+        Code::Top(items, most) => {
+            Box::new(count::Count::new(items, Some(*most), max_bytes, printer))
+        }
+        Code::Sort(order) => {
+            Box::new(sort::Sort::new(*order, sort::is_plain(spec, *order), printer))
+        }
         Code::Grep { pattern, is_inverted } => {
-            Box::new(grep::Grep::new(compile_checked(pattern), *is_inverted))
+            Box::new(grep::Grep::new(compile_checked(pattern), *is_inverted, printer))
         }
     })
 }

@@ -38,14 +38,19 @@ impl Pattern {
         if self.can_search(text) {
             return Cow::Borrowed(text);
         }
-        let mut converted = String::with_capacity(text.len() + 16);
-        for chunk in text.utf8_chunks() {
-            converted.push_str(chunk.valid());
-            converted.extend(chunk.invalid().iter().map(|byte| match byte {
-                0x80..0xa0 => WINDOWS_1252[usize::from(byte - 0x80)],
-                _ => char::from(*byte),
-            }));
-        }
-        Cow::Owned(converted.into_bytes())
+        Cow::Owned(to_utf8(text).into_bytes())
     }
+}
+
+/// Converts a text, and takes the bytes that are not UTF-8 for Windows-1252.
+pub(super) fn to_utf8(text: &[u8]) -> String {
+    let mut converted = String::with_capacity(text.len() + 16);
+    for chunk in text.utf8_chunks() {
+        converted.push_str(chunk.valid());
+        converted.extend(chunk.invalid().iter().map(|byte| match byte {
+            0x80..0xa0 => WINDOWS_1252[usize::from(byte - 0x80)],
+            _ => char::from(*byte),
+        }));
+    }
+    converted
 }

@@ -2,30 +2,33 @@
 
 use std::borrow::Cow;
 
+use super::print::Printer;
 use super::warnings::Warnings;
 use crate::functions::{Emit, Failed, MapReduce, lines, without_cr};
 use crate::sort::key::{Decimal, invert, push_text};
 use crate::sort::source::Values;
-use crate::spec::Order;
+use crate::spec::{Order, Spec};
 
 pub(crate) struct Sort {
     order: Order,
+    is_plain: bool,
     warnings: Warnings,
+    printer: Printer,
 }
 
 impl Sort {
-    pub(super) fn new(order: Order) -> Self {
-        Self { order, warnings: Warnings::default() }
+    pub(super) fn new(order: Order, is_plain: bool, printer: Printer) -> Self {
+        Self { order, is_plain, warnings: Warnings::default(), printer }
     }
 
     /// The key of a line outside a task. No warning is logged.
     pub(crate) fn key_of(order: Order, line: &[u8]) -> Vec<u8> {
-        Self::new(order).key(line).into_owned()
+        Self::new(order, order.is_plain(), Printer::default()).key(line).into_owned()
     }
 
     /// The key by which a line is sorted.
     fn key<'a>(&mut self, line: &'a [u8]) -> Cow<'a, [u8]> {
-        let Self { order, warnings } = self;
+        let Self { order, warnings, .. } = self;
         let line = without_cr(line);
         if order.is_plain() {
             return Cow::Borrowed(line);
@@ -65,6 +68,7 @@ impl MapReduce for Sort {
 
     fn end(&mut self, out: &mut Emit<'_>) -> Result<(), Failed> {
         self.warnings.report(out);
+        self.printer.begin(out);
         Ok(())
     }
 
@@ -75,10 +79,10 @@ impl MapReduce for Sort {
         out: &mut Emit<'_>,
     ) -> Result<(), Failed> {
         while let Some(value) = values.next() {
-            match (self.order.is_plain(), value) {
-                (true, []) => out.emit(key, ""),
-                (true, cr) => out.emit([key, cr].concat(), ""),
-                (false, line) => out.emit(line, ""),
+            match (self.is_plain, value) {
+                (true, []) => self.printer.line(key, out),
+                (true, cr) => self.printer.line(&[key, cr].concat(), out),
+                (false, line) => self.printer.line(line, out),
             }
             if self.order.is_unique {
                 break;
@@ -88,9 +92,19 @@ impl MapReduce for Sort {
     }
 }
 
+/// Whether a key followed by its value is the line that was read.
+pub(super) fn is_plain(spec: &Spec, order: Order) -> bool {
+    order.is_plain() && spec.table.is_none()
+}
+
+/// Whether a reduce only has to print each key followed by its value.
+pub(crate) fn is_copied(spec: &Spec, order: Order) -> bool {
+    is_plain(spec, order) && !order.is_unique && !spec.json_results
+}
+
 impl Order {
     /// Whether a line is its own key.
-    pub(crate) fn is_plain(self) -> bool {
+    fn is_plain(self) -> bool {
         self == Self { is_unique: self.is_unique, ..Self::default() }
     }
 }

@@ -45,8 +45,14 @@ struct Long {
 impl Table {
     #[inline]
     pub(super) fn add(&mut self, item: &[u8]) {
+        *self.entry(item) += 1;
+    }
+
+    /// The count of an item. That of a new item is 0, and the caller must raise it.
+    #[inline]
+    pub(super) fn entry(&mut self, item: &[u8]) -> &mut u64 {
         if item.len() > SHORT {
-            return self.add_long(item);
+            return self.long_entry(item);
         }
         if self.taken * 2 >= self.slots.len() {
             self.grow();
@@ -54,7 +60,8 @@ impl Table {
         let item = Packed::new(item);
         let slot = find(&mut self.slots, item);
         self.taken += usize::from(slot.count == 0);
-        (slot.item, slot.count) = (item, slot.count + 1);
+        slot.item = item;
+        &mut slot.count
     }
 
     #[cold]
@@ -67,16 +74,17 @@ impl Table {
         }
     }
 
-    fn add_long(&mut self, item: &[u8]) {
+    fn long_entry(&mut self, item: &[u8]) -> &mut u64 {
         let hash = hash(item);
         let bytes = &self.bytes;
         let is_same =
             |long: &Long| long.hash == hash && bytes[long.begin..long.begin + long.length] == *item;
         match self.long.entry(hash, is_same, |long| long.hash) {
-            Entry::Occupied(mut long) => long.get_mut().count += 1,
+            Entry::Occupied(long) => &mut long.into_mut().count,
             Entry::Vacant(vacant) => {
-                vacant.insert(Long { hash, begin: bytes.len(), length: item.len(), count: 1 });
+                let long = Long { hash, begin: bytes.len(), length: item.len(), count: 0 };
                 self.bytes.extend_from_slice(item);
+                &mut vacant.insert(long).into_mut().count
             }
         }
     }
@@ -89,11 +97,15 @@ impl Table {
     /// Emits all counts and empties the table.
     pub(super) fn empty(&mut self, out: &mut Emit<'_>) {
         let mut digits = String::new();
-        let mut put = |item: &[u8], count: u64| {
+        self.drain(|item, count| {
             digits.clear();
             std::fmt::Write::write_fmt(&mut digits, format_args!("{count}")).ok();
             out.emit(item, &digits);
-        };
+        });
+    }
+
+    /// Calls `put` for each item and its count, and empties the table.
+    pub(super) fn drain(&mut self, mut put: impl FnMut(&[u8], u64)) {
         for slot in std::mem::take(&mut self.slots).iter().filter(|slot| slot.count > 0) {
             let (bytes, length) = slot.item.unpacked();
             put(&bytes[..length], slot.count);

@@ -20,7 +20,8 @@ impl Sink for Kept {
 fn mapped(code: &Code, text: impl AsRef<[u8]>) -> Vec<String> {
     check(code).unwrap();
     let (mut kept, mut counters) = (Kept::default(), Counters::new());
-    let mut job = make(code, 1 << 20).unwrap();
+    let task = Task { phase: synod_jobs::Phase::Map, number: 0 };
+    let mut job = make(&Spec::new(code.clone(), Vec::new(), None), task, 1 << 20).unwrap();
     let mut out = Emit::new(&mut kept, &mut counters);
     job.map_lines(text.as_ref(), &mut out).unwrap();
     job.end(&mut out).unwrap();

@@ -14,17 +14,25 @@ use crate::status::WARNING;
 const EXAMPLE_BYTES: usize = 200;
 
 #[derive(Clone, Copy)]
-enum Kind {
+pub(super) enum Kind {
     MissingField,
     QuotedSeparator,
     NoNumber,
+    ShortRecord,
+    RepeatedHeader,
+    AbsentPath,
+    AmbiguousPoint,
 }
 
 /// The description of each [`Kind`], in the same order.
-const DESCRIPTIONS: [&str; 3] = [
+const DESCRIPTIONS: [&str; 7] = [
     "lines without that field (check --field and --separator)",
-    "lines that were cut inside quotes (CSV quoting is not supported)",
+    "lines that were cut inside quotes (--csv reads quotes)",
     "lines without a plain number such as -1234.5 (sorted by their leading digits, or as 0)",
+    "records with fewer fields than the first",
+    "repeated headers (left out)",
+    "records without that key (read as empty)",
+    "numbers such as 1.234 that were read as fractions (--decimal-mark says how they are meant)",
 ];
 
 #[derive(Default)]
@@ -70,7 +78,7 @@ impl Warnings {
     }
 
     #[cold]
-    fn note(&mut self, kind: Kind, line: &[u8]) {
+    pub(super) fn note(&mut self, kind: Kind, line: &[u8]) {
         if line.trim_ascii().is_empty() {
             return;
         }

@@ -29,6 +29,7 @@ use crate::{Code, Spec};
 pub(crate) use compression::Format;
 pub(crate) use find::find;
 pub(crate) use read::Reader;
+pub(crate) use text::BYTE_ORDER_MARK;
 
 /// An open file, local or remote.
 trait Source: Read + Seek + Send {}
@@ -78,6 +79,11 @@ impl InputFile {
     /// Whether reading can start in the middle of the file.
     pub(crate) fn is_splittable(&self) -> bool {
         self.format == Format::Plain && !self.needs_conversion
+    }
+
+    /// Opens the stored bytes.
+    pub(crate) fn open(&self) -> io::Result<impl Read + Seek> {
+        open(&self.path)
     }
 }
 

@@ -8,7 +8,7 @@ use super::detect::{self, Encoding, HEAD_BYTES};
 use super::{Format, Mode, Stream, invalid_data, read_up_to};
 
 const CHUNK_BYTES: u64 = 256 << 10;
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+pub(crate) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The lines of a whole file, in any supported encoding.
 pub(super) fn decode<'a>(

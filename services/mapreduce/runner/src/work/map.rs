@@ -95,6 +95,17 @@ fn read_all(context: &TaskContext<'_>, sink: &mut dyn Sink, counters: &mut Count
     let mut reader = plan.reader(context.work.attempt.task.number, &context.progress.read);
     let mut code = context.code();
     let mut out = Emit::new(sink, counters);
+    if let Some(table) = &plan.spec.table {
+        let (task, read) = (context.work.attempt.task, &context.progress.read);
+        return crate::builtin::tabular::map(
+            plan,
+            table,
+            task,
+            context.memory() / 4,
+            read,
+            &mut out,
+        );
+    }
     let mut window = Window::default();
     loop {
         let read = window.read(&mut reader).map_err(|error| bad_input(&error))?;

@@ -114,7 +114,7 @@ impl TaskContext<'_> {
 
     /// Creates a new instance of the job's code.
     fn code(&self) -> Box<dyn MapReduce> {
-        let built_in = builtin::make(&self.plan.spec.code, self.memory() / 4);
+        let built_in = builtin::make(&self.plan.spec, self.work.attempt.task, self.memory() / 4);
         let own = || self.factory.map(|make| make());
         built_in.or_else(own).expect("the worker of a job of functions has a factory")
     }

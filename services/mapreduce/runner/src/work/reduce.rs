@@ -21,7 +21,7 @@ pub(super) fn run(context: &TaskContext<'_>) -> Try<Output> {
     let is_copied = match plan.spec.code {
         // The lines of a mapper without a reducer.
         Code::Programs { .. } => true,
-        Code::Sort(order) => order.is_plain() && !order.is_unique,
+        Code::Sort(order) => crate::builtin::sort::is_copied(&plan.spec, order),
         _ => false,
     };
     if is_copied {

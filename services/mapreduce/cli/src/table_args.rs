@@ -1,0 +1,118 @@
+//! The arguments that make a built-in job read its input as a table.
+
+use clap::{Args, ValueEnum};
+use synod_cli::exit::{Failure, Result};
+use synod_mapreduce::{TableFormat, TableOptions};
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Format {
+    Csv,
+    Tsv,
+    #[value(alias = "json", alias = "ndjson")]
+    Jsonl,
+    Text,
+}
+
+#[derive(Args, Debug)]
+pub struct TableArgs {
+    /// The format of the table; by default it is recognized. `text` has neither quotes nor a header
+    #[arg(long, value_enum, group = "table_format", help_heading = HEADING)]
+    format: Option<Format>,
+    /// Short for --format csv
+    #[arg(long, group = "table_format", help_heading = HEADING)]
+    csv: bool,
+    /// Short for --format tsv
+    #[arg(long, group = "table_format", help_heading = HEADING)]
+    tsv: bool,
+    /// Short for --format jsonl
+    #[arg(long, group = "table_format", help_heading = HEADING)]
+    jsonl: bool,
+    /// The field separator; by default white space in text, and recognized in CSV (, ; | or tab)
+    #[arg(long, alias = "delimiter", value_name = "CHARACTER", value_parser = super::args::byte, help_heading = HEADING)]
+    separator: Option<u8>,
+    /// The first record names the columns; the default for CSV
+    #[arg(long, help_heading = HEADING)]
+    header: bool,
+    /// The first record is data; columns are numbered from 1
+    #[arg(long, conflicts_with = "header", help_heading = HEADING)]
+    no_header: bool,
+    /// Ignore this many lines at the start of each file
+    #[arg(long, value_name = "N", help_heading = HEADING)]
+    skip_lines: Option<u32>,
+    /// Leave out up to this many bad records per task, instead of failing
+    #[arg(long, value_name = "N", help_heading = HEADING)]
+    pub(super) skip_bad_records: Option<u64>,
+}
+
+/// How the numbers in a table are written.
+#[derive(Args, Debug)]
+pub(super) struct NumberArgs {
+    /// The decimal mark, `.` or `,`; with this option, numbers may have thousands separators
+    #[arg(long, value_name = "CHARACTER", value_parser = super::args::byte, help_heading = HEADING)]
+    decimal_mark: Option<u8>,
+    /// A text that stands for a missing number, such as NA. May be given more than once
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true, help_heading = HEADING)]
+    missing: Vec<String>,
+}
+
+const HEADING: &str = "Tables";
+
+/// The parts of a line that a job works on.
+pub(super) enum Selection {
+    /// The input is lines of text. The values are those of `--field` and `--separator`.
+    Text(Option<u32>, Option<u8>),
+    Table(TableOptions),
+}
+
+impl TableArgs {
+    /// Decides whether the input is a table. A numbered `--field` alone keeps it lines of text.
+    pub(super) fn select(&self, field: Option<String>, columns: Vec<String>) -> Result<Selection> {
+        let number = field.as_deref().map(str::parse::<u32>);
+        let is_table = self.format().is_some()
+            || self.header
+            || self.no_header
+            || self.skip_lines.is_some()
+            || self.skip_bad_records.is_some()
+            || !columns.is_empty()
+            || matches!(number, Some(Err(_)));
+        if is_table {
+            return Ok(Selection::Table(self.options(field.into_iter().chain(columns).collect())));
+        }
+        if self.separator.is_some() && number.is_none() {
+            return Err(Failure::usage(
+                "--separator needs --field or --column; nothing was changed",
+            ));
+        }
+        Ok(Selection::Text(number.and_then(std::result::Result::ok), self.separator))
+    }
+
+    pub(super) fn options(&self, columns: Vec<String>) -> TableOptions {
+        let mut options = TableOptions::default();
+        options.format = self.format().map(|format| match format {
+            Format::Csv | Format::Tsv => TableFormat::Csv,
+            Format::Jsonl => TableFormat::JsonLines,
+            Format::Text => TableFormat::Text,
+        });
+        options.separator =
+            self.separator.or(matches!(self.format(), Some(Format::Tsv)).then_some(b'\t'));
+        options.has_header = (self.header || self.no_header).then_some(self.header);
+        (options.skip_lines, options.columns) = (self.skip_lines.unwrap_or(0), columns);
+        options
+    }
+
+    fn format(&self) -> Option<Format> {
+        let short = [(self.csv, Format::Csv), (self.tsv, Format::Tsv), (self.jsonl, Format::Jsonl)];
+        self.format.or(short.into_iter().find_map(|(is_given, format)| is_given.then_some(format)))
+    }
+}
+
+impl NumberArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.decimal_mark.is_some() || !self.missing.is_empty()
+    }
+
+    pub(super) fn apply(self, mut options: TableOptions) -> TableOptions {
+        (options.decimal_mark, options.missing) = (self.decimal_mark, self.missing);
+        options
+    }
+}

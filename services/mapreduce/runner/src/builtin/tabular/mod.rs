@@ -1,0 +1,127 @@
+//! The built-in jobs over tables: CSV, JSON Lines, and text with numbered fields.
+//!
+//! ```text
+//!   layout ─▶ boundary ─▶ rows (csv, json) ─▶ mappers (number)
+//! ```
+//!
+//! Each [`task`] reads the layout from the start of its file, so files may order their columns
+//! differently.
+
+mod boundary;
+mod csv;
+mod json;
+mod layout;
+mod mappers;
+mod number;
+mod options;
+mod rows;
+mod task;
+
+use std::io;
+
+use self::layout::Layout;
+use self::rows::{BadRow, Rows};
+use super::warnings::Warnings;
+use crate::input::InputFile;
+use crate::{Code, Items, JobError, Order, Spec};
+
+pub use options::{TableFormat, TableOptions};
+pub(crate) use task::map;
+
+/// Number of files whose columns are checked before the job starts. Each task checks its own.
+const CHECKED_FILES: usize = 16;
+
+/// Checks the table options of a job against its input, and completes them.
+pub(crate) fn prepare(spec: &mut Spec, files: &[InputFile]) -> Result<(), JobError> {
+    let Some(options) = &mut spec.table else { return Ok(()) };
+    check(&spec.code, options).map_err(JobError::usage)?;
+    if options.format.is_none() && files.iter().any(has_csv_extension) {
+        options.has_header.get_or_insert(true);
+    }
+    let unreadable = |error| JobError::usage(format!("cannot read {error}"));
+    let first = files.iter().find_map(|file| Layout::read(file, options).transpose());
+    options.header =
+        first.transpose().map_err(unreadable)?.map_or(Vec::new(), |first| first.header);
+    for file in files.iter().take(CHECKED_FILES).skip(1) {
+        layout_of(file, &spec.code, options).map_err(unreadable)?;
+    }
+    Ok(())
+}
+
+fn check(code: &Code, options: &TableOptions) -> Result<(), &'static str> {
+    let (needs_column, reads_numbers) = match code {
+        Code::Count(Items::Lines) if options.summed.is_some() => (false, true),
+        _ if options.summed.is_some() => return Err("only a count of lines can sum a column"),
+        Code::Count(Items::Lines) | Code::Top(Items::Lines, _) => (true, false),
+        Code::Sort(Order { field: None, is_numeric, .. }) => (*is_numeric, *is_numeric),
+        Code::Grep { .. } => (false, false),
+        _ => {
+            return Err(
+                "only the built-in jobs read tables, and they take columns instead of items",
+            );
+        }
+    };
+    let is_csv = matches!(options.format, None | Some(TableFormat::Csv));
+    let rules = [
+        (needs_column && options.columns.is_empty(), "name a column with --column"),
+        (options.wanted().count() > json::MAX_PATHS, "a job reads at most 64 columns"),
+        (!is_csv && options.has_header.is_some(), "only CSV has a header"),
+        (
+            matches!(options.separator, Some(b'"' | b'\n' | b'\r')),
+            "a quote or line end cannot be the separator",
+        ),
+        (!matches!(options.decimal_mark, None | Some(b'.' | b',')), "the decimal mark is . or ,"),
+        (
+            !reads_numbers && (options.decimal_mark.is_some() || !options.missing.is_empty()),
+            "--decimal-mark and --missing are for `sum` and `sort --numeric`",
+        ),
+    ];
+    rules.into_iter().find(|(is_broken, _)| *is_broken).map_or(Ok(()), |(_, what)| Err(what))
+}
+
+/// Whether a file is named like `a.csv` or `a.tsv.gz`.
+fn has_csv_extension(file: &InputFile) -> bool {
+    let name = file.path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    name.split('.').skip(1).any(|extension| matches!(extension, "csv" | "tsv"))
+}
+
+/// The layout of a file. Jobs that print whole rows need the same header in all files.
+fn layout_of(file: &InputFile, code: &Code, options: &TableOptions) -> io::Result<Option<Layout>> {
+    let prints_rows = matches!(code, Code::Sort(_) | Code::Grep { .. });
+    match Layout::read(file, options)? {
+        Some(layout) if prints_rows && !layout.has_header(&options.header) => {
+            let what =
+                format!("{}: its header differs from that of the first file", file.path.display());
+            Err(io::Error::new(io::ErrorKind::InvalidData, what))
+        }
+        layout => Ok(layout),
+    }
+}
+
+/// The sort keys of a sample of a file. The sample may start inside quotes, so bad rows are ignored.
+pub(crate) fn sample_keys(
+    file: &InputFile,
+    text: &[u8],
+    order: Order,
+    options: &TableOptions,
+) -> Vec<Vec<u8>> {
+    let Ok(Some(layout)) = Layout::read(file, options) else { return Vec::new() };
+    let lines = memchr::memrchr(b'\n', text).map_or(0, |end| end + 1);
+    let (mut rows, mut warnings) = (Rows::new(&text[..lines], &layout), Warnings::default());
+    let mut keys = Vec::new();
+    loop {
+        let mut key = Vec::new();
+        match rows.advance(&mut warnings) {
+            Ok(false) | Err(BadRow::Quotes(_)) => return keys,
+            Ok(true)
+                if mappers::sort_key(&rows, order, options, &mut warnings, &mut key).is_ok() =>
+            {
+                keys.push(key);
+            }
+            Ok(true) | Err(BadRow::Content(_)) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

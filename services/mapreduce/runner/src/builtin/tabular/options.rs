@@ -1,0 +1,53 @@
+//! The settings that make a built-in job read its input as a table.
+
+use serde::{Deserialize, Serialize};
+
+/// How a built-in job reads CSV, JSON Lines or other tables. Set [`Spec::table`](crate::Spec::table)
+/// to use it.
+///
+/// The columns take the place of the job's [`Items`](crate::Items) or of the field in its
+/// [`Order`](crate::Order), which must be `Items::Lines` and `None`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TableOptions {
+    /// The format of all files. By default each file's format is recognized.
+    pub format: Option<TableFormat>,
+    /// The separator of fields. By default that of CSV is recognized, and text has white space.
+    pub separator: Option<u8>,
+    /// Whether CSV starts with column names. By default it does, unless all columns are given by
+    /// number and neither the format nor a file's extension says CSV.
+    pub has_header: Option<bool>,
+    /// Number of lines to ignore at the start of each file.
+    pub skip_lines: u32,
+    /// The columns to group by, sort by or search: names, numbers from 1, or paths such as
+    /// `user.name` in JSON.
+    pub columns: Vec<String>,
+    /// Makes [`Code::Count`](crate::Code::Count) report the count, sum, minimum, maximum and mean of
+    /// this column.
+    pub summed: Option<String>,
+    /// The decimal mark, `.` or `,`. If it is set, numbers may have thousands separators.
+    pub decimal_mark: Option<u8>,
+    /// Texts that stand for a missing number, besides the empty text.
+    pub missing: Vec<String>,
+    /// The header of the input, which sort and grep print again. It is set when the job is planned.
+    pub(crate) header: Vec<u8>,
+}
+
+/// The format of a table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum TableFormat {
+    /// Fields that may be quoted as in RFC 4180, with any separator.
+    Csv,
+    /// One JSON value per line.
+    JsonLines,
+    /// Lines of fields, without quotes or header.
+    Text,
+}
+
+impl TableOptions {
+    /// All columns that the job reads. The summed column is the last.
+    pub(super) fn wanted(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().chain(&self.summed).map(String::as_str)
+    }
+}

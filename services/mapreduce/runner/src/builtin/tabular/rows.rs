@@ -1,0 +1,198 @@
+//! A cursor over the rows of a table in any format. It extracts the wanted columns of each row.
+
+use super::csv::{self, QuoteError, Records};
+use super::json;
+use super::layout::{CsvLayout, Layout, Syntax};
+use crate::builtin::items::field;
+use crate::builtin::warnings::{Kind, Warnings};
+use crate::functions::without_cr;
+use crate::input::BYTE_ORDER_MARK;
+
+/// A row that cannot be read.
+pub(super) enum BadRow {
+    /// The next row can still be read.
+    Content(String),
+    /// The end of the row is unknown.
+    Quotes(QuoteError),
+}
+
+pub(super) struct Rows<'a> {
+    text: &'a [u8],
+    layout: &'a Layout,
+    records: Records<'a>,
+    /// The offsets of the current row and of the next.
+    start: usize,
+    end: usize,
+    /// The wanted columns of the current row, as they are in the text.
+    cells: Vec<&'a [u8]>,
+    /// The content of each cell that has escapes. Empty for other cells.
+    decoded: Vec<Vec<u8>>,
+}
+
+impl<'a> Rows<'a> {
+    /// The rows of a text that ends with LF.
+    pub(super) fn new(text: &'a [u8], layout: &'a Layout) -> Self {
+        let (columns, separator) = match &layout.syntax {
+            Syntax::Csv(csv) => (csv.indexes.len(), csv.separator),
+            Syntax::Json { paths } => (paths.len(), b','),
+            Syntax::Text { indexes, .. } => (indexes.len(), b','),
+        };
+        let (cells, decoded) = (vec![&text[..0]; columns], vec![Vec::new(); columns]);
+        Self {
+            text,
+            layout,
+            records: Records::new(text, separator),
+            start: 0,
+            end: 0,
+            cells,
+            decoded,
+        }
+    }
+
+    /// The offset of the current row.
+    pub(super) fn start(&self) -> usize {
+        self.start
+    }
+
+    /// The current row without its LF.
+    pub(super) fn text(&self) -> &'a [u8] {
+        &self.text[self.start..self.end - 1]
+    }
+
+    /// The content of a wanted column. Null and absent values are empty.
+    #[inline]
+    pub(super) fn cell(&self, column: usize) -> &[u8] {
+        if self.decoded[column].is_empty() { self.cells[column] } else { &self.decoded[column] }
+    }
+
+    /// Whether fields are separated by semicolons, as in countries that write a decimal comma.
+    pub(super) fn has_semicolons(&self) -> bool {
+        matches!(self.layout.syntax, Syntax::Csv(CsvLayout { separator: b';', .. }))
+    }
+
+    /// Moves to the next row that is not blank. Returns false at the end.
+    #[inline]
+    pub(super) fn advance(&mut self, warnings: &mut Warnings) -> Result<bool, BadRow> {
+        while self.end < self.text.len() {
+            self.start = self.end;
+            let is_row = match &self.layout.syntax {
+                Syntax::Csv(layout) => self.read_csv(layout, warnings)?,
+                Syntax::Json { paths } => self.read_json(paths, warnings)?,
+                Syntax::Text { separator, indexes } => self.read_text(*separator, indexes)?,
+            };
+            if is_row {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    #[inline]
+    fn read_csv(&mut self, layout: &CsvLayout, warnings: &mut Warnings) -> Result<bool, BadRow> {
+        self.records.advance().map_err(BadRow::Quotes)?;
+        self.end = self.records.position();
+        // The first byte rules out nearly all blank rows and repeated headers.
+        let first = self.text[self.start];
+        let may_be_blank = first <= b'"' || first == layout.separator;
+        if may_be_blank
+            && self.records.field(0).0.trim_ascii().is_empty()
+            && self.records.filled_from(1) == 0
+        {
+            return Ok(false);
+        }
+        if (self.layout.header.first() == Some(&first) || first == BYTE_ORDER_MARK[0])
+            && layout.width > 1
+            && self.is_header()
+        {
+            warnings.note(Kind::RepeatedHeader, self.text());
+            return Ok(false);
+        }
+        if self.records.width() != layout.width {
+            self.check_width(layout, warnings)?;
+        }
+        for ((index, cell), decoded) in
+            layout.indexes.iter().zip(&mut self.cells).zip(&mut self.decoded)
+        {
+            let (content, has_doubled_quotes) = self.records.field(*index);
+            *cell = if layout.is_padded { content.trim_ascii() } else { content };
+            decoded.clear();
+            if has_doubled_quotes {
+                csv::push_unquoted(cell, decoded);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether the row repeats the header, as in files that were concatenated.
+    fn is_header(&self) -> bool {
+        let text = without_cr(self.text());
+        text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text) == without_cr(&self.layout.header)
+    }
+
+    /// Accepts extra fields that are empty, and missing fields that are not wanted.
+    #[cold]
+    fn check_width(&self, layout: &CsvLayout, warnings: &mut Warnings) -> Result<(), BadRow> {
+        let width = self.records.width();
+        if self.records.filled_from(layout.width) > 0
+            || layout.indexes.iter().any(|index| *index >= width)
+        {
+            return Err(BadRow::Content(format!(
+                "expected {} fields separated by {:?}, found {width}",
+                layout.width,
+                char::from(layout.separator)
+            )));
+        }
+        if width < layout.width {
+            warnings.note(Kind::ShortRecord, self.text());
+        }
+        Ok(())
+    }
+
+    fn read_json(&mut self, paths: &[Vec<u8>], warnings: &mut Warnings) -> Result<bool, BadRow> {
+        match json::parse_line(&self.text[self.start..], paths, &mut self.cells) {
+            Ok(end) => self.end = self.start + end + 1,
+            Err(_) if !self.read_line() => return Ok(false),
+            Err(at) => {
+                return Err(BadRow::Content(format!(
+                    "invalid JSON at byte {} of the line (each line must hold one whole object)",
+                    at + 1
+                )));
+            }
+        }
+        if self.cells.iter().any(|cell| cell.is_empty()) {
+            warnings.note(Kind::AbsentPath, self.text());
+        }
+        for (cell, decoded) in self.cells.iter_mut().zip(&mut self.decoded) {
+            decoded.clear();
+            match *cell {
+                b"null" => *cell = &[],
+                [b'"', content @ .., b'"'] if content.contains(&b'\\') => {
+                    json::push_unescaped(content, decoded);
+                }
+                [b'"', content @ .., b'"'] => *cell = content,
+                _ => {}
+            }
+        }
+        Ok(true)
+    }
+
+    fn read_text(&mut self, separator: Option<u8>, indexes: &[usize]) -> Result<bool, BadRow> {
+        if !self.read_line() {
+            return Ok(false);
+        }
+        let line = without_cr(self.text());
+        for (index, cell) in indexes.iter().zip(&mut self.cells) {
+            *cell = field(line, *index, separator).ok_or_else(|| {
+                BadRow::Content(format!("there is no field {} (for CSV, pass --csv)", index + 1))
+            })?;
+        }
+        Ok(true)
+    }
+
+    /// Ends the current row at the next LF. Returns false if the row is blank.
+    fn read_line(&mut self) -> bool {
+        let rest = &self.text[self.start..];
+        self.end = self.start + memchr::memchr(b'\n', rest).map_or(rest.len(), |end| end + 1);
+        !self.text().trim_ascii().is_empty()
+    }
+}

@@ -1,0 +1,120 @@
+//! Tests of the parsers, and of the borders between splits.
+
+use std::io::Cursor;
+
+use super::boundary::record_start;
+use super::csv::{MAX_MULTILINE_BYTES, QuoteError, Records, push_unquoted};
+use super::json::{parse_line, push_unescaped};
+
+/// A reproducible sequence of choices.
+struct Choices(u64);
+
+impl Choices {
+    fn below(&mut self, limit: usize) -> usize {
+        self.0 += 1;
+        synod_codec::hash(&self.0.to_le_bytes()) as usize % limit
+    }
+
+    fn text(&mut self, parts: &[&str], most: usize) -> String {
+        (0..self.below(most + 1)).map(|_| parts[self.below(parts.len())]).collect()
+    }
+}
+
+/// Random CSV, with the offset and the fields of each record.
+fn random_csv(choices: &mut Choices) -> (String, Vec<(usize, Vec<String>)>) {
+    let (mut text, mut records) = (String::new(), Vec::new());
+    for _ in 0..12 {
+        let (mut fields, mut written) = (Vec::new(), Vec::new());
+        for _ in 0..=choices.below(3) {
+            let field = choices.text(&["a", ",", "\n", "\"", "\n", "0123456789"], 4);
+            let is_plain = !field.starts_with('"') && !field.contains([',', '\n']);
+            written.push(match is_plain && choices.below(3) > 0 {
+                true => field.clone(),
+                false => format!("\"{}\"", field.replace('"', "\"\"")),
+            });
+            fields.push(field);
+        }
+        records.push((text.len(), fields));
+        text += &(written.join(",") + ["\n", "\r\n"][choices.below(2)]);
+    }
+    (text, records)
+}
+
+#[test]
+fn fields_come_back_as_they_were_written() {
+    let mut choices = Choices(0);
+    for _ in 0..200 {
+        let (text, expected) = random_csv(&mut choices);
+        let mut records = Records::new(text.as_bytes(), b',');
+        for (start, fields) in expected {
+            assert_eq!(records.position(), start, "{text:?}");
+            records.advance().unwrap();
+            let read = (0..records.width()).map(|index| match records.field(index) {
+                (content, false) => content.to_vec(),
+                (content, true) => {
+                    let mut plain = Vec::new();
+                    push_unquoted(content, &mut plain);
+                    plain
+                }
+            });
+            assert!(read.eq(fields.into_iter().map(String::into_bytes)), "{text:?}");
+        }
+    }
+}
+
+#[test]
+fn every_border_is_the_start_of_a_record_and_borders_do_not_cross() {
+    let mut choices = Choices(0);
+    for round in 0..60 {
+        let (text, records) = random_csv(&mut choices);
+        let text = if round % 2 == 0 { &text } else { text.trim_end_matches(['\r', '\n']) };
+        let mut previous = 0;
+        for at in 1..=text.len() {
+            let border = record_start(&mut Cursor::new(text), at as u64, b',').unwrap() as usize;
+            let is_start =
+                border == text.len() || records.iter().any(|(start, _)| *start == border);
+            assert!(is_start && border >= at.max(previous), "{at} gave {border} in {text:?}");
+            previous = border;
+        }
+    }
+}
+
+#[test]
+fn a_border_is_found_in_a_long_field_that_looks_like_records() {
+    let field =
+        |bytes: usize| format!("x,\"{}\"\nlast,1\n", "looks,like a record\n".repeat(bytes / 20));
+    let text = field(MAX_MULTILINE_BYTES - 20);
+    let border = record_start(&mut Cursor::new(&text), 5, b',').unwrap() as usize;
+    assert!(border >= text.len() - "last,1\n".len());
+    let text = field(MAX_MULTILINE_BYTES + 20);
+    assert_eq!(Records::new(text.as_bytes(), b',').advance(), Err(QuoteError::TooLong));
+}
+
+#[test]
+fn json_is_valid_exactly_if_serde_json_accepts_it() {
+    let valid =
+        r#"{"a": [1, -0.5e+3, true, null, {}], "b":{"c":"x\n\u00e9\" and some more"},"d":[]}"#;
+    let mut choices = Choices(0);
+    for _ in 0..3_000 {
+        let mut line = valid.to_owned();
+        let at = 1 + choices.below(line.len() - 1);
+        let parts = ["\"", "\\", ",", ":", "}", "]", "[", "0", "-", ".", "e", " ", "\t"];
+        line.replace_range(at..at + choices.below(2), &choices.text(&parts, 1));
+        let theirs = serde_json::from_str::<serde::de::IgnoredAny>(&line).is_ok();
+        line.push('\n');
+        assert_eq!(parse_line(line.as_bytes(), &[], &mut []).is_ok(), theirs, "{line}");
+    }
+    assert!(parse_line("[".repeat(100_000).as_bytes(), &[], &mut []).is_err());
+}
+
+#[test]
+fn paths_lead_through_objects_arrays_and_keys_with_dots() {
+    let line = br#"{"ab":0,"a":{"b":[5,{"c":"x"}]},"id.host":null,"\u0078":{"a":1}} "#;
+    let paths = ["a.b.0", "a.b.1.c", "id.host", "x", "a.c", "b"].map(Vec::from);
+    let mut found = [&b"old"[..]; 6];
+    parse_line(line, &paths, &mut found).unwrap();
+    assert_eq!(found, ["5", "\"x\"", "null", "{\"a\":1}", "", ""].map(str::as_bytes));
+    let mut plain = Vec::new();
+    push_unescaped(br"\u00e9\t\\u\/\ud83d\ude00 \ud83d.", &mut plain);
+    assert_eq!(plain, "é\t\\u/😀 \u{fffd}.".as_bytes());
+}
