@@ -21,6 +21,7 @@ mod gossip;
 mod greedy;
 mod history;
 mod job;
+mod kv_http;
 mod lifecycle;
 mod logs;
 mod manual;

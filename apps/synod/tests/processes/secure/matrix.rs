@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::{MINUTE, Secure};
 use crate::cluster::until;
+use crate::kv_http::Reply;
 
 /// A request, and the rights that it needs: `KIND SERVICE [PREFIX]`, with commas between them. After `=>` stands what
 /// the service itself answers, where that is no success.
@@ -32,6 +33,17 @@ const ROWS: &[(&str, &str)] = &[
     ("kv changes", "watch kv a/"),
     ("kv watch", "watch kv a/"),
     ("kv status", ""),
+    ("PUT /kv/a/k v", "write kv a/"),
+    ("GET /kv/a/k", "read kv a/"),
+    ("GET /kv?key=a/k&stale", "read kv a/"),
+    ("GET /kv?prefix=a/", "read kv a/"),
+    ("GET /kv/?prefix=a/&keys_only", "read kv a/"),
+    ("GET /kv?prefix=a/&count", "read kv a/"),
+    ("GET /kv?start=a/", "read kv"),
+    ("kv http-watch", "watch kv a/"),
+    ("kv http-cas", "read kv a/, write kv a/"),
+    ("DELETE /kv/a/k", "write kv a/"),
+    ("DELETE /kv?prefix=a/", "write kv a/, read kv a/"),
     ("synod members priority 1 2", "admin cluster"),
     ("synod members list", ""),
     ("GET /status", ""),
@@ -167,6 +179,8 @@ impl Ann {
 
     async fn ask(&self, secure: &Secure, request: &str) -> Outcome {
         match request.split_once(' ').unwrap() {
+            ("kv", "http-watch") => self.http(secure, "GET /kv?prefix=a/&watch", "").await,
+            ("kv", "http-cas") => self.http(secure, "PUT /kv/a/k", "if-match: *\r\n").await,
             ("kv", what) => self.kv(what).await,
             ("fs", what) => outcome_of(self.fs(what).await),
             ("store", "put") => outcome_of(self.store.put("a/k", "v").await),
@@ -188,6 +202,12 @@ impl Ann {
                 }
             }
         }
+    }
+
+    /// Sends a request with further headers, and does not wait for the end of a success.
+    async fn http(&self, secure: &Secure, request: &str, headers: &str) -> Outcome {
+        let reply = Reply::open(&self.connector, &secure.0.https[0], request, headers, b"").await;
+        if reply.code == 200 { Ok(()) } else { Err(reply.text().await) }
     }
 
     async fn kv(&self, what: &str) -> Outcome {
@@ -349,11 +369,19 @@ async fn a_watch_ends_when_its_right_is_taken_away_and_others_go_on() {
         until("it watches", async || ann.watch(WatchOptions::prefix(prefix)).await.ok()).await.0
     };
     let (mut a, mut b) = (watch("a/").await, watch("b/").await);
+    let connector = secure.user("ann");
+    let mut over_http = until("it watches over HTTP", async || {
+        let reply = Reply::open(&connector, &secure.0.https[0], "GET /kv?prefix=a/&watch", "", b"");
+        Some(reply.await).filter(|reply| reply.code == 200)
+    })
+    .await;
     secure.done("kv put a/1 before");
     assert_eq!(a.next().await.unwrap().key(), "a/1");
     secure.done("roles revoke both watch kv a/");
     let ended = timeout(MINUTE, a.next()).await.unwrap().unwrap_err();
     assert!(ended.to_string().contains("ann lacks watch on kv from \"a/\""), "{ended}");
+    assert_eq!(over_http.line_with("event").await["value"], "before");
+    assert!(over_http.line_with("error").await.to_string().contains("ann lacks watch on kv"));
     secure.done("kv put b/1 after");
     assert_eq!(b.next().await.unwrap().key(), "b/1");
     secure.done("users remove ann");
