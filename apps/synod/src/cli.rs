@@ -12,9 +12,9 @@ use synod_engine::ClusterId;
 use crate::VERSION;
 use crate::commands::kv::Operation;
 use crate::commands::log::LogArgs;
+use crate::commands::node::NodeArgs;
 use crate::commands::up::UpArgs;
 use crate::commands::up::down::DownArgs;
-use crate::engines::EngineName;
 
 /// A toolkit of distributed systems: consensus, storage, scheduling and their simulators
 #[derive(Parser, Debug)]
@@ -33,7 +33,7 @@ pub(crate) enum Command {
     Up(UpArgs),
     /// Stop the cluster that `synod up` runs
     Down(DownArgs),
-    /// Run one node from its configuration file
+    /// Run one node, configured by flags, environment variables or a file
     Node(NodeArgs),
     /// Read and write keys in the key-value store
     Kv(KvArgs),
@@ -101,23 +101,6 @@ pub(crate) enum Command {
         /// The shell that will load the script
         shell: Shell,
     },
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct NodeArgs {
-    /// The node's configuration file
-    #[arg(long)]
-    pub(crate) config: PathBuf,
-    /// Start only if the configuration names this replicated log
-    #[arg(long, value_enum)]
-    pub(crate) engine: Option<EngineName>,
-    /// Check the configuration against this machine and report problems, without starting
-    #[cfg(feature = "ops")]
-    #[arg(long)]
-    pub(crate) check: bool,
-    /// Die with this process, the parent
-    #[arg(long, hide = true)]
-    pub(crate) parent: Option<i32>,
 }
 
 #[derive(Args, Debug)]

@@ -1,7 +1,8 @@
 //! The files that describe a cluster and its nodes.
 //!
 //! `cluster.toml` lists the nodes and their addresses, for clients. A node's own file repeats that
-//! and adds its id, data directory and settings. Both refuse unknown keys.
+//! and adds its id, data directory and settings. Both refuse unknown keys. Flags and environment
+//! variables ([`Settings`]) override a node's file, or replace it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -23,12 +24,15 @@ pub use crate::deprecated::{LimitKnobs, TlsKnobs};
 use crate::error::{Error, Kind, Result};
 
 mod hosted;
+mod hosts;
 mod limits;
 mod services;
+mod settings;
 mod tls;
 
 pub use limits::LimitSettings;
 pub use services::{AUTH, STORE, Services};
+pub use settings::{Settings, WITHOUT_FILE};
 pub use tls::TlsSettings;
 
 /// Maximum size of a configuration file.
@@ -149,10 +153,20 @@ impl Node {
     /// # Errors
     /// If the text is invalid.
     pub fn of(path: &Path, text: &str) -> Result<Self> {
-        let mut node: Self = parse(path, text)?;
+        parse::<Self>(path, text)?.checked(path)
+    }
+
+    /// Checks the settings, and resolves relative paths against the directory of `path`.
+    fn checked(self, path: &Path) -> Result<Self> {
+        let mut node = self;
         check_nodes(path, &node.nodes)?;
         node.listen.check().map_err(|what| invalid(path, &format!("[listen] {what}")))?;
+        let has_tilde = node.dir.starts_with("~");
         node.dir = path.parent().unwrap_or(Path::new(".")).join(&node.dir);
+        // Released versions created a directory called `~`. Its data must still open.
+        if has_tilde && !node.dir.exists() {
+            return Err(invalid(path, "dir: ~ is not expanded; write the full path"));
+        }
         if !node.nodes.iter().any(|member| member.id == node.id) {
             let what = format!("id is {}, but no [[node]] has that id", node.id);
             return Err(invalid(path, &what));
@@ -400,6 +414,15 @@ mod tests {
         assert_eq!(Node { dir: node.dir.clone(), ..again }, node);
     }
 
+    #[test]
+    fn an_existing_directory_called_tilde_is_still_used() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(dir.path().join("~/synod")).unwrap();
+        let text = Node { dir: "~/synod".into(), ..node() }.to_toml();
+        let node = Node::of(&dir.path().join("node.toml"), &text).unwrap();
+        assert_eq!(node.dir, dir.path().join("~/synod"));
+    }
+
     /// Users copy this sample, so it must be valid.
     #[test]
     fn the_sample_in_the_guide_is_valid() {
@@ -417,6 +440,7 @@ mod tests {
         for (from, to, word) in [
             ("id = 2", "id = 2\ncolour = 3", "unknown field `colour`"),
             ("id = 2", "id = 7", "no [[node]] has that id"),
+            ("\"node2\"", "\"~/synod\"", "~ is not expanded"),
             ("7202", "7201", "used twice"),
             ("127.0.0.1:7202", "localhost", "is not host:port"),
             ("ffffffffffffffff", "xyz", "hexadecimal"),

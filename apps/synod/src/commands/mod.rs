@@ -4,7 +4,7 @@ mod kinds;
 pub(crate) mod kv;
 pub(crate) mod log;
 mod members;
-mod node;
+pub(crate) mod node;
 pub(crate) mod queue;
 mod recover;
 mod repair;

@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::input::read_text;
 use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{cannot_start, start_logging};
 use synod_cli::{LogFormat, block_on};
@@ -21,26 +20,25 @@ use synod_serve::{Fronts, Service, backup};
 use synod_tls::Connector;
 use tokio::task::JoinHandle;
 
-use crate::cli::NodeArgs;
+pub(crate) use args::NodeArgs;
+
+mod args;
+mod init;
 
 pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
+    if std::process::id() == 1 {
+        let code =
+            block_on(async { init::supervise().await.map_err(|error| cannot_start(&error)) })?;
+        std::process::exit(code);
+    }
     if let Some(parent) = args.parent {
         die_with(parent)?;
     }
     start_logging(log_format, "info")?;
-    let config = Node::of(&args.config, &read_text(&args.config)?)?;
-    if let Some(engine) = args.engine.filter(|engine| *engine != config.engine) {
-        let what = format!(
-            "{} names the engine {}, not {engine}; nothing was changed; a cluster keeps the engine \
-             that it was created with",
-            args.config.display(),
-            config.engine
-        );
-        return Err(Failure::usage(what));
-    }
+    let config = args.load()?;
     #[cfg(feature = "ops")]
     if args.check {
-        return synod_ops_cli::check(&args.config, &config);
+        return synod_ops_cli::check(args.source(), &config);
     }
     match block_on(serve(&config)) {
         Err(failure) if log_format == LogFormat::Json => {

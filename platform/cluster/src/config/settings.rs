@@ -1,0 +1,287 @@
+//! A node's settings from flags and environment variables, which override those of its file.
+//!
+//! A setting has one key, such as `log.heartbeat_ms`. Its variable is `SYNOD_NODE_LOG_HEARTBEAT_MS`.
+//! Settings are written into the file's table, so all sources are validated by the same code.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use toml::{Table, Value};
+
+use super::{Node, hosts, invalid, parse};
+use crate::error::{Error, Kind, Result};
+
+const PREFIX: &str = "SYNOD_NODE_";
+const KEYS: [&str; 8] = ["id", "dir", "cluster", "engine", "services", "join", "hosts", "node"];
+const SECTIONS: [&str; 4] = ["listen", "log", "limits", "tls"];
+
+/// The name of the configuration in messages, if there is no file.
+pub const WITHOUT_FILE: &str = "the node's settings";
+
+/// Variables after `SYNOD_` that belong to other commands, or that images commonly set.
+const OTHER_VARIABLES: [&str; 17] = [
+    "CA",
+    "CERT",
+    "CLUSTER",
+    "EPOCH",
+    "GOSSIP_PORT",
+    "JOBS",
+    "KEY",
+    "LIMIT_MEMORY",
+    "LOG",
+    "LOG_FORMAT",
+    "NODE",
+    "PASSWORD",
+    "PAXOS",
+    "TOKEN",
+    "USER",
+    "VERSION",
+    "WORKDIR",
+];
+
+/// Settings that override a node's file. A later one overrides an earlier one.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    values: Vec<(String, Value)>,
+    /// Variables that begin with `SYNOD_` and that no command reads.
+    unknown: Vec<String>,
+}
+
+impl Settings {
+    /// Reads the variables that begin with `SYNOD_NODE_`.
+    ///
+    /// # Errors
+    /// If one of them is no setting, or has an invalid value.
+    pub fn from_environment(
+        variables: impl IntoIterator<Item = (OsString, OsString)>,
+    ) -> Result<Self> {
+        let mut settings = Self::default();
+        for (name, value) in variables {
+            let name = name.to_string_lossy();
+            let Some(rest) = name.strip_prefix("SYNOD_") else { continue };
+            if OTHER_VARIABLES.contains(&rest) || is_service_link(&name, &value.to_string_lossy()) {
+                continue;
+            }
+            let Some(rest) = name.strip_prefix(PREFIX) else {
+                settings.unknown.push(name.into());
+                continue;
+            };
+            let value = value.to_str().ok_or_else(|| refused(&name, "the value is not UTF-8"))?;
+            settings.set(&name, &key_of(rest), value)?;
+        }
+        Ok(settings)
+    }
+
+    /// Sets `key`. `source` names the flag or variable in errors.
+    ///
+    /// # Errors
+    /// If there is no such setting, or the value has the wrong type.
+    pub fn set(&mut self, source: &str, key: &str, text: &str) -> Result<()> {
+        let value = value_of(key, text).map_err(|why| refused(source, &why))?;
+        let key = if key == "hosts" { "node" } else { key };
+        // A minimal file with only this setting attributes an error to its source.
+        let minimal = "id = 1\ndir = ''\ncluster = '0'\nnode = []\ntls.ca = ''";
+        let mut table = minimal.parse().expect("this text is a table");
+        insert(&mut table, key, value.clone());
+        table.try_into::<Node>().map_err(|error| refused(source, error.message()))?;
+        self.values.push((key.to_owned(), value));
+        Ok(())
+    }
+
+    /// Builds and checks the configuration from these settings and a file, given as path and text.
+    /// Without an `id`, the node is the member that has this machine's host name or address.
+    ///
+    /// # Errors
+    /// If a setting is missing or invalid.
+    pub fn resolve(&self, file: Option<(&Path, &str)>) -> Result<Node> {
+        self.resolve_on(file, &hosts::host_name())
+    }
+
+    fn resolve_on(&self, file: Option<(&Path, &str)>, host_name: &str) -> Result<Node> {
+        for name in &self.unknown {
+            let rest = &name["SYNOD_".len()..];
+            let is_setting = is_key(&key_of(rest));
+            let example = if is_setting { rest } else { "NAME" };
+            let why = format!("there is no such variable; settings are called {PREFIX}{example}");
+            match file {
+                None => return Err(refused(name, &why)),
+                // Released versions started from a file in any environment.
+                Some(_) if is_setting => tracing::warn!("{name} is ignored: {why}"),
+                Some(_) => {}
+            }
+        }
+        let (path, text) = file.unwrap_or((Path::new(WITHOUT_FILE), ""));
+        let mut table: Table = parse(path, text)?;
+        if file.is_some() && self.values.is_empty() && table.contains_key("id") {
+            // Errors in the text have line numbers.
+            return Node::of(path, text);
+        }
+        if let Some(log) = table.remove("raft") {
+            table.entry("log").or_insert(log);
+        }
+        for (key, value) in &self.values {
+            insert(&mut table, key, value.clone());
+        }
+        for (key, name) in [("dir", "dir"), ("cluster", "cluster"), ("node", "hosts")] {
+            if !table.contains_key(key) {
+                let variable = name.to_uppercase();
+                let what =
+                    format!("{name} is missing: set --{name}, {PREFIX}{variable} or --config");
+                return Err(invalid(path, &what));
+            }
+        }
+        let has_id = table.contains_key("id");
+        table.entry("id").or_insert(0.into());
+        let mut node: Node =
+            table.try_into().map_err(|error| invalid(path, error.to_string().trim_end()))?;
+        if !has_id {
+            node.id = hosts::own_id(&node.nodes, host_name).map_err(|why| invalid(path, &why))?;
+        }
+        node.checked(path)
+    }
+}
+
+fn refused(source: &str, why: &str) -> Error {
+    Error::new(Kind::Usage, format!("{source}: {why}; nothing was changed"))
+}
+
+/// The key of a variable, given without its prefix.
+fn key_of(variable: &str) -> String {
+    let key = variable.to_lowercase();
+    match key.split_once('_') {
+        Some((section, name)) if SECTIONS.contains(&section) => format!("{section}.{name}"),
+        _ => key,
+    }
+}
+
+fn is_key(key: &str) -> bool {
+    key.split_once('.').map_or(KEYS.contains(&key), |(section, _)| SECTIONS.contains(&section))
+}
+
+/// Whether Kubernetes injected this variable for a Service, such as one called `synod`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    let is_url = ["tcp://", "udp://", "sctp://"].iter().any(|scheme| value.starts_with(scheme));
+    let is_port = |rest: &str| rest.starts_with(|first: char| first.is_ascii_digit());
+    name.ends_with("_SERVICE_HOST")
+        || name.contains("_SERVICE_PORT")
+        || name.ends_with("_PORT") && is_url
+        || name.split("_PORT_").skip(1).any(is_port)
+}
+
+fn value_of(key: &str, text: &str) -> std::result::Result<Value, String> {
+    match key {
+        _ if !is_key(key) => Err(format!(
+            "there is no such setting; there are {}, and the keys of {}",
+            KEYS.join(", "),
+            SECTIONS.join(", ")
+        )),
+        _ if text.is_empty() => Err("the value is empty".into()),
+        "hosts" => Value::try_from(hosts::parse(text)?).map_err(|error| error.to_string()),
+        "services" => Ok(text.split(',').map(str::trim).collect::<Vec<_>>().into()),
+        // `Node::checked` deals with a tilde that no shell has expanded.
+        "dir" if text.starts_with('~') => Ok(text.into()),
+        // Relative paths start at the working directory, not at the file.
+        "dir" | "tls.ca" | "tls.cert" | "tls.key" | "tls.revoked" => {
+            let path = std::path::absolute(text).map_err(|error| error.to_string())?;
+            Value::try_from(path).map_err(|error| error.to_string())
+        }
+        "cluster" => Ok(text.into()),
+        _ => Ok(text.parse().unwrap_or_else(|_| text.into())),
+    }
+}
+
+fn insert(table: &mut Table, key: &str, value: Value) {
+    let Some((section, name)) = key.split_once('.') else {
+        table.insert(key.into(), value);
+        return;
+    };
+    // A section that is no table is reported when the whole is parsed.
+    if let Value::Table(section) = table.entry(section).or_insert(Table::new().into()) {
+        section.insert(name.into(), value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BASE: &str =
+        "SYNOD_NODE_DIR=/data SYNOD_NODE_CLUSTER=1234 SYNOD_NODE_HOSTS=db-1.x,db-10.x";
+
+    fn settings(variables: &str) -> Result<Settings> {
+        let pairs = variables.split(' ').filter_map(|variable| variable.split_once('='));
+        Settings::from_environment(pairs.map(|(name, value)| (name.into(), value.into())))
+    }
+
+    fn node(variables: &str) -> Result<Node> {
+        settings(&format!("{BASE} {variables}"))?.resolve_on(None, "db-10")
+    }
+
+    #[test]
+    fn variables_give_the_same_node_as_a_file() {
+        let file = r#"
+            id = 2
+            dir = "/data"
+            cluster = "1234"
+            engine = "paxos"
+            services = ["kv", "fs"]
+            join = true
+            listen.peer = "[::]:1"
+            log.heartbeat_ms = 40
+            limits.max_connections = 1000
+            tls = { ca = "/ca.pem", cert = "/any.pem", accept_plain = true }
+            node = [
+                { id = 1, client = "db-1.x:7101", peer = "db-1.x:7201", http = "db-1.x:7301" },
+                { id = 2, client = "db-10.x:7101", peer = "db-10.x:7201", http = "db-10.x:7301" },
+            ]"#;
+        let variables = "SYNOD_NODE_ENGINE=paxos SYNOD_NODE_SERVICES=kv,fs SYNOD_NODE_JOIN=true \
+            SYNOD_NODE_LISTEN_PEER=[::]:1 SYNOD_NODE_LOG_HEARTBEAT_MS=40 \
+            SYNOD_NODE_LIMITS_MAX_CONNECTIONS=1_000 SYNOD_NODE_TLS_CA=/ca.pem \
+            SYNOD_NODE_TLS_CERT=/any.pem SYNOD_NODE_TLS_ACCEPT_PLAIN=true";
+        let path = Path::new("/etc/node.toml");
+        let expected = Node::of(path, file).unwrap();
+        assert_eq!(node(variables).unwrap(), expected);
+
+        let without_id = file.replacen("id = 2", "", 1);
+        assert_eq!(
+            Settings::default().resolve_on(Some((path, &without_id)), "db-10").unwrap(),
+            expected
+        );
+
+        let mut settings =
+            settings("SYNOD_NODE_ID=9 SYNOD_NODE_LOG_HEARTBEAT_MS=30 SYNOD_X=1").unwrap();
+        settings.set("--id", "id", "1").unwrap();
+        let node = settings.resolve_on(Some((path, file)), "db-10").unwrap();
+        assert_eq!((node.id, node.log.heartbeat_ms, node.join), (1, Some(30), true));
+    }
+
+    #[test]
+    fn the_variables_of_kubernetes_and_of_other_commands_are_no_settings() {
+        let others = "SYNOD_PORT=tcp://10.0.0.1:7101 SYNOD_PORT_7101_TCP=tcp://10.0.0.1:7101 \
+            SYNOD_PORT_7101_TCP_ADDR=10.0.0.1 SYNOD_SERVICE_HOST=10.0.0.1 SYNOD_SERVICE_PORT=7101 \
+            SYNOD_NODE_SERVICE_PORT_HTTP=7301 SYNOD_NODE_PORT=tcp://10.0.0.2:7301 \
+            SYNOD_LOG=info SYNOD_CLUSTER=db-1:7101 HOME=/";
+        assert_eq!(node(others).unwrap(), node("").unwrap());
+    }
+
+    #[test]
+    fn errors_name_the_variable() {
+        for (variable, words) in [
+            ("SYNOD_NODE_COLOUR=red", "no such setting"),
+            ("SYNOD_NODE_PORT=7101", "no such setting"),
+            ("SYNOD_PORT=7101", "no such variable"),
+            ("SYNOD_SERVICES=kv", "SYNOD_NODE_SERVICES"),
+            ("SYNOD_NODE_LOG_HEARTBEAT=5", "unknown field `heartbeat`"),
+            ("SYNOD_NODE_LOG_HEARTBEAT_MS=soon", "invalid type"),
+            ("SYNOD_NODE_CLUSTER=db:7101", "hexadecimal"),
+            ("SYNOD_NODE_DIR=", "empty"),
+            ("SYNOD_NODE_HOSTS=a:7101", "HOST:CLIENT:PEER:HTTP"),
+        ] {
+            let (what, name) = (node(variable).unwrap_err().what, variable.split('=').next());
+            assert!(what.split(':').next() == name && what.contains(words), "{variable}: {what}");
+        }
+        assert!(node("SYNOD_NODE_LOG_HEARTBEAT_MS=0").unwrap_err().what.contains("above 0"));
+        let missing = Settings::default().resolve_on(None, "db-1").unwrap_err().what;
+        assert!(missing.contains("SYNOD_NODE_DIR"), "{missing}");
+    }
+}
