@@ -221,6 +221,19 @@ async fn any_node_serves_and_a_watch_resumes_at_another() {
 }
 
 #[tokio::test]
+async fn a_watch_from_a_compacted_revision_is_refused() {
+    let cluster = Cluster::start(1).await;
+    let node = Node::of(&cluster, 1);
+    // The history keeps 64 MiB, and each event counts its old and its new value.
+    for _ in 0..36 {
+        node.put("k", &vec![7; 1 << 20]).await;
+    }
+    let reply = node.get("/kv/k?watch&rev=1").await;
+    assert_eq!(reply.code, 410);
+    assert!(reply.text().await.contains("compacted"));
+}
+
+#[tokio::test]
 async fn a_write_without_a_majority_is_reported_as_unknown() {
     let mut cluster = Cluster::start_with(2, steady(EngineName::default())).await;
     let leader = cluster.ready().await;

@@ -28,7 +28,7 @@ use crate::requests::follow_rights;
 use crate::watched::Watched;
 use crate::watches::Watches;
 
-/// Longest silence of a stream. Clients and proxies can thus tell an idle watch from a dead one.
+/// Longest silence of a stream. Clients can thus distinguish an idle watch from a dead one.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
 pub(super) async fn serve(
