@@ -67,6 +67,8 @@ async fn connections(State(server): State<HttpServer>) -> Response {
 
 /// Serves OpenMetrics if the client accepts it, and otherwise the older text format.
 async fn metrics(State(server): State<HttpServer>, headers: HeaderMap) -> Response {
+    // Without this, a node that gets no other readiness checks would never count as ready.
+    server.present().for_each(crate::Hosted::ask_again);
     let is_ready = server.present().all(|hosted| hosted.unready().is_none());
     server.common.ready.set(is_ready.into());
     server.common.health_metrics.update(server.cluster().level, server.service_health().await);
