@@ -14,6 +14,7 @@ mod clients;
 mod cluster;
 mod command_line;
 mod crashes;
+mod deployment;
 mod elect;
 mod engines;
 mod fs;

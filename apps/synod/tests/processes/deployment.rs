@@ -1,0 +1,135 @@
+//! Nodes without a configuration file, and the files in `deploy/`. `deploy/check` runs the manifests.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+use synod_tls::{Connector, Files, Tls};
+
+use crate::cluster::{Cluster, run, synod, three_ports, until};
+use crate::kv_http::Reply;
+use crate::manual::root;
+
+/// Kills the process when a test fails.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.kill().and_then(|()| self.0.wait()).ok();
+    }
+}
+
+/// Makes `command` a node that only variables configure. Returns its HTTP address.
+fn configure(command: &mut Command, services: &str) -> String {
+    let port = three_ports();
+    command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    command.env("SYNOD_NODE_HOSTS", format!("127.0.0.1:{port}:{}:{}", port + 1, port + 2));
+    command.env("SYNOD_NODE_DIR", "data").env("SYNOD_NODE_CLUSTER", "c1");
+    command.env("SYNOD_NODE_SERVICES", services).arg("node").stderr(Stdio::null());
+    format!("127.0.0.1:{}", port + 2)
+}
+
+/// Returns the metrics once they say that the node is ready. Nothing else asks for its readiness.
+async fn wait_until_ready(connector: &Connector, address: &str) -> String {
+    until("the node is ready", async || {
+        connector.connect(address).await.ok()?;
+        let metrics = Reply::open(connector, address, "GET /metrics", "", b"").await.text().await;
+        metrics.contains("\nsynod_ready 1\n").then_some(metrics)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_secure_node_starts_from_variables_and_exports_every_metric_of_the_alerts() {
+    let dir = tempfile::tempdir().unwrap();
+    for words in ["certs init", "certs node any 127.0.0.1", "certs client root"] {
+        assert_eq!(run(synod(dir.path()).args(words.split(' '))).code, Some(0));
+    }
+    let mut command = synod(dir.path());
+    let address = configure(&mut command, "kv,fs,tasks");
+    command.env("SYNOD_NODE_TLS_CA", "certs/ca.pem").env("SYNOD_NODE_TLS_CERT", "overridden.pem");
+    command.args(["--set", "tls.cert=certs/any.pem", "--dir", "flag"]);
+    let _node = Running(command.spawn().unwrap());
+    let file = |name: &str| dir.path().join("certs").join(name);
+    let own = Some((file("root.pem"), file("root.key")));
+    let files = Files { own, ..Files::trusting(file("ca.pem")) };
+    let connector = Connector::new(Tls::client(files).unwrap());
+    let metrics = wait_until_ready(&connector, &address).await;
+    assert!(dir.path().join("flag").exists() && !dir.path().join("data").exists());
+
+    let names = |text: &str| -> BTreeSet<String> {
+        let lines = text.lines().filter(|line| !line.starts_with('#'));
+        let words = lines.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && c != '_'));
+        words.filter(|word| word.starts_with("synod_")).map(Into::into).collect()
+    };
+    let used = names(&fs::read_to_string(root().join("deploy/prometheus/alerts.yml")).unwrap());
+    assert!(used.contains("synod_ready"));
+    assert_eq!(Vec::from_iter(used.difference(&names(&metrics))), [""; 0]);
+}
+
+#[test]
+fn an_unknown_variable_is_refused_and_nothing_is_created() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = synod(dir.path());
+    configure(&mut command, "kv");
+    let ran = run(command.env("SYNOD_NODE_SERVICE", "fs").stderr(Stdio::piped()));
+    assert!(ran.code == Some(2) && ran.err.contains("SYNOD_NODE_SERVICE: "), "{ran:?}");
+    assert!(!dir.path().join("data").exists());
+}
+
+fn children(pid: &str) -> Vec<String> {
+    let list = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
+    list.split_whitespace().map(Into::into).collect()
+}
+
+#[tokio::test]
+async fn process_one_reaps_orphans_and_stops_on_sigterm() {
+    let can_run = Command::new("unshare").args(["--pid", "--fork", "true"]).output();
+    if !can_run.is_ok_and(|ran| ran.status.success())
+        || !Path::new("/proc/thread-self/children").exists()
+    {
+        return synod_skip::skipped("cannot create a process namespace and list its processes");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = Command::new("unshare");
+    // The shell becomes synod, which thus has a child that it did not start.
+    command.args(["--pid", "--kill-child", "sh", "-c", "sleep 600 & exec \"$@\"", "sh"]);
+    command.arg(env!("CARGO_BIN_EXE_synod")).current_dir(dir.path());
+    let address = configure(&mut command, "kv");
+    let mut unshare = Running(command.spawn().unwrap());
+    wait_until_ready(&Connector::default(), &address).await;
+    let first = children(&unshare.0.id().to_string()).remove(0);
+    let orphan = children(&first).remove(0);
+    let terminate = |pid: &str| {
+        kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), Signal::TERM).unwrap();
+    };
+    terminate(&orphan);
+    until("the orphan is reaped", async || (!children(&first).contains(&orphan)).then_some(()))
+        .await;
+    terminate(&first);
+    let status = until("the node stops", async || unshare.0.try_wait().unwrap()).await;
+    assert_eq!(status.code(), Some(0));
+}
+
+#[test]
+fn a_check_and_a_start_refuse_the_same_settings() {
+    let cluster = Cluster::make(1, r#"services = ["kv", "tasks", "fs"]"#);
+    let good = fs::read_to_string(cluster.config(1)).unwrap();
+    fs::create_dir(cluster.path("node1")).unwrap();
+    fs::write(cluster.path("node1/fs.toml"), "copys = 3").unwrap();
+    for (from, to, words) in [
+        ("", "", "copys"),
+        ("http =", "# http =", "tasks are served on the HTTP port"),
+        ("\"node1\"", "\"~/synod\"", "~ is not expanded"),
+    ] {
+        fs::write(cluster.config(1), good.replace(from, to)).unwrap();
+        for check in [&["--check"][..], &[]] {
+            let ran = cluster.synod(&[&["node", "--config", "node1.toml"], check].concat());
+            let output = format!("{}{}", ran.out, ran.err);
+            assert!(ran.code != Some(0) && output.contains(words), "{to} {check:?}: {ran:?}");
+        }
+    }
+    assert!(!cluster.path("~").exists());
+}

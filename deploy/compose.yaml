@@ -1,0 +1,46 @@
+# Three nodes on one machine: docker compose -f deploy/compose.yaml up --build
+# The cluster has no passwords, so its ports are published on the loopback address only.
+name: synod
+
+x-node: &node
+  image: synod:local
+  pull_policy: never
+  environment:
+    SYNOD_NODE_CLUSTER: "541ab5484aa97e54" # Choose your own, once: openssl rand -hex 8
+    SYNOD_NODE_HOSTS: synod-1,synod-2,synod-3
+    SYNOD_NODE_SERVICES: kv,queue,store,fs
+  read_only: true
+  cap_drop: [ALL]
+  restart: unless-stopped
+  stop_grace_period: 30s
+  healthcheck:
+    test: [CMD, synod, status]
+    interval: 10s
+    timeout: 10s
+    start_period: 30s
+
+services:
+  synod-1:
+    <<: *node
+    build:
+      context: ..
+      dockerfile: deploy/Containerfile
+    pull_policy: build
+    hostname: synod-1
+    ports: ["127.0.0.1:7301:7301"]
+    volumes: ["data-1:/var/lib/synod"]
+  synod-2:
+    <<: *node
+    hostname: synod-2
+    ports: ["127.0.0.1:7302:7301"]
+    volumes: ["data-2:/var/lib/synod"]
+  synod-3:
+    <<: *node
+    hostname: synod-3
+    ports: ["127.0.0.1:7303:7301"]
+    volumes: ["data-3:/var/lib/synod"]
+
+volumes:
+  data-1:
+  data-2:
+  data-3:

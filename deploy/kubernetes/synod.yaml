@@ -1,0 +1,129 @@
+# Three nodes: kubectl apply -f deploy/kubernetes/synod.yaml. See docs/operate/deploy.md.
+
+# Gives each pod a stable name, such as synod-0.synod.
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod
+  labels: {app.kubernetes.io/name: synod}
+spec:
+  clusterIP: None
+  # A node is ready only once a leader is elected, so peers must find it before that.
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: synod}
+  ports:
+    - {name: client, port: 7101}
+    - {name: peer, port: 7201}
+    - {name: http, port: 7301}
+---
+# The address for clients. It leads to ready nodes only.
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod-client
+  labels: {app.kubernetes.io/name: synod}
+spec:
+  selector: {app.kubernetes.io/name: synod}
+  ports:
+    - {name: client, port: 7101}
+    - {name: http, port: 7301}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: synod
+  labels: {app.kubernetes.io/name: synod}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: synod}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: synod
+  labels: {app.kubernetes.io/name: synod}
+spec:
+  serviceName: synod
+  # Must match SYNOD_NODE_HOSTS. Scaling alone does not change the members.
+  replicas: 3
+  # Started in order, the first pod would wait for a majority forever.
+  podManagementPolicy: Parallel
+  # An update replaces one pod at a time, once the previous one has been ready for this long.
+  minReadySeconds: 10
+  updateStrategy: {type: RollingUpdate}
+  selector:
+    matchLabels: {app.kubernetes.io/name: synod}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: synod}
+    spec:
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 30
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          # Only preferred, so that a test cluster of one machine works. Require it in production.
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app.kubernetes.io/name: synod}
+      containers:
+        - name: synod
+          image: synod:local # Build deploy/Containerfile, and name your image here.
+          env:
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            - name: SYNOD_NODE_CLUSTER
+              value: "541ab5484aa97e54" # Choose your own, once: openssl rand -hex 8
+            - name: SYNOD_NODE_HOSTS
+              value: >-
+                synod-0.synod.$(NAMESPACE).svc,
+                synod-1.synod.$(NAMESPACE).svc,
+                synod-2.synod.$(NAMESPACE).svc
+            - name: SYNOD_NODE_SERVICES
+              value: kv,queue,store,fs
+          ports:
+            - {name: client, containerPort: 7101}
+            - {name: peer, containerPort: 7201}
+            - {name: http, containerPort: 7301}
+          # /healthz needs no majority, so an outage causes no restarts.
+          startupProbe:
+            httpGet: {path: /healthz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 300 # Ten minutes to read a long log.
+          livenessProbe:
+            httpGet: {path: /healthz, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # /readyz succeeds once the node has caught up with the leader of every service.
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          resources:
+            requests: {cpu: 500m, memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/synod}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}

@@ -1,0 +1,83 @@
+# Alert rules for Prometheus. Scrape each cluster as one job whose name contains "synod".
+# Test: promtool test rules deploy/prometheus/alerts.test.yml
+groups:
+  - name: synod
+    rules:
+      - alert: SynodNodeDown
+        expr: up{job=~".*synod.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer."
+          description: Start it, or replace it with synod members replace.
+      - alert: SynodMajorityDown
+        expr: sum by (job) (up{job=~".*synod.*"}) <= count by (job) (up{job=~".*synod.*"}) / 2
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Half of the nodes or more do not answer."
+          description: Start them. Without a majority, writes fail.
+      # A joining node also hosts groups that its cluster never started. They have committed nothing.
+      - alert: SynodNoLeader
+        expr: >-
+          sum by (job, group) (synod_group_is_leader) == 0
+          and on (job, group) max by (job, group) (synod_group_commit_index) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Group {{ $labels.group }} has no leader."
+          description: Run synod doctor.
+      - alert: SynodNodeNotReady
+        expr: synod_ready == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not ready."
+          description: Its /readyz gives the reason.
+      - alert: SynodFrequentElections
+        expr: max by (job, group) (changes(synod_group_epoch[15m])) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} had more than three elections in 15 minutes."
+          description: Check the network and the disks, or raise the election timeouts.
+      - alert: SynodDiskLow
+        expr: synod_disk_free_bytes < 1024 ^ 3
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has less than 1 GiB of free disk space."
+          description: Add space. At its reserve, the node refuses writes.
+      - alert: SynodDiskSlow
+        expr: rate(synod_log_sync_seconds_sum[5m]) / rate(synod_log_sync_seconds_count[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Disk syncs on {{ $labels.instance }} take more than 100 ms on average."
+          description: Use a faster disk, or move other work off it.
+      - alert: SynodConnectionsRefused
+        expr: rate(synod_client_connections_refused_total[5m]) + rate(synod_http_refused_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} turns clients away."
+          description: Raise max_connections or max_http_connections.
+      - alert: SynodServiceError
+        expr: max by (job, service) (synod_problems{severity="error"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The service {{ $labels.service }} reports an error, such as lost files."
+          description: Run synod doctor.
+      - alert: SynodServiceWarning
+        expr: max by (job, service) (synod_problems{severity="warning"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The service {{ $labels.service }} reports a warning, such as missing copies."
+          description: Run synod doctor.
+      - alert: SynodCertificateExpiring
+        expr: synod_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within 14 days."
+          description: Renew it with synod certs.
