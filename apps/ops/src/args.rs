@@ -34,7 +34,7 @@ pub enum Command {
 /// Options that select a cluster to query over HTTP.
 #[derive(Args, Debug)]
 pub struct NodesArgs {
-    /// A cluster.toml, or the HTTP addresses of nodes, `host:port,host:port`; else the cluster of the running `synod up`
+    /// A cluster.toml, or any addresses of nodes: `host:port,host:port` [default: the running `synod up`]
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER")]
     cluster: Option<String>,
     /// Timeout for a node's response, and for a backup's wait for a leader, in milliseconds
@@ -75,7 +75,7 @@ pub struct RestoreArgs {
     /// The new cluster's data directory, which must be missing or empty
     #[arg(long, required_unless_present_any = ["into", "abandon"])]
     pub(crate) dir: Option<PathBuf>,
-    /// Create no cluster: write the rows and files to a running cluster, named by its cluster.toml or HTTP addresses
+    /// Create no cluster: write the rows and files to a running cluster, named by its cluster.toml or addresses
     #[arg(long, value_name = "FILE|ADDRESSES", conflicts_with_all = ["dir", "nodes", "engine", "port"])]
     pub(crate) into: Option<String>,
     /// With --into: write even if the cluster has rows or files, replacing those with the same names

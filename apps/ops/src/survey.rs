@@ -24,11 +24,19 @@ pub(crate) struct Status {
     pub(crate) peers: Vec<Peer>,
     pub(crate) version: String,
     #[serde(default)]
+    pub(crate) pid: u32,
+    #[serde(default)]
     pub(crate) services: BTreeMap<String, Service>,
     pub(crate) tls: Option<Tls>,
     /// Services whose data a restore has not written back yet.
     #[serde(default)]
     pub(crate) unrestored: Vec<String>,
+}
+
+impl Status {
+    fn is_same_process(&self, other: &Self) -> bool {
+        (self.node, &self.incarnation, self.pid) == (other.node, &other.incarnation, other.pid)
+    }
 }
 
 /// The status of a node's certificates.
@@ -127,6 +135,9 @@ impl Survey {
                         format!("the node belongs to cluster {}", status.cluster.escape_debug());
                     self.silent.insert(address, why);
                 }
+                // A node has several addresses.
+                Ok(status)
+                    if self.nodes.iter().any(|known| known.status.is_same_process(&status)) => {}
                 Ok(status) => self.nodes.push(Node { address, status }),
                 Err(why) => drop(self.silent.insert(address, why)),
             }

@@ -120,6 +120,7 @@ impl NodeParts {
             contacts: Arc::new(Contacts::new(config.node, own, http)),
             resolver,
             connector,
+            shared_ports: std::sync::OnceLock::new(),
             round_trip,
             inbox: inbox.clone(),
             metrics: metrics.clone(),

@@ -393,6 +393,13 @@ impl AnyNode {
         }
     }
 
+    /// Passes clients that connect to the peer port on to the listeners in `ports`.
+    pub fn share_peer_port(&self, ports: Arc<synod_net::SharedPorts>) {
+        if let Some(net) = self.net.upgrade() {
+            net.shared_ports.get_or_init(|| ports);
+        }
+    }
+
     /// The groups that this node hosts.
     pub fn groups(&self) -> impl ExactSizeIterator<Item = GroupId> {
         self.handles.keys().copied()

@@ -23,12 +23,13 @@ pub(crate) mod version;
 
 use std::io;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use socket2::SockRef;
 use synod_engine::{Incarnation, NodeId};
+use synod_net::SharedPorts;
 use synod_tls::Connector;
 
 use crate::admissions::{Admission, Admissions};
@@ -85,6 +86,8 @@ pub(crate) struct Net {
     pub(crate) contacts: Arc<Contacts>,
     pub(crate) resolver: Resolver,
     pub(crate) connector: Connector,
+    /// The listeners that serve clients who connect to the peer port.
+    pub(crate) shared_ports: OnceLock<Arc<SharedPorts>>,
     /// Receives measured round-trip times.
     pub(crate) round_trip: Option<Box<RoundTrip>>,
     pub(crate) inbox: Arc<Inbox>,

@@ -48,7 +48,7 @@ async fn garbage_is_not_answered_and_does_no_harm() {
     frame::write(MESSAGE, 0, &mut not_a_hello, |out| out.extend_from_slice(b"boo"));
     let mut flipped = hello(2, CLUSTER, 1, 2);
     *flipped.last_mut().unwrap() ^= 1;
-    for bytes in [b"GET / HTTP/1.1\r\n\r\n".to_vec(), oversized, not_a_hello, flipped] {
+    for bytes in [b"SSH-2.0-OpenSSH\r\n".to_vec(), oversized, not_a_hello, flipped] {
         assert_eq!(exchange(address, &bytes), Some(Vec::new()), "{bytes:?}");
     }
     write(&[&node], "unharmed").await;

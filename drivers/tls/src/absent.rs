@@ -71,6 +71,10 @@ impl Session {
         match *self {}
     }
 
+    pub(crate) fn socket_mut(&mut self) -> &mut TcpStream {
+        match *self {}
+    }
+
     pub(crate) fn certificate(&self) -> Option<&Certificate> {
         match *self {}
     }

@@ -2,6 +2,14 @@
 
 use std::borrow::Cow;
 
+/// The `host:port` of an address that may be written as a URL: `http://host:port/`.
+#[must_use]
+pub fn without_scheme(address: &str) -> &str {
+    let address = address.trim();
+    let rest = ["http://", "https://"].iter().find_map(|scheme| address.strip_prefix(scheme));
+    rest.unwrap_or(address).trim_end_matches('/')
+}
+
 /// The host of `host:port` as a certificate names it: without brackets and zone.
 #[must_use]
 pub fn host(address: &str) -> &str {

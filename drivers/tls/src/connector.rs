@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::address::{host, resolvable};
+use crate::address::{host, resolvable, without_scheme};
 use crate::{Blocking, Certificate, Credential, Files, Mode, Stream, Tls};
 
 /// Delay before the next address of a name is tried in parallel (RFC 8305, section 5).
@@ -150,10 +150,24 @@ impl Connector {
     /// The certificate that the server at `address` showed last.
     #[must_use]
     pub fn met(&self, address: &str) -> Option<Certificate> {
-        lock(&self.met).get(address).cloned()
+        lock(&self.met).get(without_scheme(address)).cloned()
     }
 
-    /// Connects to `host:port`, whose certificate must be for that host. Small writes are sent at once.
+    /// Returns the `host:port` of an address that may be a URL.
+    ///
+    /// # Errors
+    /// [`ErrorKind::PermissionDenied`] for an `https://` URL if this connector has no TLS.
+    pub fn host_and_port<'a>(&self, address: &'a str) -> io::Result<&'a str> {
+        if self.tls.is_none() && address.trim_start().starts_with("https://") {
+            let why = "https:// needs the certificate of the cluster's authority: set SYNOD_CA, or \
+                       use a cluster.toml with [tls]";
+            return Err(io::Error::new(ErrorKind::PermissionDenied, why));
+        }
+        Ok(without_scheme(address))
+    }
+
+    /// Connects to `host:port` or `http[s]://host:port/`, whose certificate must be for that host.
+    /// Small writes are sent at once.
     ///
     /// # Errors
     /// A network error, or [`ErrorKind::PermissionDenied`] if either side does not accept the
@@ -162,6 +176,7 @@ impl Connector {
         if let Some(fault) = &self.fault {
             return Err(io::Error::new(ErrorKind::PermissionDenied, fault.clone()));
         }
+        let address = self.host_and_port(address)?;
         let socket = dial(address).await?;
         let Some(tls) = &self.tls else { return Ok(socket.into()) };
         let stream = match tls.connect(host(address), socket).await {

@@ -1,19 +1,27 @@
 //! A connection that is plain or TLS, for tasks and for threads.
 
 use std::io::{self, IoSlice, Read, Write};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::Certificate;
 use crate::secure::Session;
 
+/// Size of a read that [`Stream::peek`] makes.
+const PEEK_BYTES: usize = 64;
+
 /// A connection. Over TLS a write may leave up to 64 KiB behind in the stream: they are sent by a flush, or while
 /// a read is pending.
 #[derive(Debug)]
-pub struct Stream(Kind);
+pub struct Stream {
+    kind: Kind,
+    /// Bytes that [`peek`](Self::peek) has received, and that no read has returned yet.
+    peeked: Vec<u8>,
+}
 
 #[derive(Debug)]
 enum Kind {
@@ -23,19 +31,53 @@ enum Kind {
 
 impl From<TcpStream> for Stream {
     fn from(socket: TcpStream) -> Self {
-        Self(Kind::Plain(socket))
+        Self { kind: Kind::Plain(socket), peeked: Vec::new() }
     }
 }
 
 impl Stream {
     pub(crate) fn secure(session: Session) -> Self {
-        Self(Kind::Secure(Box::new(session)))
+        Self { kind: Kind::Secure(Box::new(session)), peeked: Vec::new() }
+    }
+
+    /// Waits for `count` bytes, and returns at least that many without consuming them. Returns
+    /// fewer at the end of the stream. Cancel safe.
+    ///
+    /// # Errors
+    /// An error of the connection.
+    pub async fn peek(&mut self, count: usize) -> io::Result<&[u8]> {
+        let mut chunk = [0; PEEK_BYTES];
+        while self.peeked.len() < count {
+            let received = match &mut self.kind {
+                Kind::Plain(socket) => socket.read(&mut chunk).await?,
+                Kind::Secure(session) => session.read(&mut chunk).await?,
+            };
+            if received == 0 {
+                break;
+            }
+            self.peeked.extend_from_slice(&chunk[..received]);
+        }
+        Ok(&self.peeked)
+    }
+
+    /// Registers the socket with the current runtime, so that the runtime that accepted it is no
+    /// longer woken by its traffic.
+    ///
+    /// # Errors
+    /// If the process has no free file descriptor. The stream stays usable.
+    pub fn move_to_current_runtime(&mut self) -> io::Result<()> {
+        let socket = match &mut self.kind {
+            Kind::Plain(socket) => socket,
+            Kind::Secure(session) => session.socket_mut(),
+        };
+        *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     /// The underlying socket, for its options and addresses.
     #[must_use]
     pub fn socket(&self) -> &TcpStream {
-        match &self.0 {
+        match &self.kind {
             Kind::Plain(socket) => socket,
             Kind::Secure(session) => session.socket(),
         }
@@ -44,13 +86,13 @@ impl Stream {
     /// Whether the connection uses TLS.
     #[must_use]
     pub fn is_secure(&self) -> bool {
-        matches!(self.0, Kind::Secure(_))
+        matches!(self.kind, Kind::Secure(_))
     }
 
     /// The certificate that the other side has proved to be its own.
     #[must_use]
     pub fn certificate(&self) -> Option<&Certificate> {
-        match &self.0 {
+        match &self.kind {
             Kind::Plain(_) => None,
             Kind::Secure(session) => session.certificate(),
         }
@@ -61,7 +103,7 @@ impl Stream {
     /// # Errors
     /// [`io::ErrorKind::WouldBlock`] if nothing can be written, or an error of the connection.
     pub fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if let Kind::Plain(socket) = &self.0 {
+        if let Kind::Plain(socket) = &self.kind {
             return socket.try_write(bytes);
         }
         match Pin::new(self).poll_write(&mut Context::from_waker(Waker::noop()), bytes) {
@@ -73,9 +115,12 @@ impl Stream {
     /// Converts the stream to blocking I/O.
     ///
     /// # Errors
-    /// Any error from the socket.
+    /// Any error from the socket, or if [peeked](Self::peek) bytes have not been read.
     pub fn into_blocking(self) -> io::Result<Blocking> {
-        let (socket, secure) = match self.0 {
+        if !self.peeked.is_empty() {
+            return Err(io::Error::other("the peer has sent unexpected bytes"));
+        }
+        let (socket, secure) = match self.kind {
             Kind::Plain(socket) => (socket.into_std()?, None),
             Kind::Secure(session) => {
                 session.into_blocking().map(|(socket, tls)| (socket, Some(tls)))?
@@ -89,7 +134,7 @@ impl Stream {
 /// Calls the same method of whatever the stream is.
 macro_rules! either {
     ($stream:ident.$method:ident($($argument:expr),+)) => {
-        match &mut $stream.get_mut().0 {
+        match &mut $stream.get_mut().kind {
             Kind::Plain(socket) => Pin::new(socket).$method($($argument),+),
             Kind::Secure(session) => Pin::new(&mut **session).$method($($argument),+),
         }
@@ -98,10 +143,15 @@ macro_rules! either {
 
 impl AsyncRead for Stream {
     fn poll_read(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !self.peeked.is_empty() {
+            let count = self.peeked.len().min(buffer.remaining());
+            buffer.put_slice(self.peeked.drain(..count).as_slice());
+            return Poll::Ready(Ok(()));
+        }
         either!(self.poll_read(context, buffer))
     }
 }

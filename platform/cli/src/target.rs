@@ -23,7 +23,7 @@ const YEAR_MS: u64 = 365 * 86_400_000;
 /// The flags that select a command's cluster.
 #[derive(Args, Clone, Debug)]
 pub struct ClusterArgs {
-    /// A cluster.toml, or addresses `host:port,host:port` [default: the running `synod up`]
+    /// A cluster.toml, or any addresses of nodes: `host:port,host:port` [default: the running `synod up`]
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER", global = true)]
     pub cluster: Option<String>,
     /// Maximum time to wait for the cluster, in milliseconds [default: 5000]
@@ -37,7 +37,7 @@ pub struct ClusterArgs {
 /// A cluster that a client can call.
 #[derive(Debug)]
 pub struct Target {
-    /// The client addresses of the nodes.
+    /// Addresses of the nodes: those that the user gave, or the client addresses in `cluster.toml`.
     pub addresses: Vec<String>,
     /// The contents of `cluster.toml`, unless the user gave addresses.
     pub cluster: Option<Cluster>,
@@ -79,12 +79,12 @@ impl ClusterArgs {
         let file = match &self.cluster {
             Some(name) if Path::new(name).exists() => PathBuf::from(name),
             Some(typed) if typed.contains(':') => {
+                let is_https = typed.contains("https://");
                 let typed = typed.split(',').filter(|address| !address.trim().is_empty());
                 let addresses: Vec<String> = typed.map(address).collect::<Result<_>>()?;
-                let runner = local().filter(|file| serves(file, &addresses));
-                let runner = runner.and_then(|file| runner_of(&file));
-                let unusable = |error| Failure::usage(format!("{error}; nothing was changed"));
-                Connector::from_environment(None).map_err(unusable)?.install();
+                let file = local().filter(|file| serves(file, &addresses));
+                connector_for_addresses(is_https, file.as_deref())?.install();
+                let runner = file.and_then(|file| runner_of(&file));
                 return Ok(Target { addresses, cluster: None, runner, options, deadline });
             }
             Some(name) => {
@@ -106,11 +106,42 @@ impl ClusterArgs {
     }
 }
 
-/// Parses a typed `host:port`, with an optional `http://`. TLS is selected by `[tls]` or the
-/// environment, not by the address.
+/// Returns the addresses for a URL such as `synod://HOSTS/PATH`, and installs the connector for
+/// them. Empty `hosts` mean the cluster that other commands find.
+pub fn addresses_in_url(hosts: &str) -> Result<Vec<String>> {
+    let cluster = std::env::var("SYNOD_CLUSTER").ok().filter(|name| !name.is_empty());
+    if hosts.is_empty() {
+        let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
+        let nodes = target.cluster.iter().flat_map(|cluster| &cluster.nodes);
+        let http: Vec<_> = nodes.filter_map(|node| node.http.clone()).collect();
+        return Ok(if http.is_empty() { target.addresses } else { http });
+    }
+    let addresses: Vec<_> = hosts.split_terminator(',').map(str::to_owned).collect();
+    let named = cluster.map(PathBuf::from).filter(|file| file.is_file());
+    if let Some(file) = named.or_else(|| local().filter(|file| serves(file, &addresses))) {
+        Cluster::read(&file)?.connector()?.install();
+    }
+    Ok(addresses)
+}
+
+/// The connector for typed addresses. `local` is the file of the local cluster, if the addresses
+/// belong to it. An `https://` URL that `synod up --secure` has printed uses that file's certificates.
+fn connector_for_addresses(is_https: bool, local: Option<&Path>) -> Result<Connector> {
+    let unusable = |error| Failure::usage(format!("{error}; nothing was changed"));
+    let has_authority = std::env::var_os("SYNOD_CA").is_some_and(|path| !path.is_empty());
+    let connector = match local {
+        Some(file) if is_https && !has_authority => Cluster::read(file)?.connector()?,
+        _ => Connector::from_environment(None).map_err(unusable)?,
+    };
+    if is_https {
+        connector.host_and_port("https://").map_err(unusable)?;
+    }
+    Ok(connector)
+}
+
+/// Parses a typed `host:port` or `http[s]://host:port/`, and returns `host:port`.
 pub fn address(typed: &str) -> Result<String> {
-    let typed = typed.trim();
-    let bare = typed.strip_prefix("http://").unwrap_or(typed).trim_end_matches('/');
+    let (typed, bare) = (typed.trim(), synod_tls::address::without_scheme(typed));
     match is_host_and_port(bare) && !bare.contains('/') {
         true => Ok(bare.to_owned()),
         false => Err(Failure::usage(format!("{typed:?} is not host:port; nothing was changed"))),
@@ -123,12 +154,11 @@ mod tests {
 
     #[test]
     fn addresses_may_have_spaces_and_an_http_prefix() {
-        for typed in ["db1:7101", " db1:7101 ", "http://db1:7101", "http://db1:7101/"] {
+        for typed in ["db1:7101", " db1:7101 ", "http://db1:7101", "https://db1:7101/"] {
             assert_eq!(address(typed).unwrap(), "db1:7101");
         }
         assert_eq!(address("[::1]:7101").unwrap(), "[::1]:7101");
-        for typed in ["db1", "db1:", "db1:port", ":7101", "https://db1:7101", "http://db1:7101/v2"]
-        {
+        for typed in ["db1", "db1:", "db1:port", ":7101", "ftp://db1:7101", "http://db1:7101/v2"] {
             assert!(address(typed).unwrap_err().what.contains("is not host:port"), "{typed}");
         }
     }

@@ -44,12 +44,15 @@ pub fn runner_of(cluster: &Path) -> Option<Holder> {
     holder(cluster.parent()?)
 }
 
-/// Whether the nodes of this file serve clients at one of these addresses.
+/// Whether one of these addresses belongs to a node of this file.
 #[must_use]
 pub fn serves(cluster: &Path, addresses: &[String]) -> bool {
-    let is_one =
-        |cluster: Cluster| cluster.nodes.iter().any(|node| addresses.contains(&node.client));
-    Cluster::read(cluster).is_ok_and(is_one)
+    let Ok(cluster) = Cluster::read(cluster) else { return false };
+    let mut own = cluster
+        .nodes
+        .iter()
+        .flat_map(|node| [&node.client, &node.peer].into_iter().chain(&node.http));
+    own.any(|address| addresses.contains(address))
 }
 
 /// The discovery file of a running `synod up`, for the same user's commands. Removed when dropped.

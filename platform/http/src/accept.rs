@@ -3,10 +3,13 @@
 //! TCP keepalive and the user timeout detect vanished hosts, whether or not data is in flight.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
+use synod_net::{Arrival, Port, SharedPorts};
+use synod_tls::send_and_close;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::slots::{ConnectionSlot, ConnectionSlots};
@@ -24,18 +27,78 @@ pub trait Protocol: Clone + Send + 'static {
     fn turn_away(self, stream: TcpStream) -> impl Future<Output = ()> + Send;
 }
 
+/// A protocol that also serves clients who connect to another port of the node.
+pub trait SharedProtocol: Protocol {
+    /// The port to which the protocol belongs.
+    const PORT: Port;
+
+    /// Like [`serve`](Protocol::serve), for a connection whose protocol is known.
+    fn serve_arrival(
+        self,
+        arrival: Arrival,
+        slot: ConnectionSlot,
+    ) -> impl Future<Output = ()> + Send;
+
+    /// The message for a client that gets no slot.
+    fn refusal(&self) -> Vec<u8>;
+}
+
 /// Accepts connections while this future is polled. Open connections continue without it.
 pub async fn accept(listener: TcpListener, slots: &Arc<ConnectionSlots>, protocol: impl Protocol) {
     loop {
         let (stream, _) = synod_net::accept(&listener).await;
-        admit(stream, slots, protocol.clone());
+        let protocol = protocol.clone();
+        admit(slots, |slot| async move {
+            match slot {
+                Some(slot) if tune(&stream, &slot).is_ok() => protocol.serve(stream, slot).await,
+                // If the options cannot be set, the client has disconnected.
+                Some(_) => {}
+                None => protocol.turn_away(stream).await,
+            }
+        });
     }
 }
 
-/// Serves a new connection if a slot is free or an idle client gives one up.
-fn admit(stream: TcpStream, slots: &Arc<ConnectionSlots>, protocol: impl Protocol) {
+/// Like [`accept`], and also takes the protocol's connections from the other `ports`.
+pub async fn accept_shared<P: SharedProtocol>(
+    listener: TcpListener,
+    ports: &SharedPorts,
+    slots: &Arc<ConnectionSlots>,
+    protocol: P,
+) {
+    let bound = listener.local_addr().map_or(Ipv4Addr::LOCALHOST.into(), |address| address.ip());
+    let mut arrivals = ports.register(P::PORT, bound);
+    let own = accept(listener, slots, protocol.clone());
+    let others = async move {
+        while let Some(mut arrival) = arrivals.recv().await {
+            let protocol = protocol.clone();
+            // If this fails, the stream works more slowly.
+            arrival.stream().move_to_current_runtime().ok();
+            admit(slots, |slot| async move {
+                match slot {
+                    Some(slot) if tune(arrival.stream().socket(), &slot).is_ok() => {
+                        protocol.serve_arrival(arrival, slot).await;
+                    }
+                    Some(_) => {}
+                    None => {
+                        let refusal = protocol.refusal();
+                        send_and_close(arrival.stream(), &refusal).await;
+                    }
+                }
+            });
+        }
+    };
+    tokio::join!(own, others);
+}
+
+/// Runs `handle` for a new connection: with a slot if one is free or an idle client gives one up,
+/// and otherwise without.
+fn admit<F: Future<Output = ()> + Send + 'static>(
+    slots: &Arc<ConnectionSlots>,
+    handle: impl FnOnce(Option<ConnectionSlot>) -> F + Send + 'static,
+) {
     if let Some(slot) = slots.free() {
-        tokio::spawn(serve(stream, slot, protocol));
+        tokio::spawn(handle(Some(slot)));
         return;
     }
     let Ok(permit) = slots.overflow.clone().try_acquire_owned() else {
@@ -44,25 +107,19 @@ fn admit(stream: TcpStream, slots: &Arc<ConnectionSlots>, protocol: impl Protoco
     };
     let slots = slots.clone();
     tokio::spawn(async move {
-        if let Some(slot) = slots.take_over().await {
-            drop(permit);
-            return serve(stream, slot, protocol).await;
+        let slot = slots.take_over().await;
+        match slot {
+            Some(_) => drop(permit),
+            None => drop(slots.refused.inc()),
         }
-        slots.refused.inc();
-        protocol.turn_away(stream).await;
+        handle(slot).await;
     });
 }
 
-async fn serve(stream: TcpStream, slot: ConnectionSlot, protocol: impl Protocol) {
-    // If the options cannot be set, the client has disconnected.
-    if tune(&stream, Duration::from_millis(slot.silence_ms())).is_ok() {
-        protocol.serve(stream, slot).await;
-    }
-}
-
-/// Disables Nagle's algorithm, and breaks the connection after `silence` without an acknowledgement
-/// of data or keepalives.
-fn tune(stream: &TcpStream, silence: Duration) -> io::Result<()> {
+/// Disables Nagle's algorithm, and breaks the connection after the slot's silence timeout without
+/// an acknowledgement of data or keepalives.
+fn tune(stream: &TcpStream, slot: &ConnectionSlot) -> io::Result<()> {
+    let silence = Duration::from_millis(slot.silence_ms());
     let socket = SockRef::from(stream);
     socket.set_tcp_nodelay(true)?;
     // In whole seconds.
@@ -80,7 +137,6 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::send_and_close;
     use crate::slots::SlotLimits;
 
     /// Echoes bytes, and sends a reason when it closes a connection.

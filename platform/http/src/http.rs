@@ -23,6 +23,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_engine::{ClusterId, NodeId};
 use synod_io::sync::lock;
+use synod_net::{Arrival, Port};
 use synod_runtime::NodeStatus;
 use synod_tls::{Refused, Tls, send_and_close};
 use tokio::net::{TcpListener, TcpStream};
@@ -30,7 +31,7 @@ use tokio::runtime;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
-use crate::accept::{Protocol, accept};
+use crate::accept::{Protocol, SharedProtocol, accept_shared};
 use crate::admission::{ConnectionAuth, admit};
 use crate::download::Downloads;
 use crate::health::Environment;
@@ -235,7 +236,7 @@ impl HttpServer {
     pub async fn serve(&self, listener: TcpListener) {
         let http = Http { server: self.clone(), routes: TowerToHyperService::new(self.routes()) };
         tokio::select! {
-            () = accept(listener, &self.common.slots, http) => {}
+            () = accept_shared(listener, self.security().ports(), &self.common.slots, http) => {}
             () = self.stopping() => {}
         }
     }
@@ -299,27 +300,21 @@ impl Http {
     /// Answers the requests of one connection until it ends or is upgraded.
     async fn answer(
         self,
-        socket: TcpStream,
+        arrival: Arrival,
         slot: &Arc<ConnectionSlot>,
         downloads: Option<Arc<Downloads>>,
     ) -> Ended {
         let Self { server, routes } = self;
         let idle = Duration::from_millis(server.common.limits.idle_timeout_ms);
-        let mut stopping = pin!(server.stopping());
-        let accepted = tokio::select! {
-            accepted = timeout(idle, server.security().accept(socket)) => accepted,
-            () = slot.evicted() => return Ended::ByServer,
-            () = &mut stopping => return Ended::ByServer,
-        };
-        let stream = match accepted {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(Refused::Plain(mut socket))) => {
+        let stopping = server.stopping();
+        let stream = match arrival {
+            Arrival::Accepted(stream) => stream,
+            Arrival::LacksTls(mut socket) => {
                 let what = serde_json::json!({ "error": Refused::PLAIN }).to_string() + "\n";
                 send_and_close(&mut socket, &final_response(StatusCode::BAD_REQUEST, "", &what))
                     .await;
                 return Ended::ByServer;
             }
-            Ok(Err(Refused::Gone | Refused::Handshake(_))) | Err(_) => return Ended::ByServer,
         };
         let answer = {
             let (slot, auth) = (slot.clone(), Arc::new(ConnectionAuth::new(Origin::of(&stream))));
@@ -364,11 +359,35 @@ enum Ended {
 impl Protocol for Http {
     async fn serve(self, socket: TcpStream, slot: ConnectionSlot) {
         slot.set_idle(true);
+        let idle = Duration::from_millis(self.server.common.limits.idle_timeout_ms);
+        let arrival = tokio::select! {
+            arrival = timeout(idle, self.server.security().accept_at(Port::Http, socket)) => arrival,
+            () = slot.evicted() => return,
+            () = self.server.stopping() => return,
+        };
+        if let Ok(Some(arrival)) = arrival {
+            self.serve_arrival(arrival, slot).await;
+        }
+    }
+
+    async fn turn_away(self, socket: TcpStream) {
+        self.server.security().turn_away(socket, &self.refusal()).await;
+    }
+}
+
+impl SharedProtocol for Http {
+    const PORT: Port = Port::Http;
+
+    async fn serve_arrival(self, mut arrival: Arrival, slot: ConnectionSlot) {
+        slot.set_idle(true);
+        self.server.security().count(&arrival);
         let (slot, stopping) = (Arc::new(slot), self.server.stopping());
         // Without a free file descriptor the client is still served, with the short timeout.
         let downloads =
-            Downloads::new(&socket, Duration::from_millis(SILENCE_MS)).ok().map(Arc::new);
-        let ended = self.answer(socket, &slot, downloads.clone()).await;
+            Downloads::new(arrival.stream().socket(), Duration::from_millis(SILENCE_MS))
+                .ok()
+                .map(Arc::new);
+        let ended = self.answer(arrival, &slot, downloads.clone()).await;
         if let Some(downloads) = downloads.filter(|_| ended == Ended::ByProtocol) {
             tokio::select! {
                 _ = downloads.linger() => {}
@@ -378,13 +397,12 @@ impl Protocol for Http {
         }
     }
 
-    async fn turn_away(self, socket: TcpStream) {
-        let response = final_response(
+    fn refusal(&self) -> Vec<u8> {
+        final_response(
             StatusCode::SERVICE_UNAVAILABLE,
             "retry-after: 1\r\n",
             "all connections are taken\n",
-        );
-        self.server.security().turn_away(socket, &response).await;
+        )
     }
 }
 

@@ -56,7 +56,7 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-pub use accept::{Protocol, accept};
+pub use accept::{Protocol, SharedProtocol, accept, accept_shared};
 pub use admission::Needs;
 pub use caller::{Caller, Denial, IdPermutation};
 pub use calls::{Awaited, Calls};

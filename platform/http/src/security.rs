@@ -22,6 +22,7 @@ use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 use synod_auth::{Digest, NODE, Proof, ROOT, Rights};
 use synod_io::clock;
+use synod_net::{Arrival, Port, SharedPorts};
 use synod_tls::{Credential, DENIED, Mode, Refused, Stream, Tls, send_and_close};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -59,6 +60,7 @@ pub trait Gate: Send + Sync + 'static {
 pub struct Security {
     tls: OnceLock<Tls>,
     pub(crate) gate: OnceLock<Arc<dyn Gate>>,
+    ports: Arc<SharedPorts>,
     denied: Counter,
     plain: Counter,
     refused: Counter,
@@ -165,15 +167,35 @@ impl Security {
     /// # Errors
     /// [`Refused`], which is logged.
     pub async fn accept(&self, socket: TcpStream) -> Result<Stream, Refused> {
+        let accepted = self.handshake(socket).await;
+        self.plain.inc_by(accepted.as_ref().is_ok_and(|stream| !stream.is_secure()).into());
+        accepted
+    }
+
+    /// Like [`accept`](Self::accept), at one of the node's [shared ports](Self::ports). Returns the
+    /// connection if `port` is to answer it. The protocol that serves it calls [`count`](Self::count).
+    pub async fn accept_at(&self, port: Port, socket: TcpStream) -> Option<Arrival> {
+        self.ports.route(port, Arrival::of(self.handshake(socket).await)?).await
+    }
+
+    /// The listeners of the node, which serve each other's clients.
+    #[must_use]
+    pub fn ports(&self) -> &Arc<SharedPorts> {
+        &self.ports
+    }
+
+    /// Counts a connection in the metrics if it is served without TLS.
+    pub fn count(&self, arrival: &Arrival) {
+        let is_plain = matches!(arrival, Arrival::Accepted(stream) if !stream.is_secure());
+        self.plain.inc_by(is_plain.into());
+    }
+
+    async fn handshake(&self, socket: TcpStream) -> Result<Stream, Refused> {
         let address = address_of(&socket);
         let accepted = synod_tls::accept(self.tls.get(), socket).await;
-        match accepted.as_ref().map_err(Refused::why) {
-            Ok(stream) => drop(self.plain.inc_by((!stream.is_secure()).into())),
-            Err(None) => {}
-            Err(Some(why)) => {
-                self.refused.inc();
-                tracing::warn!(%address, "refused a client: {why}");
-            }
+        if let Some(why) = accepted.as_ref().err().and_then(Refused::why) {
+            self.refused.inc();
+            tracing::warn!(%address, "refused a client: {why}");
         }
         accepted
     }

@@ -3,6 +3,7 @@
 //! | task | use |
 //! |---|---|
 //! | accept TCP connections | [`serve`]; [`accept`] or [`accept_limited`] in a loop of your own |
+//! | serve a protocol at every port of a node | [`SharedPorts`] |
 //! | exchange messages over a byte stream | [`Framed`], async or blocking |
 //! | try the nodes of a cluster in turn | [`Failover`] |
 //! | find out whether a failed request changed anything | [`Error::outcome`] |
@@ -17,8 +18,10 @@ mod failover;
 mod framed;
 #[cfg(feature = "http")]
 pub mod http;
+mod shared_ports;
 
 pub use accept::{accept, accept_limited, serve};
 pub use error::{Error, Outcome};
 pub use failover::{Failover, Retry};
 pub use framed::Framed;
+pub use shared_ports::{Arrival, Port, SharedPorts};

@@ -104,6 +104,7 @@ async fn serve(config: &Node) -> Result<Exit> {
         http_server.secure(tls.clone()).map_err(|error| cannot_start(&error))?;
     }
     http_server.attach(cluster.clone(), reserve, config.dir.clone());
+    node.share_peer_port(http_server.security().ports().clone());
     server.report_services_of(http_server.clone());
     let Member { client, peer, .. } = config.me();
     tracing::info!(node = config.id, pid = std::process::id(), client, peer, "serving");

@@ -150,8 +150,8 @@ async fn what_is_no_message_is_answered_with_a_goodbye() {
         Some(FromServer::Goodbye(goodbye)) => goodbye.clone(),
         other => panic!("no goodbye but {other:?}"),
     };
-    let http = last_words(address, b"GET / HTTP/1.1\r\n\r\n");
-    assert!(matches!(parts(&http), Goodbye::Malformed(_)));
+    let ssh = last_words(address, b"SSH-2.0-OpenSSH\r\n");
+    assert!(matches!(parts(&ssh), Goodbye::Malformed(_)));
     let oversized = [hello(PROTOCOL, None), u32::MAX.to_le_bytes().to_vec()].concat();
     let output = last_words(address, &oversized);
     assert!(matches!(output[0], FromServer::Welcome(_)));

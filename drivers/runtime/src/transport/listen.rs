@@ -1,4 +1,4 @@
-//! Accepts incoming connections for links and blob transfers, and refuses others.
+//! Accepts incoming connections for links and blob transfers, passes clients on, and refuses others.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use synod_engine::NodeId;
 use synod_io::sync::lock;
+use synod_net::{Arrival, Port};
 use synod_tls::{Certificate, Refused, Stream, send_and_close};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -71,18 +72,21 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
 }
 
 /// Returns the stream after checking the node certificate, if TLS requires one. No peer data is
-/// read before that.
+/// decoded before that.
 async fn authenticated(net: &Net, socket: TcpStream) -> Result<Stream, Failure> {
-    let mut stream = match synod_tls::accept(net.connector.tls(), socket).await {
-        Ok(stream)
+    let arrival = match synod_tls::accept(net.connector.tls(), socket).await {
+        Err(Refused::Handshake(why)) => return Err(Failure::Tls(why)),
+        accepted => Arrival::of(accepted).ok_or(Failure::Broken("closed by the peer".into()))?,
+    };
+    let ports = net.shared_ports.get().cloned().unwrap_or_default();
+    let mut stream = match ports.route(Port::Peer, arrival).await {
+        Some(Arrival::Accepted(stream))
             if !stream.is_secure() || stream.certificate().is_some_and(Certificate::is_node) =>
         {
             return Ok(stream);
         }
-        Ok(stream) => stream,
-        Err(Refused::Plain(socket)) => socket.into(),
-        Err(Refused::Handshake(why)) => return Err(Failure::Tls(why)),
-        Err(Refused::Gone) => return Err(Failure::Broken("closed by the peer".into())),
+        Some(Arrival::Accepted(stream) | Arrival::LacksTls(stream)) => stream,
+        None => return Err(Failure::Broken("the caller is a client".into())),
     };
     let mut words = Vec::new();
     handshake::write(kind::REFUSED, net.newest_version, &Refusal::Unproven, &mut words);

@@ -82,6 +82,10 @@ impl Session {
         self.stream.get_ref().0.get_ref()
     }
 
+    pub(crate) fn socket_mut(&mut self) -> &mut TcpStream {
+        self.stream.get_mut().0.get_mut()
+    }
+
     pub(crate) fn certificate(&self) -> Option<&Certificate> {
         self.certificate.as_ref()
     }

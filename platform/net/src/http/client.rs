@@ -53,6 +53,7 @@ impl Timeouts {
 #[derive(Clone, Debug)]
 pub struct Client {
     pool: legacy::Client<Dialer, Full<Bytes>>,
+    connector: Connector,
     authorization: Option<HeaderValue>,
     response_timeout: Duration,
 }
@@ -73,16 +74,20 @@ impl Client {
             Duration::ZERO => builder.pool_max_idle_per_host(0),
             idle => builder.pool_idle_timeout(idle).pool_timer(TokioTimer::new()),
         };
-        let pool = builder.build(Dialer { connector, timeout: timeouts.connect });
-        Self { pool, authorization, response_timeout: timeouts.response }
+        let pool =
+            builder.build(Dialer { connector: connector.clone(), timeout: timeouts.connect });
+        Self { pool, connector, authorization, response_timeout: timeouts.response }
     }
 
-    /// Sends `request` to `address` (`host:port`), and returns the response whatever its status.
+    /// Sends `request` to `address` (`host:port` or a URL without a path), and returns the response
+    /// whatever its status.
     ///
     /// # Errors
     /// If no response arrives. [`Outcome::Refused`] means that the address or path is malformed.
     pub async fn send(&self, address: &str, request: &Request) -> Result<Response, Error> {
-        let mut request = request.to(address).map_err(|error| {
+        let bare = self.connector.host_and_port(address);
+        let bare = bare.map_err(|error| Error::new(Outcome::Denied, address, error))?;
+        let mut request = request.to(bare).map_err(|error| {
             Error::new(Outcome::Refused, address, format!("invalid address or path: {error}"))
         })?;
         if let Some(authorization) = &self.authorization {
@@ -112,9 +117,11 @@ fn classify(address: &str, error: &legacy::Error, default: Outcome) -> Error {
     let http_error = cause.downcast_ref::<hyper::Error>();
     // hyper reports "canceled" only for a request that it has not started to write.
     let is_unsent = error.is_connect() || http_error.is_some_and(hyper::Error::is_canceled);
-    let mut reason = describe(cause);
-    if http_error.is_some_and(hyper::Error::is_parse) {
-        reason += " (is this a node's address for HTTP?)";
+    let reason = describe(cause);
+    // A server that answers in another protocol has not understood the request.
+    if http_error.is_some_and(|error| error.is_parse() && !error.is_parse_too_large()) {
+        let reason = format!("{reason} (is this a node's address for HTTP?)");
+        return Error::new(Outcome::NotSent, address, reason);
     }
     Error::new(if is_unsent { Outcome::NotSent } else { default }, address, reason)
 }

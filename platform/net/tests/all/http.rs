@@ -74,6 +74,7 @@ async fn failures_before_the_request_is_sent_differ_from_those_after() {
     assert_eq!((error.outcome, &*error.reason), (Outcome::Unknown, "no answer in time"));
     let error = respond_with("SSH-2.0\r\n\r\n").await.unwrap_err();
     assert!(error.reason.contains("address for HTTP?"), "{error}");
+    assert_eq!(error.outcome, Outcome::NotSent, "a server of another protocol executes nothing");
 }
 
 #[tokio::test]

@@ -6,3 +6,4 @@ mod accept;
 mod failover;
 mod framed;
 mod http;
+mod shared_ports;

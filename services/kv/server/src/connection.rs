@@ -10,6 +10,7 @@ use synod_kv::wire::{
     self, FromClient, Garbled, Goodbye, Hello, Limits, MEMBERS_PROTOCOL, OLDEST_PROTOCOL, PROTOCOL,
     Welcome,
 };
+use synod_net::{Arrival, Port};
 use synod_node::{ConnectionSlot, Origin, send_and_close};
 use synod_tls::{Credential, DENIED, Refused, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -36,22 +37,36 @@ pub(crate) enum End {
     Stalled,
 }
 
-/// Serves one client until either side closes, or the idle connection is evicted for a new one.
-pub(crate) async fn run(shared: &Arc<Shared>, socket: TcpStream, place: &ConnectionSlot) {
-    let hello = Instant::now() + Duration::from_millis(shared.limits.hello_timeout_ms);
-    let late = || Goodbye::Malformed("no hello came in time".into());
+/// Accepts a connection at the client port. Returns it unless it has ended or moved to HTTP.
+pub(crate) async fn accept(shared: &Shared, socket: TcpStream) -> Option<Arrival> {
+    let deadline = hello_deadline(shared);
     // A client that sends nothing gets the goodbye without TLS.
-    if timeout_at(hello, socket.peek(&mut [0])).await.is_err() {
+    if timeout_at(deadline, socket.peek(&mut [0])).await.is_err() {
         shared.metrics.garbled.inc();
-        return part(socket.into(), &late()).await;
+        part(socket.into(), &late()).await;
+        return None;
     }
-    let mut stream = match timeout_at(hello, shared.http.security().accept(socket)).await {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(Refused::Plain(socket))) => {
-            return part(socket.into(), &denied(format!("{DENIED}: {}", Refused::PLAIN))).await;
+    timeout_at(deadline, shared.http.security().accept_at(Port::Client, socket)).await.ok()?
+}
+
+fn hello_deadline(shared: &Shared) -> Instant {
+    Instant::now() + Duration::from_millis(shared.limits.hello_timeout_ms)
+}
+
+fn late() -> Goodbye {
+    Goodbye::Malformed("no hello came in time".into())
+}
+
+/// Serves one client until either side closes, or the idle connection is evicted for a new one.
+pub(crate) async fn run(shared: &Arc<Shared>, arrival: Arrival, place: &ConnectionSlot) {
+    shared.http.security().count(&arrival);
+    let mut stream = match arrival {
+        Arrival::Accepted(stream) => stream,
+        Arrival::LacksTls(stream) => {
+            return part(stream, &denied(format!("{DENIED}: {}", Refused::PLAIN))).await;
         }
-        Ok(Err(Refused::Gone | Refused::Handshake(_))) | Err(_) => return,
     };
+    let hello = hello_deadline(shared);
     let mut input = BytesMut::with_capacity(READ_BYTES);
     let end = match timeout_at(hello, welcome(shared, &mut stream, &mut input)).await {
         Ok(Ok((protocol, permit))) => {
@@ -74,7 +89,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, socket: TcpStream, place: &Connect
                 if let (false, Ok(from)) = (why.starts_with(DENIED), stream.socket().peer_addr()) {
                     tracing::warn!(
                         address = %from.ip(),
-                        "a caller at the client port does not speak its protocol; HTTP has a port of its own"
+                        "a caller at the client port does not speak its protocol"
                     );
                 }
                 tracing::debug!(%goodbye, "closing a client's connection");

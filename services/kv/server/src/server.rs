@@ -9,9 +9,10 @@ use prometheus_client::registry::Registry;
 use synod_consensus::Contact;
 use synod_engine::{ClusterId, NodeId};
 use synod_kv::wire::{Goodbye, Leader, NodeReport, ServiceReport};
+use synod_net::{Arrival, Port};
 use synod_node::{
     ConnectionSlot, ConnectionSlots, Hosted, HttpLimits, HttpServer, NodeAddresses, Protocol,
-    SlotLimits, accept,
+    SharedProtocol, SlotLimits, accept_shared,
 };
 use synod_runtime::Handle;
 use tokio::net::{TcpListener, TcpStream};
@@ -150,7 +151,7 @@ impl Server {
         let Shared { http, places, .. } = &*self.shared;
         http.depends_on(runtime::Handle::current());
         tokio::select! {
-            () = accept(listener, places, Clerks(self.shared.clone())) => {}
+            () = accept_shared(listener, http.security().ports(), places, Clerks(self.shared.clone())) => {}
             () = self.watch_members() => {}
             () = http.stopping() => {}
         }
@@ -205,26 +206,41 @@ impl Server {
     }
 }
 
-/// The clerk's protocol, for [`accept`].
+/// The clerk's protocol, for [`accept_shared`].
 #[derive(Clone)]
 struct Clerks(Arc<Shared>);
 
 impl Protocol for Clerks {
     async fn serve(self, stream: TcpStream, place: ConnectionSlot) {
-        let Self(shared) = self;
-        shared.metrics.connections.inc();
-        connection::run(&shared, stream, &place).await;
-        shared.metrics.connections.dec();
+        self.0.metrics.connections.inc();
+        if let Some(arrival) = connection::accept(&self.0, stream).await {
+            connection::run(&self.0, arrival, &place).await;
+        }
+        self.0.metrics.connections.dec();
     }
 
     async fn turn_away(self, stream: TcpStream) {
+        self.0.http.security().turn_away(stream, &self.refusal()).await;
+    }
+}
+
+impl SharedProtocol for Clerks {
+    const PORT: Port = Port::Client;
+
+    async fn serve_arrival(self, arrival: Arrival, place: ConnectionSlot) {
+        self.0.metrics.connections.inc();
+        connection::run(&self.0, arrival, &place).await;
+        self.0.metrics.connections.dec();
+    }
+
+    fn refusal(&self) -> Vec<u8> {
         let max = self.0.limits.max_connections;
         tracing::warn!(
             "all {max} connections are taken (max_connections): clients are turned away"
         );
         let mut goodbye = Vec::new();
         Goodbye::TooManyConnections { max }.write(&mut goodbye);
-        self.0.http.security().turn_away(stream, &goodbye).await;
+        goodbye
     }
 }
 

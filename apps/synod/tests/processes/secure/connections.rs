@@ -150,8 +150,9 @@ async fn a_peer_must_show_the_certificate_of_a_node() {
     secure.logs(3, "refused a peer: it speaks no TLS").await;
     let peer = std::fs::read_to_string(secure.0.config(3)).unwrap();
     let peer = peer.rsplit_once("peer = \"").unwrap().1.split('"').next().unwrap();
-    // Root is only a client, so the peer port refuses it before it has sent anything.
+    // Root is only a client, so the peer port refuses all but the client protocols.
     let (mut stream, mut expected) = (secure.user("root").connect(peer).await.unwrap(), Vec::new());
+    tokio::io::AsyncWriteExt::write_all(&mut stream, &[255]).await.unwrap();
     tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut expected).await.unwrap();
     assert_eq!(synod_codec::frame::exactly(&expected).map(|(kind, ..)| kind), Some(3), "a refusal");
 }

@@ -62,7 +62,7 @@ async fn a_certificate_for_another_host_and_a_readable_key_are_reported_by_check
 async fn garbage_at_the_client_port_is_logged() {
     let secure = Secure(Cluster::start(1).await);
     let mut stream = Connector::default().connect(&secure.0.clients[0]).await.unwrap();
-    stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+    stream.write_all(b"SSH-2.0-OpenSSH\r\n").await.unwrap();
     secure.logs(1, "a caller at the client port does not speak its protocol").await;
 }
 

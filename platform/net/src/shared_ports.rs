@@ -1,0 +1,160 @@
+//! Lets every port of a node serve every client protocol, so that users need only one address.
+//!
+//! A listener accepts a connection, with TLS if the client uses it, and calls
+//! [`SharedPorts::route`]. The first bytes show the protocol. A connection that belongs to another
+//! listener moves there, and counts against that listener's limits from then on.
+//!
+//! A client port passes a connection on only if the other listener is bound to the same IP address
+//! or to all addresses. HTTP that is bound to loopback therefore stays private. The peer port has no
+//! such limit, because its network is trusted with all data.
+
+use std::net::IpAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use synod_tls::{Credential, Refused, Stream, send_and_close};
+use tokio::sync::mpsc;
+
+/// Maximum number of connections that wait for a listener to take them.
+const MAX_WAITING: usize = 64;
+
+const HTTP_METHODS: [&str; 7] = ["GET ", "HEAD ", "POST ", "PUT ", "DELETE ", "OPTIONS ", "PATCH "];
+
+/// Status 421 tells a client that the request had no effect, and that another address may serve it.
+const NO_HTTP: &[u8] = b"HTTP/1.1 421 Misdirected Request\r\nconnection: close\r\n\r\n\
+    {\"error\":\"the node serves no HTTP at this IP address; see `http` in its configuration\"}\n";
+
+/// A kind of port, and the protocol that it serves itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Port {
+    /// The native protocol of the key-value store.
+    Client,
+    /// HTTP.
+    Http,
+    /// The protocol between nodes. Never served at another port.
+    Peer,
+}
+
+/// A new connection, after the TLS handshake if there was one.
+#[derive(Debug)]
+pub enum Arrival {
+    /// The connection may be served.
+    Accepted(Stream),
+    /// The client uses no TLS, which is required. It gets an error in its own protocol.
+    LacksTls(Stream),
+}
+
+impl Arrival {
+    /// Converts the result of [`synod_tls::accept`]. Returns `None` if the connection has ended.
+    #[must_use]
+    pub fn of(accepted: Result<Stream, Refused>) -> Option<Self> {
+        match accepted {
+            Ok(stream) => Some(Self::Accepted(stream)),
+            Err(Refused::Plain(socket)) => Some(Self::LacksTls(socket.into())),
+            Err(Refused::Gone | Refused::Handshake(_)) => None,
+        }
+    }
+
+    /// The connection.
+    pub fn stream(&mut self) -> &mut Stream {
+        let (Self::Accepted(stream) | Self::LacksTls(stream)) = self;
+        stream
+    }
+}
+
+/// The listeners of one node that take connections from its other ports.
+#[derive(Debug, Default)]
+pub struct SharedPorts(Mutex<Vec<Listener>>);
+
+#[derive(Debug)]
+struct Listener {
+    port: Port,
+    ip: IpAddr,
+    arrivals: mpsc::Sender<Arrival>,
+}
+
+impl SharedPorts {
+    /// Registers a listener that is bound to `ip`, until the result is dropped.
+    pub fn register(&self, port: Port, ip: IpAddr) -> mpsc::Receiver<Arrival> {
+        let (arrivals, receiver) = mpsc::channel(MAX_WAITING);
+        self.listeners().push(Listener { port, ip, arrivals });
+        receiver
+    }
+
+    /// Returns a connection that arrived at `port` if that port is to answer it. Otherwise the
+    /// connection is passed on or refused. Waits for the client's first bytes, so apply a timeout.
+    pub async fn route(&self, port: Port, mut arrival: Arrival) -> Option<Arrival> {
+        let Some(wanted) = detect(arrival.stream()).await.filter(|wanted| *wanted != port) else {
+            return Some(arrival);
+        };
+        let ip = arrival.stream().socket().local_addr().ok()?.ip().to_canonical();
+        let is_reachable =
+            |bound: IpAddr| port == Port::Peer || bound.is_unspecified() || bound == ip;
+        let listener = self
+            .listeners()
+            .iter()
+            .find(|listener| listener.port == wanted && is_reachable(listener.ip))
+            .map(|listener| listener.arrivals.clone());
+        let mut arrival = match listener {
+            Some(listener) => listener.send(arrival).await.err()?.0,
+            None => arrival,
+        };
+        if wanted != Port::Http {
+            return Some(arrival);
+        }
+        send_and_close(arrival.stream(), NO_HTTP).await;
+        None
+    }
+
+    fn listeners(&self) -> MutexGuard<'_, Vec<Listener>> {
+        let mut listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        listeners.retain(|listener| !listener.arrivals.is_closed());
+        listeners
+    }
+}
+
+/// Finds the client protocol of a connection, and consumes no bytes.
+async fn detect(stream: &mut Stream) -> Option<Port> {
+    let mut count = 1;
+    loop {
+        let first = stream.peek(count).await.ok().filter(|first| first.len() >= count)?;
+        match classify(first) {
+            Verdict::Is(port) => return Some(port),
+            Verdict::Neither => return None,
+            Verdict::TooShort => count = first.len() + 1,
+        }
+    }
+}
+
+#[derive(PartialEq, Eq, Debug)]
+enum Verdict {
+    Is(Port),
+    Neither,
+    TooShort,
+}
+
+fn classify(first: &[u8]) -> Verdict {
+    let methods = HTTP_METHODS.iter().map(|method| (method.as_bytes(), Port::Http));
+    for (prefix, port) in methods.chain([(&Credential::MARK[..], Port::Client)]) {
+        if first.starts_with(prefix) {
+            return Verdict::Is(port);
+        } else if prefix.starts_with(first) {
+            return Verdict::TooShort;
+        }
+    }
+    // A client's hello is a frame of format 1 and kind 1 with a length of 16 to 28 bytes. Its
+    // layout is the same in every version. A peer's hello is longer, and its payload begins with
+    // "synod".
+    let fits = |(offset, byte): (usize, &u8)| match offset {
+        0 => (16..=28).contains(byte),
+        1..=3 => *byte == 0,
+        12 | 13 => *byte == 1,
+        18 => *byte != b's',
+        _ => true,
+    };
+    match first.iter().enumerate().all(fits) {
+        false => Verdict::Neither,
+        true if first.len() > 18 => Verdict::Is(Port::Client),
+        true => Verdict::TooShort,
+    }
+}
