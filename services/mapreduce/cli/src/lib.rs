@@ -95,6 +95,9 @@ pub enum Job {
 
 /// Runs `synod job`.
 pub fn run(args: JobArgs) -> Result<Exit> {
+    synod_mapreduce::find_nodes_with(|hosts| {
+        synod_cli::target::addresses_in_url(hosts).map_err(|failure| failure.what)
+    });
     let JobArgs { place, job } = args;
     match place.run_on {
         _ if matches!(job, Job::Worker) => run_locally(job),

@@ -80,6 +80,7 @@ pub use builtin::tabular::{TableFormat, TableOptions};
 pub use error::{JobError, Kind};
 pub use folder::{Job, Jobs};
 pub use functions::{Emit, Failed, MapReduce};
+pub use remote::find_nodes_with;
 pub use run::{Launch, run};
 pub use sort::source::Values;
 pub use spec::{Code, Items, Order, Spec};

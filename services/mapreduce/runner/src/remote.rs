@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::PathBuf;
-use std::sync::{LazyLock, Mutex};
+use std::sync::{LazyLock, Mutex, OnceLock};
 
 use synod_files::{Change, Client, Error, File, Layout, Options, Path, Refusal};
 use tokio::runtime::{Builder, Runtime};
@@ -19,13 +19,23 @@ static RUNTIME: LazyLock<io::Result<Runtime>> =
 /// Clients by address. A cached client knows the other nodes if that node dies.
 static CLIENTS: Mutex<BTreeMap<String, Client>> = Mutex::new(BTreeMap::new());
 
+static FIND_NODES: OnceLock<FindNodes> = OnceLock::new();
+
+type FindNodes = fn(&str) -> Result<Vec<String>, String>;
+
+/// Sets the function that turns the `HOSTS` of `synod://HOSTS/PATH`, which may be empty, into
+/// addresses. By default they are split at commas. Call it in workers too.
+pub fn find_nodes_with(find: FindNodes) {
+    FIND_NODES.get_or_init(|| find);
+}
+
 fn wait<T>(request: impl Future<Output = Result<T, Error>>) -> io::Result<T> {
     RUNTIME.as_ref().map_err(io::Error::other)?.block_on(request).map_err(io::Error::other)
 }
 
 /// A file or directory in the file system.
 pub(crate) struct Remote<'a> {
-    /// HTTP addresses of nodes, with commas between them.
+    /// Addresses of nodes, with commas between them.
     nodes: &'a str,
     path: &'a str,
 }
@@ -40,8 +50,14 @@ impl<'a> Remote<'a> {
 
     fn resolve(&self) -> io::Result<(Client, Path)> {
         let mut clients = synod_io::sync::lock(&CLIENTS);
-        let connect = || Client::new(self.nodes.split_terminator(','), Options::default());
-        let client = clients.entry(self.nodes.into()).or_insert_with(connect);
+        if !clients.contains_key(self.nodes) {
+            let addresses = match FIND_NODES.get() {
+                Some(find) => find(self.nodes).map_err(io::Error::other)?,
+                None => self.nodes.split_terminator(',').map(str::to_owned).collect(),
+            };
+            clients.insert(self.nodes.into(), Client::new(addresses, Options::default()));
+        }
+        let client = &clients[self.nodes];
         Ok((client.clone(), self.path.parse().map_err(io::Error::other)?))
     }
 
