@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use synod_clerk::{Options, status_of};
+use synod_clerk::{Options, Surveyed, survey};
 use synod_consensus::Role;
 use synod_engine::ClusterId;
 use synod_tls::Connector;
 use tokio::time::sleep;
 
-use crate::config::Cluster;
+use crate::config::{Cluster, Node};
 use crate::error::Result;
 use crate::layout::{self, LocalOptions};
 use crate::lock::DirLock;
@@ -17,8 +17,8 @@ use crate::processes::{Processes, Program};
 
 /// Interval between readiness checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Time after which a cluster with a leader counts as ready even if some nodes are not. A node with
-/// a low disk stays unready, and reports the reason to clients.
+/// Time after which a cluster whose services have leaders counts as ready even if some nodes are not.
+/// A node with a low disk stays unready, and reports the reason to clients.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A cluster that runs until this value is dropped.
@@ -30,6 +30,8 @@ pub struct Local {
     pub nodes: Processes,
     /// The connector for the nodes. Create clients in its [scope](Connector::scope).
     pub connector: Connector,
+    /// The names of the hosted services.
+    services: Vec<String>,
     _lock: DirLock,
 }
 
@@ -46,32 +48,50 @@ impl Local {
         for node in &described.nodes {
             nodes.start(node.id)?;
         }
-        Ok(Self { described, nodes, connector, _lock: lock })
+        let first = described.nodes.first().map(|node| layout::node_file(dir, node.id));
+        let first = first.and_then(|file| Node::read(&file).ok());
+        let services = first.iter().flat_map(|node| node.services.names()).map(str::to_owned);
+        let services = services.collect();
+        Ok(Self { described, nodes, connector, services, _lock: lock })
     }
 
-    /// Waits until a node leads and every reachable node is ready, and returns the leader. Other
-    /// processes at these addresses are ignored.
+    /// Waits until every service has a leader and every reachable node is ready. Returns the leader
+    /// of the key-value store. Other processes at these addresses are ignored.
     pub fn ready(&self) -> impl Future<Output = u64> + use<> {
-        let (members, pids) = (self.described.nodes.clone(), self.nodes.pids());
+        let addresses: Vec<_> =
+            self.described.nodes.iter().map(|node| node.client.clone()).collect();
+        let (pids, services) = (self.nodes.pids(), self.services.clone());
         let cluster = Some(ClusterId(self.described.cluster));
         let options = Options { cluster, open_timeout_ms: 500, ..Options::default() };
         self.connector.clone().scope(async move {
             let begin = Instant::now();
             loop {
-                let (mut leader, mut is_ready) = (None, true);
-                for node in &members {
-                    if let Ok(report) = status_of(&node.client, &options).await
-                        && pids.get(&node.id) == Some(&report.pid)
-                    {
-                        is_ready &= report.is_ready;
-                        leader = leader.or((report.log.role == Role::Leader).then_some(node.id));
-                    }
-                }
-                match leader {
-                    Some(leader) if is_ready || begin.elapsed() > READY_TIMEOUT => return leader,
+                let mut nodes = survey(addresses.clone(), &options).await;
+                nodes.retain(|node| {
+                    let report = node.report.as_ref();
+                    report.is_ok_and(|report| pids.get(&report.log.node.0) == Some(&report.pid))
+                });
+                let reports = || nodes.iter().flat_map(|node| &node.report);
+                let is_late = begin.elapsed() > READY_TIMEOUT;
+                let is_ready = (is_late || reports().all(|report| report.is_ready))
+                    && services.iter().all(|name| serves(name, &nodes, is_late));
+                match reports().find(|report| report.log.role == Role::Leader) {
+                    Some(leader) if is_ready => return leader.log.node.0,
                     _ => sleep(POLL_INTERVAL).await,
                 }
             }
         })
+    }
+}
+
+/// Whether a service has a leader that all nodes know. If `is_late`, a leader is enough.
+fn serves(name: &str, nodes: &[Surveyed], is_late: bool) -> bool {
+    let reports = nodes.iter().flat_map(|node| &node.services);
+    let logs: Vec<_> =
+        reports.filter(|service| service.name == name).map(|service| &service.log).collect();
+    match logs.iter().find(|log| log.role == Role::Leader) {
+        Some(leader) => is_late || logs.iter().all(|log| log.leader == Some(leader.node)),
+        // Nodes of the first release report no services.
+        None => logs.is_empty(),
     }
 }
