@@ -1,9 +1,12 @@
 //! Users and roles in a node. Every node that has TLS hosts them.
 
+use synod_auth::{Listing, Rights};
 use synod_cluster::config::AUTH;
+use synod_consensus::StateMachine;
 use synod_guard::Published;
 use synod_runtime::Oneshot;
 
+use crate::backup::StateBackup;
 use crate::{Front, SERVICES, Service};
 
 pub(crate) const SERVICE: Service = Service {
@@ -17,6 +20,14 @@ pub(crate) const SERVICE: Service = Service {
             Ok(Front { shown, stop: None })
         });
         Ok(vec![base.seed::<_, Oneshot<_>, ()>(service, empty)])
+    },
+    backup: StateBackup {
+        facts: |frozen| {
+            let Listing { users, roles } = frozen.state::<Rights>()?.read(&());
+            let counts = [("users", users.len()), ("roles", roles.len())];
+            Some(counts.into_iter().map(|(name, count)| (name.to_owned(), count.into())).collect())
+        },
+        ..StateBackup::unchanged::<Published>()
     },
     ..Service::new::<Published, Oneshot<Published>, ()>(AUTH, 7)
 };

@@ -88,8 +88,19 @@ impl Saved {
 }
 
 fn line(service: &str, facts: &Map<String, Value>) -> String {
-    let fact = |(name, value): (&String, _)| format!(" {} {}", name.escape_debug(), as_text(value));
+    let fact = |(name, value): (&String, _)| format!(" {} {}", name.escape_debug(), figure(value));
     format!("  {service}:{}", facts.iter().map(fact).collect::<Vec<_>>().join(","))
+}
+
+/// Formats a figure. Counts by name become their sum and a list: `3 (db 1, web 2)`.
+fn figure(value: &Value) -> String {
+    let Value::Object(counts) = value else { return as_text(value) };
+    let sum = counts.values().filter_map(Value::as_u64).fold(0, u64::saturating_add);
+    let parts = counts.iter().map(|(name, count)| format!("{} {count}", name.escape_debug()));
+    match counts.is_empty() {
+        true => sum.to_string(),
+        false => format!("{sum} ({})", parts.collect::<Vec<_>>().join(", ")),
+    }
 }
 
 /// Reads the backup in a file, and passes the state of every service to `each`. Discard those
