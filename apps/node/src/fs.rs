@@ -19,7 +19,7 @@ pub(crate) const SERVICE: Service = Service {
     tries: &[],
     hints: &[
         "echo hello | {synod} fs put - /hello.txt{cluster}",
-        "curl -L 'http://{http}/webhdfs/v1/hello.txt?op=OPEN'    # for Spark: webhdfs://{http}/",
+        "{synod} fs cat /hello.txt{cluster}",
     ],
 };
 

@@ -47,6 +47,7 @@ pub const SERVICES: &[Service] = &[
     Service {
         seed: |base, service| Ok(vec![base.store(service)]),
         backup: kv::BACKUP,
+        hints: &["{synod} kv put greeting hello{cluster}", "{synod} kv get greeting{cluster}"],
         ..Service::new::<Watched, ReplyTo, SessionClock>("kv", 0)
     },
     Service {
@@ -85,7 +86,7 @@ pub struct Service {
     backup: StateBackup,
     /// Example HTTP requests for trying the service, as path and body.
     pub tries: &'static [(&'static str, &'static str)],
-    /// More lines that `synod up` prints: `{synod}` is the program, `{cluster}` the flag that names the
+    /// Commands that `synod up` prints: `{synod}` is the program, `{cluster}` the flag that names the
     /// cluster if one is needed, `{http}` the address of a node.
     pub hints: &'static [&'static str],
 }

@@ -19,9 +19,6 @@ pub(crate) const SERVICE: Service = Service {
         Ok(vec![rings, engine])
     },
     offline: Offline::of::<StoreLifecycle>(),
-    hints: &[
-        "{synod} store put cart milk --w 2{cluster}",
-        "curl http://{http}/store/keys/default/cart",
-    ],
+    hints: &["{synod} store put cart milk{cluster}", "{synod} store get cart{cluster}"],
     ..Service::new::<Ring, Oneshot<Ring>, RingProposer>("store", 2)
 };

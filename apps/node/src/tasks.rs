@@ -26,14 +26,12 @@ pub(crate) const SERVICE: Service = Service {
     offline: Offline::of::<TasksLifecycle>(),
     backup: BACKUP,
     tries: &[],
-    hints: &[
-        "{synod} tasks run --name hello --wait{cluster} -- echo hello",
-        "curl -L http://{http}/state    # frameworks of Mesos take {http}; the page is http://{http}/tasks/",
-    ],
+    hints: &["{synod} tasks run --name hello --wait{cluster} -- echo hello"],
 };
 
 const BACKUP: StateBackup = StateBackup {
-    load: |chunks, at| load(chunks, at, <Replicated>::resume_beyond),
+    // Task ids continue from the backup and stay short. They are unique within a cluster.
+    load: |chunks, at| load(chunks, at, |state: &mut Replicated, _| state.resume_beyond(0)),
     facts: |frozen| {
         let (.., registry) =
             frozen.state::<<Replicated as synod_consensus::StateMachine>::Frozen>()?;

@@ -5,10 +5,12 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use clap::{Arg, Command};
 
+use crate::features;
+
 /// Flags that may also precede the command's name, as with etcdctl and kubectl. The second field
 /// says whether a value follows.
-const MOVABLE_FLAGS: [(&str, bool); 3] =
-    [("--cluster", true), ("--timeout-ms", true), ("--json", false)];
+const MOVABLE_FLAGS: [(&str, bool); 4] =
+    [("--cluster", true), ("--timeout", true), ("--timeout-ms", true), ("--json", false)];
 
 /// Moves flags that precede the name of their command behind it.
 pub(crate) fn reorder(words: impl IntoIterator<Item = OsString>, cli: &Command) -> Vec<OsString> {
@@ -55,44 +57,50 @@ fn is(word: &str, flag: &str) -> bool {
     word.strip_prefix(flag).is_some_and(|rest| rest.is_empty() || rest.starts_with('='))
 }
 
-/// Commands that a program built without the default features does not have.
-const OPTIONAL: &[&str] = &[
-    "backup", "bench", "cast", "certs", "chat", "check", "doctor", "elect", "explore", "fs",
-    "gossip", "job", "paxos", "restore", "roles", "sim", "store", "swarm", "tasks", "torture",
-    "users", "vm", "watchdog",
-];
-
-/// Improves the error for an unknown command. Suggests `synod kv get` for `synod get`, or explains
-/// that this build lacks the command.
-pub(crate) fn add_hint(error: &mut Error, cli: &Command) {
-    if error.kind() != ErrorKind::InvalidSubcommand {
-        return;
-    }
-    let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand) else {
-        return;
+/// Improves the error for an unknown word in `words`, the whole command line. Explains that this
+/// build lacks a feature, suggests `synod kv get` for `synod get`, or lists a service's commands.
+pub(crate) fn add_hint(error: &mut Error, cli: &Command, words: &[OsString]) {
+    let words: Vec<_> = words.iter().skip(1).map(|word| word.to_string_lossy()).collect();
+    let words: Vec<&str> = words.iter().map(AsRef::as_ref).collect();
+    let context = match error.kind() {
+        ErrorKind::InvalidSubcommand => ContextKind::InvalidSubcommand,
+        ErrorKind::InvalidValue => ContextKind::InvalidValue,
+        ErrorKind::UnknownArgument => ContextKind::InvalidArg,
+        _ => return,
     };
-    if typed == "vm" && cli.find_subcommand(typed).is_none() {
-        let what = "this synod was built without 'vm'; to install one with a WebAssembly engine: \
-            cargo install --locked --path apps/synod --features vm\n";
-        *error = Error::raw(ErrorKind::InvalidSubcommand, what);
-        return;
+    let Some(ContextValue::String(typed)) = error.get(context).cloned() else { return };
+    let before = words.iter().take_while(|word| **word != typed);
+    let parent = before.fold(cli, |command, word| command.find_subcommand(word).unwrap_or(command));
+    if let Some(what) = features::explain(parent.get_name(), &typed, &words) {
+        *error = Error::raw(error.kind(), what + "\n");
+    } else if error.kind() == ErrorKind::InvalidSubcommand {
+        match std::ptr::eq(parent, cli) {
+            true => suggest_services(error, cli, &typed),
+            false => list_commands(error, parent),
+        }
     }
-    if OPTIONAL.contains(&typed.as_str()) && cli.find_subcommand(typed).is_none() {
-        let what = format!(
-            "this synod was built without '{typed}'; to run one with the default features: cargo run \
-             --release -p synod -- {typed}\n"
-        );
-        *error = Error::raw(ErrorKind::InvalidSubcommand, what);
-        return;
-    }
-    let expected = cli.get_subcommands().filter_map(|outer| {
+}
+
+/// Adds the services that have a command `typed` to the parser's own suggestions.
+fn suggest_services(error: &mut Error, cli: &Command, typed: &str) {
+    let mut suggestions = match error.get(ContextKind::SuggestedSubcommand) {
+        Some(ContextValue::Strings(similar)) => similar.clone(),
+        _ => Vec::new(),
+    };
+    suggestions.extend(cli.get_subcommands().filter_map(|outer| {
         let inner = outer.find_subcommand(typed)?;
         Some(format!("{} {}", outer.get_name(), inner.get_name()))
-    });
-    let expected: Vec<_> = expected.collect();
-    if !expected.is_empty() {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(expected));
+    }));
+    if !suggestions.is_empty() {
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(suggestions));
     }
+}
+
+fn list_commands(error: &mut Error, parent: &Command) {
+    let visible = parent.get_subcommands().filter(|command| !command.is_hide_set());
+    let names: Vec<_> = visible.map(Command::get_name).collect();
+    let tip = format!("the commands of '{}' are: {}", parent.get_name(), names.join(", "));
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
 }
 
 #[cfg(test)]
@@ -134,28 +142,11 @@ mod tests {
     fn a_subcommand_without_its_command_is_recognised() {
         let message = |typed: &str| {
             let mut error = Cli::command().try_get_matches_from(["synod", typed]).unwrap_err();
-            add_hint(&mut error, &Cli::command());
+            add_hint(&mut error, &Cli::command(), &["synod".into(), typed.into()]);
             error.to_string()
         };
         assert!(message("get").contains("'kv get'"), "{}", message("get"));
         assert!(message("add").contains("'members add'"), "{}", message("add"));
         assert!(!message("frobnicate").contains("frobnicate'\n\n  tip"));
-    }
-
-    #[test]
-    fn a_missing_feature_is_explained() {
-        let lean = Command::new("synod").subcommand(Command::new("up"));
-        let mut error = lean.clone().try_get_matches_from(["synod", "sim"]).unwrap_err();
-        add_hint(&mut error, &lean);
-        assert!(error.to_string().contains("built without 'sim'"), "{error}");
-    }
-
-    #[test]
-    fn every_command_serves_or_is_known_to_be_optional() {
-        let cli = Cli::command();
-        let names = cli.get_subcommands().map(Command::get_name);
-        let rest: Vec<_> = names.filter(|name| !OPTIONAL.contains(name)).collect();
-        let serving = "up down node kv queue members status log repair recover version completions";
-        assert_eq!(rest.join(" "), serving);
     }
 }

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use synod_cli::LogFormat;
-use synod_cli::exit::CODES;
 use synod_cli::target::ClusterArgs;
 use synod_engine::ClusterId;
 
@@ -16,9 +15,10 @@ use crate::commands::node::NodeArgs;
 use crate::commands::up::UpArgs;
 use crate::commands::up::down::DownArgs;
 
-/// A toolkit of distributed systems: consensus, storage, scheduling and their simulators
+/// synod runs a replicated key-value store, a file system, a task scheduler and MapReduce from one
+/// binary, on one machine or many. `synod up all` starts a cluster to try
 #[derive(Parser, Debug)]
-#[command(name = "synod", version = VERSION, after_help = CODES, max_term_width = 100)]
+#[command(name = "synod", version = VERSION, max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -50,6 +50,7 @@ pub(crate) enum Command {
     /// Show the status of a cluster's nodes
     Status(StatusArgs),
     /// Show the logs of a cluster's nodes, or the trace of a simulated run, side by side
+    #[command(alias = "logs")]
     Log(Box<LogArgs>),
     /// Reset a node whose log or snapshots are damaged, so that it can rejoin its cluster
     Repair(RepairArgs),
@@ -96,6 +97,9 @@ pub(crate) enum Command {
     /// Print the version, as `--version` does
     #[command(hide = true)]
     Version,
+    /// Print the page `docs/reference/cli.md`
+    #[command(hide = true)]
+    Reference,
     /// Print a completion script for a shell
     Completions {
         /// The shell that will load the script
@@ -159,9 +163,9 @@ pub(crate) struct MembersArgs {
 pub(crate) enum MembersCommand {
     /// Print the members and their replication progress
     List,
-    /// Add the node with this client address: as a learner and, once it has caught up, as a voter
+    /// Add the node at this address: as a learner and, once it has caught up, as a voter
     Add {
-        /// The node's client address, `host:port`
+        /// Any address of the node, `host:port`
         address: String,
         /// Keep the node a learner, which receives the log and has no vote
         #[arg(long)]
@@ -195,6 +199,9 @@ pub(crate) enum MembersCommand {
     Remove {
         /// The member's id
         node: u64,
+        /// Exit with code 1 if the node is no member; by default that counts as done
+        #[arg(long)]
+        must_exist: bool,
         /// Continue even if the member is down and holds the last copies of data
         #[arg(long)]
         accept_data_loss: bool,
@@ -204,7 +211,7 @@ pub(crate) enum MembersCommand {
     Replace {
         /// The member to replace
         node: u64,
-        /// The new node's client address, `host:port`
+        /// Any address of the new node, `host:port`
         address: String,
         /// Continue even if the member is down and holds the last copies of data
         #[arg(long)]

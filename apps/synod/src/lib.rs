@@ -1,13 +1,18 @@
 //! The `synod` binary: parses the command line and runs the command.
 //!
 //! `cli` defines the arguments. `commands` has a module for each subcommand that runs or contacts
-//! nodes, and `tools` has simulators, checkers and benchmarks. `arguments` reorders flags. Shared
+//! nodes, and `tools` has simulators, checkers and benchmarks. `arguments` reorders flags and
+//! adds hints to errors, `help` and `reference` describe the commands. Shared
 //! helpers are in [`synod_cli`]. The commands of other services are crates on top of that, each
 //! behind a feature of this one.
 
 mod arguments;
 mod cli;
 mod commands;
+mod features;
+mod help;
+mod reference;
+mod timeout;
 #[cfg(feature = "tools")]
 mod tools;
 
@@ -20,7 +25,7 @@ pub use synod_simulations::{compare, lab_tests, sim};
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches};
+use clap::FromArgMatches;
 use synod_cli::{exit, output};
 
 /// The program's version, with the commit if the build knew it.
@@ -42,12 +47,12 @@ fn run() -> ExitCode {
     let args = std::env::args_os();
     #[cfg(feature = "job")]
     let args = synod_job_cli::hadoop::translated(args);
-    let command = cli::Cli::command();
+    let command = help::command();
     let args = arguments::reorder(args, &command);
-    let cli = match parse(command, args) {
+    let cli = match parse(command, &args) {
         Ok(cli) => cli,
         Err(mut error) => {
-            arguments::add_hint(&mut error, &cli::Cli::command());
+            arguments::add_hint(&mut error, &help::command(), &args);
             return wrong_usage(&error);
         }
     };
@@ -72,8 +77,12 @@ fn run() -> ExitCode {
 }
 
 /// As `Cli::try_parse_from`, which would describe all commands a second time.
-fn parse(mut command: clap::Command, args: Vec<OsString>) -> Result<cli::Cli, clap::Error> {
+fn parse(mut command: clap::Command, args: &[OsString]) -> Result<cli::Cli, clap::Error> {
     let mut matches = command.try_get_matches_from_mut(args)?;
+    if let Some(timeout_ms) = timeout::given_ms(&matches) {
+        command = timeout::apply(help::command(), timeout_ms);
+        matches = command.try_get_matches_from_mut(args)?;
+    }
     cli::Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
 }
 

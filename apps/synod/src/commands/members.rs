@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use synod_clerk::{Joining, Operator};
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::note;
 use synod_cli::target::{self, ClusterArgs, Target};
 use synod_consensus::Change;
 use synod_engine::NodeId;
@@ -82,7 +83,14 @@ impl Session {
             MembersCommand::Drain { node, cancel: true } => {
                 self.operator().change_cluster(ClusterCommand::CancelDrain(NodeId(node))).await?;
             }
-            MembersCommand::Remove { node, accept_data_loss } => {
+            MembersCommand::Remove { node, must_exist, accept_data_loss } => {
+                if !self.operator().led().await?.members.contains(NodeId(node)) {
+                    let what = format!("node {node} is no member; nothing was changed");
+                    if must_exist {
+                        return Err(Failure::new(Exit::No, what));
+                    }
+                    note!("{what}");
+                }
                 self.prepare_leaving(NodeId(node), None, accept_data_loss).await?;
                 self.change(Change::Remove(NodeId(node))).await?;
             }

@@ -11,7 +11,6 @@ mod repair;
 mod status;
 pub(crate) mod up;
 
-use clap::CommandFactory;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::write_raw;
 use synod_cli::{block_on, outln};
@@ -58,9 +57,13 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
             outln!("synod {VERSION}");
             Ok(Exit::Done)
         }
+        Command::Reference => {
+            write_raw(crate::reference::page().as_bytes());
+            Ok(Exit::Done)
+        }
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), "synod", &mut script);
+            clap_complete::generate(shell, &mut crate::help::command(), "synod", &mut script);
             write_raw(&script);
             Ok(Exit::Done)
         }

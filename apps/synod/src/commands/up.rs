@@ -30,8 +30,9 @@ const ALL: &str = "all";
 
 #[derive(Args, Debug)]
 pub(crate) struct UpArgs {
-    /// Services to host in addition to the current ones, or `all` [default: kv]
-    #[arg(value_name = "SERVICE", value_parser = service())]
+    /// Services to host in addition to the current ones: `store fs`, `store,fs` or `all`
+    /// [default: kv]
+    #[arg(value_name = "SERVICE", value_parser = service(), value_delimiter = ',')]
     services: Vec<String>,
     /// Number of nodes [default: 3]; an existing cluster keeps its own
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
@@ -120,7 +121,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
     if args.json {
         print_json(&output::started_as_json(&cluster.described, &cluster.nodes.pids(), &args.dir));
     } else {
-        output::show_cluster(&cluster.described, &cluster.nodes.pids(), &args.dir);
+        output::show_cluster(&cluster.described, &args.dir);
     }
     let mut is_ready = false;
     loop {
@@ -131,7 +132,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
                     print_json(&json!({ "event": "ready", "leader": leader }));
                 } else {
                     output::show_how_to_use(leader, &cluster.described, &cluster.nodes.pids(), &args.dir);
-                    outln!("\nCtrl-C stops the cluster; the same command starts it again with its data.");
+                    outln!("Ctrl-C stops the cluster; the same command starts it again with its data.");
                 }
             }
             ended = cluster.nodes.ended() => {

@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod addresses;
 mod backup;
 mod bad_input;
 mod cast;
@@ -42,5 +43,6 @@ mod tasks;
 mod torture;
 mod up;
 mod upgrade;
+mod usability;
 mod verbs;
 mod watches;

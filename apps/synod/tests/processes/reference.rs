@@ -3,31 +3,19 @@
 use std::fs;
 use std::path::Path;
 
-use crate::manual::{Terminal, root};
+use crate::cluster::{run, synod};
+use crate::manual::root;
 
 #[test]
-fn every_command_and_flag_has_its_place_in_the_reference() {
-    let reference = fs::read_to_string(root().join("docs/reference/cli.md")).unwrap();
-    let (terminal, mut commands, mut lacking) = (Terminal::new(), vec![String::new()], Vec::new());
-    while let Some(command) = commands.pop() {
-        let help = terminal.bash(&format!("synod {command} --help")).out;
-        let names = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-        let names =
-            names.take_while(|line| !line.is_empty()).filter(|line| !line.starts_with("    "));
-        let names = names.filter_map(|line| line.split_whitespace().next());
-        let names: Vec<_> = names.filter(|name| *name != "help").collect();
-        // Below an option, its description stands further in.
-        let options = help.lines().filter(|line| !line.starts_with("        "));
-        let flags = options
-            .filter_map(|line| line.split_whitespace().take(2).find(|it| it.starts_with("--")));
-        let flags = flags
-            .filter_map(|flag| flag.split(['[', ';']).next())
-            .filter(|flag| *flag != "--version");
-        let words = flags.chain(names.iter().copied()).filter(|word| !reference.contains(word));
-        lacking.extend(words.map(|word| format!("synod{command} {word}")));
-        commands.extend(names.iter().map(|name| format!("{command} {name}")));
+fn the_command_reference_is_up_to_date() {
+    let ran = run(synod(&root()).arg("reference"));
+    assert!(ran.code == Some(0) && ran.out.contains("--accept-data-loss"), "{ran:?}");
+    let path = root().join("docs/reference/cli.md");
+    if std::env::var_os("SYNOD_REWRITE").is_some() {
+        fs::write(&path, &ran.out).unwrap();
     }
-    assert!(lacking.is_empty(), "docs/reference/cli.md lacks {lacking:?}");
+    let is_current = fs::read_to_string(path).unwrap() == ran.out;
+    assert!(is_current, "docs/reference/cli.md is stale: run this test with SYNOD_REWRITE=1");
 }
 
 /// Every setting of a node's file is on the configuration page.

@@ -76,7 +76,7 @@ async fn until_ready(detached: &mut Background, args: &UpArgs, cluster: &Cluster
                 Some("started") => {
                     pids = output::pids(&event);
                     if !args.json {
-                        output::show_cluster(cluster, &pids, dir);
+                        output::show_cluster(cluster, dir);
                     }
                 }
                 Some("ready") => {

@@ -1,16 +1,15 @@
-//! The output of `synod up`: tables and example commands, or one JSON object per event.
+//! The output of `synod up`: the console's address and example commands, or one JSON object per event.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::{Value, json};
 use synod_cli::outln;
-use synod_cli::output::table;
 use synod_cli::program::{program, shell_quote};
-use synod_cluster::config::{Cluster, Node, TlsSettings};
+use synod_cluster::config::{AUTH, Cluster, Node, TlsSettings};
 use synod_cluster::processes::{Ended, Processes};
 use synod_cluster::{discovery, layout};
-use synod_serve::Service;
+use synod_serve::{SERVICES, Service};
 use synod_tls::Files;
 
 /// The pids of the running nodes, by node id.
@@ -37,51 +36,50 @@ pub(super) fn started_as_json(cluster: &Cluster, pids: &Pids, dir: &Path) -> Val
     })
 }
 
-pub(super) fn show_cluster(cluster: &Cluster, pids: &Pids, dir: &Path) {
-    let count = cluster.nodes.len();
-    let engine = cluster.engine;
-    outln!("cluster {:016x}, {count} nodes on {engine}, in {}\n", cluster.cluster, dir.display());
-    let scheme = if cluster.tls.is_some() { "https" } else { "http" };
-    let mut table = table(&["node", "pid", "clients", "metrics and health", "log"]);
-    for node in &cluster.nodes {
-        let pid = pids.get(&node.id).map_or("-".to_owned(), u32::to_string);
-        let http = node.http.as_ref().map_or("-".to_owned(), |http| format!("{scheme}://{http}"));
-        let log = layout::log_file(dir, node.id).display().to_string();
-        table.add_row([node.id.to_string(), pid, node.client.clone(), http, log]);
-    }
-    outln!("{table}\n");
+pub(super) fn show_cluster(cluster: &Cluster, dir: &Path) {
+    let (count, engine) = (cluster.nodes.len(), cluster.engine);
+    outln!("cluster {:016x}, {count} nodes on {engine}, in {}", cluster.cluster, dir.display());
 }
 
-/// Prints example commands for this cluster.
+/// Prints the console's address and example commands for this cluster.
 pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: &Path) {
     let strong = anstyle::Style::new().bold();
-    let at = match reached_by_default(dir) {
+    let services = services(cluster, dir);
+    let names: Vec<_> = services.iter().map(|service| service.name).collect();
+    outln!("ready: node {leader} leads, and the cluster serves {}\n", names.join(", "));
+    let http = cluster.nodes.iter().find_map(|node| node.http.as_deref());
+    if let Some(http) = http {
+        outln!("Console: {strong}{}{strong:#}\n", secured(cluster, format!("http://{http}/")));
+    }
+    let flag = match reached_by_default(dir) {
         true => String::new(),
         false => format!(" --cluster {}", shell_quote(&dir.join(layout::CLUSTER_FILE))),
     };
-    outln!("ready: node {leader} leads. In another terminal:\n");
-    for line in ["kv put greeting hello", "kv get greeting", "status"] {
-        outln!("  {strong}{} {line}{at}{strong:#}", program());
+    outln!("Try it:");
+    for hint in services.iter().flat_map(examples).chain(["{synod} status{cluster}".into()]) {
+        let hint = secured(cluster, hint.replace("{http}", http.unwrap_or_default()));
+        let hint = hint.replace("{synod}", program()).replace("{cluster}", &flag);
+        outln!("  {strong}{hint}{strong:#}");
     }
-    let https = cluster.nodes.iter().filter_map(|node| node.http.as_ref());
-    let tries = services(cluster, dir).into_iter().flat_map(|service| service.tries);
-    // Each example uses a different node, since any node answers.
-    for ((path, body), http) in tries.zip(https.cycle()) {
-        outln!(
-            "  {strong}{}{strong:#}",
-            secured(cluster, format!("curl http://{http}/{path} -d '{body}'"))
-        );
+    outln!("");
+    let absent = SERVICES.iter().map(|service| service.name);
+    let absent: Vec<_> = absent.filter(|name| *name != AUTH && !names.contains(name)).collect();
+    if !absent.is_empty() {
+        outln!("`up all` also starts {}.", absent.join(", "));
     }
-    let http = cluster.nodes.iter().find_map(|node| node.http.as_deref()).unwrap_or_default();
-    for hint in services(cluster, dir).into_iter().flat_map(|service| service.hints) {
-        let hint = hint.replace("{http}", http).replace("{synod}", program());
-        outln!("  {strong}{}{strong:#}", secured(cluster, hint.replace("{cluster}", &at)));
+    if let Some(note) = crate::features::missing_services_note() {
+        outln!("{note}");
     }
-    if let Some(pid) = pids.get(&leader)
-        && pids.len() > 2
-    {
-        outln!("  {strong}kill -9 {pid}{strong:#}    the leader dies, writes go on");
+    if let Some(pid) = pids.get(&leader).filter(|_| pids.len() > 2) {
+        outln!("`kill -9 {pid}` kills the leader, and writes continue.");
     }
+}
+
+/// The example commands of a service, with placeholders.
+fn examples(service: &Service) -> impl Iterator<Item = String> {
+    let requests = service.tries.iter();
+    let requests = requests.map(|(path, body)| format!("curl http://{{http}}/{path} -d '{body}'"));
+    service.hints.iter().map(ToString::to_string).chain(requests)
 }
 
 /// Adapts an example command to TLS, if the cluster uses it.
@@ -115,7 +113,7 @@ pub(super) fn show_how_to_stop(dir: &Path) {
         true => String::new(),
         false => format!(" --dir {}", shell_quote(dir)),
     };
-    outln!("\n`{} down{at}` stops the cluster; `up` starts it again with its data.", program());
+    outln!("`{} down{at}` stops the cluster; `up` starts it again with its data.", program());
 }
 
 fn reached_by_default(dir: &Path) -> bool {

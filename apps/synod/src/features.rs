@@ -1,0 +1,154 @@
+//! Explains what a build without some features lacks, and how to get it.
+
+/// A Cargo feature of this crate that adds commands, services or flags.
+struct Feature {
+    is_built: bool,
+    /// Whether `cargo up` builds the feature.
+    is_in_cargo_up: bool,
+    commands: &'static [&'static str],
+    /// Services and flags that the feature adds to other commands, with the command.
+    arguments: &'static [(&'static str, &'static str)],
+}
+
+impl Feature {
+    const fn tool(is_built: bool, commands: &'static [&'static str]) -> Self {
+        Self { is_built, is_in_cargo_up: false, commands, arguments: &[] }
+    }
+
+    const fn service(
+        is_built: bool,
+        commands: &'static [&'static str],
+        arguments: &'static [(&'static str, &'static str)],
+    ) -> Self {
+        Self { is_built, is_in_cargo_up: true, commands, arguments }
+    }
+}
+
+const FEATURES: &[Feature] = &[
+    Feature::service(cfg!(feature = "store"), &["store"], &[("up", "store")]),
+    Feature::service(cfg!(feature = "fs"), &["fs"], &[("up", "fs")]),
+    Feature::service(cfg!(feature = "tasks"), &["tasks"], &[("up", "tasks")]),
+    Feature::service(cfg!(feature = "auth"), &["certs", "users", "roles"], &[("up", "--secure")]),
+    Feature::service(
+        cfg!(feature = "ops"),
+        &["backup", "restore", "doctor"],
+        &[("node", "--check")],
+    ),
+    Feature::tool(cfg!(feature = "job"), &["job"]),
+    Feature::tool(cfg!(feature = "cast"), &["chat", "cast"]),
+    Feature::tool(cfg!(feature = "gossip"), &["gossip"]),
+    Feature::tool(cfg!(feature = "vm-commands"), &["vm"]),
+    Feature::tool(
+        cfg!(feature = "tools"),
+        &["bench", "check", "elect", "explore", "paxos", "sim", "swarm", "torture"],
+    ),
+];
+
+/// The message for a word that `command` would accept in a fuller build. `words` are the arguments
+/// of the program.
+pub(crate) fn explain(command: &str, typed: &str, words: &[&str]) -> Option<String> {
+    explain_with(FEATURES.iter().filter(|feature| !feature.is_built), command, typed, words)
+}
+
+fn explain_with<'a>(
+    mut missing: impl Iterator<Item = &'a Feature>,
+    command: &str,
+    typed: &str,
+    words: &[&str],
+) -> Option<String> {
+    let is_command = command == "synod";
+    let feature = missing.find(|feature| {
+        is_command && feature.commands.contains(&typed)
+            || feature.arguments.contains(&(command, typed))
+    })?;
+    let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
+    let engine = if typed == "vm" { " --features vm" } else { "" };
+    let mut message = format!(
+        "this synod was built without '{typed}'. This builds a full one, which takes several \
+         minutes, and runs your command:\n\n  cargo run --release -p synod{engine} -- {}",
+        words.join(" ")
+    );
+    if is_command && feature.arguments.contains(&("up", typed)) {
+        message += "\n\nA cluster that this build runs lacks the service too. Stop it, and start \
+                    it again with `cargo up`; it keeps its data.";
+    }
+    Some(message)
+}
+
+fn quote(word: &str) -> String {
+    let is_plain =
+        |character: char| character.is_alphanumeric() || "/._-+:,@%=".contains(character);
+    match !word.is_empty() && word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
+/// A line for `--help`, if this build lacks commands.
+pub(crate) fn missing_commands_note() -> Option<String> {
+    note(FEATURES.iter().filter(|feature| !feature.is_built), "cargo build --release")
+}
+
+/// A line for `synod up`, if this build lacks services.
+pub(crate) fn missing_services_note() -> Option<String> {
+    let missing = FEATURES.iter().filter(|feature| !feature.is_built && feature.is_in_cargo_up);
+    note(missing, "cargo up")
+}
+
+fn note<'a>(missing: impl Iterator<Item = &'a Feature>, remedy: &str) -> Option<String> {
+    let names: Vec<_> = missing.flat_map(|feature| feature.commands).copied().collect();
+    (!names.is_empty())
+        .then(|| format!("Not in this build: {}. `{remedy}` builds them.", names.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The message of a build without any feature.
+    fn lean(command: &str, typed: &str, words: &[&str]) -> Option<String> {
+        explain_with(FEATURES.iter(), command, typed, words)
+    }
+
+    #[test]
+    fn a_missing_command_gets_a_hint_that_keeps_the_arguments() {
+        let store = lean("synod", "store", &["store", "put", "a", "it's b"]).unwrap();
+        assert!(store.contains(r"-p synod -- store put a 'it'\''s b'"), "{store}");
+        assert!(store.contains("minutes") && store.contains("lacks the service too"), "{store}");
+        let sim = lean("synod", "sim", &["sim", "raft"]).unwrap();
+        assert!(sim.contains("built without 'sim'") && sim.ends_with("-- sim raft"), "{sim}");
+        assert!(lean("synod", "vm", &["vm"]).unwrap().contains("--features vm"));
+        assert_eq!(lean("kv", "check", &["kv", "check"]), None);
+    }
+
+    #[test]
+    fn a_missing_service_or_flag_gets_the_same_hint() {
+        for (command, typed) in [
+            ("up", "store"),
+            ("up", "fs"),
+            ("up", "tasks"),
+            ("up", "--secure"),
+            ("node", "--check"),
+        ] {
+            let message = lean(command, typed, &[command, typed]).unwrap();
+            assert!(message.ends_with(&format!("-p synod -- {command} {typed}")), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_note_names_what_is_missing() {
+        let lean = note(FEATURES.iter(), "cargo up").unwrap();
+        assert!(lean.contains("store, fs, tasks") && lean.contains("`cargo up`"), "{lean}");
+        assert_eq!(note([].iter(), "cargo up"), None);
+    }
+
+    #[test]
+    fn the_table_agrees_with_the_commands_of_this_build() {
+        let cli = crate::help::command();
+        for feature in FEATURES {
+            for name in feature.commands {
+                assert_eq!(cli.find_subcommand(name).is_some(), feature.is_built, "{name}");
+            }
+        }
+    }
+}

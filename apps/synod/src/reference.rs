@@ -1,0 +1,169 @@
+//! Generates docs/reference/cli.md from the definitions of the commands.
+
+use std::collections::BTreeSet;
+
+use clap::builder::PossibleValue;
+use clap::{Arg, Command};
+use synod_cli::exit::CODES;
+
+use crate::help;
+
+/// The hand-written start of the page.
+const HEAD: &str = include_str!("reference_head.txt");
+
+/// The text of the page.
+pub(crate) fn page() -> String {
+    let cli = help::command();
+    let codes = CODES.lines().skip(1).collect::<Vec<_>>().join("\n");
+    let mut page = Page { text: HEAD.replace("{codes}", &codes), described: BTreeSet::new() };
+    for (title, commands) in help::groups(&cli) {
+        page.paragraph(&format!("## {title}"));
+        for command in commands {
+            page.described.clear();
+            page.section("###", command.get_name(), command);
+        }
+    }
+    page.text
+}
+
+struct Page {
+    text: String,
+    /// The list items of the flags that the current top-level command has described.
+    described: BTreeSet<String>,
+}
+
+impl Page {
+    fn paragraph(&mut self, text: &str) {
+        if !text.is_empty() {
+            self.text += &format!("\n{}\n", text.trim_end());
+        }
+    }
+
+    /// Describes a command under a heading. Subcommands with few flags become list items.
+    fn section(&mut self, level: &str, path: &str, command: &Command) {
+        self.paragraph(&format!("{level} synod {path}"));
+        let usage = match command.get_positionals().next() {
+            Some(_) => format!("`{}`: ", usage(command)),
+            None => String::new(),
+        };
+        self.paragraph(&format!("{usage}{}", about(command)));
+        let arguments = self.arguments(command, "");
+        self.paragraph(&arguments);
+        let visible = command.get_subcommands().filter(|inner| !inner.is_hide_set());
+        let (large, small): (Vec<_>, Vec<_>) = visible.partition(|inner| needs_section(inner));
+        let mut list = String::new();
+        for inner in small {
+            list += &format!("- `{}`: {}\n", self::usage(inner), about(inner));
+            list += &self.arguments(inner, "  ");
+        }
+        self.paragraph(&list);
+        if let Some(notes) = command.get_after_long_help().or(command.get_after_help()) {
+            self.paragraph(&format!("```text\n{}\n```", notes.to_string().trim_end()));
+        }
+        for inner in large {
+            self.section("####", &format!("{path} {}", inner.get_name()), inner);
+        }
+    }
+
+    /// Lists the arguments. A flag that a neighbouring command has described is only named.
+    fn arguments(&mut self, command: &Command, indent: &str) -> String {
+        let (mut list, mut repeated) = (String::new(), Vec::new());
+        for argument in listed(command) {
+            let description = description(argument);
+            let item = format!("- `{}`: {description}", name(argument));
+            if self.described.insert(item.clone()) {
+                list += &format!("{indent}{}\n", item.trim_end_matches([':', ' ']));
+            } else if let Some(long) = argument.get_long() {
+                repeated.push(format!("`--{long}`"));
+            }
+        }
+        if !repeated.is_empty() {
+            list += &format!("{indent}- {}: as above\n", repeated.join(", "));
+        }
+        list
+    }
+}
+
+fn needs_section(command: &Command) -> bool {
+    command.has_subcommands()
+        || command.get_after_long_help().or(command.get_after_help()).is_some()
+        || listed(command).filter(|argument| !argument.is_positional()).count() > 4
+}
+
+/// The arguments that need more than the head of the page and the usage line.
+fn listed(command: &Command) -> impl Iterator<Item = &Arg> {
+    command.get_arguments().filter(|argument| {
+        let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+        let is_shared = match argument.get_long() {
+            Some("timeout") => true,
+            Some("json") => help.starts_with("Print JSON"),
+            Some("cluster") => help.starts_with("A cluster.toml"),
+            Some("timeout-ms") => help.starts_with("Maximum time to wait for the cluster"),
+            Some(_) => false,
+            None => help.is_empty(),
+        };
+        !argument.is_hide_set() && !is_shared
+    })
+}
+
+fn usage(command: &Command) -> String {
+    let names: Vec<_> = command.get_name_and_visible_aliases();
+    let positionals = command.get_positionals().filter(|argument| !argument.is_hide_set());
+    positionals.fold(names.join("|"), |usage, argument| {
+        let dots =
+            if matches!(argument.get_action(), clap::ArgAction::Append) { "…" } else { "" };
+        match argument.is_required_set() {
+            true => format!("{usage} {}{dots}", name(argument)),
+            false => format!("{usage} [{}{dots}]", name(argument)),
+        }
+    })
+}
+
+fn name(argument: &Arg) -> String {
+    let value = argument.get_value_names().and_then(<[_]>::first).map(ToString::to_string);
+    let value = value.unwrap_or_else(|| argument.get_id().as_str().to_uppercase());
+    let short = argument.get_short().map(|short| format!("-{short}"));
+    let long = argument.get_long().map(|long| format!("--{long}"));
+    let flag = short.into_iter().chain(long).collect::<Vec<_>>().join("|");
+    match (flag.is_empty(), argument.get_action().takes_values()) {
+        (true, _) => value,
+        (false, true) => format!("{flag} {value}"),
+        (false, false) => flag,
+    }
+}
+
+fn about(command: &Command) -> String {
+    let about = command.get_long_about().or(command.get_about());
+    prose(&about.map(ToString::to_string).unwrap_or_default())
+}
+
+fn description(argument: &Arg) -> String {
+    let help = argument.get_long_help().or(argument.get_help());
+    let mut text = help.map(ToString::to_string).unwrap_or_default();
+    if !argument.get_action().takes_values() {
+        return prose(&text);
+    }
+    let values = argument.get_possible_values();
+    let values = values.iter().filter(|value| !value.is_hide_set()).map(PossibleValue::get_name);
+    let values: Vec<_> = values.collect();
+    if !values.is_empty() && !argument.is_hide_possible_values_set() {
+        text += &format!(" (`{}`)", values.join("|"));
+    }
+    if let Some(default) = argument.get_default_values().first() {
+        text += &format!(" [default: {}]", default.to_string_lossy());
+    }
+    if let Some(variable) = argument.get_env() {
+        text += &format!(" [env: {}]", variable.to_string_lossy());
+    }
+    prose(&text)
+}
+
+/// Joins lines, and escapes what Markdown would interpret outside code spans.
+fn prose(text: &str) -> String {
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let parts = text.split('`').enumerate().map(|(index, part)| match index % 2 {
+        0 => part.replace('<', r"\<").replace('*', r"\*"),
+        _ => part.to_owned(),
+    });
+    parts.collect::<Vec<_>>().join("`")
+}
