@@ -35,6 +35,7 @@ mod assembly;
 mod beside;
 mod blobs;
 mod budget;
+mod commit_timer;
 mod config;
 mod core;
 mod directory;

@@ -34,6 +34,7 @@ pub(crate) struct Metrics {
     pub(crate) stall_handovers: Counter,
     syncs: Counter,
     synced_bytes: Counter,
+    pub(crate) commit_seconds: Histogram,
     sync_seconds: Histogram,
     sync_records: Histogram,
     pub(crate) batch_entries: Histogram,
@@ -68,6 +69,7 @@ impl Metrics {
             stall_handovers: Counter::default(),
             syncs: Counter::default(),
             synced_bytes: Counter::default(),
+            commit_seconds: Histogram::new(exponential_buckets(20e-6, 2.0, 20)),
             sync_seconds: Histogram::new(exponential_buckets(20e-6, 2.0, 20)),
             sync_records: Histogram::new(exponential_buckets(1.0, 2.0, 14)),
             batch_entries: Histogram::new(exponential_buckets(1.0, 2.0, 14)),
@@ -144,6 +146,8 @@ impl Metrics {
         let help = "How long a batch takes to become durable";
         registry.register_with_unit("log_sync", help, Unit::Seconds, self.sync_seconds.clone());
         registry.register("log_sync_records", "Records per batch", self.sync_records.clone());
+        let help = "Time from proposal to commit, for a sample of the writes";
+        registry.register_with_unit("commit", help, Unit::Seconds, self.commit_seconds.clone());
         let help = "Entries committed at a time";
         registry.register("commit_batch_entries", help, self.batch_entries.clone());
     }

@@ -16,6 +16,7 @@ use synod_replica::{Action, Asked, Callers, Duties};
 use crate::apply::{BRIEF, Filling, Pool};
 use crate::blobs::Claim;
 use crate::budget::Budget;
+use crate::commit_timer::CommitTimer;
 use crate::duties_port::DutyRequests;
 use crate::freeze::{self, FreezeReply, Freezes};
 use crate::groups::GroupSlot;
@@ -135,6 +136,7 @@ pub(crate) struct User<S: StateMachine, R, D: Duties<S>> {
     /// Requests taken from the queue and not yet handled.
     calls: VecDeque<Call<S, R>>,
     callers: Callers<S, R>,
+    commit_timer: CommitTimer,
     freezes: Freezes,
     works: Vec<Work<S, R>>,
     answers: Vec<(R, Answer<S>)>,
@@ -184,6 +186,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> User<S, R, D> {
             lane,
             calls: VecDeque::new(),
             callers: Callers::default(),
+            commit_timer: CommitTimer::default(),
             freezes: Freezes::default(),
             works: Vec::new(),
             answers: Vec::new(),
@@ -240,7 +243,11 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
             match Admitted::of(call, request_limits.is_behind) {
                 Admitted::Request(request, reply) => {
                     self.common.unanswered.take(1);
-                    asked.push(self.callers.ask(request, reply));
+                    let (token, request) = self.callers.ask(request, reply);
+                    if matches!(request, Request::Propose(_)) {
+                        self.commit_timer.proposed(token);
+                    }
+                    asked.push((token, request));
                 }
                 Admitted::Local(query, reply) => self.read_locally(query, reply),
                 Admitted::Consult(look, reply) => self.works.push(Work::Consult(look, reply)),
@@ -251,6 +258,9 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
     }
 
     fn handle_event(&mut self, mut event: Event, claim: Option<Claim>) -> Result<(), Violation> {
+        if let Some(took) = self.commit_timer.observe(&event) {
+            self.common.metrics.commit_seconds.observe(took.as_secs_f64());
+        }
         // The commits that a read must see are already queued when the read becomes ready.
         self.works.extend(self.freezes.handle_event(&mut event).into_iter().map(Work::Freeze));
         let waited = self.callers.len();

@@ -363,6 +363,7 @@ async fn metrics_can_be_read() {
         .unwrap();
     assert!(proposals >= 10, "{proposals}");
     assert!(read().contains("synod_log_sync_seconds_bucket"));
+    assert!(has("synod_commit_seconds_count 10"), "each write was alone, and is timed: {}", read());
 }
 
 #[tokio::test]
