@@ -50,7 +50,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("testkit/workload", WORKBENCH),
     ("apps/*", LIBRARIES),
     ("apps/ops", &["apps/node"]),
-    ("apps/synod", &["apps/node", "apps/ops"]),
+    ("apps/console", &["apps/ops"]),
+    ("apps/synod", &["apps/console", "apps/node", "apps/ops"]),
     ("xtask", &[]),
 ];
 

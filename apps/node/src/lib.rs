@@ -51,7 +51,9 @@ pub const SERVICES: &[Service] = &[
         ..Service::new::<Watched, ReplyTo, SessionClock>("kv", 0)
     },
     Service {
-        shown: Some(|node, group| Some(Hosted::new(queue::shown(node.group(group)?)))),
+        shown: Some(|node, group| {
+            Some(Hosted::new(queue::shown(node.group(group)?)).with_page(queue::PAGE))
+        }),
         tries: &[
             ("queue/push", r#"{"work": "resize cat.jpg"}"#),
             ("queue/take", r#"{"silence_ms": 30000}"#),

@@ -15,7 +15,7 @@
 use serde::Deserialize;
 use serde_json::json;
 use synod_auth::Kind;
-use synod_node::{Awaited, Calls, JsonService, Needs};
+use synod_node::{Awaited, Calls, JsonService, Needs, Page};
 use synod_queue::{Answer, Command, Query, Queue, Response, Take};
 use synod_runtime::{Handle, Oneshot};
 
@@ -29,6 +29,8 @@ pub(crate) const BACKUP: StateBackup = StateBackup {
     },
     hint: None,
 };
+
+pub(crate) const PAGE: Page = Page::new("Queue", include_str!("queue/page.js"));
 
 /// The default of `wait_ms`.
 const WAIT_MS: u64 = 10_000;

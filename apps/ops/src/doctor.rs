@@ -4,6 +4,7 @@
 //! need none: each reports its own problems through its lifecycle.
 
 mod cluster;
+pub(crate) mod console;
 mod machines;
 mod services;
 #[cfg(test)]

@@ -26,6 +26,7 @@ use synod_cli::exit::{Exit, Result};
 
 pub use args::{BackupArgs, Command, NodesArgs, RestoreArgs};
 pub use check::check;
+pub use doctor::console::diagnose;
 
 /// Runs the command.
 pub fn run(command: Command) -> Result<Exit> {

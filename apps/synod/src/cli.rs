@@ -33,6 +33,8 @@ pub(crate) enum Command {
     Up(UpArgs),
     /// Stop the cluster that `synod up` runs
     Down(DownArgs),
+    /// Open the web console in a browser, and print its address
+    Ui(crate::commands::ui::UiArgs),
     /// Run one node, configured by flags, environment variables or a file
     Node(NodeArgs),
     /// Read and write keys in the key-value store

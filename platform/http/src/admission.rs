@@ -5,14 +5,18 @@ use std::sync::{Arc, Mutex};
 
 use axum::Extension;
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, UPGRADE, WWW_AUTHENTICATE};
-use axum::http::{HeaderValue, Method, StatusCode};
+use axum::http::header::{AUTHORIZATION, HeaderName, UPGRADE, WWW_AUTHENTICATE};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use synod_auth::{CLUSTER, Kind, Names};
 use synod_io::sync::lock;
+use synod_tls::Credential;
 
 use crate::{Caller, Denial, Origin, RequestContext, Security, Service, Unidentified, refuse};
+
+/// Marks the requests of the console's scripts.
+pub(crate) const CONSOLE: HeaderName = HeaderName::from_static("synod-console");
 
 /// The permission that a route requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,7 +29,7 @@ pub enum Needs {
 
 /// The authentication state of one connection.
 pub(crate) struct ConnectionAuth {
-    origin: Origin,
+    pub(crate) origin: Origin,
     /// The last header and its caller, cached so that a password is verified only once.
     last: Mutex<Option<(Option<HeaderValue>, Caller)>>,
 }
@@ -54,6 +58,52 @@ impl ConnectionAuth {
     }
 }
 
+impl RequestContext {
+    /// Identifies the caller by the header `Authorization`, else by a login session, else by the
+    /// connection's certificate.
+    ///
+    /// # Errors
+    /// If the node requires a credential and gets no valid one.
+    pub async fn identify(&self, headers: &HeaderMap) -> Result<Caller, Unidentified> {
+        match self.session_user(headers) {
+            Some(caller) => Ok(caller),
+            None => {
+                let header = headers.get(AUTHORIZATION).cloned();
+                self.auth.caller(self.server.security(), header).await
+            }
+        }
+    }
+
+    /// The caller, if the request is identified by a login session.
+    #[must_use]
+    pub fn session_user(&self, headers: &HeaderMap) -> Option<Caller> {
+        if headers.contains_key(AUTHORIZATION) {
+            return None;
+        }
+        self.server.common.sessions.caller(headers, &self.auth.origin)
+    }
+
+    /// Starts a browser's login session, and returns the value of `Set-Cookie`.
+    ///
+    /// # Errors
+    /// If the credential is wrong, or the connection has no TLS.
+    pub async fn log_in(&self, credential: &Credential) -> Result<HeaderValue, Unidentified> {
+        let origin = &self.auth.origin;
+        if !origin.is_secure {
+            return Err(Unidentified::Denied("a login needs TLS".into()));
+        }
+        let header = credential.to_header();
+        let caller = self.server.security().identify(origin, Some(header.as_bytes())).await?;
+        Ok(self.server.common.sessions.start(caller))
+    }
+
+    /// Ends the request's login session, and returns the value of `Set-Cookie`.
+    #[must_use]
+    pub fn log_out(&self, headers: &HeaderMap) -> HeaderValue {
+        self.server.common.sessions.end(headers)
+    }
+}
+
 /// Middleware that checks the caller's permission for a service or, given `None`, for the node's
 /// own routes.
 pub(crate) async fn admit(
@@ -69,15 +119,22 @@ pub(crate) async fn admit(
         // Load balancers have no passwords.
         (None, "/healthz" | "/readyz") => return next.run(request).await,
         (None, "/status" | "/members" | "/health/services") => (CLUSTER, Needs::User),
+        (None, path) if path.starts_with("/console/") => (CLUSTER, Needs::User),
         (None, "/metrics") => (CLUSTER, Needs::Right(Kind::Read)),
         // A backup holds all data and all password hashes.
         (None, "/backup") => ("*", Needs::Right(Kind::Admin)),
         (None, _) => (CLUSTER, Needs::Right(Kind::Admin)),
     };
-    let header = request.headers().get(AUTHORIZATION).cloned();
-    let caller = match context.auth.caller(context.server.security(), header).await {
+    let caller = match context.identify(request.headers()).await {
         Ok(caller) => caller,
-        Err(unidentified) => return unidentified.into_response(),
+        Err(unidentified) => {
+            let mut response = unidentified.into_response();
+            // The challenge would open the browser's own login dialog over the console's.
+            if request.headers().contains_key(CONSOLE) {
+                response.headers_mut().remove(WWW_AUTHENTICATE);
+            }
+            return response;
+        }
     };
     if let Needs::Right(kind) = needs
         && let Err(denial) = caller.may(kind.on(name, Names::All))

@@ -85,6 +85,11 @@ impl Caller {
         caller.is_valid().then_some(caller)
     }
 
+    /// The same caller on another connection.
+    pub(crate) fn at(self, origin: &Origin) -> Self {
+        Self { address: origin.address, ..self }
+    }
+
     /// The user's name; `None` for an anonymous caller.
     #[must_use]
     pub fn name(&self) -> Option<&str> {

@@ -2,15 +2,20 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::header::HeaderName;
+use axum::body::{Body, to_bytes};
+use axum::http::header::{HeaderName, LOCATION};
 use axum::http::uri::PathAndQuery;
-use axum::http::{StatusCode, Uri};
+use axum::http::{Method, StatusCode, Uri};
+use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
-use synod_net::Error;
 use synod_net::http::{Client, Request, Timeouts};
+use synod_net::{Error, Outcome};
 use synod_tls::Connector;
+use tokio::time::timeout;
+
+use crate::admission::CONSOLE;
+use crate::refuse;
 
 /// Marks a forwarded request, which must not be forwarded again.
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("synod-forwarded");
@@ -18,6 +23,10 @@ pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("synod-forwarde
 /// The response needs no timeout here, because the original request has one. Connections are not
 /// reused, so that a request to a dead leader is known to be unsent and can be retried.
 const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(1), Duration::MAX);
+
+/// Time for reading a request of the console, and for the response of the node that it is sent to.
+const CONSOLE_TIMEOUT: Duration = Duration::from_secs(15);
+const MAX_CONSOLE_BYTES: usize = 1 << 20;
 
 /// Repeats the request at `address` (`host:port`) under this node's identity. The caller's rights
 /// must already be checked.
@@ -29,4 +38,46 @@ pub(crate) async fn forward(address: &str, uri: &Uri, body: Bytes) -> Result<Res
         StatusCode::MISDIRECTED_REQUEST => Err(Error::not_leader(address, None)),
         _ => Ok(response.into_inner().map(Body::new)),
     }
+}
+
+/// Middleware for `GET` and JSON `POST` routes that redirect to `//host:port/path` on the leader.
+/// For the console, whose browser may reach this node only, it follows the redirect itself.
+///
+/// It acts under this node's identity, so the route must check permissions before it redirects.
+pub async fn follow_redirect(request: axum::extract::Request, next: Next) -> Response {
+    if !request.headers().contains_key(CONSOLE) {
+        return next.run(request).await;
+    }
+    let (head, body) = request.into_parts();
+    let Ok(Ok(body)) = timeout(CONSOLE_TIMEOUT, to_bytes(body, MAX_CONSOLE_BYTES)).await else {
+        let why = "the request was cut off or exceeds 1 MiB; nothing was changed";
+        return refuse(StatusCode::PAYLOAD_TOO_LARGE, why);
+    };
+    let is_post = head.method == Method::POST;
+    let response = next.run(axum::extract::Request::from_parts(head, body.clone().into())).await;
+    let Some((address, path)) = redirect_target(&response) else { return response };
+    let request = if is_post { Request::post_json(path, body) } else { Request::get(path) };
+    let timeouts = Timeouts::new(Duration::from_secs(1), CONSOLE_TIMEOUT);
+    match Client::new(Connector::current(), timeouts).send(&address, &request).await {
+        Ok(response) if response.status() == StatusCode::TEMPORARY_REDIRECT => {
+            let why = "the leader is changing; nothing was changed; try again";
+            refuse(StatusCode::SERVICE_UNAVAILABLE, why)
+        }
+        Ok(response) => response.into_inner().map(Body::new),
+        Err(error) if is_post && error.outcome == Outcome::Unknown => {
+            let why = format!("{error}; the request may or may not take effect");
+            refuse(StatusCode::GATEWAY_TIMEOUT, why)
+        }
+        Err(error) => {
+            let why = format!("the leader cannot be reached: {error}; nothing was changed");
+            refuse(StatusCode::SERVICE_UNAVAILABLE, why)
+        }
+    }
+}
+
+/// The address and the path that a response redirects to.
+fn redirect_target(response: &Response) -> Option<(String, String)> {
+    let location = response.headers().get(LOCATION)?.to_str().ok()?.strip_prefix("//")?;
+    let (address, path) = location.split_at(location.find('/')?);
+    (response.status() == StatusCode::TEMPORARY_REDIRECT).then(|| (address.into(), path.into()))
 }

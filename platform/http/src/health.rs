@@ -165,6 +165,11 @@ impl HttpServer {
         problems
     }
 
+    pub(crate) fn disk_size_bytes(&self) -> Option<u64> {
+        let disk = rustix::fs::statvfs(&self.common.environment.get()?.dir).ok()?;
+        Some(disk.f_blocks.saturating_mul(disk.f_frsize))
+    }
+
     fn disk_problem(&self) -> Option<Problem> {
         let Environment { reserve, dir, .. } = self.common.environment.get()?;
         let (node, error) = (self.common.node.0, reserve.check(dir, 0).err()?);

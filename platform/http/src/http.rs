@@ -39,8 +39,9 @@ use crate::health_metrics::HealthMetrics;
 use crate::readiness::{Hosted, PROBE_TIMEOUT};
 use crate::request::{RequestContext, apply_timeout, limit_requests};
 use crate::security::{Origin, Security};
+use crate::sessions::Sessions;
 use crate::slots::{ConnectionSlot, ConnectionSlots, SlotLimits};
-use crate::{Page, machine, pages};
+use crate::{Page, browser, machine, pages};
 
 /// Time that a new connection has to send a request before it can be evicted, in milliseconds.
 const MIN_IDLE_MS: u64 = 20;
@@ -93,6 +94,18 @@ pub struct NodeAddresses {
     pub http: Option<String>,
 }
 
+/// The routes of the web console.
+#[derive(Clone, Default, Debug)]
+#[non_exhaustive]
+pub struct ConsoleRoutes {
+    /// Routes that need no login: the console's files, and the login itself.
+    pub public: Router,
+    /// Routes below `/console/` for any user. They get the [`Caller`](crate::Caller).
+    pub for_users: Router,
+    /// Host names under which browsers may reach the node without TLS, besides the nodes' own.
+    pub hosts: Vec<String>,
+}
+
 /// A node's HTTP server. Clones refer to the same server.
 #[derive(Clone)]
 pub struct HttpServer {
@@ -102,6 +115,7 @@ pub struct HttpServer {
     pub(crate) nodes: Arc<BTreeMap<NodeId, NodeAddresses>>,
     /// The routes that are for operators.
     operated: Router,
+    pub(crate) console: Arc<ConsoleRoutes>,
 }
 
 pub(crate) struct Common {
@@ -110,6 +124,7 @@ pub(crate) struct Common {
     pub(crate) limits: HttpLimits,
     pub(crate) registry: Mutex<Registry>,
     pub(crate) ready: Gauge,
+    pub(crate) disk_size: Gauge,
     pub(crate) health_metrics: HealthMetrics,
     pub(crate) environment: OnceLock<Environment>,
     pub(crate) started: Instant,
@@ -117,6 +132,7 @@ pub(crate) struct Common {
     /// Limits the requests to services that are in flight.
     pub(crate) requests: Arc<Semaphore>,
     security: Arc<Security>,
+    pub(crate) sessions: Sessions,
     /// The thread that serves clients, once it does.
     serving: OnceLock<runtime::Handle>,
     stopping: watch::Sender<bool>,
@@ -143,6 +159,9 @@ impl HttpServer {
         registry.register("synod_ready", help, ready.clone());
         let help = "Connections and requests over HTTP that were refused because of a limit";
         registry.register("synod_http_refused", help, slots.refused.clone());
+        let disk_size = Gauge::default();
+        let help = "Size of the file system that holds the node's directory";
+        registry.register("synod_disk_size_bytes", help, disk_size.clone());
         let health_metrics = HealthMetrics::default();
         registry.register_collector(Box::new(health_metrics.clone()));
         let common = Common {
@@ -151,12 +170,14 @@ impl HttpServer {
             limits,
             registry: Mutex::new(registry),
             ready,
+            disk_size,
             health_metrics,
             environment: OnceLock::new(),
             started: Instant::now(),
             slots,
             requests: Arc::new(Semaphore::new((max - max / 4) as usize)),
             security: Arc::default(),
+            sessions: Sessions::new(cluster, node),
             serving: OnceLock::new(),
             stopping: watch::Sender::new(false),
         };
@@ -166,6 +187,7 @@ impl HttpServer {
             services,
             nodes: Arc::default(),
             operated: machine::routes(),
+            console: Arc::default(),
         }
     }
 
@@ -183,6 +205,25 @@ impl HttpServer {
     #[must_use]
     pub fn operated(self, routes: Router) -> Self {
         Self { operated: self.operated.merge(routes), ..self }
+    }
+
+    /// Adds the web console.
+    #[must_use]
+    pub fn with_console(self, console: ConsoleRoutes) -> Self {
+        Self { console: Arc::new(console), ..self }
+    }
+
+    /// The ids of the cluster and of this node.
+    #[must_use]
+    pub fn ids(&self) -> (ClusterId, NodeId) {
+        (self.common.cluster, self.common.node)
+    }
+
+    /// The HTTP address of each member, where it is known.
+    #[must_use]
+    pub fn http_addresses(&self) -> BTreeMap<NodeId, String> {
+        let members = pages::list_members(self).into_iter();
+        members.filter_map(|member| Some((NodeId(member.node), member.http?))).collect()
     }
 
     /// Enables TLS and permission checks for all protocols of the node. Call it before any of them
@@ -267,8 +308,10 @@ impl HttpServer {
 
     fn routes(&self) -> Router {
         let mut routes = pages::routes(self);
-        routes = routes.merge(self.operated.clone().route_layer(from_fn(limit_requests)));
+        let limited = self.operated.clone().merge(self.console.for_users.clone());
+        routes = routes.merge(limited.route_layer(from_fn(limit_requests)));
         routes = routes.route_layer(from_fn_with_state(None, admit));
+        routes = routes.merge(self.console.public.clone().layer(from_fn(apply_timeout)));
         for hosted in &*self.services {
             let admission = from_fn_with_state(Some(hosted.service.clone()), admit);
             let own = hosted.service.routes();
@@ -285,7 +328,7 @@ impl HttpServer {
                     .merge(streams.route_layer(from_fn(limit_requests)).route_layer(admission));
             }
         }
-        routes
+        routes.layer(from_fn(browser::guard))
     }
 }
 

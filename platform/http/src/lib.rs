@@ -32,6 +32,7 @@
 mod accept;
 mod admission;
 pub mod backup;
+mod browser;
 mod caller;
 mod calls;
 mod connections;
@@ -52,6 +53,7 @@ mod readiness;
 mod request;
 mod security;
 mod service;
+mod sessions;
 mod slots;
 #[cfg(test)]
 mod tests;
@@ -63,7 +65,8 @@ pub use calls::{Awaited, Calls};
 pub use connections::Unreachable;
 #[allow(deprecated)]
 pub use deprecated::{Located, Place, PlaceLimits, Places, Question, Small, Veil, Visit};
-pub use http::{HttpLimits, HttpServer, NodeAddresses};
+pub use forward::follow_redirect;
+pub use http::{ConsoleRoutes, HttpLimits, HttpServer, NodeAddresses};
 pub use json_service::JsonService;
 pub use lifecycle::{Lifecycle, Neutral, Setup};
 pub use location::escape_target;

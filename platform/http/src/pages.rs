@@ -71,6 +71,7 @@ async fn metrics(State(server): State<HttpServer>, headers: HeaderMap) -> Respon
     server.present().for_each(crate::Hosted::ask_again);
     let is_ready = server.present().all(|hosted| hosted.unready().is_none());
     server.common.ready.set(is_ready.into());
+    server.common.disk_size.set(server.disk_size_bytes().unwrap_or(0) as i64);
     server.common.health_metrics.update(server.cluster().level, server.service_health().await);
     let mut accepts =
         headers.get_all(header::ACCEPT).iter().filter_map(|kinds| kinds.to_str().ok());

@@ -8,8 +8,8 @@ use std::time::Duration;
 use axum::Extension;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
-use axum::http::header::{CONTENT_TYPE, HOST, HeaderName, ORIGIN, RETRY_AFTER};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
+use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -47,6 +47,12 @@ impl RequestContext {
         }
     }
 
+    /// The server that received the request.
+    #[must_use]
+    pub fn server(&self) -> &HttpServer {
+        &self.server
+    }
+
     /// Waits until the node is stopping, so that a waiting request can reply in time.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         self.server.stopping()
@@ -63,18 +69,13 @@ pub fn refuse(code: StatusCode, why: impl std::fmt::Display) -> Response {
     response
 }
 
-/// Middleware that refuses cross-site requests, limits the requests in flight, and ends them when
-/// the node stops.
+/// Middleware that limits the requests in flight, and ends them when the node stops.
 pub(crate) async fn limit_requests(
     Extension(context): Extension<RequestContext>,
     request: Request,
     next: Next,
 ) -> Response {
     let common = context.server.common.clone();
-    if is_cross_site(request.headers()) {
-        let why = "requests from a page of another site are not allowed; nothing was changed";
-        return refuse(StatusCode::FORBIDDEN, why);
-    }
     let Ok(permit) = common.requests.clone().try_acquire_owned() else {
         common.slots.refused.inc();
         let why = "too many requests are in flight (max_http_connections); nothing was changed; try again";
@@ -108,18 +109,6 @@ pub(crate) async fn apply_timeout(
             "no answer in time; the request may or may not take effect",
         )
     })
-}
-
-/// Whether this is a cross-site request, which any page open in the user's browser could send.
-fn is_cross_site(headers: &HeaderMap) -> bool {
-    let text = |name: HeaderName| headers.get(name).map(HeaderValue::to_str);
-    match (text(ORIGIN), text(HOST)) {
-        (None, _) => false,
-        (Some(Ok(origin)), Some(Ok(host))) => {
-            origin.split_once("://").is_none_or(|(_, from)| from != host)
-        }
-        _ => true,
-    }
 }
 
 /// Keeps the connection busy, and the request counted, until the response is sent.

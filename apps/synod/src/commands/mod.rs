@@ -9,6 +9,7 @@ pub(crate) mod queue;
 mod recover;
 mod repair;
 mod status;
+pub(crate) mod ui;
 pub(crate) mod up;
 
 use synod_cli::exit::{Exit, Result};
@@ -23,6 +24,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
     match cli.command {
         Command::Up(args) => block_on(up::run(args, cli.log_format)),
         Command::Down(args) => block_on(up::down::run(args)),
+        Command::Ui(args) => block_on(ui::run(args)),
         Command::Node(args) => node::run(&args, cli.log_format),
         Command::Kv(args) => block_on(kv::run(args)),
         Command::Queue(args) => block_on(queue::run(args)),

@@ -10,7 +10,7 @@ use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_namespace::{Affected, Drain, Namespace, Survey};
 use synod_node::backup::external::ExternalData;
-use synod_node::{Lifecycle, Setup};
+use synod_node::{Lifecycle, Page, Setup};
 use synod_runtime::DiskReserve;
 use tokio::task::spawn_blocking;
 
@@ -84,6 +84,10 @@ impl Lifecycle for FileLifecycle {
     async fn reclaim(&self) {
         // The leader empties the trash early when heartbeats report a full disk.
         self.node.hurry_audit.notify_one();
+    }
+
+    fn page(&self) -> Option<Page> {
+        Some(Page::new("Files", include_str!("page.js")))
     }
 }
 

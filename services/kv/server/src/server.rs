@@ -11,7 +11,7 @@ use synod_engine::{ClusterId, NodeId};
 use synod_kv::wire::{Goodbye, Leader, NodeReport, ServiceReport};
 use synod_net::{Arrival, Port};
 use synod_node::{
-    ConnectionSlot, ConnectionSlots, Hosted, HttpLimits, HttpServer, NodeAddresses, Protocol,
+    ConnectionSlot, ConnectionSlots, Hosted, HttpLimits, HttpServer, NodeAddresses, Page, Protocol,
     SharedProtocol, SlotLimits, accept_shared,
 };
 use synod_runtime::Handle;
@@ -116,6 +116,7 @@ impl Server {
             connections: metrics.connections.clone(),
             max_connections: limits.max_connections,
         });
+        let hosted = hosted.with_page(Page::new("Keys", include_str!("page.js")));
         let http_limits = HttpLimits {
             max_connections: limits.max_http_connections as u32,
             idle_timeout_ms: limits.http_timeout_ms,

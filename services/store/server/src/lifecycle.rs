@@ -13,7 +13,7 @@ use synod_consensus::Role;
 use synod_engine::{ClusterId, NodeId};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
 use synod_node::backup::external::ExternalData;
-use synod_node::{Lifecycle, Setup};
+use synod_node::{Lifecycle, Page, Setup};
 use synod_runtime::Outcome;
 use synod_store::{NodeView, View};
 
@@ -148,4 +148,8 @@ impl Lifecycle for StoreLifecycle {
 
     /// The worker watches the free space itself, because the store stops before the reserve does.
     async fn reclaim(&self) {}
+
+    fn page(&self) -> Option<Page> {
+        Some(Page::new("Store", include_str!("page.js")))
+    }
 }

@@ -28,11 +28,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::middleware::from_fn;
 use axum::routing::{get, post};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use synod_engine::NodeId;
-use synod_node::JsonService;
+use synod_node::{JsonService, follow_redirect};
 use synod_runtime::{Handle, Oneshot};
 use synod_tasks::Replicated;
 use synod_tasks_client::link;
@@ -66,6 +67,14 @@ pub fn start(
 
 fn routes(front: Arc<Front>) -> JsonService<Replicated> {
     raise_file_limit();
+    let for_people = Router::new()
+        .route("/tasks/overview", get(people::overview))
+        .route("/tasks/addresses", get(people::addresses))
+        .route("/tasks/explain", get(people::explain))
+        .route("/tasks/log", get(people::log))
+        .route("/tasks/run", post(people::run))
+        .route("/tasks/scale", post(people::scale))
+        .route_layer(from_fn(follow_redirect));
     let routes = Router::new()
         .route("/api/v1/scheduler", post(scheduler::call))
         .route("/api/v1", post(operator::call))
@@ -78,13 +87,7 @@ fn routes(front: Arc<Front>) -> JsonService<Replicated> {
         .route("/metrics/snapshot", get(state::snapshot))
         // No GET, since an agent does more than read.
         .route(link::ROUTE, post(agents::upgrade))
-        .route("/tasks/", get(people::page))
-        .route("/tasks/overview", get(people::overview))
-        .route("/tasks/addresses", get(people::addresses))
-        .route("/tasks/explain", get(people::explain))
-        .route("/tasks/log", get(people::log))
-        .route("/tasks/run", post(people::run))
-        .route("/tasks/scale", post(people::scale));
+        .merge(for_people);
     let shows = |state: &Replicated| {
         let registry = state.registry();
         json!({ "agents": registry.agents.len(), "frameworks": registry.frameworks.len(), "apps": registry.apps.len() })

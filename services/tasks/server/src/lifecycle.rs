@@ -8,7 +8,7 @@ use synod_agent::{Config, Failures};
 use synod_engine::{ClusterId, NodeId};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_node::backup::external::ExternalData;
-use synod_node::{Lifecycle, Setup};
+use synod_node::{Lifecycle, Page, Setup};
 use synod_tasks::Cluster;
 use synod_tasks::master::{Input, Output};
 use tokio::sync::{Mutex, watch};
@@ -119,4 +119,8 @@ impl Lifecycle for TasksLifecycle {
     /// The agent's process owns the sandboxes. It checks the same reserve every two seconds, and then removes those of
     /// ended containers and trims the logs of the others.
     async fn reclaim(&self) {}
+
+    fn page(&self) -> Option<Page> {
+        Some(Page::new("Tasks", include_str!("page.js")))
+    }
 }

@@ -1,11 +1,11 @@
-//! `/tasks/…`: the routes for `synod tasks` and the web page.
+//! `/tasks/…`: the routes for `synod tasks` and the console.
 
 use std::sync::Arc;
 
 use axum::extract::Request;
-use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderName, StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 use synod_io::random;
@@ -30,12 +30,6 @@ fn parameter(uri: &Uri, key: &str) -> Option<String> {
 
 fn needed(uri: &Uri, key: &str) -> Result<String> {
     parameter(uri, key).ok_or_else(|| format!("?{key}= is missing"))
-}
-
-pub(crate) async fn page(_: AtMaster) -> Response {
-    let policy = "default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'";
-    let headers = [(CONTENT_TYPE, "text/html; charset=utf-8"), (CONTENT_SECURITY_POLICY, policy)];
-    (headers, include_str!("page.html")).into_response()
 }
 
 pub(crate) async fn overview(master: AtMaster, uri: Uri) -> Answer {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequestParts, Request, State};
-use axum::http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, LOCATION, ORIGIN};
+use axum::http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, LOCATION};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -108,14 +108,6 @@ fn lost() -> Response {
 /// The headers and the JSON of a `POST`.
 pub(crate) async fn posted(request: Request) -> Answer<(HeaderMap, Value)> {
     let (Parts { headers, .. }, body) = request.into_parts();
-    // The node accepts a page whose origin matches the requested host name, but the owner of any
-    // name can point it here. Our pages change nothing, so all browser posts are refused.
-    if headers.contains_key(ORIGIN) {
-        return Err(refuse(
-            StatusCode::FORBIDDEN,
-            "requests from browsers are not allowed; nothing was changed",
-        ));
-    }
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     if !text(CONTENT_TYPE).ok_or_else(|| bad("'Content-Type' is missing"))?.starts_with(JSON) {
         return Err(refuse(

@@ -1,0 +1,50 @@
+//! The web console, served at `/` of every node's HTTP port.
+//!
+//! The browser talks to the serving node only. It uses the services' ordinary routes, so the same
+//! permissions apply as for commands. Each service brings its own [`Page`](synod_node::Page).
+//!
+//! | route | module | purpose |
+//! |---|---|---|
+//! | `/`, `/console/FILE`, `/console/pages/NAME.js` | `files` | the embedded contents of `web/`, and the services' pages |
+//! | `/console/session` | `session` | `GET` describes the user and the pages, `POST` logs in, `DELETE` logs out |
+//! | `/console/nodes/ID` | `nodes` | the status and metrics of a member |
+//! | `/console/doctor` | `doctor` | the findings of `synod doctor` |
+//!
+//! In `web/`, `kit.js`, the modules that it exports, `theme.css` and `components.css` know nothing of
+//! clusters. `main.js` is the entry point.
+
+#[cfg(feature = "doctor")]
+mod doctor;
+mod files;
+mod nodes;
+mod session;
+
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use serde_json::Value;
+use synod_node::ConsoleRoutes;
+
+/// The environment variable that lists further host names of this node, separated by commas.
+const HOSTS_VARIABLE: &str = "SYNOD_CONSOLE_HOSTS";
+
+/// The console's routes, for [`HttpServer::with_console`](synod_node::HttpServer::with_console).
+/// Call this after the node's [`Connector`](synod_tls::Connector) is installed.
+#[must_use]
+pub fn routes() -> ConsoleRoutes {
+    let mut console = ConsoleRoutes::default();
+    console.public = files::routes().merge(session::routes());
+    console.for_users = nodes::routes();
+    #[cfg(feature = "doctor")]
+    {
+        console.for_users = console.for_users.merge(doctor::routes());
+    }
+    let hosts = std::env::var(HOSTS_VARIABLE).unwrap_or_default();
+    let hosts = hosts.split(',').map(str::trim).filter(|host| !host.is_empty());
+    console.hosts = hosts.map(str::to_owned).collect();
+    console
+}
+
+fn json_response(value: &Value) -> Response {
+    let headers = [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")];
+    (headers, format!("{value}\n")).into_response()
+}

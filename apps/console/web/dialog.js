@@ -1,0 +1,58 @@
+// Modal forms, and the browser's file dialogs.
+
+import { button, form, notice, submitButton } from "./components.js";
+import { h, patch } from "./dom.js";
+
+/**
+ * Shows a modal form. Resolves to whether it was submitted with success.
+ * @param {{title: string, action: string, kind?: "primary" | "danger", submit?: (data: FormData) => unknown}} options
+ * @param {import("./dom.js").Child[]} children
+ * @returns {Promise<boolean>}
+ */
+export function dialog({ title, action, kind = "primary", submit }, ...children) {
+  const problem = h("div", { role: "alert", hidden: true });
+  const report = (/** @type {string} */ message) => {
+    problem.hidden = false;
+    patch(problem, notice("bad", message));
+  };
+  const finish = async (/** @type {FormData} */ data) => {
+    await submit?.(data);
+    element.close("done");
+  };
+  const buttons = h("div", { class: "row end" }, button("Cancel", () => element.close()), submitButton(action, kind));
+  const body = form({ submit: finish, report }, h("h2", null, title), ...children, problem, buttons);
+  /** @type {HTMLDialogElement} */
+  const element = document.body.appendChild(h("dialog", { "aria-label": title }, body));
+  element.showModal();
+  return new Promise((resolve) => {
+    element.onclose = () => {
+      element.remove();
+      resolve(element.returnValue === "done");
+    };
+  });
+}
+
+/**
+ * Lets the user choose files. Resolves to none if the user cancels.
+ * @param {boolean} multiple
+ * @returns {Promise<File[]>}
+ */
+export function chooseFiles(multiple) {
+  return new Promise((resolve) => {
+    const input = h("input", { type: "file", multiple });
+    input.onchange = () => resolve([...(input.files ?? [])]);
+    input.oncancel = () => resolve([]);
+    input.click();
+  });
+}
+
+/**
+ * Saves bytes as a file. Their type keeps the browser from showing them as a page.
+ * @param {string} name
+ * @param {Uint8Array<ArrayBuffer>} bytes
+ */
+export function saveFile(name, bytes) {
+  const href = URL.createObjectURL(new Blob([bytes], { type: "application/octet-stream" }));
+  h("a", { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+}

@@ -1,0 +1,38 @@
+// Line icons on a grid of 16 by 16.
+
+import { svg } from "./dom.js";
+
+const CIRCLE = "M14.25 8a6.25 6.25 0 1 1-12.5 0 6.25 6.25 0 0 1 12.5 0z";
+
+/** @type {Record<string, string>} */
+const PATHS = {
+  alert: `${CIRCLE}M8 4.8v3.7M8 11v.1`,
+  check: "M3 8.5l3.2 3.2L13 4.8",
+  copy: "M5.75 5.75h8v8h-8zM10.25 3.5V2.25h-8v8H3.5",
+  download: "M8 2v8M4.8 7L8 10.2 11.2 7M2.5 11.5v2h11v-2",
+  file: "M3.5 1.75h5.5l3.5 3.5v9h-9zM9 1.75v3.5h3.5",
+  fs: "M1.75 3h4.5l1.5 2h6.5v8H1.75z",
+  grid: "M2.25 2.25h4.5v4.5h-4.5zM9.25 2.25h4.5v4.5h-4.5zM2.25 9.25h4.5v4.5h-4.5zM9.25 9.25h4.5v4.5h-4.5z",
+  inbox: "M1.75 9l2-6h8.5l2 6v4H1.75zM1.75 9h3.5l1 1.75h3.5l1-1.75h3.5",
+  info: `${CIRCLE}M8 7.5v3.7M8 5v.1`,
+  kv: "M8 10.75a3 3 0 1 1-6 0 3 3 0 0 1 6 0zM7.2 8.6l6.3-6.3M11.3 4.5l2.2 2.2",
+  lock: "M3.25 7h9.5v7h-9.5zM5.25 7V4.75a2.75 2.75 0 0 1 5.5 0V7",
+  logout: "M6.5 2.5h-4v11h4M6.5 8H14M11 5l3 3-3 3",
+  overview: "M1.5 8.25h2.75L6.25 3l3.5 10 2-4.75h2.75",
+  plus: "M8 3v10M3 8h10",
+  queue: "M2 3.5h12M2 8h12M2 12.5h7",
+  store: "M13.5 4c0 1.2-2.5 2.2-5.5 2.2S2.5 5.2 2.5 4 5 1.8 8 1.8s5.5 1 5.5 2.2v8c0 1.2-2.5 2.2-5.5 2.2s-5.5-1-5.5-2.2V4M13.5 8c0 1.2-2.5 2.2-5.5 2.2S2.5 9.2 2.5 8",
+  tasks: "M1.75 2.75h12.5v10.5H1.75zM4.5 6l2 2-2 2M8.5 10.25h3",
+  theme: `${CIRCLE}M8 1.75v12.5M8 5h5.2M8 8h6M8 11h5.2`,
+  trash: "M2.5 4.25h11M6 4V2.25h4V4M3.75 4.25l.75 9.5h7l.75-9.5",
+  upload: "M8 10.5V2.3M4.8 5.3L8 2.1l3.2 3.2M2.5 11.5v2h11v-2",
+};
+
+/**
+ * An icon that screen readers skip. An unknown name gives a neutral one.
+ * @param {string} name
+ */
+export function icon(name) {
+  const path = svg("path", { d: PATHS[name] ?? PATHS.grid });
+  return svg("svg", { class: "icon", viewBox: "0 0 16 16", "aria-hidden": "true" }, path);
+}

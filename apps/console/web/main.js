@@ -1,0 +1,119 @@
+// Starts the console: logs in if needed, then opens the page that the address names.
+
+import { Page } from "./context.js";
+import { button, card, empty, failure, h, header, patch, skeleton, toasts } from "./kit.js";
+import { logIn } from "./login.js";
+import { Monitor } from "./monitor.js";
+import overview from "./overview.js";
+import { LOGGED_OUT, request, requestJson } from "./request.js";
+import { OVERVIEW, brand, connectionNotice, restoreTheme, sidebar } from "./shell.js";
+
+/** @typedef {import("./shell.js").Session} Session */
+
+const root = h("div");
+
+/** The page's name and parameters in an address such as `#/kv?prefix=a`. */
+function route() {
+  const [, name = "", query = ""] = /^#\/([^?]*)\??(.*)$/.exec(location.hash) ?? [];
+  return { name, params: new URLSearchParams(query) };
+}
+
+/**
+ * Runs the console until the session ends.
+ * @param {Session} session
+ * @returns {Promise<{wantsLogin: boolean}>}
+ */
+function run(session) {
+  const ended = new AbortController();
+  const { signal } = ended;
+  const monitor = new Monitor(session);
+  const aside = h("header", { class: "sidebar" });
+  const [connection, banner] = [h("div", { role: "alert" }), h("div", { role: "status" })];
+  const main = h("main", { tabindex: -1 });
+  const skip = button("Skip to content", () => main.focus());
+  skip.classList.add("skip");
+  root.replaceChildren(h("div", { class: "shell" }, skip, aside, h("div", { class: "content" }, connection, banner, main)));
+
+  const actions = {
+    logIn: () => ended.abort("login"),
+    logOut: () => request("/console/session", { method: "DELETE" }).then(() => ended.abort()),
+  };
+  const drawFrame = () => {
+    patch(aside, sidebar(session, monitor, route().name, actions));
+    patch(connection, connectionNotice(session, monitor));
+    banner.hidden = Boolean(monitor.failure);
+  };
+  let visit = new AbortController();
+  /** @type {string | null} */
+  let shownName = null;
+  const open = (isNavigation = false) => {
+    visit.abort();
+    visit = new AbortController();
+    const { name, params } = route();
+    if (name !== shownName) main.replaceChildren(skeleton());
+    shownName = name;
+    banner.replaceChildren();
+    drawFrame();
+    const onFirstShow = () => {
+      // A user who filters a list goes on typing.
+      if (!isNavigation || document.activeElement?.matches("main :is(input, select)")) return;
+      main.focus({ preventScroll: true });
+      scrollTo(0, 0);
+    };
+    const readable = readablePrefixes(session, name);
+    void show(new Page({ name, params, signal: visit.signal, readable, main, banner, onFirstShow, reload: () => open() }), session, monitor);
+  };
+
+  monitor.addEventListener("change", drawFrame, { signal });
+  addEventListener("hashchange", () => open(true), { signal });
+  addEventListener(LOGGED_OUT, () => ended.abort(), { signal });
+  void monitor.run(signal);
+  open();
+  return new Promise((resolve) => {
+    signal.onabort = () => {
+      visit.abort();
+      resolve({ wantsLogin: signal.reason === "login" });
+    };
+  });
+}
+
+/** @param {Session} session @param {string} name */
+function readablePrefixes({ permissions }, name) {
+  const reading = permissions.filter(({ kind, service }) => ["read", "admin"].includes(kind) && [name, "*"].includes(service));
+  return reading.map(({ prefix }) => prefix).sort();
+}
+
+/** @param {Page} page @param {Session} session @param {Monitor} monitor */
+async function show(page, session, monitor) {
+  const { name } = route();
+  const title = [OVERVIEW, ...session.pages].find((known) => known.name === name)?.title;
+  document.title = `${title ?? "Not found"} · synod`;
+  closeDialogs();
+  if (!title) return page.show(header("Not found"), card(null, empty("No such page", "This cluster does not run that service.")));
+  try {
+    if (name === OVERVIEW.name) overview(page, monitor, session);
+    else await (await import(`/console/pages/${name}.js`)).default(page);
+  } catch (error) {
+    // A browser remembers a failed import until the document is reloaded.
+    const retry = error instanceof TypeError ? () => location.reload() : page.reload;
+    page.show(header(title), card(null, failure(error, retry)));
+  }
+}
+
+function closeDialogs() {
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+}
+
+async function start() {
+  for (let wantsLogin = false; ; closeDialogs()) {
+    /** @type {Session | null} */
+    const session = wantsLogin ? null : await requestJson("/console/session");
+    wantsLogin = false;
+    if (session) ({ wantsLogin } = await run(session));
+    else await logIn(root);
+  }
+}
+
+restoreTheme();
+document.body.append(root, toasts);
+start().catch((error) => patch(root, h("main", { class: "login" }, brand(), card(null, failure(error, () => location.reload())))));

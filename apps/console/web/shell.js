@@ -1,0 +1,79 @@
+// The frame around every page: navigation, account and theme.
+
+import { h, icon, iconButton, notice, stack } from "./kit.js";
+
+/**
+ * The answer of `/console/session`.
+ * @typedef {object} Session
+ * @property {string} cluster
+ * @property {number} node
+ * @property {string | null} user
+ * @property {{kind: string, service: string, prefix: string}[]} permissions
+ * @property {boolean} can_log_in
+ * @property {boolean} can_log_out
+ * @property {{name: string, title: string}[]} pages
+ */
+/** @typedef {import("./monitor.js").Monitor} Monitor */
+
+export const OVERVIEW = { name: "", title: "Overview" };
+const THEME_KEY = "synod-theme";
+
+export function brand() {
+  return h("a", { class: "brand", href: "#/" }, h("img", { src: "/console/icon.svg", alt: "", width: 26, height: 26 }), "synod");
+}
+
+/**
+ * @param {Session} session
+ * @param {Monitor} monitor
+ * @param {string} current the name of the open page
+ * @param {{logIn: () => unknown, logOut: () => unknown}} actions
+ */
+export function sidebar(session, monitor, current, actions) {
+  const { text, tone } = monitor.health();
+  const dot = ["warn", "bad"].includes(tone) && h("span", { class: `dot ${tone}`, role: "img", "aria-label": text, title: text });
+  const links = [OVERVIEW, ...session.pages].map(({ name, title }) =>
+    h("a", { href: `#/${name}`, "aria-current": name === current && "page" }, icon(name || "overview"), title, !name && dot),
+  );
+  const account = h(
+    "div",
+    { class: "account" },
+    stack(session.user ?? "Open access", `via node ${session.node}`),
+    iconButton("theme", "Switch between light and dark", toggleTheme),
+    session.can_log_in && iconButton("lock", "Log in", actions.logIn),
+    session.can_log_out && iconButton("logout", "Log out", actions.logOut),
+  );
+  return [brand(), h("nav", { "aria-label": "Pages" }, links), account];
+}
+
+/**
+ * Offers the other nodes' consoles while the serving node does not answer.
+ * @param {Session} session
+ * @param {Monitor} monitor
+ */
+export function connectionNotice(session, monitor) {
+  if (!monitor.failure) return null;
+  const others = monitor.members.filter(({ node, http }) => node !== session.node && http);
+  const links = others.map(({ node, http }, index) => [
+    index === 0 ? " Every node serves this console: " : ", ",
+    h("a", { href: `${location.protocol}//${http}/${location.hash}` }, `node ${node}`),
+  ]);
+  return notice("bad", h("strong", null, `Node ${session.node} does not answer.`), " Retrying.", links);
+}
+
+/** Applies the theme that the user chose, if any. A browser may forbid storage. */
+export function restoreTheme() {
+  try {
+    document.documentElement.dataset.theme = localStorage.getItem(THEME_KEY) ?? "";
+  } catch {
+    // The system's theme applies.
+  }
+}
+
+/** Switching back to the system's theme follows the system again. */
+function toggleTheme() {
+  const { dataset } = document.documentElement;
+  const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  const next = (dataset.theme || system) === "dark" ? "light" : "dark";
+  dataset.theme = next === system ? "" : next;
+  localStorage.setItem(THEME_KEY, dataset.theme);
+}

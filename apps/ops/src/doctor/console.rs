@@ -1,0 +1,44 @@
+//! The doctor's checks as a node runs them for the web console.
+
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use synod_auth::{CLUSTER, Kind, Names};
+use synod_clerk::Options;
+use synod_cli::target::Target;
+use synod_node::Caller;
+
+use super::{CHECKS, examine, services};
+
+/// Timeout for each node's response.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The checks whose data comes from routes that need `admin` on the cluster.
+const ADMIN_CHECKS: &[&str] =
+    &["connections", "machines", "sync time", "free disk", "open files", "clocks"];
+
+/// Examines the nodes at these HTTP addresses. Returns an array of the objects that
+/// `synod doctor --json` prints.
+///
+/// The requests carry this process's identity, so the result is then reduced to the checks and
+/// names that `caller` may see.
+///
+/// # Errors
+/// A message, if no node answers.
+pub async fn diagnose(addresses: Vec<String>, caller: &Caller) -> Result<Value, String> {
+    let options = Options { timeout_ms: TIMEOUT.as_millis() as u64, ..Options::default() };
+    let deadline = Instant::now() + TIMEOUT;
+    let target = Target { addresses, cluster: None, runner: None, options, deadline };
+    let mut examined = examine(&target).await.map_err(|failure| failure.what)?;
+    let healths = examined.healths.iter_mut().filter_map(|(_, health)| health.as_mut().ok());
+    for (name, service) in healths.flat_map(|health| &mut health.services) {
+        if !caller.has(Kind::Read.on(name, Names::All)) {
+            service.health.problems.iter_mut().for_each(|problem| problem.affected.clear());
+        }
+    }
+    let is_admin = caller.has(Kind::Admin.on(CLUSTER, Names::All));
+    let checks = CHECKS.iter().filter(|(name, _)| is_admin || !ADMIN_CHECKS.contains(name));
+    let checks = checks.map(|(name, check)| (*name, check(&examined)));
+    let checks = checks.chain(services::problems(&examined));
+    Ok(checks.map(|(name, findings)| json!({ "check": name, "findings": findings })).collect())
+}

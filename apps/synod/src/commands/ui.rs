@@ -1,0 +1,93 @@
+//! `synod ui`: prints the address of the web console, and opens it in a browser.
+
+use std::env;
+use std::ffi::OsString;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::output::print_json;
+use synod_cli::program::program;
+use synod_cli::target::{ClusterArgs, Target};
+use synod_cli::{note, outln};
+use synod_net::http::{Client, Request, Timeouts};
+use synod_tls::Connector;
+
+/// A host that is down must not delay the search for one that is up.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Args, Debug)]
+pub(crate) struct UiArgs {
+    /// Only print the address. Otherwise it is opened with $BROWSER or the default browser
+    #[arg(long)]
+    no_open: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+pub(crate) async fn run(args: UiArgs) -> Result<Exit> {
+    let (target, json) = (args.cluster.target()?, args.cluster.json);
+    let address = find_console(&target).await.map_err(|failure| failure.in_json(json))?;
+    let is_secure = Connector::current().tls().is_some();
+    let url = format!("{}://{address}/", if is_secure { "https" } else { "http" });
+    if json {
+        print_json(&json!({ "url": url }));
+    } else {
+        outln!("{url}");
+        if is_secure {
+            note!("{}", how_to_log_in(""));
+        }
+    }
+    if !args.no_open
+        && let Err(why) = open(&url)
+    {
+        note!("no browser was opened: {why}");
+    }
+    Ok(Exit::Done)
+}
+
+/// Instructions for a secure cluster. `cluster_flag` is appended to the command.
+pub(super) fn how_to_log_in(cluster_flag: &str) -> String {
+    format!(
+        "To log in as root, first set a password: `{} users password root{cluster_flag}`. The \
+         browser warns until it trusts the cluster's ca.pem.",
+        program()
+    )
+}
+
+/// The address of the first node that serves a console.
+async fn find_console(target: &Target) -> Result<String> {
+    let addresses = match &target.cluster {
+        Some(cluster) => cluster.nodes.iter().filter_map(|node| node.http.clone()).collect(),
+        None => target.addresses.clone(),
+    };
+    if addresses.is_empty() {
+        return Err(Failure::usage("no node has an `http` address, where the console is served"));
+    }
+    let timeout = Duration::from_millis(target.options.timeout_ms);
+    let client = Client::new(Connector::current(), Timeouts::new(CONNECT_TIMEOUT, timeout));
+    let mut reasons = Vec::new();
+    for address in addresses {
+        match async { client.send(&address, &Request::get("/")).await?.success().await }.await {
+            Ok(_) => return Ok(address),
+            Err(error) => reasons.push(error.to_string()),
+        }
+    }
+    Err(Failure::unreachable(format!("no node serves a console: {}", reasons.join("; "))))
+}
+
+/// Starts a browser, without waiting for it.
+fn open(url: &str) -> std::result::Result<(), String> {
+    let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
+    let opener: OsString = match variable("BROWSER") {
+        Some(browser) => browser,
+        None if cfg!(target_os = "macos") => "open".into(),
+        None if variable("DISPLAY").or(variable("WAYLAND_DISPLAY")).is_some() => "xdg-open".into(),
+        None => return Err("this session has no display".into()),
+    };
+    let mut command = Command::new(&opener);
+    command.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    command.spawn().map(drop).map_err(|error| format!("{}: {error}", opener.display()))
+}

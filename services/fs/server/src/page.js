@@ -1,0 +1,253 @@
+// The console's page for files. It uses the WebHDFS routes, where `data=true` makes this node move
+// the bytes itself in place of a redirect.
+
+import { button, card, crumbs, dialog, empty, facts, field, h, header, hint, icon, iconButton, meter, table, toast } from "/console/kit.js";
+import { MAX_PREVIEW_BYTES, RequestError, chooseFiles, describe, form, pager, preview, submitButton, upload, visible } from "/console/kit.js";
+import { formatBytes, formatTime, plural, shellQuote } from "/console/kit.js";
+
+/** @typedef {import("/console/kit.js").Page} Page */
+/**
+ * @typedef {object} Status
+ * @property {string} pathSuffix
+ * @property {"FILE" | "DIRECTORY"} type
+ * @property {number} length
+ * @property {number} childrenNum
+ * @property {number} modificationTime
+ * @property {number} replication
+ * @property {string} owner
+ */
+/** @typedef {{partialListing: {FileStatuses: {FileStatus: Status[]}}, remainingEntries: number}} Listing */
+
+const PAGE_ENTRIES = 100;
+
+/** The uploads of this tab. They go on while the user browses. @type {Set<{path: string, size: number, sent: number}>} */
+const uploads = new Set();
+/** Dispatches `progress` while an upload runs, and `end` after it. */
+const uploadEvents = new EventTarget();
+addEventListener("beforeunload", (event) => uploads.size > 0 && event.preventDefault());
+
+/** @param {Page} page */
+export default async function (page) {
+  const home = page.readable[0]?.replace(/[^/]*$/, "") ?? "";
+  const path = `/${(page.params.get("path") ?? home).split("/").filter(Boolean).join("/")}`;
+  const response = await page.request(url(path, "GETFILESTATUS"), { allow: [404] });
+  if (!response.ok) return page.show(header(trail(page, path)), card(null, empty("No such file or folder", "It may have been moved or deleted.")));
+  /** @type {Status} */
+  const status = (await response.json()).FileStatus;
+  await (status.type === "DIRECTORY" ? showFolder(page, path, status) : showFile(page, path, status));
+}
+
+/** @param {string} path @param {string} op @param {Record<string, string>} parameters */
+function url(path, op, parameters = {}) {
+  const names = path.split("/");
+  if (names.includes(".") || names.includes("..")) throw new Error("a path may not contain . or ..");
+  // A logged-in user takes precedence over `user.name`.
+  const query = new URLSearchParams({ op, "user.name": "console", ...parameters });
+  return `/webhdfs/v1${names.map(encodeURIComponent).join("/")}?${query}`;
+}
+
+/** @param {string} folder @param {string} name */
+function join(folder, name) {
+  return `${folder === "/" ? "" : folder}/${name}`;
+}
+
+/** @param {Page} page @param {string} path */
+function trail(page, path) {
+  const names = path.split("/").filter(Boolean);
+  const steps = ["Files", ...names].map((name, depth) => {
+    const href = depth < names.length ? page.link({ path: `/${names.slice(0, depth).join("/")}` }) : undefined;
+    return /** @type {const} */ ([visible(name), href]);
+  });
+  return crumbs(steps);
+}
+
+/** @param {string} path @param {boolean} hasLabel */
+function downloadLink(path, hasLabel) {
+  const name = path.slice(path.lastIndexOf("/") + 1);
+  const target = { href: url(path, "OPEN", { data: "true" }), download: name };
+  if (hasLabel) return h("a", { class: "button primary", ...target }, icon("download"), "Download");
+  return h("a", { class: "button quiet", title: "Download", "aria-label": `Download ${visible(name)}`, ...target }, icon("download"));
+}
+
+/** @param {Page} page @param {string} path @param {Status} status @param {() => void} afterwards */
+function confirmDelete(page, path, status, afterwards) {
+  const isFolder = status.type === "DIRECTORY";
+  const submit = async () => {
+    /** @type {{boolean: boolean}} */
+    const answer = await page.json(url(path, "DELETE", { recursive: String(isFolder) }), { method: "DELETE" });
+    toast(answer.boolean ? "Moved to the trash" : "It was already gone");
+    afterwards();
+  };
+  return dialog(
+    { title: isFolder ? "Delete this folder and all that it contains?" : "Delete this file?", action: "Delete", kind: "danger", submit },
+    h("code", null, visible(path)),
+    h("p", { class: "muted" }, "It moves to the trash. Until that is emptied, ", h("code", null, "synod fs undelete"), " restores it."),
+  );
+}
+
+/** @param {Page} page @param {string} path @param {Status} status */
+async function showFile(page, path, status) {
+  const parent = path.slice(0, path.lastIndexOf("/")) || "/";
+  const remove = () => confirmDelete(page, path, status, () => page.go({ path: parent }));
+  const draw = (/** @type {import("/console/kit.js").Child} */ contents) =>
+    page.show(
+      header(trail(page, path), button([icon("trash"), "Delete"], remove, "danger"), downloadLink(path, true)),
+      card(
+        null,
+        facts([
+          ["Size", formatBytes(status.length)],
+          ["Copies", status.replication],
+          ["Modified", formatTime(status.modificationTime)],
+          ["Owner", visible(status.owner)],
+        ]),
+      ),
+      card("Contents", contents),
+      path === visible(path) && hint(`synod fs cat ${shellQuote(path)}`),
+    );
+  const note = (/** @type {string} */ text) => draw(h("p", { class: "muted" }, text));
+  if (status.length === 0) return note("The file is empty.");
+  note("Loading…");
+  try {
+    const response = await page.request(url(path, "OPEN", { data: "true", length: String(MAX_PREVIEW_BYTES) }));
+    draw(preview(new Uint8Array(await response.arrayBuffer()), status.length));
+  } catch (error) {
+    note(describe(error));
+  }
+}
+
+/**
+ * A name that sorts just before `name`, since a listing starts after the name that it is given.
+ * @param {string} name
+ */
+function predecessor(name) {
+  const characters = [...name];
+  const last = characters.pop()?.codePointAt(0);
+  return last ? `${characters.join("")}${String.fromCodePoint(last - 1)}\u{10ffff}` : "";
+}
+
+/** @param {Page} page @param {string} path @param {Status} status */
+async function showFolder(page, path, status) {
+  const from = page.params.get("from") ?? "";
+  const after = page.params.get("after") ?? predecessor(from);
+  /** @type {{DirectoryListing: Listing}} */
+  const { DirectoryListing: listing } = await page.json(url(path, "LISTSTATUS_BATCH", { startafter: after }));
+  const batch = listing.partialListing.FileStatuses.FileStatus;
+  const entries = batch.slice(0, PAGE_ENTRIES);
+  const hasMore = batch.length > entries.length || listing.remainingEntries > 0;
+  const next = hasMore ? page.link({ path, after: entries.at(-1)?.pathSuffix }) : null;
+  const first = after ? page.link({ path }) : null;
+  const isPaged = Boolean(first || next);
+  const total = plural(status.childrenNum, "entry", "entries");
+  const columns = ["Name", { title: "Size", numeric: true }, ...["Copies", "Modified"].map((title) => ({ title, numeric: true, wide: true })), ""];
+  const none = () =>
+    after
+      ? empty("No further entries")
+      : empty("This folder is empty", "Drop files here, or in a terminal:", `synod fs put FILE ${shellQuote(join(path, "FILE"))}`);
+  const search = () =>
+    form(
+      { class: "row", submit: (data) => page.go({ path, from: String(data.get("from")) }) },
+      h("input", { type: "search", name: "from", class: "grow", value: from, placeholder: "Jump to a name…", "aria-label": "Jump to a name" }),
+      submitButton("Go", ""),
+    );
+  const draw = () =>
+    page.show(
+      header(
+        trail(page, path),
+        button([icon("plus"), "New folder"], () => createFolder(page, path)),
+        button([icon("upload"), "Upload"], async () => uploadAll(page, path, await chooseFiles(true)), "primary"),
+      ),
+      isPaged && search(),
+      uploads.size > 0 && card("Uploading", [...uploads].map(progress)),
+      card(
+        null,
+        table(columns, entries.map((entry) => entryCells(page, path, entry)), none()),
+        (entries.length > 0 || isPaged) && pager(isPaged ? `${entries.length} of ${total}` : total, first, next),
+      ),
+      entries.length > 0 && path === visible(path) && hint(`synod fs ls ${shellQuote(path)}`),
+    );
+  const { signal } = page;
+  uploadEvents.addEventListener("progress", draw, { signal });
+  uploadEvents.addEventListener("end", () => (document.querySelector("dialog") ? draw() : page.reload()), { signal });
+  acceptDrops(page, path);
+  draw();
+}
+
+/** @param {Page} page @param {string} folder @param {Status} entry */
+function entryCells(page, folder, entry) {
+  const [path, name] = [join(folder, entry.pathSuffix), visible(entry.pathSuffix)];
+  const isFolder = entry.type === "DIRECTORY";
+  const remove = iconButton("trash", `Delete ${name}`, () => confirmDelete(page, path, entry, page.reload));
+  return [
+    h("a", { class: "with-icon", href: page.link({ path }) }, icon(isFolder ? "fs" : "file"), name),
+    isFolder ? h("span", { class: "muted" }, plural(entry.childrenNum, "entry", "entries")) : formatBytes(entry.length),
+    isFolder ? null : entry.replication,
+    h("span", { class: "muted" }, formatTime(entry.modificationTime)),
+    h("div", { class: "row end" }, !isFolder && downloadLink(path, false), remove),
+  ];
+}
+
+/** @param {Page} page @param {string} parent */
+function createFolder(page, parent) {
+  const submit = async (/** @type {FormData} */ data) => {
+    const path = join(parent, String(data.get("name")));
+    await page.request(url(path, "MKDIRS"), { method: "PUT" });
+    page.go({ path });
+  };
+  const name = h("input", { name: "name", required: true, autocomplete: "off", autocapitalize: "off" });
+  return dialog({ title: "New folder", action: "Create", submit }, field("Name", name));
+}
+
+/** @param {Page} page @param {string} folder */
+function acceptDrops(page, folder) {
+  const { signal } = page;
+  addEventListener("dragover", (event) => event.dataTransfer?.types.includes("Files") && event.preventDefault(), { signal });
+  const drop = (/** @type {DragEvent} */ event) => {
+    if (!event.dataTransfer?.files.length) return;
+    event.preventDefault();
+    const hasFolder = [...event.dataTransfer.items].some((item) => item.webkitGetAsEntry()?.isDirectory);
+    if (hasFolder) toast("Only files can be dropped. Upload folders with synod fs put.", "bad");
+    else void uploadAll(page, folder, [...event.dataTransfer.files]);
+  };
+  addEventListener("drop", drop, { signal });
+}
+
+/** @param {{path: string, size: number, sent: number}} transfer */
+function progress({ path, size, sent }) {
+  return h("div", null, h("p", { class: "clip" }, visible(path)), meter(sent / size, `${formatBytes(sent)} of ${formatBytes(size)}`));
+}
+
+/** @param {Page} page @param {string} folder @param {File[]} files */
+async function uploadAll(page, folder, files) {
+  for (const file of files) {
+    const transfer = { path: join(folder, file.name), size: file.size, sent: 0 };
+    const report = (/** @type {number} */ sent) => {
+      uploads.add(Object.assign(transfer, { sent }));
+      uploadEvents.dispatchEvent(new Event("progress"));
+    };
+    try {
+      const isTaken = await exists(page, transfer.path);
+      const question = { title: "Replace this file?", action: "Replace", kind: /** @type {const} */ ("danger") };
+      if (isTaken && !(await dialog(question, h("code", null, visible(transfer.path))))) continue;
+      report(0);
+      await upload(url(transfer.path, "CREATE", { data: "true", overwrite: String(isTaken) }), file, report);
+      toast(`Uploaded ${visible(file.name)}`);
+    } catch (error) {
+      toast(describe(error), "bad");
+    }
+    uploads.delete(transfer);
+    uploadEvents.dispatchEvent(new Event("end"));
+  }
+}
+
+/**
+ * Asks the first step of an upload, which also checks the permission before any byte is sent.
+ * @param {Page} page
+ * @param {string} path
+ */
+async function exists(page, path) {
+  const response = await page.request(url(path, "CREATE", { noredirect: "true" }), { method: "PUT", allow: [403] });
+  if (response.ok) return false;
+  const { RemoteException: refusal, error } = await response.json();
+  if (refusal?.exception === "FileAlreadyExistsException") return true;
+  throw new RequestError(response.status, refusal?.message ?? error);
+}

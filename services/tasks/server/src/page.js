@@ -1,0 +1,316 @@
+// The console's page for the cluster manager: apps, tasks and agents, and the output of one task.
+
+import { badge, button, card, crumbs, dialog, empty, facts, field, h, header, hint, icon, meter, notice } from "/console/kit.js";
+import { describe, formatBytes, formatDuration, output, plural, shellQuote, stack, stats, table, toast } from "/console/kit.js";
+
+/** @typedef {import("/console/kit.js").Page} Page */
+/** @typedef {{cpus?: number, mem?: number}} Resources */
+/** @typedef {{name: string, role: string, instances: number, tasks: number, is_over: boolean}} App */
+/**
+ * @typedef {object} Task
+ * @property {string} id
+ * @property {string} name
+ * @property {string} agent
+ * @property {string} container
+ * @property {string} state
+ * @property {boolean} has_ended
+ * @property {boolean | null} healthy
+ * @property {string | null} message
+ * @property {number} age_s
+ * @property {Resources} resources
+ * @property {string[]} addresses
+ */
+/**
+ * @typedef {object} Agent
+ * @property {string} id
+ * @property {string} hostname
+ * @property {string} state
+ * @property {string | null} trouble
+ * @property {Record<string, string>} attributes
+ * @property {Resources} total
+ * @property {Resources} used
+ * @property {number} tasks
+ */
+/** @typedef {{id: string, name: string, roles: string[], connected: boolean, offers: number}} Framework */
+/** @typedef {{name: string, weight: number, share: number, held: Resources, quota: Resources | null}} Role */
+/** @typedef {{apps: App[], tasks: Task[], more_tasks: number}} Selection */
+/** @typedef {Selection & {agents: Agent[], frameworks: Framework[], roles: Role[]}} Overview */
+
+const REFRESH_MS = 1500;
+const MAX_ROWS = 100;
+/** The length of the tail of each log that is kept. */
+const LOG_LENGTH = 128 << 10;
+
+/** @param {Page} page */
+export default async function (page) {
+  const [app, task] = [page.params.get("app"), page.params.get("task")];
+  if (task) await followTask(page, task);
+  else await page.poll(REFRESH_MS, () => (app ? showApp(page, app) : showAll(page)));
+}
+
+const wide = (/** @type {string} */ title) => ({ title, wide: true });
+const memory = (/** @type {number} */ mebibytes) => formatBytes(mebibytes * 2 ** 20);
+const cores = (/** @type {number} */ count) => String(Number(count.toFixed(2)));
+
+/** @param {Resources} resources */
+function resourcesText({ cpus, mem }) {
+  return [cpus && `${cores(cpus)} CPU`, mem && memory(mem)].filter(Boolean).join(" · ") || "–";
+}
+
+/** @param {string} state */
+function stateBadge(state) {
+  const text = state.charAt(0).toUpperCase() + state.slice(1).replaceAll("_", " ");
+  if (["running", "connected"].includes(state)) return badge(text, "good");
+  if (["finished", "killed", "ended"].includes(state)) return badge(text, "idle");
+  return badge(text, ["staging", "starting", "killing", "waiting", "disconnected", "unknown"].includes(state) ? "warn" : "bad");
+}
+
+/** @param {Task} task */
+function taskBadge(task) {
+  return stateBadge(task.state === "running" && task.healthy === false ? "unhealthy" : task.state);
+}
+
+/** @param {App} app */
+function appBadge(app) {
+  return stateBadge(app.is_over ? "ended" : app.tasks < app.instances ? "waiting" : "running");
+}
+
+/** @param {Agent} agent */
+function agentName({ attributes, hostname }) {
+  return attributes["synod.node"] ? `Node ${attributes["synod.node"]}` : hostname;
+}
+
+/**
+ * A table of at most `MAX_ROWS` items, with a note on the rest.
+ * @template Item
+ * @param {Parameters<typeof table>[0]} columns
+ * @param {Item[]} items
+ * @param {(item: Item) => import("/console/kit.js").Child[]} toCells
+ * @param {Node} [none]
+ */
+function shortTable(columns, items, toCells, none, unlisted = 0) {
+  const more = Math.max(items.length - MAX_ROWS, 0) + unlisted;
+  return [table(columns, items.slice(0, MAX_ROWS).map(toCells), none), more > 0 && h("small", null, `And ${plural(more, "other")}.`)];
+}
+
+/** @param {Page} page */
+async function showAll(page) {
+  /** @type {Overview} */
+  const overview = await page.json("/tasks/overview");
+  const { agents, apps, tasks, frameworks, roles } = overview;
+  const connected = agents.filter((agent) => agent.state === "connected");
+  /** @param {"used" | "total"} part @param {"cpus" | "mem"} name */
+  const sum = (part, name) => connected.reduce((total, agent) => total + (agent[part][name] ?? 0), 0);
+  const appCells = (/** @type {App} */ app) => [
+    h("a", { href: page.link({ app: app.name }) }, app.name),
+    appBadge(app),
+    `${app.tasks} of ${app.instances}`,
+    h("div", { class: "row end" }, appActions(page, app, "quiet")),
+  ];
+  const noApps = empty("No apps yet", "Run one here, or in a terminal:", "synod tasks run --name hello --wait -- echo hello");
+  const liveFirst = apps.toSorted((a, b) => Number(a.is_over) - Number(b.is_over));
+  page.show(
+    header("Tasks", button([icon("plus"), "Run an app"], () => run(page), "primary")),
+    stats([
+      ["Live tasks", agents.reduce((total, agent) => total + agent.tasks, 0), `in ${plural(apps.filter((app) => !app.is_over).length, "app")}`],
+      ["Agents", connected.length, `of ${agents.length} connected`],
+      ["CPUs in use", cores(sum("used", "cpus")), `of ${cores(sum("total", "cpus"))}`],
+      ["Memory in use", memory(sum("used", "mem")), `of ${memory(sum("total", "mem"))}`],
+    ]),
+    card("Apps", shortTable(["App", "State", wide("Instances"), ""], liveFirst, appCells, noApps)),
+    tasks.length > 0 && taskCard(page, overview, agents),
+    agentCard(agents),
+    frameworks.length > 0 && frameworkCard(frameworks),
+    (roles.length > 1 || frameworks.length > 0) && roleCard(roles),
+  );
+}
+
+/** @param {Page} page @param {Selection} selection @param {Agent[]} agents */
+function taskCard(page, { tasks, more_tasks }, agents) {
+  const names = new Map(agents.map((agent) => [agent.id, agentName(agent)]));
+  const cells = (/** @type {Task} */ task) => [
+    h("a", { class: "mono", href: page.link({ task: task.id, container: task.container }) }, task.id),
+    stack(taskBadge(task), task.state !== "finished" && task.message),
+    names.get(task.agent) ?? task.agent,
+    task.addresses.join(" ") || "–",
+    resourcesText(task.resources),
+    formatDuration(1000 * Math.max(task.age_s, 1)),
+  ];
+  const columns = ["Task", "State", wide("Agent"), wide("Address"), wide("Resources"), { title: "Since", numeric: true }];
+  return card(["Tasks", h("small", null, "Open one to follow its output")], shortTable(columns, tasks, cells, empty("No tasks"), more_tasks));
+}
+
+/** @param {Agent[]} agents */
+function agentCard(agents) {
+  /** @param {Agent} agent @param {"cpus" | "mem"} name @param {(amount: number) => string} format */
+  const usage = (agent, name, format) => {
+    const [used, total] = [agent.used[name] ?? 0, agent.total[name] ?? 0];
+    return meter(used / total, [format(used), h("span", { class: "muted" }, ` of ${format(total)}`)]);
+  };
+  const cells = (/** @type {Agent} */ agent) => [
+    stack(h("strong", null, agentName(agent)), agent.id),
+    stack(stateBadge(agent.state), agent.trouble),
+    usage(agent, "cpus", cores),
+    usage(agent, "mem", memory),
+    agent.tasks,
+  ];
+  const columns = ["Agent", "State", wide("CPUs"), wide("Memory"), { title: "Tasks", numeric: true }];
+  const sorted = agents.toSorted((a, b) => agentName(a).localeCompare(agentName(b), "en", { numeric: true }));
+  return card("Agents", shortTable(columns, sorted, cells, empty("No agent has registered")));
+}
+
+/** @param {Framework[]} frameworks */
+function frameworkCard(frameworks) {
+  const cells = (/** @type {Framework} */ { name, id, connected, roles, offers }) => [
+    stack(name, id),
+    stateBadge(connected ? "connected" : "disconnected"),
+    roles.join(", "),
+    offers,
+  ];
+  return card("Frameworks", shortTable(["Framework", "State", wide("Roles"), { title: "Offers", numeric: true }], frameworks, cells));
+}
+
+/** @param {Role[]} roles */
+function roleCard(roles) {
+  const cells = (/** @type {Role} */ { name, share, held, quota, weight }) => [
+    name,
+    meter(share, `${(100 * share).toFixed(1)} %`),
+    resourcesText(held),
+    resourcesText(quota ?? {}),
+    weight,
+  ];
+  const columns = ["Role", "Dominant share", wide("Used or offered"), wide("Quota"), { title: "Weight", numeric: true }];
+  return card("Roles", shortTable(columns, roles, cells));
+}
+
+/** @param {Page} page @param {string} name */
+async function showApp(page, name) {
+  const query = new URLSearchParams({ name });
+  /** @type {Selection} */
+  const selection = await page.json(`/tasks/overview?name=${encodeURIComponent(name)}`);
+  const title = crumbs([["Tasks", page.link()], [name]]);
+  const [app] = selection.apps;
+  if (!app) return page.show(header(title), card(null, empty("No such app")));
+  /** @type {string[]} */
+  const reasons = !app.is_over && app.tasks < app.instances ? await page.json(`/tasks/explain?${query}`) : [];
+  page.show(
+    header(title, appActions(page, app)),
+    card(null, facts([["State", appBadge(app)], ["Instances", `${app.tasks} of ${app.instances}`], ["Role", app.role]])),
+    h("div", { hidden: reasons.length === 0 }, notice("warn", reasons.map((reason) => h("p", null, reason)))),
+    taskCard(page, selection, []),
+    hint(`synod tasks logs ${shellQuote(name)} --follow`),
+  );
+}
+
+/** @param {Page} page @param {App} app @param {"quiet"} [kind] */
+function appActions(page, { name, instances, is_over }, kind) {
+  const scaleTo = async (/** @type {number} */ count) => {
+    await page.request("/tasks/scale", { json: { name, instances: count } });
+    toast(count === 0 ? `Stopping ${name}` : `Scaling ${name} to ${count}`);
+  };
+  const scale = () =>
+    dialog(
+      { title: `Scale ${name}`, action: "Scale", submit: (data) => scaleTo(Number(data.get("instances"))) },
+      field("Instances", h("input", { name: "instances", type: "number", min: 0, value: Math.max(instances, 1), required: true })),
+    );
+  const stop = () =>
+    dialog({ title: `Stop ${name}?`, action: "Stop", kind: "danger", submit: () => scaleTo(0) }, h("p", null, "All of its tasks are ended."));
+  return [button("Scale", scale, kind), !is_over && button("Stop", stop, kind ?? "danger")];
+}
+
+/** @param {Page} page */
+function run(page) {
+  // Lets the master recognize a repeated request.
+  const request = Math.floor(Math.random() * 2 ** 52);
+  const submit = async (/** @type {FormData} */ data) => {
+    const [name, amount] = [String(data.get("name")), (/** @type {string} */ key) => Number(data.get(key))];
+    const resources = { cpus: amount("cpus"), mem: amount("mem") };
+    const task = { command: { value: data.get("command") } };
+    const app = { name, request, resources, task, instances: amount("instances"), ports: amount("ports"), restart: data.get("restart") };
+    await page.request("/tasks/run", { json: app });
+    page.go({ app: name });
+  };
+  /** @param {string} label @param {string} name @param {number} value @param {number} min */
+  const number = (label, name, value, min, step = "1") => field(label, h("input", { type: "number", name, value, min, step, required: true }));
+  const text = { required: true, autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
+  const policies = Object.entries({ "on-failure": "If it fails", always: "Always", never: "Never" });
+  return dialog(
+    { title: "Run an app", action: "Run", submit },
+    field("Name", h("input", { name: "name", ...text })),
+    field("Command", h("input", { name: "command", class: "mono", placeholder: "echo hello", ...text }), "A shell runs it on an agent. $PORT is its first port."),
+    h("div", { class: "fields" }, number("Instances", "instances", 1, 1), number("CPUs", "cpus", 0.1, 0.001, "any"), number("Memory, MiB", "mem", 256, 1), number("Ports", "ports", 0, 0)),
+    field("Restart", h("select", { name: "restart" }, policies.map(([value, label]) => h("option", { value }, label)))),
+  );
+}
+
+/** The tail of one of a task's logs. */
+class Log {
+  text = "";
+  /** @type {string | null} */
+  problem = null;
+  #offset = String(-LOG_LENGTH);
+  #decoder = new TextDecoder();
+
+  /** @param {string} title @param {"stdout" | "stderr"} file */
+  constructor(title, file) {
+    this.title = title;
+    this.file = file;
+  }
+
+  /** @param {Page} page @param {Task} task */
+  async advance(page, { agent, container }) {
+    try {
+      const response = await page.request(`/tasks/log?${new URLSearchParams({ agent, container, file: this.file, offset: this.#offset })}`);
+      const bytes = await response.arrayBuffer();
+      // A log that grows faster than it can be shown is read from its end again.
+      const isBehind = bytes.byteLength > LOG_LENGTH;
+      if (this.#offset.startsWith("-")) this.text = "";
+      this.#offset = isBehind ? String(-LOG_LENGTH) : (response.headers.get("synod-next-offset") ?? this.#offset);
+      this.text = (this.text + this.#decoder.decode(bytes, { stream: true })).slice(-LOG_LENGTH);
+      this.problem = null;
+    } catch (error) {
+      this.problem = describe(error);
+    }
+  }
+
+  /** @param {Task} task */
+  card(task) {
+    const isLive = !task.has_ended && !this.problem;
+    // eslint-disable-next-line no-control-regex -- removes the colour codes of terminals
+    const text = this.text.replace(/\x1b\[[\d;]*m/g, "");
+    return card(
+      [this.title, isLive && h("small", null, "Live")],
+      text ? output(this.title, text, "follow") : !this.problem && h("p", { class: "muted" }, isLive ? "Nothing yet." : "Nothing."),
+      this.problem && notice("warn", this.problem),
+    );
+  }
+}
+
+/** @param {Page} page @param {string} id */
+function followTask(page, id) {
+  const logs = [new Log("Standard output", "stdout"), new Log("Standard error", "stderr")];
+  return page.poll(1000, async () => {
+    /** @type {Selection} */
+    const { tasks } = await page.json(`/tasks/overview?name=${encodeURIComponent(id)}`);
+    const container = page.params.get("container");
+    const task = tasks.find((task) => !container || task.container === container);
+    const title = crumbs([["Tasks", page.link()], [id]]);
+    if (!task) return page.show(header(title), card(null, empty("No such task", "The master keeps only recent tasks that have ended.")));
+    await Promise.all(logs.map((log) => log.advance(page, task)));
+    page.show(
+      header(title),
+      card(
+        null,
+        facts([
+          ["State", stack(taskBadge(task), task.message)],
+          ["Since", formatDuration(1000 * Math.max(task.age_s, 1))],
+          ["Resources", resourcesText(task.resources)],
+          ["Address", task.addresses.join(" ") || "–"],
+          ["Agent", task.agent],
+        ]),
+      ),
+      logs.map((log) => log.card(task)),
+      hint(`synod tasks logs ${shellQuote(id)} --follow`),
+    );
+  });
+}
