@@ -13,7 +13,10 @@ export default [
       eqeqeq: "error",
       "prefer-const": "error",
       "max-lines-per-function": ["error", 80],
-      "no-restricted-properties": ["error", ...MARKUP.map((property) => ({ property, message: "Build elements with h()." }))],
+      "no-restricted-properties": [
+        "error",
+        ...MARKUP.map((property) => ({ property, message: "Build elements with h()." })),
+      ],
     },
   },
   { files: ["apps/console/{tests,scripts}/**"], languageOptions: { globals: globals.node } },

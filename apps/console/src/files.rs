@@ -22,11 +22,13 @@ macro_rules! embed {
 /// The name and the contents of each file below `/console/`.
 const FILES: &[(&str, &str)] = embed![
     "bytes.js",
+    "chart.css",
     "chart.js",
     "components.css",
     "components.js",
     "console.css",
     "context.js",
+    "controls.css",
     "dialog.js",
     "dom.js",
     "entries.js",

@@ -10,8 +10,8 @@
 //! | `/console/nodes/ID` | `nodes` | the status and metrics of a member |
 //! | `/console/doctor` | `doctor` | the findings of `synod doctor` |
 //!
-//! In `web/`, `kit.js`, the modules that it exports, `theme.css` and `components.css` know nothing of
-//! clusters. `main.js` is the entry point.
+//! In `web/`, `main.js` is the entry point. `kit.js`, the modules that it exports, and all styles
+//! except `console.css` know nothing of clusters, so other pages can reuse them.
 
 #[cfg(feature = "doctor")]
 mod doctor;

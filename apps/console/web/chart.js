@@ -36,7 +36,8 @@ export function chart({ times, series, format, whenEmpty, pointer, onPoint }) {
   const lines = series.map(({ values }, index) =>
     svg("g", { class: `series-${index + 1}` }, runs(times, places, values, top).map(drawRun)),
   );
-  const cursor = pointer !== null && svg("path", { class: "cursor", d: `M${100 * Math.max(places[chosen] ?? 1, 0)} 0v100` });
+  const cursor =
+    pointer !== null && svg("path", { class: "cursor", d: `M${100 * Math.max(places[chosen] ?? 1, 0)} 0v100` });
   const grid = svg("path", { class: "grid", d: "M0 0h100M0 50h100M0 100h100" });
   const onpointermove = (/** @type {PointerEvent} */ event) => {
     const box = /** @type {Element} */ (event.currentTarget).getBoundingClientRect();
@@ -55,7 +56,11 @@ export function chart({ times, series, format, whenEmpty, pointer, onPoint }) {
 
 /** @param {"x" | "y"} direction @param {string[]} labels */
 function axis(direction, labels) {
-  return h("div", { class: `axis ${direction}`, "aria-hidden": "true" }, labels.map((label) => h("span", null, label)));
+  return h(
+    "div",
+    { class: `axis ${direction}`, "aria-hidden": "true" },
+    labels.map((label) => h("span", null, label)),
+  );
 }
 
 /**
@@ -95,5 +100,8 @@ function runs(times, places, values, top) {
 function drawRun(run) {
   // The final `h0` makes a single point visible as a dot.
   const line = `M${run.map(({ x, y }) => `${x.toFixed(2)} ${y.toFixed(2)}`).join("L")}h0`;
-  return [svg("path", { class: "area", d: `${line}V100H${run[0]?.x.toFixed(2)}z` }), svg("path", { class: "line", d: line })];
+  return [
+    svg("path", { class: "area", d: `${line}V100H${run[0]?.x.toFixed(2)}z` }),
+    svg("path", { class: "line", d: line }),
+  ];
 }

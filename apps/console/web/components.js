@@ -1,4 +1,4 @@
-// The building blocks of pages. Their styles are in components.css.
+// The building blocks of pages. Their styles are in components.css and controls.css.
 
 import { h, svg } from "./dom.js";
 import { sentence } from "./format.js";
@@ -41,11 +41,19 @@ export function card(title, ...children) {
 export function table(columns, rows, whenEmpty) {
   if (rows.length === 0 && whenEmpty) return whenEmpty;
   const specs = columns.map((column) => (typeof column === "string" ? { title: column } : column));
-  const classes = specs.map((spec) => [spec.numeric && "numeric", spec.wide && "wide"].filter(Boolean).join(" ") || null);
+  const classes = specs.map(
+    (spec) => [spec.numeric && "numeric", spec.wide && "wide"].filter(Boolean).join(" ") || null,
+  );
   const head = specs.map(({ title }, index) =>
     h("th", { scope: "col", class: classes[index] }, title || h("span", { class: "visually-hidden" }, "Actions")),
   );
-  const body = rows.map((row) => h("tr", null, row.map((cell, index) => h("td", { class: classes[index] }, cell))));
+  const body = rows.map((row) =>
+    h(
+      "tr",
+      null,
+      row.map((cell, index) => h("td", { class: classes[index] }, cell)),
+    ),
+  );
   return h("div", { class: "table" }, h("table", null, h("thead", null, h("tr", null, head)), h("tbody", null, body)));
 }
 

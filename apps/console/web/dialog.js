@@ -19,7 +19,12 @@ export function dialog({ title, action, kind = "primary", submit }, ...children)
     await submit?.(data);
     element.close("done");
   };
-  const buttons = h("div", { class: "row end" }, button("Cancel", () => element.close()), submitButton(action, kind));
+  const buttons = h(
+    "div",
+    { class: "row end" },
+    button("Cancel", () => element.close()),
+    submitButton(action, kind),
+  );
   const body = form({ submit: finish, report }, h("h2", null, title), ...children, problem, buttons);
   /** @type {HTMLDialogElement} */
   const element = document.body.appendChild(h("dialog", { "aria-label": title }, body));

@@ -22,7 +22,14 @@ const MAX_DUMPED_BYTES = 2048;
  * @param {Child[]} before further controls
  */
 export function prefixSearch(label, prefix, search, ...before) {
-  const attributes = { type: "search", name: "prefix", class: "grow", value: prefix, autocomplete: "off", autocapitalize: "off" };
+  const attributes = {
+    type: "search",
+    name: "prefix",
+    class: "grow",
+    value: prefix,
+    autocomplete: "off",
+    autocapitalize: "off",
+  };
   const input = h("input", { ...attributes, placeholder: label, "aria-label": label, spellcheck: "false" });
   const submit = (/** @type {FormData} */ data) => search(String(data.get("prefix")));
   return form({ class: "row", submit }, ...before, input, submitButton("Filter", ""));

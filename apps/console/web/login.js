@@ -42,9 +42,13 @@ export function logIn(root) {
 
 /** @param {boolean} usesToken */
 function inputs(usesToken) {
-  if (usesToken) return field("Token", h("input", { name: "token", type: "password", required: true, autocomplete: "off" }));
+  if (usesToken)
+    return field("Token", h("input", { name: "token", type: "password", required: true, autocomplete: "off" }));
   return [
     field("User", h("input", { name: "user", required: true, autocomplete: "username", autocapitalize: "off" })),
-    field("Password", h("input", { name: "password", type: "password", required: true, autocomplete: "current-password" })),
+    field(
+      "Password",
+      h("input", { name: "password", type: "password", required: true, autocomplete: "current-password" }),
+    ),
   ];
 }

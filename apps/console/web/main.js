@@ -32,7 +32,9 @@ function run(session) {
   const main = h("main", { tabindex: -1 });
   const skip = button("Skip to content", () => main.focus());
   skip.classList.add("skip");
-  root.replaceChildren(h("div", { class: "shell" }, skip, aside, h("div", { class: "content" }, connection, banner, main)));
+  root.replaceChildren(
+    h("div", { class: "shell" }, skip, aside, h("div", { class: "content" }, connection, banner, main)),
+  );
 
   const actions = {
     logIn: () => ended.abort("login"),
@@ -61,7 +63,11 @@ function run(session) {
       scrollTo(0, 0);
     };
     const readable = readablePrefixes(session, name);
-    void show(new Page({ name, params, signal: visit.signal, readable, main, banner, onFirstShow, reload: () => open() }), session, monitor);
+    void show(
+      new Page({ name, params, signal: visit.signal, readable, main, banner, onFirstShow, reload: () => open() }),
+      session,
+      monitor,
+    );
   };
 
   monitor.addEventListener("change", drawFrame, { signal });
@@ -79,7 +85,9 @@ function run(session) {
 
 /** @param {Session} session @param {string} name */
 function readablePrefixes({ permissions }, name) {
-  const reading = permissions.filter(({ kind, service }) => ["read", "admin"].includes(kind) && [name, "*"].includes(service));
+  const reading = permissions.filter(
+    ({ kind, service }) => ["read", "admin"].includes(kind) && [name, "*"].includes(service),
+  );
   return reading.map(({ prefix }) => prefix).sort();
 }
 
@@ -89,7 +97,8 @@ async function show(page, session, monitor) {
   const title = [OVERVIEW, ...session.pages].find((known) => known.name === name)?.title;
   document.title = `${title ?? "Not found"} · synod`;
   closeDialogs();
-  if (!title) return page.show(header("Not found"), card(null, empty("No such page", "This cluster does not run that service.")));
+  if (!title)
+    return page.show(header("Not found"), card(null, empty("No such page", "This cluster does not run that service.")));
   try {
     if (name === OVERVIEW.name) overview(page, monitor, session);
     else await (await import(`/console/pages/${name}.js`)).default(page);
@@ -116,4 +125,17 @@ async function start() {
 
 restoreTheme();
 document.body.append(root, toasts);
-start().catch((error) => patch(root, h("main", { class: "login" }, brand(), card(null, failure(error, () => location.reload())))));
+start().catch((error) =>
+  patch(
+    root,
+    h(
+      "main",
+      { class: "login" },
+      brand(),
+      card(
+        null,
+        failure(error, () => location.reload()),
+      ),
+    ),
+  ),
+);

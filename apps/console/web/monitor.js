@@ -141,7 +141,9 @@ export class Monitor extends EventTarget {
     if (report.status?.ready || (report.status && seat === "arbiter")) return { text: "Ready", tone: "good" };
     if (report.status) return { text: "Not ready", tone: "warn", why: report.status.reason };
     const isLinked = this.statuses().some(({ peers }) => peers.some((peer) => peer.node === node && peer.connected));
-    return isLinked ? { text: "No status", tone: "warn", why: report.error } : { text: "Down", tone: "bad", why: report.error };
+    return isLinked
+      ? { text: "No status", tone: "warn", why: report.error }
+      : { text: "Down", tone: "bad", why: report.error };
   }
 
   /** @returns {{text: string, tone: Tone, why: string}} */
@@ -167,7 +169,10 @@ function ratesBetween(before, now) {
   if (!before?.status || !earlier || !now.status || !now.metrics) return undefined;
   const seconds = (now.status.uptime_ms - before.status.uptime_ms) / 1000;
   if (seconds <= 0 || now.status.pid !== before.status.pid) return undefined;
-  const rates = Object.entries(now.metrics).map(([name, value]) => [name, Math.max(value - (earlier[name] ?? 0), 0) / seconds]);
+  const rates = Object.entries(now.metrics).map(([name, value]) => [
+    name,
+    Math.max(value - (earlier[name] ?? 0), 0) / seconds,
+  ]);
   return /** @type {Metrics} */ (Object.fromEntries(rates));
 }
 

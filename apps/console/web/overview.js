@@ -1,7 +1,7 @@
 // The first page: health, nodes, charts and the doctor's findings.
 
-import { badge, card, chart, describe, empty, h, header, icon, meter, notice, stack, stats, table } from "./kit.js";
-import { RequestError, formatBytes, formatDuration, formatShort, plural, sentence } from "./kit.js";
+import { RequestError, badge, card, chart, describe, empty, formatBytes, formatDuration, formatShort } from "./kit.js";
+import { h, header, icon, meter, notice, plural, sentence, stack, stats, table } from "./kit.js";
 
 /** @typedef {import("./monitor.js").Monitor} Monitor */
 /** @typedef {import("./shell.js").Session} Session */
@@ -29,7 +29,7 @@ export default function (page, monitor, session) {
     page.show(
       header("Overview", h("small", null, "Cluster ", h("span", { class: "mono" }, session.cluster))),
       summary(monitor, checks),
-      nodes(monitor, session),
+      nodes(monitor),
       charts(monitor, session, { pointer, onPoint }),
       doctor(checks),
     );
@@ -56,11 +56,13 @@ function summary(monitor, checks) {
   const findings = Array.isArray(checks) ? checks.flatMap((check) => check.findings) : null;
   const problems = findings?.filter((finding) => finding.level === "problem").length ?? 0;
   let health = monitor.health();
-  if (health.tone === "good" && problems > 0) health = { text: "Degraded", tone: "warn", why: "See the doctor's findings" };
+  if (health.tone === "good" && problems > 0)
+    health = { text: "Degraded", tone: "warn", why: "See the doctor's findings" };
   const ready = monitor.members.filter((member) => monitor.stateOf(member).tone === "good").length;
   const voters = monitor.members.filter((member) => member.seat !== "learner");
   const spare = voters.filter((member) => monitor.stateOf(member).tone === "good").length - (voters.length >> 1) - 1;
-  const tolerance = spare > 0 ? `Survives ${plural(spare, "failure")}` : spare === 0 ? "Survives no failure" : "No majority is ready";
+  const tolerance =
+    spare > 0 ? `Survives ${plural(spare, "failure")}` : spare === 0 ? "Survives no failure" : "No majority is ready";
   const log = monitor.leader("kv");
   const warnings = (findings?.length ?? 0) - problems;
   const verdict = problems > 0 ? plural(problems, "problem") : warnings > 0 ? plural(warnings, "warning") : "All clear";
@@ -73,17 +75,25 @@ function summary(monitor, checks) {
   ]);
 }
 
-/** @param {Monitor} monitor @param {Session} session */
-function nodes(monitor, session) {
+/** @param {Monitor} monitor */
+function nodes(monitor) {
   const rows = monitor.members.map((member) => {
     const { status, metrics } = monitor.reports.get(member.node) ?? {};
     const state = monitor.stateOf(member);
-    const name = [h("strong", null, `Node ${member.node}`), member.node === session.node && h("small", null, " · this node")];
-    const led = Object.keys(status?.services ?? {}).filter((service) => monitor.leader(service)?.leader === member.node);
-    const role = led.length > 0 ? h("div", { class: "tags" }, led.map((service) => h("span", { class: "tag" }, service))) : "–";
+    const led = Object.keys(status?.services ?? {}).filter(
+      (service) => monitor.leader(service)?.leader === member.node,
+    );
+    const role =
+      led.length > 0
+        ? h(
+            "div",
+            { class: "tags" },
+            led.map((service) => h("span", { class: "tag" }, service)),
+          )
+        : "–";
     const lag = status && member.seat !== "arbiter" ? monitor.lag(status) : null;
     return [
-      stack(name, [member.http, member.seat !== "voter" && ` · ${member.seat}`]),
+      stack(h("strong", null, `Node ${member.node}`), [member.http, member.seat !== "voter" && ` · ${member.seat}`]),
       stack(badge(state.text, state.tone), state.why && sentence(state.why)),
       role,
       lag === null ? "–" : lag === 0 ? "In sync" : plural(lag, "entry", "entries"),
@@ -93,7 +103,10 @@ function nodes(monitor, session) {
   });
   const wide = (/** @type {string} */ title) => ({ title, wide: true });
   const columns = ["Node", "State", wide("Leads"), "Lag", wide("Disk"), { ...wide("Uptime"), numeric: true }];
-  const element = card(null, table(columns, rows, empty("This node is not a member yet", "It waits to be added to a cluster.")));
+  const element = card(
+    null,
+    table(columns, rows, empty("This node is not a member yet", "It waits to be added to a cluster.")),
+  );
   element.classList.add("nodes");
   return element;
 }
@@ -116,7 +129,8 @@ function charts({ samples }, session, pointing) {
   const mayRead = session.permissions.some(
     ({ kind, service, prefix }) => ["read", "admin"].includes(kind) && ["cluster", "*"].includes(service) && !prefix,
   );
-  if (!mayRead) return notice("idle", "Charts and disk space need the permission ", h("code", null, "read cluster"), ".");
+  if (!mayRead)
+    return notice("idle", "Charts and disk space need the permission ", h("code", null, "read cluster"), ".");
   const times = samples.map((sample) => sample.time);
   /** @param {string} name @param {keyof import("./monitor.js").Sample} key */
   const series = (name, key) => ({ name, values: samples.map((sample) => sample[key]) });
@@ -133,7 +147,13 @@ function charts({ samples }, session, pointing) {
     ),
     card(
       ["Write latency", h("small", null, "from proposal to commit")],
-      chart({ times, series: latencies, format: formatDuration, whenEmpty: times.length > 0 ? "No recent writes" : waiting, ...pointing }),
+      chart({
+        times,
+        series: latencies,
+        format: formatDuration,
+        whenEmpty: times.length > 0 ? "No recent writes" : waiting,
+        ...pointing,
+      }),
     ),
   );
 }
@@ -149,7 +169,11 @@ function doctor(checks) {
   const findings = checks.flatMap((check) => check.findings);
   findings.sort((a, b) => a.level.localeCompare(b.level));
   const notices = findings.map(({ level, what, advice }) =>
-    notice(level === "problem" ? "bad" : "warn", h("p", null, h("strong", null, withCode(what))), h("p", null, withCode(advice))),
+    notice(
+      level === "problem" ? "bad" : "warn",
+      h("p", null, h("strong", null, withCode(what))),
+      h("p", null, withCode(advice)),
+    ),
   );
   const passed = checks.filter((check) => check.findings.length === 0);
   const tags = passed.map(({ check }) => h("span", { class: "tag" }, icon("check"), check));
@@ -161,5 +185,7 @@ function doctor(checks) {
  * @param {string} text
  */
 function withCode(text) {
-  return sentence(text).split("`").map((part, index) => (index % 2 === 1 ? h("code", null, part) : part));
+  return sentence(text)
+    .split("`")
+    .map((part, index) => (index % 2 === 1 ? h("code", null, part) : part));
 }

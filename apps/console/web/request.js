@@ -84,7 +84,8 @@ export function upload(path, file, onProgress) {
     transfer.setRequestHeader(MARK, "1");
     transfer.upload.onprogress = (event) => onProgress(event.loaded);
     transfer.onerror = () => reject(unanswered("PUT"));
-    transfer.onload = () => (transfer.status < 300 ? resolve() : reject(refused(transfer.status, transfer.responseText)));
+    transfer.onload = () =>
+      transfer.status < 300 ? resolve() : reject(refused(transfer.status, transfer.responseText));
     transfer.send(file);
   });
 }

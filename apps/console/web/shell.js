@@ -1,6 +1,6 @@
 // The frame around every page: navigation, account and theme.
 
-import { h, icon, iconButton, notice, stack } from "./kit.js";
+import { RequestError, describe, h, icon, iconButton, notice, stack } from "./kit.js";
 
 /**
  * The answer of `/console/session`.
@@ -19,7 +19,12 @@ export const OVERVIEW = { name: "", title: "Overview" };
 const THEME_KEY = "synod-theme";
 
 export function brand() {
-  return h("a", { class: "brand", href: "#/" }, h("img", { src: "/console/icon.svg", alt: "", width: 26, height: 26 }), "synod");
+  return h(
+    "a",
+    { class: "brand", href: "#/" },
+    h("img", { src: "/console/icon.svg", alt: "", width: 26, height: 26 }),
+    "synod",
+  );
 }
 
 /**
@@ -30,9 +35,16 @@ export function brand() {
  */
 export function sidebar(session, monitor, current, actions) {
   const { text, tone } = monitor.health();
-  const dot = ["warn", "bad"].includes(tone) && h("span", { class: `dot ${tone}`, role: "img", "aria-label": text, title: text });
+  const dot =
+    ["warn", "bad"].includes(tone) && h("span", { class: `dot ${tone}`, role: "img", "aria-label": text, title: text });
   const links = [OVERVIEW, ...session.pages].map(({ name, title }) =>
-    h("a", { href: `#/${name}`, "aria-current": name === current && "page" }, icon(name || "overview"), title, !name && dot),
+    h(
+      "a",
+      { href: `#/${name}`, "aria-current": name === current && "page" },
+      icon(name || "overview"),
+      title,
+      !name && dot,
+    ),
   );
   const account = h(
     "div",
@@ -57,7 +69,9 @@ export function connectionNotice(session, monitor) {
     index === 0 ? " Every node serves this console: " : ", ",
     h("a", { href: `${location.protocol}//${http}/${location.hash}` }, `node ${node}`),
   ]);
-  return notice("bad", h("strong", null, `Node ${session.node} does not answer.`), " Retrying.", links);
+  const isRefusal = monitor.failure instanceof RequestError && monitor.failure.status !== 0;
+  const what = isRefusal ? describe(monitor.failure) : `Node ${session.node} does not answer.`;
+  return notice("bad", h("strong", null, what), " Retrying.", links);
 }
 
 /** Applies the theme that the user chose, if any. A browser may forbid storage. */

@@ -36,7 +36,7 @@ pub(crate) async fn guard(
 ) -> Response {
     let (server, headers, path) = (&context.server, request.headers(), context.uri.path());
     let is_get = [Method::GET, Method::HEAD].contains(request.method());
-    let page = server.page_at(path).filter(|_| is_get);
+    let page = server.page_at(path).filter(|_| is_get && context.uri.query().is_none());
     let is_link = is_get && (page.is_some() || LINKABLE.contains(&path));
     if is_cross_site(headers) && (!is_link || headers.contains_key(ORIGIN)) {
         let why = "requests from a page of another site are not allowed; nothing was changed";

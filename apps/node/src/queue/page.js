@@ -1,6 +1,7 @@
 // The console's page for the work queue: its size, and the actions of a producer and a worker.
 
-import { button, card, empty, form, formatCount, formatDuration, h, header, hint, stats, submitButton, table, toast, visible } from "/console/kit.js";
+import { button, card, empty, form, formatCount, formatDuration, h, header, hint, stats } from "/console/kit.js";
+import { submitButton, table, toast, visible } from "/console/kit.js";
 
 /** @typedef {{task: number, attempt: number, work: string}} Offer */
 
@@ -36,20 +37,39 @@ export default async function (page) {
   };
   const refresh = async () => {
     /** @type {{Size: [number, number]}} */
-    const { Size: [waiting, inProgress] } = await page.json("/queue/size", { method: "POST" });
+    const {
+      Size: [waiting, inProgress],
+    } = await page.json("/queue/size", { method: "POST" });
     taken = taken.filter(({ deadline }) => deadline > Date.now());
     const rows = taken.map((offer) => [
       h("span", { class: "mono" }, visible(offer.work)),
       offer.task,
       formatDuration(offer.deadline - Date.now()),
-      h("div", { class: "row end" }, button("Done", () => finish(offer))),
+      h(
+        "div",
+        { class: "row end" },
+        button("Done", () => finish(offer)),
+      ),
     ]);
     const columns = ["Work", { title: "Task", numeric: true, wide: true }, { title: "Returns in", numeric: true }, ""];
-    const none = empty("You have taken no task", "A task that you take returns to the queue after a minute, unless you mark it done.");
-    const input = h("input", { name: "work", class: "grow", required: true, autocomplete: "off", placeholder: "resize cat.jpg", "aria-label": "Work" });
+    const none = empty(
+      "You have taken no task",
+      "A task that you take returns to the queue after a minute, unless you mark it done.",
+    );
+    const input = h("input", {
+      name: "work",
+      class: "grow",
+      required: true,
+      autocomplete: "off",
+      placeholder: "resize cat.jpg",
+      "aria-label": "Work",
+    });
     page.show(
       header("Queue", button("Take a task", take)),
-      stats([["Waiting", formatCount(waiting), "for a worker"], ["In progress", formatCount(inProgress), "taken by workers"]]),
+      stats([
+        ["Waiting", formatCount(waiting), "for a worker"],
+        ["In progress", formatCount(inProgress), "taken by workers"],
+      ]),
       card("Push a task", form({ class: "row", submit: push }, input, submitButton("Push"))),
       card("Taken by you", table(columns, rows, none)),
       hint("synod queue push 'resize cat.jpg'"),

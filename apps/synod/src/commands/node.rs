@@ -96,9 +96,9 @@ async fn serve(config: &Node) -> Result<Exit> {
     };
     let server = Server::new(server_config, handle, feed, registry);
     let http_server = server.http().located(config.nodes.iter().map(located).collect());
-    let http_server = http_server.with_console(synod_console::routes());
     let others = fronts.iter_mut().filter_map(|front| front.shown.take());
-    let http_server = others.fold(http_server, HttpServer::with);
+    let http_server =
+        others.fold(http_server.with_console(synod_console::routes()), HttpServer::with);
     let http_server =
         http_server.operated(backup::sources(&node, config.engine, &services).routes());
     if let Some(tls) = Connector::current().tls() {

@@ -14,6 +14,7 @@ mod churn;
 mod clients;
 mod cluster;
 mod command_line;
+mod console;
 mod crashes;
 mod deployment;
 mod elect;

@@ -204,37 +204,6 @@ async fn what_cannot_run_is_explained_and_what_makes_no_sense_is_refused() {
     }
 }
 
-#[tokio::test]
-async fn the_page_shows_tasks_and_their_output_as_text() {
-    if Command::new("chromium").arg("--version").output().is_err() {
-        return synod_skip::skipped("chromium is not installed");
-    }
-    let cluster = start(1, "").await;
-    done(&cluster, "run --name web --wait", "echo '<b>bold</b>'");
-    let task = json(&cluster, "ps --all").remove(0);
-    let [agent, container] = ["agent", "container"].map(|key| task[key].as_str().unwrap());
-    let mut chromium = Command::new("timeout");
-    chromium.args([
-        "120",
-        "chromium",
-        "--headless",
-        "--no-sandbox",
-        "--disable-gpu",
-        "--disable-background-networking",
-    ]);
-    chromium.args(["--virtual-time-budget=1500", "--dump-dom"]);
-    chromium.arg(format!("--user-data-dir={}", cluster.path("chromium").display()));
-    let page = run(
-        chromium.arg(format!("http://{}/tasks/#{agent}/{container}/web.0.1", cluster.https[0]))
-    )
-    .out;
-    for shown in
-        [">web.0.1</a>", "class=\"finished\"", "class=\"connected\"", "&lt;b&gt;bold&lt;/b&gt;"]
-    {
-        assert!(page.contains(shown), "{shown} is not in {page}");
-    }
-}
-
 fn script(name: &str, arguments: &[&str]) {
     let mut command = Command::new("python3");
     command

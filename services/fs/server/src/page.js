@@ -1,9 +1,10 @@
 // The console's page for files. It uses the WebHDFS routes, where `data=true` makes this node move
 // the bytes itself in place of a redirect.
 
-import { button, card, crumbs, dialog, empty, facts, field, h, header, hint, icon, iconButton, meter, table, toast } from "/console/kit.js";
-import { MAX_PREVIEW_BYTES, RequestError, chooseFiles, describe, form, pager, preview, submitButton, upload, visible } from "/console/kit.js";
-import { formatBytes, formatTime, plural, shellQuote } from "/console/kit.js";
+import { MAX_PREVIEW_BYTES, RequestError, button, card, chooseFiles, crumbs, describe, dialog } from "/console/kit.js";
+import { empty, facts, field, form, formatBytes, formatTime, h, header, hint, icon, iconButton } from "/console/kit.js";
+import { meter, pager, plural, preview, shellQuote, submitButton, table, toast, upload } from "/console/kit.js";
+import { visible } from "/console/kit.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /**
@@ -31,7 +32,11 @@ export default async function (page) {
   const home = page.readable[0]?.replace(/[^/]*$/, "") ?? "";
   const path = `/${(page.params.get("path") ?? home).split("/").filter(Boolean).join("/")}`;
   const response = await page.request(url(path, "GETFILESTATUS"), { allow: [404] });
-  if (!response.ok) return page.show(header(trail(page, path)), card(null, empty("No such file or folder", "It may have been moved or deleted.")));
+  if (!response.ok)
+    return page.show(
+      header(trail(page, path)),
+      card(null, empty("No such file or folder", "It may have been moved or deleted.")),
+    );
   /** @type {Status} */
   const status = (await response.json()).FileStatus;
   await (status.type === "DIRECTORY" ? showFolder(page, path, status) : showFile(page, path, status));
@@ -66,7 +71,11 @@ function downloadLink(path, hasLabel) {
   const name = path.slice(path.lastIndexOf("/") + 1);
   const target = { href: url(path, "OPEN", { data: "true" }), download: name };
   if (hasLabel) return h("a", { class: "button primary", ...target }, icon("download"), "Download");
-  return h("a", { class: "button quiet", title: "Download", "aria-label": `Download ${visible(name)}`, ...target }, icon("download"));
+  return h(
+    "a",
+    { class: "button quiet", title: "Download", "aria-label": `Download ${visible(name)}`, ...target },
+    icon("download"),
+  );
 }
 
 /** @param {Page} page @param {string} path @param {Status} status @param {() => void} afterwards */
@@ -79,9 +88,20 @@ function confirmDelete(page, path, status, afterwards) {
     afterwards();
   };
   return dialog(
-    { title: isFolder ? "Delete this folder and all that it contains?" : "Delete this file?", action: "Delete", kind: "danger", submit },
+    {
+      title: isFolder ? "Delete this folder and all that it contains?" : "Delete this file?",
+      action: "Delete",
+      kind: "danger",
+      submit,
+    },
     h("code", null, visible(path)),
-    h("p", { class: "muted" }, "It moves to the trash. Until that is emptied, ", h("code", null, "synod fs undelete"), " restores it."),
+    h(
+      "p",
+      { class: "muted" },
+      "It moves to the trash. Until that is emptied, ",
+      h("code", null, "synod fs undelete"),
+      " restores it.",
+    ),
   );
 }
 
@@ -138,15 +158,31 @@ async function showFolder(page, path, status) {
   const first = after ? page.link({ path }) : null;
   const isPaged = Boolean(first || next);
   const total = plural(status.childrenNum, "entry", "entries");
-  const columns = ["Name", { title: "Size", numeric: true }, ...["Copies", "Modified"].map((title) => ({ title, numeric: true, wide: true })), ""];
+  const columns = [
+    "Name",
+    { title: "Size", numeric: true },
+    ...["Copies", "Modified"].map((title) => ({ title, numeric: true, wide: true })),
+    "",
+  ];
   const none = () =>
     after
       ? empty("No further entries")
-      : empty("This folder is empty", "Drop files here, or in a terminal:", `synod fs put FILE ${shellQuote(join(path, "FILE"))}`);
+      : empty(
+          "This folder is empty",
+          "Drop files here, or in a terminal:",
+          `synod fs put FILE ${shellQuote(join(path, "FILE"))}`,
+        );
   const search = () =>
     form(
       { class: "row", submit: (data) => page.go({ path, from: String(data.get("from")) }) },
-      h("input", { type: "search", name: "from", class: "grow", value: from, placeholder: "Jump to a name…", "aria-label": "Jump to a name" }),
+      h("input", {
+        type: "search",
+        name: "from",
+        class: "grow",
+        value: from,
+        placeholder: "Jump to a name…",
+        "aria-label": "Jump to a name",
+      }),
       submitButton("Go", ""),
     );
   const draw = () =>
@@ -160,7 +196,11 @@ async function showFolder(page, path, status) {
       uploads.size > 0 && card("Uploading", [...uploads].map(progress)),
       card(
         null,
-        table(columns, entries.map((entry) => entryCells(page, path, entry)), none()),
+        table(
+          columns,
+          entries.map((entry) => entryCells(page, path, entry)),
+          none(),
+        ),
         (entries.length > 0 || isPaged) && pager(isPaged ? `${entries.length} of ${total}` : total, first, next),
       ),
       entries.length > 0 && path === visible(path) && hint(`synod fs ls ${shellQuote(path)}`),
@@ -200,7 +240,9 @@ function createFolder(page, parent) {
 /** @param {Page} page @param {string} folder */
 function acceptDrops(page, folder) {
   const { signal } = page;
-  addEventListener("dragover", (event) => event.dataTransfer?.types.includes("Files") && event.preventDefault(), { signal });
+  addEventListener("dragover", (event) => event.dataTransfer?.types.includes("Files") && event.preventDefault(), {
+    signal,
+  });
   const drop = (/** @type {DragEvent} */ event) => {
     if (!event.dataTransfer?.files.length) return;
     event.preventDefault();
@@ -213,7 +255,12 @@ function acceptDrops(page, folder) {
 
 /** @param {{path: string, size: number, sent: number}} transfer */
 function progress({ path, size, sent }) {
-  return h("div", null, h("p", { class: "clip" }, visible(path)), meter(sent / size, `${formatBytes(sent)} of ${formatBytes(size)}`));
+  return h(
+    "div",
+    null,
+    h("p", { class: "clip" }, visible(path)),
+    meter(sent / size, `${formatBytes(sent)} of ${formatBytes(size)}`),
+  );
 }
 
 /** @param {Page} page @param {string} folder @param {File[]} files */

@@ -1,8 +1,8 @@
 // The console's page for keys: a list by prefix, and an editor for one key.
 
-import { button, card, crumbs, dialog, empty, facts, failure, field, h, header, hint, icon, table, toast } from "/console/kit.js";
-import { encodeKey, keyOf, keyParams, pager, prefixSearch, sizeCell, valueCell, valueEditor, valueInput, visible } from "/console/kit.js";
-import { formatBytes, notice, plural, shellQuote } from "/console/kit.js";
+import { button, card, crumbs, dialog, empty, encodeKey, facts, failure, field, formatBytes, h } from "/console/kit.js";
+import { header, hint, icon, keyOf, keyParams, notice, pager, plural, prefixSearch, shellQuote } from "/console/kit.js";
+import { sizeCell, table, toast, valueCell, valueEditor, valueInput, visible } from "/console/kit.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {import("/console/kit.js").Datum} Datum */
@@ -31,7 +31,10 @@ async function showList(page) {
   /** @param {import("/console/kit.js").Child[]} body */
   const draw = (...body) =>
     page.show(
-      header("Keys", button([icon("plus"), "New key"], () => create(page, prefix), "primary")),
+      header(
+        "Keys",
+        button([icon("plus"), "New key"], () => create(page, prefix), "primary"),
+      ),
       prefixSearch("Keys that start with…", prefix, (typed) => page.go({ prefix: typed })),
       ...body,
     );
@@ -39,23 +42,34 @@ async function showList(page) {
   let total = null;
   const refresh = async () => {
     /** @type {Range} */
-    const { entries, cursor: next } = await page.json(`${range}&limit=${PAGE_KEYS}${cursor ? `&cursor=${encodeKey(cursor)}` : ""}`);
+    const { entries, cursor: next } = await page.json(
+      `${range}&limit=${PAGE_KEYS}${cursor ? `&cursor=${encodeKey(cursor)}` : ""}`,
+    );
     const rows = entries.map(({ key, value, mod_revision }) => [
       h("a", { class: "mono", href: page.link(keyParams(key)) }, visible(key)),
       valueCell(value),
       sizeCell(value),
       mod_revision,
     ]);
-    const columns = ["Key", "Value", { title: "Size", numeric: true, wide: true }, { title: "Revision", numeric: true, wide: true }];
-    const none = prefix || cursor
-      ? empty("No matching keys", `No key starts with “${visible(prefix)}”.`)
-      : empty("No keys yet", "Create one here, or in a terminal:", "synod kv put greeting hello");
+    const columns = [
+      "Key",
+      "Value",
+      { title: "Size", numeric: true, wide: true },
+      { title: "Revision", numeric: true, wide: true },
+    ];
+    const none =
+      prefix || cursor
+        ? empty("No matching keys", `No key starts with “${visible(prefix)}”.`)
+        : empty("No keys yet", "Create one here, or in a terminal:", "synod kv put greeting hello");
     const drawRows = () => {
       const shown = plural(rows.length, "key");
       const summary = (cursor || next) && total !== null ? `${rows.length} of ${plural(total, "key")}` : shown;
       const links = pager(summary, cursor && page.link({ prefix }), next && page.link({ prefix, cursor: next }));
       const isUsed = rows.length > 0 || Boolean(cursor);
-      draw(card(null, table(columns, rows, none), isUsed && links), isUsed && hint(`synod kv get --prefix ${shellQuote(prefix)}`));
+      draw(
+        card(null, table(columns, rows, none), isUsed && links),
+        isUsed && hint(`synod kv get --prefix ${shellQuote(prefix)}`),
+      );
     };
     drawRows();
     // Counting a prefix reads all of its keys, so it is done once.
@@ -72,11 +86,19 @@ function create(page, prefix) {
   const submit = async (/** @type {FormData} */ data) => {
     const key = String(data.get("key"));
     const options = { method: "PUT", body: String(data.get("value")), headers: { "if-none-match": "*" }, allow: [412] };
-    if (!(await page.request(keyPath(key), options)).ok) throw new Error("this key exists already; nothing was changed");
+    if (!(await page.request(keyPath(key), options)).ok)
+      throw new Error("this key exists already; nothing was changed");
     toast("Key created");
     page.go({ key });
   };
-  const name = h("input", { name: "key", class: "mono", value: prefix, required: true, autocomplete: "off", autocapitalize: "off" });
+  const name = h("input", {
+    name: "key",
+    class: "mono",
+    value: prefix,
+    required: true,
+    autocomplete: "off",
+    autocapitalize: "off",
+  });
   return dialog({ title: "New key", action: "Create", submit }, field("Key", name), field("Value", valueInput("")));
 }
 
@@ -103,12 +125,26 @@ async function showKey(page, key) {
     page.go();
   };
   const confirm = () =>
-    dialog({ title: "Delete this key?", action: "Delete", kind: "danger", submit: remove }, h("code", null, visible(key)));
+    dialog(
+      { title: "Delete this key?", action: "Delete", kind: "danger", submit: remove },
+      h("code", null, visible(key)),
+    );
   const conflict = () =>
     notice(
       "warn",
-      h("p", null, h("strong", null, "Someone else changed this key after you opened it."), " Nothing was overwritten."),
-      h("p", null, "Copy what you typed, then ", h("a", { href: location.hash, onclick: () => page.reload() }, "load the current value"), "."),
+      h(
+        "p",
+        null,
+        h("strong", null, "Someone else changed this key after you opened it."),
+        " Nothing was overwritten.",
+      ),
+      h(
+        "p",
+        null,
+        "Copy what you typed, then ",
+        h("a", { href: location.hash, onclick: () => page.reload() }, "load the current value"),
+        ".",
+      ),
     );
   const draw = (hasConflict = false) =>
     page.show(

@@ -1,8 +1,9 @@
 // The console's page for the tunable store: a scan by prefix, and an editor for one row.
 
-import { button, card, crumbs, dialog, empty, failure, field, h, header, hint, icon, meter, table, toast } from "/console/kit.js";
-import { encodeKey, keyOf, keyParams, pager, prefixSearch, sizeCell, valueCell, valueEditor, valueInput, visible } from "/console/kit.js";
-import { badge, formatBytes, notice, plural, shellQuote, toBytes } from "/console/kit.js";
+import { badge, button, card, crumbs, dialog, empty, encodeKey, failure, field, formatBytes, h } from "/console/kit.js";
+import { header, hint, icon, keyOf, keyParams, meter, notice, pager, plural, prefixSearch } from "/console/kit.js";
+import { shellQuote, sizeCell, table, toBytes, toast, valueCell, valueEditor, valueInput } from "/console/kit.js";
+import { visible } from "/console/kit.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {import("/console/kit.js").Datum} Datum */
@@ -63,12 +64,17 @@ async function showScan(page, keyspace, prefix) {
   /** @type {{ring: {keyspaces: Keyspace[]}}} */
   const { ring } = await page.json("/store/status");
   const settings = ring.keyspaces.find(({ name }) => name === keyspace);
-  const onchange = (/** @type {Event} */ event) => page.go({ keyspace: /** @type {HTMLSelectElement} */ (event.target).value });
-  const options = () => ring.keyspaces.map(({ name }) => h("option", { value: name, selected: name === keyspace }, name));
+  const onchange = (/** @type {Event} */ event) =>
+    page.go({ keyspace: /** @type {HTMLSelectElement} */ (event.target).value });
+  const options = () =>
+    ring.keyspaces.map(({ name }) => h("option", { value: name, selected: name === keyspace }, name));
   /** @param {import("/console/kit.js").Child[]} body */
   const draw = (...body) =>
     page.show(
-      header("Store", button([icon("plus"), "New row"], () => create(page, keyspace, prefix), "primary")),
+      header(
+        "Store",
+        button([icon("plus"), "New row"], () => create(page, keyspace, prefix), "primary"),
+      ),
       prefixSearch(
         "Keys that start with…",
         prefix,
@@ -85,18 +91,35 @@ async function showScan(page, keyspace, prefix) {
   ];
   /** @param {Row[]} rows @param {number} fraction */
   const drawProgress = (rows, fraction) => {
-    const shortcut = prefix && h("a", { href: page.link({ keyspace, key: prefix }) }, "Open the row with exactly this key");
+    const shortcut =
+      prefix && h("a", { href: page.link({ keyspace, key: prefix }) }, "Open the row with exactly this key");
     const progress = meter(fraction, `Searched ${Math.floor(100 * fraction)} % of the keyspace`);
     draw(card(null, rows.length > 0 && table(columns, rows.map(toCells)), progress, shortcut));
   };
   try {
-    const { rows, next } = await scan(page, `/store/keys/${encodeKey(keyspace)}?prefix=${encodeKey(prefix)}`, drawProgress);
+    const { rows, next } = await scan(
+      page,
+      `/store/keys/${encodeKey(keyspace)}?prefix=${encodeKey(prefix)}`,
+      drawProgress,
+    );
     const first = page.params.has("cursor") ? page.link({ keyspace, prefix }) : null;
-    const none = prefix || first
-      ? empty("No matching rows", prefix ? `No further key starts with “${visible(prefix)}”.` : "This is the end of the keyspace.")
-      : empty("No rows yet", "Create one here, or in a terminal:", `synod store put cart milk${keyspaceFlag(keyspace)}`);
+    const none =
+      prefix || first
+        ? empty(
+            "No matching rows",
+            prefix ? `No further key starts with “${visible(prefix)}”.` : "This is the end of the keyspace.",
+          )
+        : empty(
+            "No rows yet",
+            "Create one here, or in a terminal:",
+            `synod store put cart milk${keyspaceFlag(keyspace)}`,
+          );
     const about = settings ? ` · ${plural(settings.n, "copy", "copies")} · conflicts: ${settings.conflicts}` : "";
-    const links = pager(`${plural(rows.length, "row")} in hash order${about}`, first, next && page.link({ keyspace, prefix, ...next }));
+    const links = pager(
+      `${plural(rows.length, "row")} in hash order${about}`,
+      first,
+      next && page.link({ keyspace, prefix, ...next }),
+    );
     const isUsed = rows.length > 0 || first !== null;
     const scanCommand = `synod store scan${prefix && ` --prefix ${shellQuote(prefix)}`}${keyspaceFlag(keyspace)}`;
     draw(card(null, table(columns, rows.map(toCells), none), isUsed && links), isUsed && hint(scanCommand));
@@ -132,15 +155,27 @@ function create(page, keyspace, prefix) {
     toast("Row created");
     page.go({ keyspace, key });
   };
-  const name = h("input", { name: "key", class: "mono", value: prefix, required: true, autocomplete: "off", autocapitalize: "off" });
-  return dialog({ title: `New row in ${keyspace}`, action: "Create", submit }, field("Key", name), field("Value", valueInput("")));
+  const name = h("input", {
+    name: "key",
+    class: "mono",
+    value: prefix,
+    required: true,
+    autocomplete: "off",
+    autocapitalize: "off",
+  });
+  return dialog(
+    { title: `New row in ${keyspace}`, action: "Create", submit },
+    field("Key", name),
+    field("Value", valueInput("")),
+  );
 }
 
 /** @param {Page} page @param {string} keyspace @param {Datum} key */
 async function showRow(page, keyspace, key) {
   const title = crumbs([["Store", page.link()], [keyspace, page.link({ keyspace })], [visible(key)]]);
   const { values, replacing } = await read(page, keyspace, key);
-  if (values.length === 0) return page.show(header(title), card(null, empty("No such row", "It may have been deleted.")));
+  if (values.length === 0)
+    return page.show(header(title), card(null, empty("No such row", "It may have been deleted.")));
   const save = async (/** @type {Blob} */ body) => {
     if (body.size > MAX_VALUE_BYTES) throw new Error("a value may have at most 512 KiB; nothing was changed");
     await page.request(replacing, { method: "PUT", body });
@@ -153,7 +188,10 @@ async function showRow(page, keyspace, key) {
     page.go({ keyspace });
   };
   const confirm = () =>
-    dialog({ title: "Delete this row?", action: "Delete", kind: "danger", submit: remove }, h("code", null, visible(key)));
+    dialog(
+      { title: "Delete this row?", action: "Delete", kind: "danger", submit: remove },
+      h("code", null, visible(key)),
+    );
   const editors = values.map((bytes, index) =>
     card(
       [values.length > 1 ? `Sibling ${index + 1}` : "Value", h("small", null, formatBytes(bytes.length))],
@@ -162,7 +200,11 @@ async function showRow(page, keyspace, key) {
   );
   page.show(
     header(title, button([icon("trash"), "Delete"], confirm, "danger")),
-    values.length > 1 && notice("warn", `This row has ${values.length} values that were written concurrently. Saving one replaces all of them.`),
+    values.length > 1 &&
+      notice(
+        "warn",
+        `This row has ${values.length} values that were written concurrently. Saving one replaces all of them.`,
+      ),
     editors,
     key === visible(key) && hint(`synod store get ${shellQuote(key)}${keyspaceFlag(keyspace)}`),
   );

@@ -1,7 +1,8 @@
 // The console's page for the cluster manager: apps, tasks and agents, and the output of one task.
 
-import { badge, button, card, crumbs, dialog, empty, facts, field, h, header, hint, icon, meter, notice } from "/console/kit.js";
-import { describe, formatBytes, formatDuration, output, plural, shellQuote, stack, stats, table, toast } from "/console/kit.js";
+import { badge, button, card, crumbs, describe, dialog, empty, facts, field, formatBytes } from "/console/kit.js";
+import { formatDuration, h, header, hint, icon, meter, notice, output, plural, shellQuote } from "/console/kit.js";
+import { stack, stats, table, toast } from "/console/kit.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {{cpus?: number, mem?: number}} Resources */
@@ -62,7 +63,10 @@ function stateBadge(state) {
   const text = state.charAt(0).toUpperCase() + state.slice(1).replaceAll("_", " ");
   if (["running", "connected"].includes(state)) return badge(text, "good");
   if (["finished", "killed", "ended"].includes(state)) return badge(text, "idle");
-  return badge(text, ["staging", "starting", "killing", "waiting", "disconnected", "unknown"].includes(state) ? "warn" : "bad");
+  return badge(
+    text,
+    ["staging", "starting", "killing", "waiting", "disconnected", "unknown"].includes(state) ? "warn" : "bad",
+  );
 }
 
 /** @param {Task} task */
@@ -90,7 +94,10 @@ function agentName({ attributes, hostname }) {
  */
 function shortTable(columns, items, toCells, none, unlisted = 0) {
   const more = Math.max(items.length - MAX_ROWS, 0) + unlisted;
-  return [table(columns, items.slice(0, MAX_ROWS).map(toCells), none), more > 0 && h("small", null, `And ${plural(more, "other")}.`)];
+  return [
+    table(columns, items.slice(0, MAX_ROWS).map(toCells), none),
+    more > 0 && h("small", null, `And ${plural(more, "other")}.`),
+  ];
 }
 
 /** @param {Page} page */
@@ -107,12 +114,23 @@ async function showAll(page) {
     `${app.tasks} of ${app.instances}`,
     h("div", { class: "row end" }, appActions(page, app, "quiet")),
   ];
-  const noApps = empty("No apps yet", "Run one here, or in a terminal:", "synod tasks run --name hello --wait -- echo hello");
+  const noApps = empty(
+    "No apps yet",
+    "Run one here, or in a terminal:",
+    "synod tasks run --name hello --wait -- echo hello",
+  );
   const liveFirst = apps.toSorted((a, b) => Number(a.is_over) - Number(b.is_over));
   page.show(
-    header("Tasks", button([icon("plus"), "Run an app"], () => run(page), "primary")),
+    header(
+      "Tasks",
+      button([icon("plus"), "Run an app"], () => run(page), "primary"),
+    ),
     stats([
-      ["Live tasks", agents.reduce((total, agent) => total + agent.tasks, 0), `in ${plural(apps.filter((app) => !app.is_over).length, "app")}`],
+      [
+        "Live tasks",
+        agents.reduce((total, agent) => total + agent.tasks, 0),
+        `in ${plural(apps.filter((app) => !app.is_over).length, "app")}`,
+      ],
       ["Agents", connected.length, `of ${agents.length} connected`],
       ["CPUs in use", cores(sum("used", "cpus")), `of ${cores(sum("total", "cpus"))}`],
       ["Memory in use", memory(sum("used", "mem")), `of ${memory(sum("total", "mem"))}`],
@@ -136,8 +154,18 @@ function taskCard(page, { tasks, more_tasks }, agents) {
     resourcesText(task.resources),
     formatDuration(1000 * Math.max(task.age_s, 1)),
   ];
-  const columns = ["Task", "State", wide("Agent"), wide("Address"), wide("Resources"), { title: "Since", numeric: true }];
-  return card(["Tasks", h("small", null, "Open one to follow its output")], shortTable(columns, tasks, cells, empty("No tasks"), more_tasks));
+  const columns = [
+    "Task",
+    "State",
+    wide("Agent"),
+    wide("Address"),
+    wide("Resources"),
+    { title: "Since", numeric: true },
+  ];
+  return card(
+    ["Tasks", h("small", null, "Open one to follow its output")],
+    shortTable(columns, tasks, cells, empty("No tasks"), more_tasks),
+  );
 }
 
 /** @param {Agent[]} agents */
@@ -167,7 +195,10 @@ function frameworkCard(frameworks) {
     roles.join(", "),
     offers,
   ];
-  return card("Frameworks", shortTable(["Framework", "State", wide("Roles"), { title: "Offers", numeric: true }], frameworks, cells));
+  return card(
+    "Frameworks",
+    shortTable(["Framework", "State", wide("Roles"), { title: "Offers", numeric: true }], frameworks, cells),
+  );
 }
 
 /** @param {Role[]} roles */
@@ -179,7 +210,13 @@ function roleCard(roles) {
     resourcesText(quota ?? {}),
     weight,
   ];
-  const columns = ["Role", "Dominant share", wide("Used or offered"), wide("Quota"), { title: "Weight", numeric: true }];
+  const columns = [
+    "Role",
+    "Dominant share",
+    wide("Used or offered"),
+    wide("Quota"),
+    { title: "Weight", numeric: true },
+  ];
   return card("Roles", shortTable(columns, roles, cells));
 }
 
@@ -195,8 +232,22 @@ async function showApp(page, name) {
   const reasons = !app.is_over && app.tasks < app.instances ? await page.json(`/tasks/explain?${query}`) : [];
   page.show(
     header(title, appActions(page, app)),
-    card(null, facts([["State", appBadge(app)], ["Instances", `${app.tasks} of ${app.instances}`], ["Role", app.role]])),
-    h("div", { hidden: reasons.length === 0 }, notice("warn", reasons.map((reason) => h("p", null, reason)))),
+    card(
+      null,
+      facts([
+        ["State", appBadge(app)],
+        ["Instances", `${app.tasks} of ${app.instances}`],
+        ["Role", app.role],
+      ]),
+    ),
+    h(
+      "div",
+      { hidden: reasons.length === 0 },
+      notice(
+        "warn",
+        reasons.map((reason) => h("p", null, reason)),
+      ),
+    ),
     taskCard(page, selection, []),
     hint(`synod tasks logs ${shellQuote(name)} --follow`),
   );
@@ -211,11 +262,17 @@ function appActions(page, { name, instances, is_over }, kind) {
   const scale = () =>
     dialog(
       { title: `Scale ${name}`, action: "Scale", submit: (data) => scaleTo(Number(data.get("instances"))) },
-      field("Instances", h("input", { name: "instances", type: "number", min: 0, value: Math.max(instances, 1), required: true })),
+      field(
+        "Instances",
+        h("input", { name: "instances", type: "number", min: 0, value: Math.max(instances, 1), required: true }),
+      ),
     );
   const stop = () =>
-    dialog({ title: `Stop ${name}?`, action: "Stop", kind: "danger", submit: () => scaleTo(0) }, h("p", null, "All of its tasks are ended."));
-  return [button("Scale", scale, kind), !is_over && button("Stop", stop, kind ?? "danger")];
+    dialog(
+      { title: `Stop ${name}?`, action: "Stop", kind: "danger", submit: () => scaleTo(0) },
+      h("p", null, "All of its tasks are ended."),
+    );
+  return [!is_over && button("Stop", stop, kind ?? "danger"), button("Scale", scale, kind)];
 }
 
 /** @param {Page} page */
@@ -226,20 +283,47 @@ function run(page) {
     const [name, amount] = [String(data.get("name")), (/** @type {string} */ key) => Number(data.get(key))];
     const resources = { cpus: amount("cpus"), mem: amount("mem") };
     const task = { command: { value: data.get("command") } };
-    const app = { name, request, resources, task, instances: amount("instances"), ports: amount("ports"), restart: data.get("restart") };
+    const app = {
+      name,
+      request,
+      resources,
+      task,
+      instances: amount("instances"),
+      ports: amount("ports"),
+      restart: data.get("restart"),
+    };
     await page.request("/tasks/run", { json: app });
     page.go({ app: name });
   };
   /** @param {string} label @param {string} name @param {number} value @param {number} min */
-  const number = (label, name, value, min, step = "1") => field(label, h("input", { type: "number", name, value, min, step, required: true }));
+  const number = (label, name, value, min, step = "1") =>
+    field(label, h("input", { type: "number", name, value, min, step, required: true }));
   const text = { required: true, autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
   const policies = Object.entries({ "on-failure": "If it fails", always: "Always", never: "Never" });
   return dialog(
     { title: "Run an app", action: "Run", submit },
     field("Name", h("input", { name: "name", ...text })),
-    field("Command", h("input", { name: "command", class: "mono", placeholder: "echo hello", ...text }), "A shell runs it on an agent. $PORT is its first port."),
-    h("div", { class: "fields" }, number("Instances", "instances", 1, 1), number("CPUs", "cpus", 0.1, 0.001, "any"), number("Memory, MiB", "mem", 256, 1), number("Ports", "ports", 0, 0)),
-    field("Restart", h("select", { name: "restart" }, policies.map(([value, label]) => h("option", { value }, label)))),
+    field(
+      "Command",
+      h("input", { name: "command", class: "mono", placeholder: "echo hello", ...text }),
+      "A shell runs it on an agent. $PORT is its first port.",
+    ),
+    h(
+      "div",
+      { class: "fields" },
+      number("Instances", "instances", 1, 1),
+      number("CPUs", "cpus", 0.1, 0.001, "any"),
+      number("Memory, MiB", "mem", 256, 1),
+      number("Ports", "ports", 0, 0),
+    ),
+    field(
+      "Restart",
+      h(
+        "select",
+        { name: "restart" },
+        policies.map(([value, label]) => h("option", { value }, label)),
+      ),
+    ),
   );
 }
 
@@ -260,7 +344,9 @@ class Log {
   /** @param {Page} page @param {Task} task */
   async advance(page, { agent, container }) {
     try {
-      const response = await page.request(`/tasks/log?${new URLSearchParams({ agent, container, file: this.file, offset: this.#offset })}`);
+      const response = await page.request(
+        `/tasks/log?${new URLSearchParams({ agent, container, file: this.file, offset: this.#offset })}`,
+      );
       const bytes = await response.arrayBuffer();
       // A log that grows faster than it can be shown is read from its end again.
       const isBehind = bytes.byteLength > LOG_LENGTH;
@@ -280,7 +366,9 @@ class Log {
     const text = this.text.replace(/\x1b\[[\d;]*m/g, "");
     return card(
       [this.title, isLive && h("small", null, "Live")],
-      text ? output(this.title, text, "follow") : !this.problem && h("p", { class: "muted" }, isLive ? "Nothing yet." : "Nothing."),
+      text
+        ? output(this.title, text, "follow")
+        : !this.problem && h("p", { class: "muted" }, isLive ? "Nothing yet." : "Nothing."),
       this.problem && notice("warn", this.problem),
     );
   }
@@ -295,7 +383,11 @@ function followTask(page, id) {
     const container = page.params.get("container");
     const task = tasks.find((task) => !container || task.container === container);
     const title = crumbs([["Tasks", page.link()], [id]]);
-    if (!task) return page.show(header(title), card(null, empty("No such task", "The master keeps only recent tasks that have ended.")));
+    if (!task)
+      return page.show(
+        header(title),
+        card(null, empty("No such task", "The master keeps only recent tasks that have ended.")),
+      );
     await Promise.all(logs.map((log) => log.advance(page, task)));
     page.show(
       header(title),

@@ -209,10 +209,7 @@ async fn nonsense_browsers_floods_and_hoarders_harm_nobody() {
     let address = &cluster.https[0];
     let run = r#"{"name": "x", "resources": {"cpus": 1}, "task": {"command": {"value": "true"}}}"#;
     let (post, deep) = (format!("POST {SCHEDULER}"), "[".repeat(100_000));
-    let (foreign, own) = (
-        format!("{JSON}origin: http://example.org\r\n"),
-        format!("{JSON}origin: http://{address}\r\n"),
-    );
+    let foreign = format!("{JSON}origin: http://example.org\r\n");
     for (line, headers, body, code) in [
         ("GET /api/v1/scheduler", "", "", 405),
         (&post, "", "", 400),
@@ -223,7 +220,6 @@ async fn nonsense_browsers_floods_and_hoarders_harm_nobody() {
         (&post, JSON, r#"{"type": "SUBSCRIBE", "subscribe": {"framework_info": []}}"#, 400),
         (&post, JSON, r#"{"type": "TEARDOWN", "framework_id": {"value": "f"}}"#, 400),
         ("POST /tasks/run", &foreign, run, 403),
-        ("POST /tasks/run", &own, run, 403),
         ("POST /tasks/run", "content-type: text/plain\r\n", run, 415),
         ("GET /tasks/overview", &foreign, "", 403),
         ("POST /tasks/link", "", "", 426),

@@ -1,0 +1,47 @@
+// Files can be uploaded, replaced, downloaded, paged through and deleted. None runs as a page.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { chooseFile, press } from "../harness.js";
+
+export const expected = [403];
+
+export default async function ({ page, cluster }) {
+  await page.goto(`${cluster.url}/#/fs`);
+  await press(page, "New folder");
+  await page.getByLabel("Name", { exact: true }).fill("my #1 folder?");
+  await press(page, "Create");
+  await page.getByText("This folder is empty").waitFor();
+
+  await chooseFile(page, "Upload", "a+b %.html", Buffer.from("<script>document.title = 'ran'</script>"));
+  const link = page.getByRole("link", { name: "Download a+b %.html" });
+  const address = new URL(await link.getAttribute("href"), cluster.url).href;
+  const visit = page.goto(address).catch((error) => assert.match(error.message, /Download is starting|ERR_ABORTED/));
+  await Promise.all([page.waitForEvent("download"), visit]);
+  assert.equal(await page.title(), "Files · synod");
+
+  const bytes = randomBytes(3 << 20);
+  await chooseFile(page, "Upload", "a+b %.html", bytes);
+  await page.getByText("Replace this file?").waitFor();
+  await press(page, "Replace");
+  await page.getByRole("cell", { name: "3 MiB" }).waitFor();
+  const [download] = await Promise.all([page.waitForEvent("download"), link.click()]);
+  assert.equal(download.suggestedFilename(), "a+b %.html");
+  assert(bytes.equals(readFileSync(await download.path())));
+
+  await press(page, "Delete a+b %.html");
+  await press(page, "Delete");
+  await page.getByText("This folder is empty").waitFor();
+  assert.doesNotMatch(await cluster.run("fs", "ls", "/my #1 folder?").catch(String), /a\+b/);
+
+  const create = (index) => fetch(`${cluster.url}/webhdfs/v1/many/d${100 + index}?op=MKDIRS`, { method: "PUT" });
+  await Promise.all(Array.from({ length: 120 }, (_, index) => create(index)));
+  await page.goto(`${cluster.url}/#/fs?path=/many`);
+  await page.getByText("100 of 120 entries").waitFor();
+  await page.getByRole("link", { name: "Next" }).click();
+  await page.locator("tbody tr:first-child").getByText("d200").waitFor();
+  await page.getByRole("searchbox").fill("d150");
+  await page.keyboard.press("Enter");
+  await page.locator("tbody tr:first-child").getByText("d150").waitFor();
+}
