@@ -4,7 +4,7 @@ use clap::Args;
 
 /// The flags that all job commands share.
 #[derive(Args, Clone, Debug)]
-pub struct PlaceArgs {
+pub(crate) struct PlaceArgs {
     /// Where the job runs: on this machine, on a cluster of synod, or on Spark
     #[arg(long, global = true, env = "SYNOD_RUN_ON", value_parser = parse)]
     #[arg(value_name = "local|cluster|spark://HOST:PORT", default_value = "local")]

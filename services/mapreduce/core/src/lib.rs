@@ -32,30 +32,32 @@
 //! 4. Counters count each task once, however often it ran: they are summed from the results.
 //! 5. A job ends if its workers stay alive (`synod-mapreduce-sim`).
 //!
-//! # Not implemented
+//! # One scheduler, two coordinators
 //!
-//! Several jobs that share workers: each job has its own coordinator, so that a failure affects no
-//! other job. Locality: any worker takes any task.
+//! `scheduler.rs` decides about results, retries and backup attempts. [`Node`] uses it for one job
+//! on one machine. [`cluster`] uses it for many jobs that share the workers of many machines.
 //!
 //! Paper: J. Dean and S. Ghemawat, *MapReduce: Simplified Data Processing on Large Clusters*, OSDI
 //! 2004.
 //!
-//! Read on: [`Tasks`], then `coordinator.rs`.
+//! Read on: [`Tasks`], then `scheduler.rs`.
 
 #![no_std]
 
 extern crate alloc;
 
+pub mod cluster;
 mod config;
 mod coordinator;
 pub mod invariants;
 mod message;
 mod node;
 pub mod rules;
+mod scheduler;
+mod stragglers;
 mod tasks;
 mod view;
 mod worker;
-mod worker_table;
 
 pub use config::{Config, Storage};
 pub use message::{

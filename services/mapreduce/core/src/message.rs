@@ -122,6 +122,18 @@ pub enum Message {
     Order(u64, Order),
 }
 
+impl Doing {
+    /// The attempt that the worker runs or has finished.
+    pub(crate) fn attempt(&self) -> Option<Attempt> {
+        match self {
+            Self::Free => None,
+            Self::Running(attempt, _) | Self::Done(attempt, _) | Self::Failed(attempt, _) => {
+                Some(*attempt)
+            }
+        }
+    }
+}
+
 impl synod_engine::Message for Message {
     fn class(&self) -> Class {
         Class::Ordered { lane: 0 }

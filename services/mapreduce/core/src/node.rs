@@ -78,7 +78,7 @@ impl<R: Rules> Engine for Node<R> {
 
     fn replay(&mut self, fact: Fact) -> Result<(), Corrupt> {
         match &mut self.role {
-            Role::Coordinator(coordinator) => coordinator.tasks.apply(fact),
+            Role::Coordinator(coordinator) => coordinator.scheduler.tasks.apply(fact),
             Role::Worker(_) => Err(Corrupt("a worker has no records".into())),
         }
     }
@@ -96,7 +96,7 @@ impl<R: Rules> Engine for Node<R> {
             }
             Input::Timer(Timer::Look) => coordinator.check_workers(context),
             Input::Request { request: Request::Cancel, .. } => {
-                coordinator.end(context, End::Cancelled);
+                coordinator.cancel(context);
             }
             Input::Request { request: Request::Gone(node, failure), .. } => {
                 coordinator.on_exit(context, node, failure);
@@ -115,7 +115,8 @@ impl<R: Rules> Engine for Node<R> {
     fn fingerprint<H: Hasher>(&self, _: Instant, hasher: &mut H) {
         match &self.role {
             Role::Coordinator(coordinator) => {
-                (&coordinator.tasks, &coordinator.workers).hash(hasher);
+                let scheduler = &coordinator.scheduler;
+                (&scheduler.tasks, scheduler.running(), &coordinator.members).hash(hasher);
             }
             Role::Worker(worker) => worker.hash(hasher),
         }
@@ -134,7 +135,7 @@ impl<R: Rules> Node<R> {
     #[must_use]
     pub fn tasks(&self) -> Option<&Tasks> {
         match &self.role {
-            Role::Coordinator(coordinator) => Some(&coordinator.tasks),
+            Role::Coordinator(coordinator) => Some(&coordinator.scheduler.tasks),
             Role::Worker(_) => None,
         }
     }

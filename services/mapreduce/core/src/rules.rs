@@ -14,5 +14,14 @@ synod_engine::rules! {
         fn reduces_wait_for_all_maps;
         /// A map whose output was lost with its worker runs again. Without this rule, the job stalls.
         fn lost_maps_are_redone;
+        /// In a cluster, each leader records a new epoch for a job. Without this rule, two attempts
+        /// get the same id, and so the same files.
+        fn each_leader_has_its_own_attempt_ids;
+        /// In a cluster, a reduce starts only when all of its segments have arrived. Without this
+        /// rule, the output lacks the records that were still in flight.
+        fn reduces_wait_for_all_segments;
+        /// In a cluster, a segment that cannot be fetched fails the reduce. Without this rule, the
+        /// output lacks the records of an unreachable worker.
+        fn failed_fetches_are_reported;
     }
 }

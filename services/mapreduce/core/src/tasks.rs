@@ -1,7 +1,7 @@
 //! The durable state of a job, built from its facts.
 //!
-//! The state is deterministic and has no clock. A file carries the facts on one machine; a
-//! replicated log could on many.
+//! The state is deterministic and has no clock. A file carries the facts on one machine, and the
+//! replicated log in a cluster.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -58,19 +58,21 @@ pub enum End {
     Cancelled,
 }
 
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 struct Done {
     source: Source,
     output: Output,
 }
 
 /// The state built from a job's facts.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Tasks {
     maps: Vec<Option<Done>>,
     reduces: Vec<Option<Done>>,
     done_maps: usize,
     done_reduces: usize,
+    /// The input size of each reduce, summed over the maps that have a result.
+    partition_bytes: Vec<u64>,
     epoch: u32,
     failures: BTreeMap<Task, Vec<(Attempt, Failure)>>,
     end: Option<End>,
@@ -85,6 +87,7 @@ impl Tasks {
             reduces: vec![None; reduces as usize],
             done_maps: 0,
             done_reduces: 0,
+            partition_bytes: vec![0; reduces as usize],
             epoch: 0,
             failures: BTreeMap::new(),
             end: None,
@@ -99,18 +102,22 @@ impl Tasks {
         match fact {
             Fact::Begun => self.epoch += 1,
             Fact::Done { attempt, holder, output } => {
-                let slot = self.slot(attempt.task)?;
-                let is_new = slot.is_none();
-                *slot = Some(Done { source: Source { attempt, holder }, output });
-                *self.count(attempt.task.phase) += usize::from(is_new);
+                match self.slot(attempt.task)?.take() {
+                    Some(old) => self.add_sizes(attempt.task, &old.output, u64::wrapping_sub),
+                    None => *self.count(attempt.task.phase) += 1,
+                }
+                self.add_sizes(attempt.task, &output, u64::wrapping_add);
+                *self.slot(attempt.task)? =
+                    Some(Done { source: Source { attempt, holder }, output });
             }
             Fact::Lost(attempt) => {
                 let slot = self.slot(attempt.task)?;
-                if slot.take_if(|done| done.source.attempt == attempt).is_none() {
+                let Some(lost) = slot.take_if(|done| done.source.attempt == attempt) else {
                     return Err(Corrupt(format!(
                         "{attempt} is recorded as lost but has no result"
                     )));
-                }
+                };
+                self.add_sizes(attempt.task, &lost.output, u64::wrapping_sub);
                 *self.count(attempt.task.phase) -= 1;
             }
             Fact::Failed(attempt, failure) => {
@@ -120,6 +127,19 @@ impl Tasks {
             Fact::Ended(end) => self.end = Some(end),
         }
         Ok(())
+    }
+
+    /// Forgets the end and the failures, so that a failed job can continue.
+    pub(crate) fn reopen(&mut self) {
+        self.end = None;
+        self.failures.clear();
+    }
+
+    fn add_sizes(&mut self, task: Task, output: &Output, add: fn(u64, u64) -> u64) {
+        if task.phase == Phase::Map {
+            let pairs = self.partition_bytes.iter_mut().zip(&output.sizes);
+            pairs.for_each(|(sum, size)| *sum = add(*sum, *size));
+        }
     }
 
     fn slot(&mut self, task: Task) -> Result<&mut Option<Done>, Corrupt> {
@@ -204,8 +224,7 @@ impl Tasks {
     /// The input size of a reduce, in bytes.
     #[must_use]
     pub fn partition_bytes(&self, number: u32) -> u64 {
-        let sizes = self.results(Phase::Map);
-        sizes.filter_map(|(_, output)| output.sizes.get(number as usize)).sum()
+        self.partition_bytes.get(number as usize).copied().unwrap_or(0)
     }
 
     /// The failures of a task.

@@ -3,11 +3,12 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use serde::{Deserialize, Serialize};
 use synod_engine::{Instant, NodeId};
 
 use crate::coordinator::Coordinator;
 use crate::rules::Rules;
-use crate::{Attempt, Doing, Phase, Task};
+use crate::{Attempt, Doing, Phase, Task, Tasks};
 
 /// A node at one moment.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,7 +27,7 @@ pub enum View {
 }
 
 /// The progress of a phase.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Tally {
     /// Number of tasks.
     pub tasks: usize,
@@ -51,42 +52,29 @@ pub struct Running {
 
 impl View {
     pub(crate) fn of<R: Rules>(coordinator: &Coordinator<R>) -> Self {
-        let workers = coordinator.workers.iter().map(|(node, member)| {
-            let running = member.assignment.as_ref().map(|assignment| Running {
-                attempt: assignment.attempt,
-                since: assignment.since,
-                done: assignment.done,
-            });
-            (node, running)
-        });
-        let workers: Vec<_> = workers.collect();
-        let [maps, reduces] =
-            [Phase::Map, Phase::Reduce].map(|phase| tally(coordinator, phase, &workers));
-        Self::Job { maps, reduces, workers }
+        let scheduler = &coordinator.scheduler;
+        let running = |attempt| {
+            let assignment = scheduler.running().get(&attempt)?;
+            Some(Running { attempt, since: assignment.since, done: assignment.done })
+        };
+        let members = coordinator.members.iter();
+        let workers = members.map(|(node, member)| (*node, member.attempt.and_then(running)));
+        let [maps, reduces] = [Phase::Map, Phase::Reduce].map(|phase| scheduler.tally(phase));
+        Self::Job { maps, reduces, workers: workers.collect() }
     }
 }
 
-fn tally<R: Rules>(
-    coordinator: &Coordinator<R>,
-    phase: Phase,
-    workers: &[(NodeId, Option<Running>)],
-) -> Tally {
-    let tasks = &coordinator.tasks;
-    let mut tally = Tally { tasks: tasks.len(phase), done: tasks.done(phase), ..Tally::default() };
-    for number in 0..tally.tasks as u32 {
-        let task = Task { phase, number };
-        let size = coordinator.size(task);
-        tally.bytes += size;
-        if tasks.result(task).is_some() {
-            tally.bytes_done += size;
-        } else {
-            let running = workers.iter().filter_map(|(_, running)| running.as_ref());
-            let copies = running.filter(|running| running.attempt.task == task);
-            let done = copies.map(|running| running.done).max().unwrap_or(0);
-            tally.bytes_done += (u128::from(size) * u128::from(done) / 1_000_000) as u64;
+impl Tally {
+    /// The progress of a phase, counting finished tasks only.
+    pub(crate) fn of(tasks: &Tasks, phase: Phase, size: impl Fn(Task) -> u64) -> Self {
+        let mut tally =
+            Self { tasks: tasks.len(phase), done: tasks.done(phase), ..Self::default() };
+        for task in (0..tally.tasks as u32).map(|number| Task { phase, number }) {
+            tally.bytes += size(task);
+            tally.bytes_done += tasks.result(task).map_or(0, |_| size(task));
         }
+        tally
     }
-    tally
 }
 
 impl fmt::Display for View {

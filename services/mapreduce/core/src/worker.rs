@@ -89,13 +89,7 @@ impl Worker {
                 }
             }
             Order::Drop(unwanted) => {
-                let is_current = match &self.doing {
-                    Doing::Free => false,
-                    Doing::Running(attempt, _)
-                    | Doing::Done(attempt, _)
-                    | Doing::Failed(attempt, _) => *attempt == unwanted,
-                };
-                if is_current {
+                if self.doing.attempt() == Some(unwanted) {
                     self.become_idle(context);
                     self.report(config, context);
                 }

@@ -13,5 +13,4 @@ mod checker;
 mod machine;
 mod trial;
 
-pub use synod_jobs::rules::{MEANINGS, RULES};
-pub use trial::{MIXES, POINTS, TRANSPORTS, run};
+pub use trial::{MEANINGS, MIXES, POINTS, RULES, TRANSPORTS, run};

@@ -14,6 +14,15 @@ use synod_sim::{Chance, Mix, Plan, Run, Sim, Transport};
 use crate::checker::Checker;
 use crate::machine::{Job, Machine};
 
+/// Number of rules that apply on one machine. Those of a cluster follow them.
+const LOCAL_RULES: usize = 4;
+
+/// The names of the rules.
+pub const RULES: &[&str] = synod_jobs::rules::RULES.split_at(LOCAL_RULES).0;
+
+/// The description of each rule.
+pub const MEANINGS: &[&str] = synod_jobs::rules::MEANINGS.split_at(LOCAL_RULES).0;
+
 /// The mixes of faults that a job survives.
 pub const MIXES: &[Mix] = &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::SLOW_DISKS, Mix::CALM];
 

@@ -1,0 +1,129 @@
+//! The read-only pictures of jobs and workers, for commands and the console.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+use synod_engine::NodeId;
+
+use super::job::{Job, Totals};
+use super::{JobId, Paths, Stage};
+use crate::{Counters, Tally};
+
+/// A job at one moment.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct JobView {
+    /// The job's id.
+    pub id: JobId,
+    /// A short description.
+    pub what: String,
+    /// The submitter, if the cluster has users.
+    pub user: Option<String>,
+    /// Whether the job runs, or how it ended.
+    pub stage: Stage,
+    /// The reason why the job failed.
+    pub why: Option<String>,
+    /// Number of times that the job was resumed.
+    pub run: u32,
+    /// The map tasks.
+    pub maps: Tally,
+    /// The reduce tasks.
+    pub reduces: Tally,
+    /// Number of finished maps that ran on a host of their input.
+    pub local_maps: u64,
+    /// The running attempts.
+    pub running: Vec<AttemptView>,
+    /// The latest failed attempts.
+    pub failures: Vec<FailureView>,
+    /// The sums of the tasks' counters.
+    pub counters: Counters,
+    /// The time of the submission, in milliseconds since 1970.
+    pub began_ms: u64,
+    /// The time from the submission to the end, or until now.
+    pub elapsed_ms: u64,
+    /// The output as the submitter named it.
+    pub output: Option<String>,
+    /// The size of the result.
+    pub output_bytes: u64,
+    /// The job's places in the file system.
+    pub paths: Paths,
+    /// Whether the job's folder is no longer needed.
+    pub is_released: bool,
+    /// Whether the job's folder was removed.
+    pub is_clean: bool,
+}
+
+/// A running attempt.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AttemptView {
+    /// The name of the attempt.
+    pub attempt: String,
+    /// The name of its worker.
+    pub worker: String,
+    /// The attempt's progress, in percent.
+    pub percent: u32,
+    /// The attempt's running time.
+    pub elapsed_ms: u64,
+    /// Whether the task has a backup attempt.
+    pub is_slow: bool,
+}
+
+/// A failed attempt.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FailureView {
+    /// The name of the attempt.
+    pub attempt: String,
+    /// The worker and the reason.
+    pub why: String,
+}
+
+/// A live worker.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct WorkerView {
+    /// The worker's name.
+    pub name: String,
+    /// The address at which it serves map output.
+    pub address: String,
+    /// The node on the worker's machine.
+    pub node: Option<NodeId>,
+    /// Maximum number of attempts at a time.
+    pub slots: u32,
+    /// Number of running attempts.
+    pub running: u32,
+    /// Whether the worker's disk has no room for more output.
+    pub is_full: bool,
+    /// Whether the worker's node is being drained.
+    pub is_draining: bool,
+}
+
+impl JobView {
+    /// The committed state of a job, without running attempts.
+    pub(super) fn of(id: JobId, job: &Job, now_ms: u64) -> Self {
+        let Totals { maps, reduces, local_maps, counters, output_bytes } = job.totals();
+        Self {
+            id,
+            what: job.submission.what.clone(),
+            user: job.grant.user.clone(),
+            stage: job.stage,
+            why: job.why.clone(),
+            run: job.run,
+            maps,
+            reduces,
+            local_maps,
+            running: Vec::new(),
+            failures: job.failures.iter().cloned().collect(),
+            counters,
+            began_ms: job.began_ms,
+            elapsed_ms: job.ended_ms.unwrap_or(now_ms).saturating_sub(job.began_ms),
+            output: job.submission.output.clone(),
+            output_bytes,
+            paths: job.submission.paths.clone(),
+            is_released: job.live.is_none(),
+            is_clean: job.is_clean,
+        }
+    }
+}
