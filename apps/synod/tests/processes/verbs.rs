@@ -50,7 +50,7 @@ async fn both_stores_take_the_same_verbs_and_flags() {
     expect(&cluster, "store status --wait", 0);
     for service in ["kv", "store"] {
         let run = |words: &str, code| expect(&cluster, &format!("{service} {words}"), code).out;
-        for words in ["set a/1 one", "put a/2 two", "set b 3", "set nl\n\t\x1b x\\\ny", "status"] {
+        for words in ["set a/1 one", "put a/2 two", "set -5 3", "set nl\n\t\x1b x\\\ny", "status"] {
             run(words, 0);
         }
         assert_eq!(run("get a/1 --stale", 0), "one\n");
@@ -68,7 +68,7 @@ async fn both_stores_take_the_same_verbs_and_flags() {
         for words in ["get --prefix a/", "rm --prefix a/", "delete nope --must-exist", "get nope"] {
             run(words, 1);
         }
-        for words in ["rm --prefix a/ --if-exists", "delete nope --if-exists", "rm b --must-exist"]
+        for words in ["rm --prefix a/ --if-exists", "delete nope --if-exists", "rm -5 --must-exist"]
         {
             run(words, 0);
         }

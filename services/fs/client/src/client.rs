@@ -1,17 +1,18 @@
 //! Directories and files by their paths.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind::PermissionDenied;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_chunks::{BLOCK_BYTES, RequestId};
+use synod_chunks::{BLOCK_BYTES, Fault, RequestId};
 use synod_engine::{Instant, NodeId};
 use synod_fs_core::client::Sessions;
 use synod_io::random;
 use synod_io::sync::lock;
 use synod_namespace::{Answer, Command, Done, InodeId, PAGE, Query, Response};
 
-use crate::wire::{DiskSpace, Request};
+use crate::wire::{DiskSpace, Request, within};
 use crate::{
     Access, Change, Deleted, Error, File, Health, Layout, Links, Path, Refusal, SNAPSHOTS, Server,
     Status, Survey, Usage,
@@ -148,8 +149,14 @@ impl Client {
     /// # Errors
     /// [`Error::Unavailable`] if the server is down, or runs a program without this request.
     pub async fn disk_space(&self, server: NodeId) -> Result<DiskSpace, Error> {
-        let reply = self.links().call(server, &Request::DiskSpace, self.timeout()).await;
-        reply.flatten().map_err(|fault| Error::Unavailable(fault.to_string()))
+        let exchange =
+            async { self.links().connect(server).await?.call(&Request::DiskSpace).await };
+        match within(self.timeout(), exchange).await {
+            Ok(Ok(space)) => Ok(space),
+            Ok(Err::<_, Fault>(fault)) => Err(Error::Unavailable(fault.to_string())),
+            Err(error) if error.kind() == PermissionDenied => Err(Error::Denied(error.to_string())),
+            Err(error) => Err(Error::Unavailable(error.to_string())),
+        }
     }
 
     /// The replication health of all chunks.

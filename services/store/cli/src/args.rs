@@ -24,6 +24,7 @@ pub(crate) enum Command {
     #[command(visible_alias = "set")]
     Put {
         /// The key
+        #[arg(allow_negative_numbers = true)]
         key: OsString,
         #[command(flatten)]
         write: WriteArgs,
@@ -113,7 +114,7 @@ pub(crate) enum Keyspaces {
 #[derive(Args, Debug)]
 pub(crate) struct KeyArgs {
     /// The key
-    #[arg(required_unless_present = "prefix")]
+    #[arg(required_unless_present = "prefix", allow_negative_numbers = true)]
     key: Option<OsString>,
     /// All keys with this prefix, as `--prefix KEY` or `KEY --prefix`; all others are still read
     #[arg(long, value_name = "KEY", require_equals = true)]

@@ -90,6 +90,7 @@ const ROWS: &[(&str, &str)] = &[
     ("fs trash", "read fs /b/"),
     ("fs undelete", "write fs /b/"),
     ("fs health", "read fs"),
+    ("fs space", "read fs"),
     ("fs servers", ""),
     ("PUT /webhdfs/v1/w/d?op=MKDIRS", "write fs /w/"),
     ("PUT /webhdfs/v1/w/f?op=CREATE&data=true bytes", "write fs /w/"),
@@ -278,6 +279,7 @@ impl Ann {
             "purge" => files.change(&w, Change::Purge).await,
             "stat" => files.status(&moved).await.map(drop),
             "health" => files.health().await.map(drop),
+            "space" => files.disk_space(synod_engine::NodeId(1)).await.map(drop),
             _ => files.servers().await.map(drop),
         }
     }
