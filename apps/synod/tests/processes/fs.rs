@@ -3,6 +3,7 @@
 mod commands;
 mod faults;
 mod full_disk;
+mod hadoop;
 mod lifecycle;
 mod shell;
 mod webhdfs;

@@ -8,6 +8,7 @@ mod habits;
 mod hadoop;
 mod lab;
 mod requests;
+mod streaming;
 mod tables;
 
 use std::collections::BTreeMap;

@@ -1,144 +1,108 @@
-//! Translates Hadoop Streaming's flags to those of `synod job run`.
+//! Hadoop's command line: the flags of Hadoop Streaming, and the commands `hadoop`, `mapred` and `hdfs`.
+//!
+//! `translate` turns every streaming job into `synod job run`, whose extra flags are in `flags`.
+//! `report` prints a job's progress as Hadoop does. `fs` is `hadoop fs`, and `paths` resolves the
+//! names of files.
 
-use std::ffi::OsString;
+mod flags;
+mod fs;
+mod paths;
+pub(crate) mod report;
+mod translate;
+
+use std::os::unix::fs::symlink;
+use std::path::Path;
 
 use clap::Args;
-use synod_cli::exit::{Failure, Result};
-use synod_mapreduce::Spec;
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::{note, outln};
 
-/// Long flags that Hadoop writes with one dash.
-const FLAGS: &[(&str, &str)] = &[
-    ("-input", "--input"),
-    ("-output", "--output"),
-    ("-mapper", "--map"),
-    ("-reducer", "--reduce"),
-    ("-combiner", "--combine"),
-    ("-numReduceTasks", "--reduces"),
-    ("-cmdenv", "--env"),
-    ("-file", "--file"),
-    ("-files", "--files"),
-    ("-cacheFile", "--file"),
-    ("-jobconf", "-D"),
-    ("-partitioner", "--partitioner"),
-    ("-inputformat", "--inputformat"),
-    ("-outputformat", "--outputformat"),
-    ("-io", "--io"),
-];
+pub(crate) use flags::HadoopArgs;
+pub use translate::translated;
 
-/// Hadoop's flags that are refused. The parser would otherwise read `-inputreader` as `-i nputreader`.
-const UNSUPPORTED: &[&str] = &[
-    "-additionalconfspec",
-    "-archives",
-    "-background",
-    "-cacheArchive",
-    "-conf",
-    "-dfs",
-    "-fs",
-    "-info",
-    "-inputreader",
-    "-jt",
-    "-lazyOutput",
-    "-libjars",
-    "-mapdebug",
-    "-reducedebug",
-    "-tokenCacheFile",
-    "-verbose",
-];
+/// The release of Hadoop whose behaviour the commands follow.
+const VERSION: &str = "3.3.4";
+/// The names of links under which this program takes Hadoop's command line.
+const PROGRAMS: [&str; 3] = ["hadoop", "mapred", "hdfs"];
 
-/// The command line, with Hadoop's flags of `job run` replaced by ours.
-pub fn translated(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
-    let mut words: Vec<_> = words.collect();
-    if words.get(1).is_some_and(|word| word == "job" || word == "jobs")
-        && words.get(2).is_some_and(|word| word == "run")
-    {
-        let flags = words[3..].iter_mut().take_while(|word| *word != "--");
-        let mut refused = None;
-        for word in flags {
-            if let Some((_, ours)) = FLAGS.iter().find(|(theirs, _)| word == theirs) {
-                *word = ours.into();
-            }
-            refused = refused.or(UNSUPPORTED.iter().find(|flag| word == *flag));
-        }
-        if let Some(flag) = refused {
-            // The other words are dropped, so that no error about them hides this one.
-            words.truncate(3);
-            words.push(format!("--unsupported={flag}").into());
-        }
-    }
-    words
-}
+const HELP: &str = "\
+Commands:
+  jar hadoop-streaming.jar FLAGS   Run a Hadoop Streaming job. The jar is not read
+  streaming FLAGS                  The same
+  fs -SUBCOMMAND, dfs -SUBCOMMAND  Work with files; `fs -help` lists the subcommands
+  version                          Print the version of Hadoop that is imitated
+  home FOLDER                      Create a HADOOP_HOME with the links hadoop, mapred and hdfs
 
-// The flags of `job run` that exist for Hadoop's sake.
+Flags of a job:
+  -input -output -mapper -combiner -reducer -numReduceTasks -partitioner -inputformat
+  -outputformat -inputreader -lazyOutput -cmdenv -file -files -archives -D -conf -fs -verbose,
+  and --run-on, --workers and the other flags of `synod job run`
+
+Paths that start with hdfs:// are in synod's file system, whatever host they name. So are paths
+without a scheme, if SYNOD_CLUSTER is set or fs.defaultFS starts with hdfs://.";
+
+/// The arguments of `synod job hadoop`.
 #[derive(Args, Debug)]
-pub(super) struct HadoopArgs {
-    /// A setting by Hadoop's name. Unsupported settings that could change the result are refused
-    #[arg(short = 'D', value_name = "NAME=VALUE")]
-    define: Vec<String>,
-    #[arg(long, hide = true)]
-    file: Vec<String>,
-    #[arg(long, hide = true, value_delimiter = ',')]
-    files: Vec<String>,
-    #[arg(long, hide = true)]
-    partitioner: Option<String>,
-    #[arg(long, hide = true)]
-    inputformat: Option<String>,
-    #[arg(long, hide = true)]
-    outputformat: Option<String>,
-    #[arg(long, hide = true)]
-    io: Option<String>,
-    #[arg(long, hide = true)]
-    unsupported: Option<String>,
+#[command(after_help = HELP)]
+pub struct HadoopCommand {
+    /// The words that follow `hadoop`, `mapred` or `hdfs`
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    words: Vec<String>,
 }
 
-impl HadoopArgs {
-    /// Fails if the command line had a flag of Hadoop that is not supported.
-    pub(super) fn check(&self) -> Result<()> {
-        let Some(flag) = &self.unsupported else { return Ok(()) };
-        Err(refusal(&format!("Hadoop's flag {flag} is not supported")))
+/// Runs a command other than a streaming job, which [`translated`] has turned into `job run`.
+pub(crate) fn run(command: &HadoopCommand) -> Result<Exit> {
+    let words: Vec<_> = command.words.iter().map(String::as_str).collect();
+    match words[..] {
+        ["fs" | "dfs", ref rest @ ..] => return fs::run(rest),
+        ["version"] => {
+            outln!("Hadoop {VERSION}");
+            outln!(
+                "This is synod {}, which takes Hadoop's command line",
+                env!("CARGO_PKG_VERSION")
+            );
+        }
+        ["home", folder] => {
+            let failed =
+                |error| Failure::new(Exit::NotDone, format!("cannot create {folder}: {error}"));
+            create_home(Path::new(folder)).map_err(failed)?;
+            note!("set HADOOP_HOME to {folder}, and add {folder}/bin to PATH");
+        }
+        []
+        | ["help" | "-help" | "--help" | "-h"]
+        | ["jar" | "streaming", .., "-help" | "-info"] => {
+            outln!("{HELP}");
+        }
+        ["jar", jar, ..] => {
+            return Err(refusal(&format!(
+                "{jar} is not Hadoop's streaming jar, and Java programs are not supported"
+            )));
+        }
+        _ => {
+            return Err(refusal(&format!(
+                "Hadoop's command `{}` is not supported",
+                words.join(" ")
+            )));
+        }
     }
+    Ok(Exit::Done)
+}
 
-    pub(super) fn apply(self, spec: &mut Spec) -> Result<()> {
-        for setting in &self.define {
-            let (name, value) = setting
-                .split_once('=')
-                .ok_or_else(|| refusal(&format!("-D takes name=value, not {setting}")))?;
-            spec.define(name.trim(), value).map_err(|why| refusal(&why))?;
+/// Creates the files that scripts and mrjob look for in an installation of Hadoop.
+fn create_home(home: &Path) -> std::io::Result<()> {
+    let (bin, lib) = (home.join("bin"), home.join("share/hadoop/tools/lib"));
+    let program = std::env::current_exe()?;
+    std::fs::create_dir_all(&bin)?;
+    for link in PROGRAMS.map(|name| bin.join(name)) {
+        if link.read_link().ok().as_ref() != Some(&program) {
+            symlink(&program, link)?;
         }
-        let settings = [
-            ("-partitioner", "mapred.partitioner.class", self.partitioner),
-            ("-inputformat", "mapred.input.format.class", self.inputformat),
-            ("-outputformat", "mapred.output.format.class", self.outputformat),
-            ("-io", "stream.map.input", self.io),
-        ];
-        for (flag, name, value) in settings {
-            if let Some(value) = value {
-                spec.define(name, &value).map_err(|why| refusal(&format!("{flag}: {why}")))?;
-            }
-        }
-        spec.shipped_files = [self.file, self.files].concat();
-        Ok(())
     }
+    std::fs::create_dir_all(&lib)?;
+    let jar = lib.join(format!("hadoop-streaming-{VERSION}.jar"));
+    std::fs::File::options().create(true).append(true).open(jar).map(drop)
 }
 
 fn refusal(why: &str) -> Failure {
     Failure::usage(format!("{why}; nothing was changed"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn flags_with_one_dash_are_understood_where_hadoop_has_them() {
-        let typed = |words: &str| {
-            let words = translated(words.split(' ').map(OsString::from));
-            words.join(std::ffi::OsStr::new(" ")).into_string().unwrap()
-        };
-        assert_eq!(
-            typed("synod job run -input a -mapper cat"),
-            "synod job run --input a --map cat"
-        );
-        assert_eq!(typed("synod job run -i a"), "synod job run -i a");
-        assert_eq!(typed("synod log -input"), "synod log -input");
-    }
 }

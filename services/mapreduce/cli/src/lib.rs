@@ -35,6 +35,8 @@ pub enum Job {
     /// Run a job that needs no code
     #[command(flatten)]
     BuiltIn(BuiltIn),
+    /// Take Hadoop's command line: streaming jobs, `fs` and `version`
+    Hadoop(hadoop::HadoopCommand),
     /// Show all jobs
     #[command(visible_aliases = ["ls", "ps"])]
     List {
@@ -100,7 +102,7 @@ pub fn run(args: JobArgs) -> Result<Exit> {
     });
     let JobArgs { place, job } = args;
     match place.run_on {
-        _ if matches!(job, Job::Worker) => run_locally(job),
+        _ if matches!(job, Job::Worker | Job::Hadoop(_)) => run_locally(job),
         RunOn::Local => run_locally(job),
         RunOn::Cluster => Err(Failure::usage("this program cannot run jobs on a cluster")),
         RunOn::Spark(master) => {
@@ -114,6 +116,7 @@ fn run_locally(job: Job) -> Result<Exit> {
     match job {
         Job::Run(args) => args.spec().and_then(|(spec, json)| start(spec, json)),
         Job::BuiltIn(job) => job.spec().and_then(|(spec, json)| start(spec, json)),
+        Job::Hadoop(command) => hadoop::run(&command),
         Job::List { json } => show::list(&jobs, json),
         Job::Status { id, json } => show::status(&find(&jobs, id.as_deref(), json)?, json),
         Job::Logs { id, task } => show::logs(&find(&jobs, id.as_deref(), false)?, task.as_deref()),

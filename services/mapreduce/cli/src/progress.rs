@@ -7,19 +7,26 @@ use synod_cli::note;
 use synod_mapreduce::status::{WARNING, duration, size};
 use synod_mapreduce::{JobError, State, Status};
 
+use super::hadoop::report::Log;
 use super::{failure, print_status};
 
 pub(super) struct Progress {
     is_visible: bool,
     has_begun: bool,
+    /// Replaces the progress line if this process was called as Hadoop.
+    hadoop_log: Option<Log>,
 }
 
 impl Progress {
     pub(super) fn new(json: bool) -> Self {
-        Self { is_visible: std::io::stderr().is_terminal() && !json, has_begun: false }
+        let is_visible = std::io::stderr().is_terminal() && !json;
+        Self { is_visible, has_begun: false, hadoop_log: Log::if_enabled() }
     }
 
     pub(super) fn show(&mut self, status: &Status) {
+        if let Some(log) = &mut self.hadoop_log {
+            return log.show(status);
+        }
         if !self.is_visible || status.elapsed_ms < 500 {
             return;
         }
@@ -45,12 +52,14 @@ impl Progress {
     ) -> Result<Exit> {
         let status = status.map_err(|error| failure(error).in_json(json))?;
         for (name, count) in &status.counters {
-            if name.starts_with(WARNING) && !json {
+            if (name.starts_with(WARNING) || name == "records left out") && !json {
                 note!("{name}: {count}; `synod job logs {}` has examples", status.id);
             }
         }
         if json {
             print_status(&status);
+        } else if let Some(log) = &self.hadoop_log {
+            log.end(&status);
         } else if let Some(output) = &status.output {
             let files =
                 if status.reduces.tasks > 0 { status.reduces.tasks } else { status.maps.tasks };

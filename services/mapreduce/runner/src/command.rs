@@ -1,24 +1,58 @@
 //! Commands that users name as map and reduce.
 
+use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use crate::JobError;
+use crate::hadoop::command::{Class, words};
 use crate::hadoop::shipped::Shipped;
+use crate::hadoop::streaming::Invocation;
+use crate::{JobError, Spec};
 
 /// Whether a command is a program and its arguments, with nothing that only a shell understands.
-pub(crate) fn is_plain(command: &str) -> bool {
+fn is_plain(command: &str) -> bool {
     let is_special = |letter: char| "|&;<>()$`\\\"'*?[]#~=%!{}\n".contains(letter);
     !command.contains(is_special)
 }
 
+/// The program and the arguments of a command that runs in `folder`.
+pub(crate) fn arguments(spec: &Spec, command: &str, folder: &Path) -> Vec<OsString> {
+    if !runs_as_in_hadoop(spec) {
+        let words = if is_plain(command) {
+            command.split_whitespace().collect()
+        } else {
+            vec!["/bin/sh", "-c", command]
+        };
+        return words.into_iter().map(OsString::from).collect();
+    }
+    let mut arguments: Vec<_> = words(command).into_iter().map(OsString::from).collect();
+    // Hadoop searches the working folder before `PATH`.
+    if let Some(program) =
+        arguments.first_mut().filter(|program| is_executable(&folder.join(&**program)))
+    {
+        *program = folder.join(&*program).into();
+    }
+    arguments
+}
+
+fn runs_as_in_hadoop(spec: &Spec) -> bool {
+    spec.streaming.as_ref().is_some_and(|streaming| streaming.invocation == Invocation::Hadoop)
+}
+
 /// Checks that a command's program exists before the job starts. Commands that need a shell are not
 /// checked.
-pub(crate) fn check(command: &str, cwd: &Path, shipped: &Shipped) -> Result<(), JobError> {
-    let Some(program) = command.split_whitespace().next() else {
-        return Err(JobError::usage("a command is empty"));
-    };
-    if !is_plain(command) {
+pub(crate) fn check(
+    spec: &Spec,
+    command: &str,
+    cwd: &Path,
+    shipped: &Shipped,
+) -> Result<(), JobError> {
+    let is_hadoop = runs_as_in_hadoop(spec);
+    let program =
+        if is_hadoop { words(command).first().copied() } else { command.split_whitespace().next() };
+    let Some(program) = program else { return Err(JobError::usage("a command is empty")) };
+    let is_class = spec.streaming.is_some() && Class::named(command).is_some();
+    if is_class || if is_hadoop { is_executable(&cwd.join(program)) } else { !is_plain(command) } {
         return Ok(());
     }
     let mut components = Path::new(program.strip_prefix("./").unwrap_or(program)).iter();
@@ -30,9 +64,13 @@ pub(crate) fn check(command: &str, cwd: &Path, shipped: &Shipped) -> Result<(), 
         if candidates.any(|path| is_executable(&path)) {
             return Ok(());
         }
-        let local = cwd.join(program);
-        let hint =
-            if local.is_file() { format!("; did you mean ./{program}?") } else { String::new() };
+        let hint = if cwd.join(program).is_file() {
+            format!("; did you mean ./{program}?")
+        } else if is_hadoop && program.matches('.').count() > 1 {
+            "; Java classes are not supported".to_owned()
+        } else {
+            String::new()
+        };
         return Err(JobError::usage(format!("there is no program {program} in PATH{hint}")));
     }
     let path = in_shipped.unwrap_or_else(|| cwd.join(program));

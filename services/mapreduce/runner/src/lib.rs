@@ -43,7 +43,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `spec`, `prepare`, `plan`, `replan` | the job's specification, its validation, and its division into tasks |
-//! | `hadoop` | Hadoop Streaming's settings, key options and shipped files |
+//! | [`hadoop`], [`store`] | Hadoop Streaming's settings and formats; the file operations of `hadoop fs` |
 //! | `local`, `page`, `status`, `folder` | the coordinator process: worker pool, records, status page and status file |
 //! | `worker`, `link`, `work` | the worker process, its socket, and the execution of one task |
 //! | `input`, `sort` | reading splits; sorting within a bound of memory |
@@ -57,7 +57,7 @@ mod error;
 mod failure;
 mod folder;
 mod functions;
-mod hadoop;
+pub mod hadoop;
 mod input;
 mod link;
 mod local;
@@ -72,6 +72,7 @@ mod run;
 mod sort;
 mod spec;
 pub mod status;
+pub mod store;
 mod stored_path;
 mod work;
 mod worker;

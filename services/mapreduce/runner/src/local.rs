@@ -210,7 +210,8 @@ impl Coordinator<'_> {
             reduces: phase(reduces),
             workers: workers.collect(),
             failures: failures.collect(),
-            counters: known.map_or_else(BTreeMap::new, synod_jobs::Tasks::counters),
+            counters: known
+                .map_or_else(BTreeMap::new, |tasks| crate::hadoop::counters::net(tasks.counters())),
             began_s: if self.earlier.began_s > 0 { self.earlier.began_s } else { clock::now_s() },
             elapsed_ms: self.earlier.elapsed_ms + elapsed.as_millis() as u64,
             left_ms: None,

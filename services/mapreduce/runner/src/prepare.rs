@@ -81,7 +81,10 @@ fn check(spec: &Spec, cwd: &Path, shipped: &Shipped) -> Result<(), JobError> {
     builtin::check(&spec.code)?;
     if let Code::Programs { map, combine, reduce } = &spec.code {
         let commands = [Some(map), combine.as_ref(), reduce.as_ref()];
-        commands.into_iter().flatten().try_for_each(|line| command::check(line, cwd, shipped))?;
+        commands
+            .into_iter()
+            .flatten()
+            .try_for_each(|line| command::check(spec, line, cwd, shipped))?;
     } else if spec.keys != KeyOptions::default() || spec.timeout_ms.is_some() || !shipped.is_empty()
     {
         let what = "Hadoop's key settings, mapreduce.task.timeout and shipped files need programs";

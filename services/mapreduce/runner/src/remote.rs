@@ -29,7 +29,7 @@ pub fn find_nodes_with(find: FindNodes) {
     FIND_NODES.get_or_init(|| find);
 }
 
-fn wait<T>(request: impl Future<Output = Result<T, Error>>) -> io::Result<T> {
+pub(crate) fn wait<T>(request: impl Future<Output = Result<T, Error>>) -> io::Result<T> {
     RUNTIME.as_ref().map_err(io::Error::other)?.block_on(request).map_err(io::Error::other)
 }
 
@@ -48,7 +48,7 @@ impl<'a> Remote<'a> {
         Some(Self { nodes, path })
     }
 
-    fn resolve(&self) -> io::Result<(Client, Path)> {
+    pub(crate) fn resolve(&self) -> io::Result<(Client, Path)> {
         let mut clients = synod_io::sync::lock(&CLIENTS);
         if !clients.contains_key(self.nodes) {
             let addresses = match FIND_NODES.get() {

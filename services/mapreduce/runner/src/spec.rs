@@ -1,11 +1,13 @@
 //! The specification of a job, as serializable data for its workers.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::hadoop::keys::KeyOptions;
 use crate::hadoop::parts::PartOptions;
+use crate::hadoop::streaming::Streaming;
 
 /// The specification of a job. Start from [`Spec::new`] and change the fields that differ.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,6 +67,12 @@ pub struct Spec {
     /// Read through [`Spec::part_name`] and [`Spec::success_marker`].
     #[serde(default)]
     pub(crate) parts: PartOptions,
+    /// Set if the job follows Hadoop Streaming. It replaces `separator` and `key_fields`.
+    #[serde(default)]
+    pub(crate) streaming: Option<Box<Streaming>>,
+    /// The folders of shipped files that were downloaded or unpacked.
+    #[serde(skip)]
+    pub(crate) temporary_folders: Vec<Arc<tempfile::TempDir>>,
 }
 
 /// The processing that a job applies to its input.
@@ -154,6 +162,8 @@ impl Spec {
             timeout_ms: None,
             keys: KeyOptions::default(),
             parts: PartOptions::default(),
+            streaming: None,
+            temporary_folders: Vec::new(),
         }
     }
 }

@@ -17,11 +17,12 @@ fn a_secondary_sort_groups_by_one_field_and_orders_by_another() {
          -partitioner org.apache.hadoop.mapred.lib.KeyFieldBasedPartitioner \
          -D mapreduce.partition.keypartitioner.options=-k1,1 \
          -D mapreduce.partition.keycomparator.options=-k2,2nr \
+         -D mapred.output.key.comparator.class=KeyFieldBasedComparator \
          -input in -mapper cat --split 10",
     );
     for rest in ["", "-reducer cat", "-combiner cat -reducer cat"] {
         let printed = site.printed(&[&run[..], &words(rest)].concat());
-        assert_eq!(printed, b"v\t100\nv\t20\nv\t9\nu\t100\nu\t20\nu\t9\n", "{rest}");
+        assert_eq!(printed, b"v\t100\t\nv\t20\t\nv\t9\t\nu\t100\t\nu\t20\t\nu\t9\t\n", "{rest}");
     }
 }
 
@@ -34,7 +35,17 @@ fn the_reducer_gets_a_tab_after_the_key() {
     for rest in ["-reducer cat -numReduceTasks 1", "-combiner cat --workers 1"] {
         assert_eq!(site.printed(&words(&format!("{run} {rest}"))), b"a.2\ty.z\nb.1\tx\n");
     }
-    assert!(site.refused(&words(run)).contains("stream.map.output.field.separator"));
+}
+
+#[test]
+fn hadoops_defaults_and_line_format_come_with_its_flags_only() {
+    let site = Site::new();
+    site.write("in", "b\na\n");
+    assert_eq!(site.printed(&words("run -input in -mapper cat|cat")), b"a\t\nb\t\n");
+    assert_eq!(site.printed(&words("run --input in --map cat|cat -D my.own=1")), b"b\na\n");
+    site.printed(&words("run -input in -mapper cat -reducer cat -output out"));
+    assert_eq!(fs::read_dir(site.path("out")).unwrap().count(), 1);
+    assert_eq!(fs::read(site.path("out/mr-out-0")).unwrap(), b"a\t\nb\t\n");
 }
 
 #[test]
@@ -52,14 +63,12 @@ fn unsupported_flags_and_settings_are_refused_by_name() {
     let site = Site::new();
     site.write("in", "a\n");
     for (flags, name) in [
-        ("-D mapreduce.output.fileoutputformat.compress=true", "fileoutputformat.compress"),
-        ("-partitioner com.example.Mine", "-partitioner"),
-        ("-inputformat org.apache.hadoop.mapred.lib.NLineInputFormat", "-inputformat"),
-        ("-outputformat SequenceFileOutputFormat", "-outputformat"),
-        ("-inputreader StreamXmlRecordReader", "-inputreader"),
-        ("-io typedbytes", "-io"),
-        ("-archives a.jar", "-archives"),
-        ("-lazyOutput", "-lazyOutput"),
+        ("-partitioner com.example.Mine", "partitioner.class=com.example.Mine"),
+        ("-outputformat SequenceFileOutputFormat", "SequenceFileOutputFormat"),
+        ("-inputreader StreamXmlRecordReader", "stream.recordreader.begin"),
+        ("-io typedbytes", "typedbytes"),
+        ("-archives a.jar", "-archives a.jar"),
+        ("-mapdebug script", "-mapdebug"),
         ("-files absent", "-files absent"),
     ] {
         let error = site.refused(&words(&format!("run {flags} -input in -output out -mapper cat")));
@@ -83,7 +92,7 @@ fn a_program_that_reports_does_not_time_out() {
     site.write("in", "a\n");
     let run = words("run -D mapreduce.task.timeout=2000 --max-attempts 1 -input in -mapper");
     let map = "for i in $(seq 25); do echo reporter:status:busy >&2; sleep 0.1; done; cat";
-    assert_eq!(site.printed(&[&run[..], &[map]].concat()), b"a\n");
+    assert_eq!(site.printed(&[&run[..], &[map]].concat()), b"a\t\n");
 }
 
 #[test]
@@ -94,5 +103,5 @@ fn shipped_files_are_in_the_working_folder() {
     site.write("lib/list", "b\n");
     site.program("lib/map", "cat - words in");
     let run = words("run -file lib/map -files lib/list#words,in -input in -mapper map");
-    assert_eq!(site.printed(&run), b"a\nb\na\n");
+    assert_eq!(site.printed(&run), b"a\t\na\t\nb\t\n");
 }

@@ -17,6 +17,43 @@ pub(crate) struct KeyOptions {
     pub(crate) order: Vec<KeyPart>,
 }
 
+/// The class that chooses the reduce task of a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Partitioner {
+    /// `HashPartitioner` on keys of the class `Text`.
+    Text,
+    /// `HashPartitioner` on offsets, whose class is `LongWritable`.
+    Number,
+    /// `KeyFieldBasedPartitioner`.
+    KeyFields,
+}
+
+impl Partitioner {
+    pub(crate) fn partition_of(self, keys: &KeyOptions, key: &[u8], reduces: u32) -> u32 {
+        match self {
+            _ if reduces == 1 => 0,
+            Self::Text => by_java_hash(1, key.iter().map(signed), reduces),
+            Self::Number => (crate::sort::source::number(key) & i32::MAX as u64) as u32 % reduces,
+            // Without options, the whole key is hashed as a Java string.
+            Self::KeyFields => {
+                let key = String::from_utf8_lossy(key);
+                let whole = || by_java_hash(0, key.encode_utf16().map(i32::from), reduces);
+                keys.partition_of(key.as_bytes(), reduces).unwrap_or_else(whole)
+            }
+        }
+    }
+}
+
+fn signed(byte: &u8) -> i32 {
+    (*byte as i8).into()
+}
+
+/// The reduce task for Java's usual hash of a sequence.
+fn by_java_hash(start: i32, items: impl Iterator<Item = i32>, reduces: u32) -> u32 {
+    let hash = items.fold(start, |hash, item| hash.wrapping_mul(31).wrapping_add(item));
+    (hash & i32::MAX) as u32 % reduces
+}
+
 /// A `-k` option.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct KeyPart {
@@ -46,8 +83,7 @@ impl KeyOptions {
             return None;
         }
         let parts = self.partition.iter().filter_map(|part| part.select(key, self.separator));
-        let add = |hash: i32, byte: &u8| hash.wrapping_mul(31).wrapping_add((*byte as i8).into());
-        Some((parts.flatten().fold(0, add) & i32::MAX) as u32 % reduces)
+        Some(by_java_hash(0, parts.flatten().map(signed), reduces))
     }
 
     /// Replaces `out` with the sort key of `key`. Ties are ordered by the whole key, so that a

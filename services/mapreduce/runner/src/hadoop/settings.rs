@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use super::keys::KeyPart;
+use super::names;
 use crate::Spec;
 
 /// Prefixes of the names that belong to Hadoop's jobs. Other names are the user's own.
@@ -16,26 +17,26 @@ const NAMESPACES: &[&str] = &[
     "key.value.separator.",
     "io.compression.",
     "xmlinput.",
+    "aggregate.",
 ];
 
-/// Settings that are accepted with one value, which describes what jobs always do here. Classes are
-/// given without their package.
+/// Settings that are accepted with one value, unless a [`Configuration`](super::Configuration) obeys
+/// them. Classes are given without their package.
 const FIXED: &[(&[&str], &str)] = &[
-    (&["mapreduce.output.fileoutputformat.compress", "mapred.output.compress"], "false"),
-    (&["mapreduce.output.textoutputformat.separator", "mapred.textoutputformat.separator"], "\t"),
+    (&["mapreduce.output.fileoutputformat.compress"], "false"),
+    (&["mapreduce.output.textoutputformat.separator"], "\t"),
     (&["stream.map.input.field.separator", "stream.reduce.output.field.separator"], "\t"),
     (&["stream.map.input", "stream.map.output"], "text"),
     (&["stream.reduce.input", "stream.reduce.output"], "text"),
     (&["stream.non.zero.exit.is.failure", "stream.map.input.ignoreKey"], "true"),
-    (
-        &["mapreduce.input.fileinputformat.input.dir.recursive", "mapred.input.dir.recursive"],
-        "true",
-    ),
-    (&["mapreduce.map.failures.maxpercent", "mapred.max.map.failures.percent"], "0"),
-    (&["mapreduce.reduce.failures.maxpercent", "mapred.max.reduce.failures.percent"], "0"),
-    (&["mapreduce.job.inputformat.class", "mapred.input.format.class"], "TextInputFormat"),
-    (&["mapreduce.job.outputformat.class", "mapred.output.format.class"], "TextOutputFormat"),
-    (&["fs.defaultFS", "fs.default.name"], "file:///"),
+    (&["stream.recordreader.slowmatch"], "false"),
+    (&["mapreduce.input.fileinputformat.input.dir.recursive"], "true"),
+    (&["mapreduce.map.failures.maxpercent", "mapreduce.reduce.failures.maxpercent"], "0"),
+    (&["mapreduce.job.inputformat.class"], "TextInputFormat"),
+    (&["mapreduce.job.outputformat.class"], "TextOutputFormat"),
+    (&["mapreduce.map.output.key.class", "mapreduce.map.output.value.class"], "Text"),
+    (&["mapreduce.job.output.key.class", "mapreduce.job.output.value.class"], "Text"),
+    (&["fs.defaultFS"], "file:///"),
 ];
 
 /// Settings for scheduling, memory, logging and intermediate data, which do not change the result.
@@ -47,7 +48,13 @@ const WITHOUT_EFFECT: &[&str] = &[
     "mapreduce.job.acl-*",
     "mapreduce.framework.name",
     "mapreduce.job.maps",
-    "mapred.map.tasks",
+    "mapreduce.jobhistory.*",
+    "mapreduce.application.classpath",
+    "mapred.job.tracker",
+    "mapreduce.jobtracker.address",
+    "mapred*.local.dir",
+    "mapred*.system.dir",
+    "mapred*.temp.dir",
     "mapred*.memory.mb",
     "mapred*.cpu.vcores",
     "mapred*.java.opts",
@@ -68,9 +75,13 @@ const WITHOUT_EFFECT: &[&str] = &[
     "mapred.compress.map.output",
     "mapred.create.symlink",
     "stream.tmpdir",
+    "stream.jobconf.truncate.limit",
+    // These two apply only to `slowmatch`.
+    "stream.recordreader.maxrec",
+    "stream.recordreader.lookahead",
     // Key and value of the reducer's lines are joined with the tab that separated them.
     "stream.num.reduce.output.key.fields",
-    // The codec applies only to compressed output, which is refused.
+    // The codec applies only to compressed output.
     "mapreduce.output.fileoutputformat.compress.*",
     "mapred.output.compression.*",
 ];
@@ -86,34 +97,32 @@ impl Spec {
         if !self.apply(setting)? {
             setting.check_harmless()?;
         }
-        let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
-        self.env.push((name, value.to_owned()));
+        self.env.extend(names::variables(name).map(|name| (name, value.to_owned())));
         Ok(())
     }
 
     /// Returns false if the setting is not one that changes the job.
-    fn apply(&mut self, setting: Setting<'_>) -> Result<bool, String> {
-        match setting.name {
-            "mapreduce.job.reduces" | "mapred.reduce.tasks" => {
+    pub(super) fn apply(&mut self, setting: Setting<'_>) -> Result<bool, String> {
+        match setting.current_name() {
+            "mapreduce.job.reduces" => {
                 self.reduces = Some(setting.number()?);
             }
-            "mapreduce.map.maxattempts"
-            | "mapred.map.max.attempts"
-            | "mapreduce.reduce.maxattempts"
-            | "mapred.reduce.max.attempts" => self.max_attempts = setting.number()?,
-            "mapreduce.task.timeout" | "mapred.task.timeout" => {
+            "mapreduce.map.maxattempts" | "mapreduce.reduce.maxattempts" => {
+                self.max_attempts = setting.number()?;
+            }
+            "mapreduce.task.timeout" => {
                 self.timeout_ms = Some(setting.number()?).filter(|timeout_ms| *timeout_ms > 0);
             }
-            "mapreduce.map.speculative"
-            | "mapred.map.tasks.speculative.execution"
-            | "mapreduce.reduce.speculative"
-            | "mapred.reduce.tasks.speculative.execution" => self.backups &= setting.boolean()?,
-            "mapreduce.input.fileinputformat.split.maxsize" | "mapred.max.split.size" => {
+            "mapreduce.map.speculative" | "mapreduce.reduce.speculative" => {
+                self.backups &= setting.boolean()?;
+            }
+            "mapreduce.input.fileinputformat.split.maxsize" => {
                 self.split_bytes = self.split_bytes.min(setting.number()?);
             }
-            "mapreduce.input.fileinputformat.split.minsize" | "mapred.min.split.size" => {
+            "mapreduce.input.fileinputformat.split.minsize" => {
                 self.split_bytes = self.split_bytes.max(setting.number()?);
             }
+            "fs.local.block.size" => self.split_bytes = setting.number()?,
             "stream.num.map.output.key.fields" => self.key_fields = setting.number()?,
             "stream.map.output.field.separator" => {
                 self.separator = setting.byte()?;
@@ -122,22 +131,24 @@ impl Spec {
             "stream.reduce.input.field.separator" => {
                 self.keys.reducer_separator = Some(setting.byte()?);
             }
-            "mapreduce.map.output.key.field.separator" | "map.output.key.field.separator" => {
+            "mapreduce.map.output.key.field.separator" => {
                 self.keys.separator = Some(setting.byte()?);
             }
-            "num.key.fields.for.partition" | "mapreduce.partition.keypartitioner.fields" => {
+            "mapreduce.partition.keypartitioner.fields" => {
                 self.partition_fields = Some(setting.number()?);
             }
-            "mapreduce.partition.keypartitioner.options"
-            | "mapred.text.key.partitioner.options" => self.keys.partition = setting.key_parts()?,
-            "mapreduce.partition.keycomparator.options" | "mapred.text.key.comparator.options" => {
+            "mapreduce.partition.keypartitioner.options" => {
+                self.keys.partition = setting.key_parts()?;
+            }
+            "mapreduce.partition.keycomparator.options" => {
                 self.keys.order = setting.key_parts()?;
             }
+            "mapreduce.map.env" | "mapreduce.reduce.env" if setting.is_only_hadoop_home() => {}
             // The options above take effect by themselves, so the class is only checked.
-            "mapreduce.job.partitioner.class" | "mapred.partitioner.class" => {
+            "mapreduce.job.partitioner.class" => {
                 setting.check_one_of(&["KeyFieldBasedPartitioner", "HashPartitioner"])?;
             }
-            "mapreduce.job.output.key.comparator.class" | "mapred.output.key.comparator.class" => {
+            "mapreduce.job.output.key.comparator.class" => {
                 setting.check_one_of(&["KeyFieldBasedComparator"])?;
             }
             _ => return Ok(false),
@@ -153,25 +164,39 @@ impl Spec {
 }
 
 #[derive(Clone, Copy)]
-struct Setting<'a> {
-    name: &'a str,
-    value: &'a str,
+pub(super) struct Setting<'a> {
+    /// The name as it was given.
+    pub(super) name: &'a str,
+    pub(super) value: &'a str,
 }
 
-impl Setting<'_> {
-    fn invalid(self, expected: &str) -> String {
+impl<'a> Setting<'a> {
+    pub(super) fn current_name(self) -> &'a str {
+        names::current(self.name)
+    }
+
+    pub(super) fn not_empty(self) -> Result<String, String> {
+        if self.value.is_empty() { Err(self.invalid("a text")) } else { Ok(self.value.into()) }
+    }
+
+    /// Whether the value is the one that most installations have in `mapred-site.xml`.
+    fn is_only_hadoop_home(self) -> bool {
+        self.value.starts_with("HADOOP_MAPRED_HOME=") && !self.value.contains(',')
+    }
+
+    pub(super) fn invalid(self, expected: &str) -> String {
         format!("{} is {expected}, not {:?}", self.name, self.value)
     }
 
-    fn number<T: FromStr>(self) -> Result<T, String> {
+    pub(super) fn number<T: FromStr>(self) -> Result<T, String> {
         self.value.trim().parse().map_err(|_| self.invalid("a number"))
     }
 
-    fn boolean(self) -> Result<bool, String> {
+    pub(super) fn boolean(self) -> Result<bool, String> {
         self.value.trim().to_lowercase().parse().map_err(|_| self.invalid("true or false"))
     }
 
-    fn byte(self) -> Result<u8, String> {
+    pub(super) fn byte(self) -> Result<u8, String> {
         match self.value.as_bytes() {
             [byte] => Ok(*byte),
             _ => Err(self.invalid("one character")),
@@ -184,18 +209,24 @@ impl Setting<'_> {
     }
 
     fn check_one_of(self, supported: &[&str]) -> Result<(), String> {
+        self.choose(&supported.iter().map(|known| (*known, ())).collect::<Vec<_>>())
+    }
+
+    /// The meaning of the value. Hadoop's classes match with or without their package.
+    pub(super) fn choose<T: Copy>(self, choices: &[(&str, T)]) -> Result<T, String> {
         let Self { name, value } = self;
         let class =
             value.strip_prefix("org.apache.hadoop.").and_then(|rest| rest.rsplit('.').next());
-        if supported.iter().any(|known| known.eq_ignore_ascii_case(class.unwrap_or(value))) {
-            return Ok(());
-        }
-        let supported: Vec<_> = supported.iter().map(|known| format!("{known:?}")).collect();
-        Err(format!("{name}={value} is not supported, only {}", supported.join(" or ")))
+        let choice =
+            choices.iter().find(|(known, _)| known.eq_ignore_ascii_case(class.unwrap_or(value)));
+        choice.map(|(_, meaning)| *meaning).ok_or_else(|| {
+            let supported: Vec<_> = choices.iter().map(|(known, _)| format!("{known:?}")).collect();
+            format!("{name}={value} is not supported, only {}", supported.join(" or "))
+        })
     }
 
-    fn check_harmless(self) -> Result<(), String> {
-        let name = self.name;
+    pub(super) fn check_harmless(self) -> Result<(), String> {
+        let name = self.current_name();
         if let Some((_, value)) = FIXED.iter().find(|(names, _)| names.contains(&name)) {
             return self.check_one_of(&[value]);
         }
@@ -204,8 +235,9 @@ impl Setting<'_> {
         let is_hadoops = NAMESPACES.iter().any(|prefix| name.starts_with(prefix));
         if is_hadoops && !WITHOUT_EFFECT.iter().any(matches) {
             return Err(format!(
-                "Hadoop's setting {name} is not supported, and could change the result; leave it \
-                 out, or use --env if only your programs read it"
+                "Hadoop's setting {} is not supported, and could change the result; leave it out, \
+                 or use -cmdenv if only your programs read it",
+                self.name
             ));
         }
         Ok(())

@@ -1,7 +1,8 @@
 //! The files of `-file` and `-files`, which programs expect in their working folder.
 //!
 //! If any of them is elsewhere, programs run in a folder of symbolic links: one to each shipped file,
-//! and one to every other entry of the folder where the job was started.
+//! and one to every other entry of the folder where the job was started. Files that were downloaded or
+//! unpacked are copied there instead, so that the job can be resumed.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -9,6 +10,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use super::stage::is_temporary;
 use crate::JobError;
 
 /// The path of each shipped file, by its name in the working folder.
@@ -52,6 +54,24 @@ pub(crate) fn link(
         shipped.entry(entry.file_name()).or_insert_with(|| entry.path());
     }
     fs::create_dir(&folder)?;
-    shipped.iter().try_for_each(|(name, path)| symlink(path, folder.join(name)))?;
+    for (name, path) in &shipped {
+        let to = folder.join(name);
+        if is_temporary(path) { duplicate(path, &to)? } else { symlink(path, to)? }
+    }
     fs::canonicalize(folder).map(Some)
+}
+
+/// Copies a file, link or folder with its permissions.
+fn duplicate(from: &Path, to: &Path) -> io::Result<()> {
+    if from.is_symlink() {
+        return symlink(fs::read_link(from)?, to);
+    }
+    if !from.is_dir() {
+        return fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop));
+    }
+    fs::create_dir(to)?;
+    fs::read_dir(from)?.try_for_each(|entry| {
+        let name = entry?.file_name();
+        duplicate(&from.join(&name), &to.join(name))
+    })
 }

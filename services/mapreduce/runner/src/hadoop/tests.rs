@@ -84,6 +84,7 @@ fn harmless_settings_and_those_of_the_user_reach_the_environment() {
         ("my.own", "1"),
     ];
     let spec = defined(&settings).unwrap();
-    assert_eq!(spec.env.len(), settings.len());
-    assert_eq!(spec.env[5], ("my_own".into(), "1".into()));
+    for (name, value) in settings {
+        assert!(spec.env.contains(&(name.replace('.', "_"), value.into())), "{name}");
+    }
 }

@@ -5,7 +5,7 @@
 use std::io::{self, BufRead, BufReader, Read, SeekFrom};
 
 use bzip2::bufread::MultiBzDecoder;
-use flate2::bufread::MultiGzDecoder;
+use flate2::bufread::GzDecoder;
 use lzma_rust2::XzReader;
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,8 @@ use super::{Source, Stream, invalid_data, read_up_to};
 const BUFFER_BYTES: usize = 256 << 10;
 /// Memory limit of the xz decoder. `xz -9` needs 65 MiB.
 const XZ_MEMORY_KIB: u32 = 256 << 10;
+/// Largest window of the zstd decoder, that of `zstd --long=31`. Memory is used as the window fills.
+const ZSTD_WINDOW_BYTES: u64 = 1 << 31;
 /// Length of the longest signature, that of bzip2.
 const SIGNATURE_BYTES: u64 = 10;
 /// Maximum number of skippable frames that are skipped to distinguish zstd from lz4.
@@ -33,7 +35,7 @@ pub(crate) enum Format {
 
 impl Format {
     /// The format whose signature `head` starts with.
-    pub(super) fn of_head(head: &[u8]) -> Self {
+    pub(crate) fn of_head(head: &[u8]) -> Self {
         match head {
             [0x1f, 0x8b, 8, ..] => Self::Gzip,
             [0x28, 0xb5, 0x2f, 0xfd, ..] => Self::Zstd,
@@ -76,15 +78,16 @@ impl Format {
         }
     }
 
-    pub(super) fn decompress<'a>(self, stored: impl Read + Send + 'a) -> Stream<'a> {
+    pub(crate) fn decompress<'a>(self, stored: impl Read + Send + 'a) -> Stream<'a> {
         let buffered = |stored| BufReader::with_capacity(BUFFER_BYTES, stored);
         match self {
             Self::Plain => Box::new(stored),
-            Self::Gzip => Box::new(MultiGzDecoder::new(buffered(stored))),
+            Self::Gzip => Box::new(Gzip(Some(GzDecoder::new(buffered(stored))))),
             Self::Bzip2 => Box::new(MultiBzDecoder::new(buffered(stored))),
             Self::Xz => Box::new(XzReader::new_mem_limit(buffered(stored), true, XZ_MEMORY_KIB)),
             Self::Zstd => {
-                let decoder = FrameDecoder::new();
+                let mut decoder = FrameDecoder::new();
+                decoder.set_max_window_size(ZSTD_WINDOW_BYTES);
                 Box::new(Zstd { source: buffered(stored), decoder, is_in_frame: false })
             }
             Self::Lz4 => {
@@ -119,6 +122,35 @@ fn next_frame(source: &mut impl BufRead) -> io::Result<Option<u8>> {
 
 fn truncated() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "the file ends inside a frame")
+}
+
+/// Decodes all members of a gzip file, and skips the zeros with which tape tools pad it.
+struct Gzip<R>(Option<GzDecoder<R>>);
+
+impl<R: BufRead> Read for Gzip<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while let Some(member) = &mut self.0 {
+            let read = member.read(out)?;
+            if read > 0 || out.is_empty() {
+                return Ok(read);
+            }
+            let is_more = skip_zeros(member.get_mut())?;
+            self.0 =
+                self.0.take().filter(|_| is_more).map(|member| GzDecoder::new(member.into_inner()));
+        }
+        Ok(0)
+    }
+}
+
+/// Returns whether another byte follows the zeros.
+fn skip_zeros(source: &mut impl BufRead) -> io::Result<bool> {
+    loop {
+        let bytes = source.fill_buf()?;
+        match bytes.iter().take_while(|byte| **byte == 0).count() {
+            0 => return Ok(!bytes.is_empty()),
+            zeros => source.consume(zeros),
+        }
+    }
 }
 
 /// Decodes all frames of a Zstandard file.

@@ -8,8 +8,9 @@ use std::sync::atomic::AtomicU64;
 use super::detect::{self, Encoding, HEAD_BYTES};
 use super::stamp::Stamp;
 use super::{Format, InputFile, Mode, Piece, Reader, open, pattern, read_up_to};
+use crate::hadoop::splits::line_starts;
 use crate::remote::Remote;
-use crate::{JobError, Spec};
+use crate::{JobError, Spec, store};
 
 /// Number of compressed files whose content is examined before the job starts. Decompressing the
 /// start of every file would take too long; each task examines its own files.
@@ -18,7 +19,7 @@ const PROBED_FILES: usize = 16;
 /// The input files in the order of their names in `spec`. Relative names start at `cwd`.
 ///
 /// # Errors
-/// A name matches no file, or a file is unreadable or has an unsupported format.
+/// A name matches nothing, or a file is unreadable or has an unsupported format.
 pub(crate) fn find(spec: &Spec, cwd: &Path) -> Result<Vec<InputFile>, JobError> {
     let names = spec.inputs.iter().map(Path::new);
     let names = names.chain(spec.input_paths.iter().map(PathBuf::as_path));
@@ -26,12 +27,16 @@ pub(crate) fn find(spec: &Spec, cwd: &Path) -> Result<Vec<InputFile>, JobError> 
     for name in names {
         paths.extend(resolve(name, cwd)?);
     }
-    if paths.is_empty() {
+    if spec.inputs.is_empty() && spec.input_paths.is_empty() {
         return Err(JobError::usage("the job has no input; pass --input FILE|FOLDER|PATTERN"));
     }
     let mode = Mode::of(spec);
     let files = paths.iter().map(|path| examine(path, mode).map_err(JobError::unreadable(path)));
-    let files = files.collect::<Result<Vec<_>, _>>()?;
+    let mut files = files.collect::<Result<Vec<_>, _>>()?;
+    for file in &mut files {
+        let starts = line_starts(spec, file, || open(&file.path));
+        file.split_starts = starts.map_err(JobError::unreadable(&file.path))?;
+    }
     let compressed = files.iter().zip(0..).filter(|(file, _)| file.format != Format::Plain);
     for (file, number) in compressed.take(PROBED_FILES) {
         let (split, read) =
@@ -42,25 +47,36 @@ pub(crate) fn find(spec: &Spec, cwd: &Path) -> Result<Vec<InputFile>, JobError> 
     Ok(files)
 }
 
-/// The files that one name stands for.
+/// The files that one name stands for. A folder may be empty, as the output of an earlier job can be.
 fn resolve(name: &Path, cwd: &Path) -> Result<Vec<PathBuf>, JobError> {
-    let path = cwd.join(name);
-    let mut paths = Vec::new();
-    let mut problem = "has no files";
-    if let Some(remote) = Remote::named(name) {
-        paths = remote.files().map_err(JobError::unreadable(name))?;
-    } else if name.as_os_str().is_empty() {
-        return Err(JobError::usage("the name of an input is empty"));
-    } else if path.exists() {
-        pattern::gather(&path, &mut paths)?;
-    } else {
-        pattern::expand(cwd, name, &mut paths)?;
-        problem = "does not exist";
+    let names = match name.to_str() {
+        Some(list)
+            if !list.contains(',') || !matches!(store::find(&whole(name, cwd)), Ok(Some(_))) =>
+        {
+            pattern::split_list(list)
+                .into_iter()
+                .map(store::without_file_scheme)
+                .map(Path::new)
+                .collect()
+        }
+        _ => vec![name],
+    };
+    let mut files = Vec::new();
+    for name in names {
+        if name.as_os_str().is_empty() {
+            return Err(JobError::usage("the name of an input is empty"));
+        }
+        let paths = pattern::matches(cwd, name, false).map_err(JobError::unreadable(name))?;
+        if paths.is_empty() {
+            return Err(JobError::usage(format!("the input {} does not exist", name.display())));
+        }
+        paths.iter().try_for_each(|path| pattern::gather(path, &mut files))?;
     }
-    if paths.is_empty() {
-        return Err(JobError::usage(format!("the input {} {problem}", name.display())));
-    }
-    Ok(paths)
+    Ok(files)
+}
+
+fn whole(name: &Path, cwd: &Path) -> PathBuf {
+    if Remote::named(name).is_some() { name.into() } else { cwd.join(name) }
 }
 
 fn examine(path: &Path, mode: Mode) -> io::Result<InputFile> {
@@ -78,7 +94,8 @@ fn examine(path: &Path, mode: Mode) -> io::Result<InputFile> {
     }
     let status = Remote::named(&path).map(|remote| remote.status()).transpose()?;
     let chunk_bytes = status.and_then(|status| Some(status.layout?.chunk_bytes.into()));
-    Ok(InputFile { path, format, bytes, needs_conversion, stamp, chunk_bytes })
+    let split_starts = Vec::new();
+    Ok(InputFile { path, format, bytes, split_starts, needs_conversion, stamp, chunk_bytes })
 }
 
 /// The path by which workers open a local file.

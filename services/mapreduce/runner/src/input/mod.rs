@@ -12,7 +12,7 @@ mod chunks;
 mod compression;
 mod detect;
 mod find;
-mod pattern;
+pub(crate) mod pattern;
 mod read;
 mod stamp;
 mod text;
@@ -64,6 +64,9 @@ pub(crate) struct InputFile {
     pub(crate) path: PathBuf,
     pub(crate) format: Format,
     pub(crate) bytes: u64,
+    /// The offsets at which the splits of Hadoop's `NLineInputFormat` start.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) split_starts: Vec<u64>,
     /// The stored lines do not end with the byte LF: the file is UTF-16, or uses CR alone.
     #[serde(default)]
     needs_conversion: bool,
@@ -72,7 +75,7 @@ pub(crate) struct InputFile {
     stamp: Option<stamp::Stamp>,
     /// The chunk size of a file in synod's file system.
     #[serde(default)]
-    chunk_bytes: Option<u64>,
+    pub(crate) chunk_bytes: Option<u64>,
 }
 
 impl InputFile {
@@ -100,6 +103,9 @@ pub(crate) enum Mode {
 
 impl Mode {
     pub(crate) fn of(spec: &Spec) -> Self {
+        if let Some(streaming) = &spec.streaming {
+            return streaming.mode();
+        }
         match spec.code {
             Code::Programs { .. } | Code::Functions if spec.whole_files => Self::WholeFiles,
             Code::Sort(_) | Code::Grep { .. } => Self::OriginalLines,
@@ -121,6 +127,9 @@ pub(crate) type Split = Vec<Piece>;
 
 /// Cuts files into splits of about `spec.split_bytes`.
 pub(crate) fn cut(files: &[InputFile], spec: &Spec) -> Vec<Split> {
+    if let Some(streaming) = &spec.streaming {
+        return crate::hadoop::splits::cut(files, spec, streaming);
+    }
     let split_bytes = spec.split_bytes;
     // A program learns the name of its input from the environment, which holds one name.
     let may_share = !matches!(spec.code, Code::Programs { .. });

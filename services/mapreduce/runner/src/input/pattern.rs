@@ -1,79 +1,163 @@
-//! Expands folders and patterns to files.
+//! Expands folders and patterns to files, here or in synod's file system.
 //!
 //! Names that start with `.` or `_` are not data: job systems use them for marks and checksums.
-//! Folders and wildcards leave them out, unless the pattern spells out that first character.
-//! `glob::glob` is not used, because it silently skips names that are not UTF-8.
+//! In a job's input, folders and wildcards leave them out, unless the pattern spells out that first
+//! character. `glob::glob` is not used, because it silently skips names that are not UTF-8.
 
 use std::ffi::OsStr;
-use std::fs;
 use std::path::{Component, Path, PathBuf};
+use std::{fs, io};
 
 use glob::Pattern;
 
 use crate::JobError;
+use crate::remote::Remote;
+use crate::store::{self, Entry};
+
+/// Maximum number of patterns that the braces of one name stand for.
+const MAX_ALTERNATIVES: usize = 10_000;
 
 /// Adds the file at `path`, or all files below the folder at `path`, sorted by name.
 pub(super) fn gather(path: &Path, files: &mut Vec<PathBuf>) -> Result<(), JobError> {
-    if !fs::metadata(path).map_err(JobError::unreadable(path))?.is_dir() {
+    if let Some(remote) = Remote::named(path) {
+        files.extend(remote.files().map_err(JobError::unreadable(path))?);
+    } else if fs::metadata(path).map_err(JobError::unreadable(path))?.is_dir() {
+        let entries = entries(path, false).map_err(JobError::unreadable(path))?;
+        entries.iter().try_for_each(|entry| gather(&entry.path, files))?;
+    } else {
         files.push(path.into());
-        return Ok(());
     }
-    entries(path, |name| !is_hidden(name))?.iter().try_for_each(|entry| gather(entry, files))
+    Ok(())
 }
 
-/// Adds the files that `pattern` matches below `base`.
-pub(super) fn expand(
+/// Cuts a list of names at its commas. Commas in braces, or between the nodes after `synod://`, do
+/// not count.
+#[must_use]
+pub fn split_list(list: &str) -> Vec<&str> {
+    let (mut names, mut start, mut depth) = (Vec::new(), 0, 0_usize);
+    for (at, mark) in list.match_indices(['{', '}', ',']) {
+        let name = &list[start..at];
+        let is_in_nodes = name.strip_prefix("synod://").is_some_and(|rest| !rest.contains('/'));
+        match mark {
+            "{" => depth += 1,
+            "}" => depth = depth.saturating_sub(1),
+            _ if depth > 0 || is_in_nodes => {}
+            _ => {
+                names.push(name);
+                start = at + 1;
+            }
+        }
+    }
+    names.push(&list[start..]);
+    names
+}
+
+/// The files and folders that a name stands for: itself if it exists, or else the matches of its
+/// `*`, `**`, `?`, `[a-z]` and `{a,b}`. A relative name starts at `base`.
+///
+/// # Errors
+/// If the pattern is invalid, or a folder cannot be read.
+pub fn matches(base: &Path, name: &Path, with_hidden: bool) -> io::Result<Vec<PathBuf>> {
+    let (base, name) = match store::split_remote(name) {
+        Some((nodes, path)) => {
+            (PathBuf::from(format!("{nodes}/")), Path::new(path.trim_matches('/')))
+        }
+        None => (base.into(), name),
+    };
+    if !name.as_os_str().to_string_lossy().contains(['*', '?', '[', '{'])
+        || exists(&base.join(name))?
+    {
+        let path = base.join(name);
+        return Ok(if exists(&path)? { vec![path] } else { Vec::new() });
+    }
+    let patterns = match name.to_str() {
+        Some(text) => alternatives(text)?.into_iter().map(PathBuf::from).collect(),
+        None => vec![name.to_owned()],
+    };
+    let mut found = Vec::new();
+    patterns.iter().try_for_each(|pattern| expand(&base, pattern, with_hidden, &mut found))?;
+    if patterns.len() > 1 {
+        found.sort();
+        found.dedup();
+    }
+    Ok(found)
+}
+
+/// The patterns that the braces in `pattern` stand for.
+fn alternatives(pattern: &str) -> io::Result<Vec<String>> {
+    let (mut done, mut open) = (Vec::new(), vec![pattern.to_owned()]);
+    while let Some(pattern) = open.pop() {
+        // The last opening brace starts a pair without braces inside.
+        let parts =
+            pattern.rsplit_once('{').and_then(|(head, rest)| Some((head, rest.split_once('}')?)));
+        match parts {
+            Some((head, (list, tail))) => {
+                open.extend(list.split(',').map(|item| format!("{head}{item}{tail}")));
+            }
+            None => done.push(pattern),
+        }
+        if done.len() > MAX_ALTERNATIVES {
+            let what = format!("the braces stand for more than {MAX_ALTERNATIVES} names");
+            return Err(io::Error::other(what));
+        }
+    }
+    Ok(done)
+}
+
+/// Adds the paths that `pattern` matches below `base`.
+fn expand(
     base: &Path,
     pattern: &Path,
-    files: &mut Vec<PathBuf>,
-) -> Result<(), JobError> {
+    with_hidden: bool,
+    found: &mut Vec<PathBuf>,
+) -> io::Result<()> {
     let mut components = pattern.components();
     let Some(component) = components.next() else {
-        return if base.symlink_metadata().is_ok() { gather(base, files) } else { Ok(()) };
+        found.extend(exists(base)?.then(|| base.into()));
+        return Ok(());
     };
     let rest = components.as_path();
     let text = component.as_os_str().to_string_lossy();
     if !matches!(component, Component::Normal(_)) || !text.contains(['*', '?', '[']) {
-        return expand(&base.join(component), rest, files);
+        return expand(&base.join(component), rest, with_hidden, found);
     }
-    if !base.is_dir() {
+    if !store::find(base)?.is_some_and(|entry| entry.is_folder) {
         return Ok(());
     }
     if text == "**" {
-        expand(base, rest, files)?;
+        expand(base, rest, with_hidden, found)?;
         if rest.as_os_str().is_empty() {
             return Ok(());
         }
         // Links are not followed here: a cycle would repeat files.
-        let folders = entries(base, |name| !is_hidden(name))?;
-        let mut folders = folders.iter().filter(|entry| !entry.is_symlink());
-        return folders.try_for_each(|folder| expand(folder, pattern, files));
+        let entries = entries(base, with_hidden)?;
+        let mut folders =
+            entries.iter().filter(|entry| entry.is_folder && !entry.path.is_symlink());
+        return folders.try_for_each(|folder| expand(&folder.path, pattern, with_hidden, found));
     }
-    let matcher = Pattern::new(&text).map_err(|error| {
-        JobError::usage(format!(
-            "{} is neither a file nor a valid pattern: {error}",
-            pattern.display()
-        ))
+    // Hadoop negates a class of characters with `^`.
+    let matcher = Pattern::new(&text.replace("[^", "[!")).map_err(|error| {
+        io::Error::other(format!("it is neither a file nor a valid pattern: {error}"))
     })?;
-    let wants_hidden = is_hidden(component.as_os_str());
-    let is_match = |name: &OsStr| {
-        (wants_hidden || !is_hidden(name)) && matcher.matches(&name.to_string_lossy())
-    };
-    entries(base, is_match)?.iter().try_for_each(|entry| expand(entry, rest, files))
+    for Entry { path, .. } in entries(base, with_hidden || is_hidden(component.as_os_str()))? {
+        if matcher.matches(&path.file_name().unwrap_or_default().to_string_lossy()) {
+            expand(&path, rest, with_hidden, found)?;
+        }
+    }
+    Ok(())
+}
+
+/// A link without a target exists too, so that reading it reports the problem.
+fn exists(path: &Path) -> io::Result<bool> {
+    Ok(store::find(path)?.is_some() || path.is_symlink())
 }
 
 fn is_hidden(name: &OsStr) -> bool {
     matches!(name.as_encoded_bytes(), [b'.' | b'_', ..])
 }
 
-fn entries(folder: &Path, is_wanted: impl Fn(&OsStr) -> bool) -> Result<Vec<PathBuf>, JobError> {
-    let mut paths = Vec::new();
-    for entry in fs::read_dir(folder).map_err(JobError::unreadable(folder))? {
-        let entry = entry.map_err(JobError::unreadable(folder))?;
-        if is_wanted(&entry.file_name()) {
-            paths.push(entry.path());
-        }
-    }
-    paths.sort();
-    Ok(paths)
+fn entries(folder: &Path, with_hidden: bool) -> io::Result<Vec<Entry>> {
+    let mut entries = store::list(folder)?;
+    entries.retain(|entry| with_hidden || !entry.path.file_name().is_some_and(is_hidden));
+    Ok(entries)
 }

@@ -230,13 +230,40 @@ fn folders_and_wildcards_leave_out_marks_and_hidden_files() {
 #[test]
 fn a_name_that_matches_no_file_is_reported() {
     let mut input = Input::new(b"");
-    input.write("empty/_SUCCESS", b"");
-    for (name, problem) in
-        [("absent", "does not exist"), ("*.gz", "does not exist"), ("empty", "has no files")]
-    {
+    for (name, missing) in [("absent", "absent"), ("*.gz", "*.gz"), ("in,absent", "absent")] {
         input.spec.inputs = vec![name.into()];
-        assert!(input.find().unwrap_err().contains(&format!("{name} {problem}")));
+        assert!(input.find().unwrap_err().contains(&format!("{missing} does not exist")));
     }
+}
+
+#[test]
+fn lists_braces_file_uris_and_empty_folders_are_inputs() {
+    let mut input = Input::new(b"");
+    for name in ["a", "b", "c,d", "empty/_SUCCESS"] {
+        input.write(name, name.as_bytes());
+    }
+    let uri = format!("file://{}/a", input.dir.path().display());
+    for (name, expected) in [
+        ("b,a", "b\na\n"),
+        ("c,d", "c,d\n"),
+        ("{b,{a,x}}", "a\nb\n"),
+        ("[^a],{a,x}", "b\na\n"),
+        (uri.as_str(), "a\n"),
+        ("empty", ""),
+    ] {
+        input.spec.inputs = vec![name.into()];
+        assert_eq!(String::from_utf8(input.read().unwrap()).unwrap(), expected, "{name}");
+    }
+    assert_eq!(pattern::split_list("synod://m:1,n:2/a,b"), ["synod://m:1,n:2/a", "b"]);
+}
+
+#[test]
+fn padded_gzip_and_zstd_with_the_largest_window_are_read() {
+    let padded = [gzip(b"a\n"), gzip(b"b\n"), vec![0; 600]].concat();
+    assert_eq!(Input::new(&padded).read().unwrap(), b"a\nb\n");
+    assert!(Input::new(&[&padded[..], b"more than padding"].concat()).read().is_err());
+    // A frame with a window of 2 GiB and one raw block.
+    assert_eq!(Input::new(b"\x28\xb5\x2f\xfd\0\xa8\x11\0\0a\n").read().unwrap(), b"a\n");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 mod bisect;
 mod records;
 mod stderr;
+pub(super) mod streaming;
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -17,6 +18,7 @@ use super::map::{MAX_LINE_BYTES, sizes};
 use super::window::Window;
 use super::{TaskContext, merged};
 use crate::failure::{Try, bad_input, cannot_write};
+use crate::hadoop::environment;
 use crate::sort::run::Run;
 use crate::sort::sorter::{Sorter, with_suffix};
 use crate::sort::source::Source;
@@ -74,7 +76,8 @@ fn run<T>(
     };
     let (taken, fed) = (taken?, fed?);
     let status = status.map_err(|error| failed(format!("cannot wait for `{command}`: {error}")))?;
-    if !status.success() {
+    let streaming = context.plan.spec.streaming.as_ref();
+    if !status.success() && !streaming.is_some_and(|streaming| streaming.ignores_exit_code) {
         return Err(failed(format!("`{command}` {}", describe(status))));
     }
     if let Fed::Part(bytes) = fed {
@@ -96,19 +99,14 @@ fn describe(status: ExitStatus) -> String {
 }
 
 fn start(context: &TaskContext<'_>, command: &str, stdout: Stdio) -> Try<Child> {
-    let TaskContext { plan, work, .. } = context;
-    let task = work.attempt.task;
-    let mut program = if crate::command::is_plain(command) {
-        let mut words = command.split_whitespace();
-        let mut program = Command::new(words.next().unwrap_or_default());
-        program.args(words);
-        program
-    } else {
-        let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", command]);
-        shell
-    };
+    let plan = context.plan;
     let folder = plan.work_folder.as_ref().unwrap_or(&plan.cwd);
+    let arguments = crate::command::arguments(&plan.spec, command, folder);
+    let Some((name, arguments)) = arguments.split_first() else {
+        return Err(Failure::Fatal("a command is empty".into()));
+    };
+    let mut program = Command::new(name);
+    program.args(arguments);
     program.current_dir(folder).stdin(Stdio::piped()).stdout(stdout).stderr(Stdio::piped());
     if !plan.spec.shipped_files.is_empty() {
         // Hadoop finds a shipped program by its bare name.
@@ -116,20 +114,7 @@ fn start(context: &TaskContext<'_>, command: &str, stdout: Stdio) -> Try<Child> 
         path.push(":.");
         program.env("PATH", path);
     }
-    // Set the environment variables that Hadoop sets.
-    program.env("mapreduce_job_id", &plan.id);
-    program.env("mapreduce_task_id", task.to_string());
-    program.env("mapreduce_task_attempt_id", work.attempt.to_string());
-    program.env("mapreduce_task_partition", task.number.to_string());
-    program.env("mapreduce_task_ismap", (task.phase == Phase::Map).to_string());
-    program.env("mapreduce_job_reduces", plan.reduces.to_string());
-    if task.phase == Phase::Map
-        && let Some(piece) = plan.splits[task.number as usize].first()
-    {
-        let file = &plan.files[piece.file as usize].path;
-        program.env("mapreduce_map_input_file", file).env("map_input_file", file);
-        program.env("mapreduce_map_input_start", piece.offset.to_string());
-    }
+    program.envs(environment::of_attempt(plan, context.work.attempt));
     program.envs(plan.spec.env.iter().map(|(name, value)| (name, value)));
     program.spawn().map_err(|error| Failure::Fatal(format!("cannot run `{command}`: {error}")))
 }
@@ -140,6 +125,9 @@ fn feed(
     out: &mut dyn Write,
     selection: Option<&Selection<'_>>,
 ) -> Try<Fed> {
+    if let Some(settings) = &context.plan.spec.streaming {
+        return streaming::feed(context, settings, out, selection);
+    }
     let mut out = ProgramInput { out, written_bytes: 0 };
     match context.work.attempt.task.phase {
         Phase::Map => feed_split(context, &mut out, selection),
@@ -234,6 +222,9 @@ fn feed_sorted(
 
 /// Runs a map task: the program reads the split's lines, and its output is sorted.
 pub(super) fn map(context: &TaskContext<'_>, command: &str, path: &Path) -> Try<Output> {
+    if let Some(settings) = &context.plan.spec.streaming {
+        return streaming::map(context, settings, command, path);
+    }
     bisect::run_skipping_bad_records(context, command, |selection| {
         if context.plan.reduces == 0 {
             return straight_to_file(context, command, path, selection);

@@ -12,7 +12,11 @@ use crate::sort::source::{Source, by_key};
 pub(super) fn run(context: &TaskContext<'_>) -> Try<Output> {
     let TaskContext { plan, work, .. } = context;
     let path = plan.output_of(work.attempt);
-    if let Some(command) = plan.program(work.attempt.task.phase) {
+    let command = plan.program(work.attempt.task.phase);
+    if let Some(settings) = &plan.spec.streaming {
+        return program::streaming::reduce(context, settings, command, &path);
+    }
+    if let Some(command) = command {
         return program::reduce(context, command, &path);
     }
     let mut lines = Lines::create(&path)?;

@@ -106,6 +106,10 @@ fn find(context: &TaskContext<'_>, command: &str, without: &BTreeSet<u64>) -> Tr
             Err(failure @ Failure::Missing(_)) => Err(failure),
         }
     };
+    // A program that fails without input, as for a missing file, has no bad record.
+    if fails(0..0)? {
+        return Ok(None);
+    }
     // Records before `good` pass. The search widens until `good..bad` fails, then bisects.
     let (mut good, mut bad) = (0, 1);
     while !fails(good..bad)? {

@@ -1,12 +1,14 @@
-//! Reads a program's standard error: `reporter:` lines update counters, and the rest is logged.
+//! Reads a program's standard error: counter lines update counters, and the rest is logged. A
+//! `reporter:status:` line is logged unless it repeats the last one.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 
 use synod_jobs::Counters;
 
+use crate::hadoop::counters::unsigned;
 use crate::work::Progress;
 
 /// Maximum size of an attempt's log.
@@ -28,7 +30,8 @@ pub(super) fn read(stderr: impl Read, log: &Path, progress: &Progress) -> Summar
     let mut stderr = BufReader::new(stderr);
     let mut file: Option<File> = None;
     let mut written = 0;
-    let mut counters = Counters::new();
+    let mut counters = BTreeMap::new();
+    let mut status = Vec::new();
     let mut last = VecDeque::new();
     let mut line = Vec::new();
     loop {
@@ -37,10 +40,18 @@ pub(super) fn read(stderr: impl Read, log: &Path, progress: &Progress) -> Summar
         if read.is_err() || line.is_empty() {
             break;
         }
-        if let Some(report) = line.strip_prefix(b"reporter:") {
-            progress.note_event();
-            count(&String::from_utf8_lossy(report), &mut counters);
+        // As in Hadoop, every line restarts the task's timeout.
+        progress.note_event();
+        if let Some(report) = line.strip_prefix(b"reporter:counter:")
+            && count(&String::from_utf8_lossy(report), &mut counters).is_some()
+        {
             continue;
+        }
+        if line.starts_with(b"reporter:status:") {
+            if line == status {
+                continue;
+            }
+            status.clone_from(&line);
         }
         if written < MAX_LOG_BYTES {
             let file = file.get_or_insert_with(|| {
@@ -62,16 +73,14 @@ pub(super) fn read(stderr: impl Read, log: &Path, progress: &Progress) -> Summar
             last.pop_front();
         }
     }
-    Summary { counters, last: last.into_iter().collect() }
+    Summary { counters: unsigned(counters), last: last.into_iter().collect() }
 }
 
-/// `counter:group,name,amount`; a status is not kept.
-fn count(report: &str, counters: &mut Counters) {
-    let Some(report) = report.trim_end().strip_prefix("counter:") else { return };
-    if let Some((name, amount)) = report.rsplit_once(',')
-        && let Ok(amount) = amount.trim().parse::<u64>()
-    {
-        let count = counters.entry(name.to_owned()).or_default();
-        *count = count.saturating_add(amount);
-    }
+/// Adds `GROUP,NAME,AMOUNT`. Returns `None` if the report has another form.
+fn count(report: &str, counters: &mut BTreeMap<String, i128>) -> Option<()> {
+    let (name, amount) = report.trim().rsplit_once(',')?;
+    let amount = amount.trim().parse().ok()?;
+    let count = counters.entry(name.to_owned()).or_default();
+    *count = count.saturating_add(amount);
+    Some(())
 }
