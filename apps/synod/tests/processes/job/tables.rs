@@ -61,6 +61,7 @@ fn files_are_read_as_spreadsheets_save_them() {
         .collect();
     for (text, flags) in [
         (&utf16[..], ""),
+        (b"city,note,amount\rRome,\"a\nb\",1200.5\r", ""),
         (b"sep=:\r\ncity:amount\r\nRome:1200.5\r\n", ""),
         (b"Sales, 2026;;\n;;\nCity;St\xfcck; Amount \nRome;1;1.200,50\n;;\n", " --decimal-mark ,"),
         (b"amount,city\r\"1,200.50\",Rome,\rNA,Rome\r", " --decimal-mark . --missing NA"),
@@ -69,6 +70,17 @@ fn files_are_read_as_spreadsheets_save_them() {
     ] {
         let total = over(text, &format!("sum --by city --value amount{flags}"));
         assert!(total.ends_with("mean\nRome\t1\t1200.5\t1200.5\t1200.5\t1200.5\n"), "{total}");
+    }
+}
+
+#[test]
+fn records_that_may_be_misread_cause_a_warning() {
+    let site = Site::new();
+    site.write("a", "k;v;w\na;1.234;\nb;1\nk;v;w\nTotal;1235;\n");
+    site.write("b", "{\"k\":1}\n");
+    let stderr = String::from_utf8(site.run(&words("sum --value v a b")).stderr).unwrap();
+    for warning in ["1.234", "fewer fields", "repeated headers", "Total", "without that key"] {
+        assert!(stderr.contains(warning), "{stderr}");
     }
 }
 

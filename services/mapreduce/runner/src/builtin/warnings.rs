@@ -20,17 +20,19 @@ pub(super) enum Kind {
     NoNumber,
     ShortRecord,
     RepeatedHeader,
+    TotalRow,
     AbsentPath,
     AmbiguousPoint,
 }
 
 /// The description of each [`Kind`], in the same order.
-const DESCRIPTIONS: [&str; 7] = [
+const DESCRIPTIONS: [&str; 8] = [
     "lines without that field (check --field and --separator)",
     "lines that were cut inside quotes (--csv reads quotes)",
     "lines without a plain number such as -1234.5 (sorted by their leading digits, or as 0)",
     "records with fewer fields than the first",
     "repeated headers (left out)",
+    "records that start with \"Total\" (read like any other)",
     "records without that key (read as empty)",
     "numbers such as 1.234 that were read as fractions (--decimal-mark says how they are meant)",
 ];

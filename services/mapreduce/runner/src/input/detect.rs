@@ -143,9 +143,19 @@ fn is_binary(head: &[u8]) -> bool {
 }
 
 /// Whether lines end with CR alone, as old Mac programs write them. In a text that has any LF, a
-/// lone CR is part of its line.
+/// lone CR is part of its line, unless the text is CSV with all LF inside quotes.
 pub(super) fn has_cr_line_ends(head: &[u8]) -> bool {
     // A CR at the end of a full head may be the first half of CR LF.
     let inner = &head[..head.len().min(HEAD_BYTES as usize - 1)];
-    !head.contains(&b'\n') && inner.contains(&b'\r')
+    let Some(first_lf) = memchr::memchr(b'\n', head) else { return inner.contains(&b'\r') };
+    let (mut is_quoted, mut has_later_cr) = (false, false);
+    for at in memchr::memchr3_iter(b'"', b'\r', b'\n', head) {
+        match (head[at], is_quoted) {
+            (b'"', _) => is_quoted = !is_quoted,
+            (b'\n', false) => return false,
+            (b'\r', false) => has_later_cr |= (first_lf..inner.len()).contains(&at),
+            _ => {}
+        }
+    }
+    has_later_cr
 }

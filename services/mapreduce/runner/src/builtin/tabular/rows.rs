@@ -107,6 +107,9 @@ impl<'a> Rows<'a> {
             warnings.note(Kind::RepeatedHeader, self.text());
             return Ok(false);
         }
+        if matches!(first, b'T' | b'"') && matches!(self.records.field(0).0, b"Total" | b"TOTAL") {
+            warnings.note(Kind::TotalRow, self.text());
+        }
         if self.records.width() != layout.width {
             self.check_width(layout, warnings)?;
         }
