@@ -57,9 +57,7 @@ impl Page {
             list += &self.arguments(inner, "  ");
         }
         self.paragraph(&list);
-        if let Some(notes) = command.get_after_long_help().or(command.get_after_help()) {
-            self.paragraph(&format!("```text\n{}\n```", notes.to_string().trim_end()));
-        }
+        self.paragraph(&notes(command));
         for inner in large {
             self.section("####", &format!("{path} {}", inner.get_name()), inner);
         }
@@ -78,16 +76,30 @@ impl Page {
             }
         }
         if !repeated.is_empty() {
-            list += &format!("{indent}- {}: as above\n", repeated.join(", "));
+            list += &format!("{indent}- also {}\n", repeated.join(", "));
         }
         list
     }
 }
 
+/// The text below a command's flags, without example commands: the guides have those.
+fn notes(command: &Command) -> String {
+    let text = command.get_after_long_help().or(command.get_after_help());
+    let text = text.map(ToString::to_string).unwrap_or_default();
+    let is_example = |line: &str| line.starts_with("  ") && line.contains("synod ");
+    let paragraphs = text.split("\n\n").filter(|part| !part.lines().any(is_example));
+    let paragraphs =
+        paragraphs.map(|part| match part.contains("\n  ") && part.lines().count() > 2 {
+            true => format!("```text\n{}\n```", part.trim_end()),
+            false => prose(part),
+        });
+    paragraphs.collect::<Vec<_>>().join("\n\n")
+}
+
 fn needs_section(command: &Command) -> bool {
     command.has_subcommands()
-        || command.get_after_long_help().or(command.get_after_help()).is_some()
-        || listed(command).filter(|argument| !argument.is_positional()).count() > 4
+        || !notes(command).is_empty()
+        || listed(command).filter(|argument| !argument.is_positional()).count() > 6
 }
 
 /// The arguments that need more than the head of the page and the usage line.
@@ -96,11 +108,12 @@ fn listed(command: &Command) -> impl Iterator<Item = &Arg> {
         let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
         let is_shared = match argument.get_long() {
             Some("timeout") => true,
-            Some("json") => help.starts_with("Print JSON"),
+            Some("json") => help.starts_with("Print") && help.contains("JSON"),
             Some("cluster") => help.starts_with("A cluster.toml"),
             Some("timeout-ms") => help.starts_with("Maximum time to wait for the cluster"),
             Some(_) => false,
-            None => help.is_empty(),
+            // The usage line says as much as a short description.
+            None => help.split(' ').count() <= 8 && argument.get_possible_values().is_empty(),
         };
         !argument.is_hide_set() && !is_shared
     })
@@ -125,9 +138,19 @@ fn name(argument: &Arg) -> String {
     let short = argument.get_short().map(|short| format!("-{short}"));
     let long = argument.get_long().map(|long| format!("--{long}"));
     let flag = short.into_iter().chain(long).collect::<Vec<_>>().join("|");
+    let value = match argument.get_default_values().first().filter(|_| !flag.is_empty()) {
+        Some(default) => default.to_string_lossy().into_owned(),
+        None if argument
+            .get_long()
+            .is_some_and(|long| long.replace('-', "_").to_uppercase() == value) =>
+        {
+            "…".into()
+        }
+        None => value,
+    };
     match (flag.is_empty(), argument.get_action().takes_values()) {
         (true, _) => value,
-        (false, true) => format!("{flag} {value}"),
+        (false, true) => format!("{flag}={value}"),
         (false, false) => flag,
     }
 }
@@ -149,7 +172,9 @@ fn description(argument: &Arg) -> String {
     if !values.is_empty() && !argument.is_hide_possible_values_set() {
         text += &format!(" (`{}`)", values.join("|"));
     }
-    if let Some(default) = argument.get_default_values().first() {
+    if let Some(default) =
+        argument.get_default_values().first().filter(|_| argument.is_positional())
+    {
         text += &format!(" [default: {}]", default.to_string_lossy());
     }
     if let Some(variable) = argument.get_env() {

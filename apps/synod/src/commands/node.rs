@@ -52,6 +52,9 @@ pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
 /// Sets up the process and checks the configuration. Returns the services to host.
 fn prepare(config: &Node) -> Result<Vec<Service>> {
     synod_runtime::private::restrict_umask();
+    let limits = config.limits.native();
+    let http_files = 2 * limits.max_http_connections as u32; // Two descriptors per connection.
+    allow_connections(limits.max_connections.saturating_add(http_files));
     let connector = config.connector()?;
     for (what, advice) in config.tls_warnings(&connector) {
         tracing::warn!("{what}; {advice}");
@@ -69,8 +72,6 @@ async fn serve(config: &Node) -> Result<Exit> {
     let services = prepare(config)?;
     let stop_request = stop_signal()?;
     let limits = config.limits.native();
-    let http_files = 2 * limits.max_http_connections as u32; // Two descriptors per connection.
-    allow_connections(limits.max_connections.saturating_add(http_files));
     let Listening { clients, peers, http } = Listening::take(config, &Resolver::default())?;
     let store = Watched::default();
     let (feed, cluster) = (store.feed(), store.cluster());

@@ -22,8 +22,7 @@ copies; 4: `write` or `append` failed after a part was written.",
     (
         "tasks",
         "Exit code 1: a task failed, or a name is unknown; 4: tasks did not start or end in time, and the
-cluster keeps trying. Three failed health checks in a row kill an instance; a new one has thirty
-intervals to pass its first.",
+cluster keeps trying.",
     ),
     (
         "job",

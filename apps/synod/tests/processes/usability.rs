@@ -1,4 +1,4 @@
-//! What a new user types without reading the manual: help, mistyped commands, operator summaries.
+//! Tests of commands that a new user guesses: help, mistyped commands, operator summaries.
 
 use crate::addresses::Up;
 use crate::cluster::{Ran, run, synod};
@@ -35,7 +35,7 @@ fn suggestions_stay_within_the_service() {
 }
 
 #[test]
-fn logs_timeouts_and_the_removal_of_a_stranger() {
+fn logs_and_timeout_are_accepted_and_removing_a_non_member_is_reported() {
     let up = Up::start("--nodes 1");
     assert_eq!(run(&mut up.command("logs")).code, Some(0));
     up.done("status");

@@ -1,3 +1,5 @@
+//! Connections move between the ports of a node according to their first bytes.
+
 use synod_net::{Arrival, Port, SharedPorts};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -21,7 +21,7 @@ them, so that your shell does not. A name that exists is never taken as a patter
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct FsArgs {
-    /// A cluster.toml, or the HTTP addresses of nodes, `host:port,host:port`; else the cluster of the running `synod up`
+    /// A cluster.toml, or any addresses of nodes: `host:port,host:port` [default: the running `synod up`]
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER", global = true)]
     pub(crate) cluster: Option<String>,
     /// Timeout of each request or piece of a file, including retries, in milliseconds

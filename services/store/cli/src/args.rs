@@ -10,7 +10,6 @@ use synod_store::{DEFAULT_KEYSPACE, Error, Level, Tuning};
 
 /// The command line of `synod store`.
 #[derive(Args, Debug)]
-#[command(after_help = "Addresses after --cluster are those where the nodes speak HTTP.")]
 pub struct StoreArgs {
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,

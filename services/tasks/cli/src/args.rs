@@ -12,7 +12,7 @@ use synod_tasks_client::write::{nanoseconds, sparse};
 /// The arguments of `synod tasks`.
 #[derive(Args, Debug)]
 pub struct TasksArgs {
-    /// A cluster.toml, or HTTP addresses `host:port,host:port`; else the cluster of the running `synod up`
+    /// A cluster.toml, or any addresses of nodes: `host:port,host:port` [default: the running `synod up`]
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER", global = true)]
     pub(crate) cluster: Option<String>,
     /// Maximum wait for the master, and for tasks to start or end, in milliseconds

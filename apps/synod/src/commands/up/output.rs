@@ -38,7 +38,8 @@ pub(super) fn started_as_json(cluster: &Cluster, pids: &Pids, dir: &Path) -> Val
 
 pub(super) fn show_cluster(cluster: &Cluster, dir: &Path) {
     let (count, engine) = (cluster.nodes.len(), cluster.engine);
-    outln!("cluster {:016x}, {count} nodes on {engine}, in {}", cluster.cluster, dir.display());
+    let nodes = if count == 1 { "node" } else { "nodes" };
+    outln!("cluster {:016x}, {count} {nodes} on {engine}, in {}", cluster.cluster, dir.display());
 }
 
 /// Prints the console's address and example commands for this cluster.
