@@ -9,6 +9,12 @@ x-node: &node
     SYNOD_NODE_CLUSTER: "541ab5484aa97e54" # Choose your own, once: openssl rand -hex 8
     SYNOD_NODE_HOSTS: synod-1,synod-2,synod-3
     SYNOD_NODE_SERVICES: kv,queue,store,fs
+    # A subdirectory, because the root of a volume may belong to another user.
+    SYNOD_NODE_DIR: /var/lib/synod/data
+    # Listening on all addresses needs no name lookup, so a node starts before DNS knows it.
+    SYNOD_NODE_LISTEN_CLIENT: 0.0.0.0:7101
+    SYNOD_NODE_LISTEN_PEER: 0.0.0.0:7201
+    SYNOD_NODE_LISTEN_HTTP: 0.0.0.0:7301
   read_only: true
   cap_drop: [ALL]
   restart: unless-stopped

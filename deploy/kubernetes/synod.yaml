@@ -92,6 +92,16 @@ spec:
                 synod-2.synod.$(NAMESPACE).svc
             - name: SYNOD_NODE_SERVICES
               value: kv,queue,store,fs
+            # A subdirectory, because the root of a volume may belong to another user.
+            - name: SYNOD_NODE_DIR
+              value: /var/lib/synod/data
+            # Listening on all addresses needs no name lookup, so a node starts before DNS knows it.
+            - name: SYNOD_NODE_LISTEN_CLIENT
+              value: 0.0.0.0:7101
+            - name: SYNOD_NODE_LISTEN_PEER
+              value: 0.0.0.0:7201
+            - name: SYNOD_NODE_LISTEN_HTTP
+              value: 0.0.0.0:7301
           ports:
             - {name: client, containerPort: 7101}
             - {name: peer, containerPort: 7201}

@@ -190,3 +190,13 @@ tests:
             exp_annotations:
               summary: A certificate of a expires within 14 days.
               description: Renew it with synod certs.
+
+  # A cluster with only the key-value store.
+  - interval: 1m
+    input_series:
+      - {series: 'synod_is_leader{job="synod",instance="a"}', values: 0x20}
+      - {series: 'synod_epoch{job="synod",instance="a"}', values: 1+1x20}
+    promql_expr_test:
+      - expr: count(ALERTS{alertstate="firing", group="0"})
+        eval_time: 20m
+        exp_samples: [{labels: "{}", value: 2}]

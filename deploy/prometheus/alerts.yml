@@ -18,10 +18,12 @@ groups:
           summary: "Half of the nodes or more do not answer."
           description: Start them. Without a majority, writes fail.
       # A joining node also hosts groups that its cluster never started. They have committed nothing.
+      # A node with only the key-value store, group 0, exports no series per group.
       - alert: SynodNoLeader
         expr: >-
           sum by (job, group) (synod_group_is_leader) == 0
           and on (job, group) max by (job, group) (synod_group_commit_index) > 0
+          or label_replace(sum by (job) (synod_is_leader) == 0, "group", "0", "", "")
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -35,7 +37,10 @@ groups:
           summary: "{{ $labels.instance }} is not ready."
           description: Its /readyz gives the reason.
       - alert: SynodFrequentElections
-        expr: max by (job, group) (changes(synod_group_epoch[15m])) > 3
+        expr: >-
+          max by (job, group) (changes(synod_group_epoch[15m])) > 3
+          or label_replace(max by (job) (changes(synod_epoch[15m])) > 3, "group", "0", "", "")
+          unless on (job) synod_group_epoch
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} had more than three elections in 15 minutes."
