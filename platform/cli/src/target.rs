@@ -2,6 +2,7 @@
 //! up`.
 
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -107,8 +108,11 @@ impl ClusterArgs {
 }
 
 /// Returns the addresses for a URL such as `synod://HOSTS/PATH`, and installs the connector for
-/// them. Empty `hosts` mean the cluster that other commands find.
+/// them, which clients keep from their creation. Empty `hosts` mean the cluster that other commands find.
 pub fn addresses_in_url(hosts: &str) -> Result<Vec<String>> {
+    // The connector from before the first call, for hosts of no known cluster.
+    static ORIGINAL: OnceLock<Connector> = OnceLock::new();
+    let original = ORIGINAL.get_or_init(Connector::current).clone();
     let cluster = std::env::var("SYNOD_CLUSTER").ok().filter(|name| !name.is_empty());
     if hosts.is_empty() {
         let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
@@ -117,9 +121,10 @@ pub fn addresses_in_url(hosts: &str) -> Result<Vec<String>> {
         return Ok(if http.is_empty() { target.addresses } else { http });
     }
     let addresses: Vec<_> = hosts.split_terminator(',').map(str::to_owned).collect();
-    let named = cluster.map(PathBuf::from).filter(|file| file.is_file());
-    if let Some(file) = named.or_else(|| local().filter(|file| serves(file, &addresses))) {
-        Cluster::read(&file)?.connector()?.install();
+    let mut files = cluster.map(PathBuf::from).into_iter().chain(local());
+    match files.find(|file| serves(file, &addresses)) {
+        Some(file) => Cluster::read(&file)?.connector()?.install(),
+        None => original.install(),
     }
     Ok(addresses)
 }

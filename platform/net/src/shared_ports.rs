@@ -4,9 +4,8 @@
 //! [`SharedPorts::route`]. The first bytes show the protocol. A connection that belongs to another
 //! listener moves there, and counts against that listener's limits from then on.
 //!
-//! A client port passes a connection on only if the other listener is bound to the same IP address
-//! or to all addresses. HTTP that is bound to loopback therefore stays private. The peer port has no
-//! such limit, because its network is trusted with all data.
+//! A connection moves only if the other listener is bound to the same IP address or to all addresses.
+//! HTTP that is bound to loopback therefore stays private.
 
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,7 +18,7 @@ const MAX_WAITING: usize = 64;
 
 const HTTP_METHODS: [&str; 7] = ["GET ", "HEAD ", "POST ", "PUT ", "DELETE ", "OPTIONS ", "PATCH "];
 
-/// Status 421 tells a client that the request had no effect, and that another address may serve it.
+/// Status 421 means that the request had no effect, and that another address may serve it.
 const NO_HTTP: &[u8] = b"HTTP/1.1 421 Misdirected Request\r\nconnection: close\r\n\r\n\
     {\"error\":\"the node serves no HTTP at this IP address; see `http` in its configuration\"}\n";
 
@@ -88,8 +87,7 @@ impl SharedPorts {
             return Some(arrival);
         };
         let ip = arrival.stream().socket().local_addr().ok()?.ip().to_canonical();
-        let is_reachable =
-            |bound: IpAddr| port == Port::Peer || bound.is_unspecified() || bound == ip;
+        let is_reachable = |bound: IpAddr| bound.is_unspecified() || bound == ip;
         let listener = self
             .listeners()
             .iter()

@@ -98,6 +98,12 @@ async fn every_address_serves_every_command_and_library() {
     try_every_address(&up, &[], &[]);
     assert_eq!(succeed(&mut up.command("job count --workers 1 synod:///words")).out, "a\t2\n");
     let [client, _, peer] = up.addresses();
+    let other = "cluster = \"00000000000000c1\"\n[tls]\nca = \"none.pem\"\n[[node]]\nid = 1\n\
+                 client = \"127.0.0.1:1\"\npeer = \"127.0.0.1:2\"\n";
+    std::fs::write(up.dir.path().join("other.toml"), other).unwrap();
+    let mut job = up.command(&format!("job count --workers 1 synod://{client}/words"));
+    // The TLS settings of another cluster do not apply.
+    succeed(job.env("SYNOD_CLUSTER", "other.toml"));
     for address in [format!("http://{client}/"), up.console().to_owned(), peer] {
         let options = Options { timeout_ms: 60_000, ..Options::default() };
         let clerk = Clerk::connect([address.clone()], options).await.unwrap();

@@ -60,7 +60,9 @@ async fn a_connection_reaches_the_listener_of_its_protocol_with_all_its_bytes() 
 async fn http_that_is_bound_to_another_ip_address_stays_private() {
     let ports = SharedPorts::default();
     let mut http = ports.register(Port::Http, [127, 0, 0, 2].into());
-    let (arrival, answer) = arrive(b"GET / HTTP/1.1\r\n\r\n").await;
-    assert!(ports.route(Port::Client, arrival).await.is_none() && http.try_recv().is_err());
-    assert!(answer.await.unwrap().starts_with("HTTP/1.1 421"));
+    for port in [Port::Client, Port::Peer] {
+        let (arrival, answer) = arrive(b"GET / HTTP/1.1\r\n\r\n").await;
+        assert!(ports.route(port, arrival).await.is_none() && http.try_recv().is_err());
+        assert!(answer.await.unwrap().starts_with("HTTP/1.1 421"));
+    }
 }
