@@ -11,6 +11,9 @@ use crate::{features, timeout};
 
 mod notes;
 
+/// The heading of the simulators, checkers and benchmarks.
+pub(crate) const TEST_TOOLS: &str = "Test and measure";
+
 /// The headings of `--help` and of the reference page, with their commands in order.
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Start here", &["up", "status", "ui", "down"]),
@@ -33,7 +36,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
         ],
     ),
     ("Tools that need no cluster", &["elect", "gossip", "cast", "chat", "vm"]),
-    ("Test and measure", &["sim", "swarm", "explore", "torture", "check", "bench", "paxos"]),
+    (TEST_TOOLS, &["sim", "swarm", "explore", "torture", "check", "bench", "paxos"]),
 ];
 
 const MORE: &str = "`synod COMMAND --help` describes a command.";

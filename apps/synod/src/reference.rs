@@ -1,6 +1,6 @@
 //! Generates docs/reference/cli.md from the definitions of the commands.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use clap::builder::PossibleValue;
 use clap::{Arg, Command};
@@ -11,13 +11,18 @@ use crate::help;
 /// The hand-written start of the page.
 const HEAD: &str = include_str!("reference_head.txt");
 
+/// Maximum number of flags of neighbouring commands that a command names again.
+const MAX_REPEATED: usize = 8;
+
 /// The text of the page.
 pub(crate) fn page() -> String {
     let cli = help::command();
     let codes = CODES.lines().skip(1).collect::<Vec<_>>().join("\n");
-    let mut page = Page { text: HEAD.replace("{codes}", &codes), described: BTreeSet::new() };
+    let mut page =
+        Page { text: HEAD.replace("{codes}", &codes), described: BTreeMap::new(), is_brief: false };
     for (title, commands) in help::groups(&cli) {
         page.paragraph(&format!("## {title}"));
+        page.is_brief = title == help::TEST_TOOLS;
         for command in commands {
             page.described.clear();
             page.section("###", command.get_name(), command);
@@ -28,8 +33,10 @@ pub(crate) fn page() -> String {
 
 struct Page {
     text: String,
-    /// The list items of the flags that the current top-level command has described.
-    described: BTreeSet<String>,
+    /// The flags that the current top-level command has described, and the subcommand of each.
+    described: BTreeMap<String, String>,
+    /// Whether flags are only named. The guides of the test tools explain theirs.
+    is_brief: bool,
 }
 
 impl Page {
@@ -50,6 +57,8 @@ impl Page {
         let arguments = self.arguments(command, "");
         self.paragraph(&arguments);
         let visible = command.get_subcommands().filter(|inner| !inner.is_hide_set());
+        // `job run count` is another spelling of `job count`.
+        let visible = visible.filter(|_| path != "job run");
         let (large, small): (Vec<_>, Vec<_>) = visible.partition(|inner| needs_section(inner));
         let mut list = String::new();
         for inner in small {
@@ -63,22 +72,33 @@ impl Page {
         }
     }
 
-    /// Lists the arguments. A flag that a neighbouring command has described is only named.
+    /// Lists the arguments. A flag that a neighbouring command has described is not described again.
     fn arguments(&mut self, command: &Command, indent: &str) -> String {
-        let (mut list, mut repeated) = (String::new(), Vec::new());
+        let (mut list, mut named, mut sources) = (String::new(), Vec::new(), Vec::new());
         for argument in listed(command) {
-            let description = description(argument);
-            let item = format!("- `{}`: {description}", name(argument));
-            if self.described.insert(item.clone()) {
-                list += &format!("{indent}{}\n", item.trim_end_matches([':', ' ']));
-            } else if let Some(long) = argument.get_long() {
-                repeated.push(format!("`--{long}`"));
+            if self.is_brief && !argument.is_positional() {
+                named.push(format!("`{}`", name(argument)));
+                continue;
+            }
+            let item = format!("- `{}`: {}", name(argument), description(argument));
+            match (self.described.get(&item), argument.get_long()) {
+                (Some(source), Some(long)) => {
+                    named.push(format!("`--{long}`"));
+                    sources.extend(Some(source.clone()).filter(|new| !sources.contains(new)));
+                }
+                (Some(_), None) => {}
+                (None, _) => {
+                    list += &format!("{indent}{}\n", item.trim_end_matches([':', ' ']));
+                    self.described.insert(item, format!("`{}`", command.get_name()));
+                }
             }
         }
-        if !repeated.is_empty() {
-            list += &format!("{indent}- also {}\n", repeated.join(", "));
+        match named.len() {
+            0 => list,
+            _ if self.is_brief => format!("{list}{indent}- {}\n", named.join(", ")),
+            1..=MAX_REPEATED => format!("{list}{indent}- also {}\n", named.join(", ")),
+            count => format!("{list}{indent}- also {count} flags of {}\n", sources.join(" and ")),
         }
-        list
     }
 }
 
@@ -86,7 +106,9 @@ impl Page {
 fn notes(command: &Command) -> String {
     let text = command.get_after_long_help().or(command.get_after_help());
     let text = text.map(ToString::to_string).unwrap_or_default();
-    let is_example = |line: &str| line.starts_with("  ") && line.contains("synod ");
+    let is_example = |line: &str| {
+        line.starts_with("Example") || line.starts_with("  ") && line.contains("synod ")
+    };
     let paragraphs = text.split("\n\n").filter(|part| !part.lines().any(is_example));
     let paragraphs =
         paragraphs.map(|part| match part.contains("\n  ") && part.lines().count() > 2 {
@@ -112,7 +134,7 @@ fn listed(command: &Command) -> impl Iterator<Item = &Arg> {
             Some("cluster") => help.starts_with("A cluster.toml"),
             Some("timeout-ms") => help.starts_with("Maximum time to wait for the cluster"),
             Some(_) => false,
-            // The usage line says as much as a short description.
+            // A short description adds nothing to the usage line.
             None => help.split(' ').count() <= 8 && argument.get_possible_values().is_empty(),
         };
         !argument.is_hide_set() && !is_shared
@@ -138,7 +160,11 @@ fn name(argument: &Arg) -> String {
     let short = argument.get_short().map(|short| format!("-{short}"));
     let long = argument.get_long().map(|long| format!("--{long}"));
     let flag = short.into_iter().chain(long).collect::<Vec<_>>().join("|");
-    let value = match argument.get_default_values().first().filter(|_| !flag.is_empty()) {
+    let value = match argument
+        .get_default_values()
+        .first()
+        .filter(|default| !flag.is_empty() && !default.is_empty())
+    {
         Some(default) => default.to_string_lossy().into_owned(),
         None if argument
             .get_long()
@@ -150,19 +176,22 @@ fn name(argument: &Arg) -> String {
     };
     match (flag.is_empty(), argument.get_action().takes_values()) {
         (true, _) => value,
+        (false, true) if argument.get_long().is_none() => format!("{flag} {value}"),
         (false, true) => format!("{flag}={value}"),
         (false, false) => flag,
     }
 }
 
 fn about(command: &Command) -> String {
-    let about = command.get_long_about().or(command.get_about());
-    prose(&about.map(ToString::to_string).unwrap_or_default())
+    prose(&command.get_about().map(ToString::to_string).unwrap_or_default())
 }
 
 fn description(argument: &Arg) -> String {
-    let help = argument.get_long_help().or(argument.get_help());
-    let mut text = help.map(ToString::to_string).unwrap_or_default();
+    let mut text = argument.get_help().map(ToString::to_string).unwrap_or_default();
+    // Later sentences are details, unless they give the default.
+    if let Some((first, _)) = text.split_once(". ").filter(|(_, rest)| !rest.contains("default")) {
+        text.truncate(first.len());
+    }
     if !argument.get_action().takes_values() {
         return prose(&text);
     }
