@@ -36,7 +36,7 @@ export function card(title, ...children) {
  * A column without a title holds the row's actions.
  * @param {Column[]} columns
  * @param {Child[][]} rows
- * @param {Node} [whenEmpty]
+ * @param {Node | null} [whenEmpty]
  */
 export function table(columns, rows, whenEmpty) {
   if (rows.length === 0 && whenEmpty) return whenEmpty;

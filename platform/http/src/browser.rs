@@ -1,13 +1,12 @@
 //! Protects every route against pages of other web sites, and leads browsers to the console.
 //!
 //! A page that the user has open can make the browser send requests to any address, including those
-//! behind a firewall. Three rules stop it. Programs send none of the headers that they examine.
+//! behind a firewall. Three rules stop it. Requests of other programs are not affected.
 //!
 //! 1. A request from another origin is refused, whatever its method. Only links to the console and
 //!    to the monitoring pages are followed.
 //! 2. The owner of a site can point its name at this node (DNS rebinding), which makes the node the
-//!    page's own origin. Without TLS, a browser must therefore use an IP address or a known name to
-//!    change anything. On the node's own machine it must do so even to read.
+//!    page's own origin. Without TLS, a browser must therefore use an IP address or a known name.
 //! 3. A response is never run as a page unless its route sets a content security policy.
 
 use std::net::IpAddr;
@@ -27,6 +26,8 @@ use crate::{HttpServer, Origin, RequestContext, refuse};
 
 /// The paths that other sites may link to, besides those of the services' pages.
 const LINKABLE: &[&str] = &["/", "/healthz", "/readyz", "/metrics", "/status", "/members"];
+/// The paths that are served under any host name. Monitoring systems may imitate a browser.
+const PROBES: &[&str] = &["/healthz", "/readyz", "/metrics"];
 
 /// Middleware around all routes that applies the rules above.
 pub(crate) async fn guard(
@@ -38,11 +39,15 @@ pub(crate) async fn guard(
     let is_get = [Method::GET, Method::HEAD].contains(request.method());
     let page = server.page_at(path).filter(|_| is_get && context.uri.query().is_none());
     let is_link = is_get && (page.is_some() || LINKABLE.contains(&path));
-    if is_cross_site(headers) && (!is_link || headers.contains_key(ORIGIN)) {
+    // Without `Sec-Fetch-Site`, a page can hide the origin of a `GET`. Only a backup has an effect.
+    let is_hidden_backup =
+        path == "/backup" && is_browser(headers) && !headers.contains_key("sec-fetch-site");
+    if is_hidden_backup || is_cross_site(headers) && (!is_link || headers.contains_key(ORIGIN)) {
         let why = "requests from a page of another site are not allowed; nothing was changed";
         return refuse(StatusCode::FORBIDDEN, why);
     }
     if let Some(name) = name_to_check(headers, &context.auth.origin)
+        && !PROBES.contains(&path)
         && !server.is_known_name(name)
     {
         let why = format!(
@@ -53,7 +58,7 @@ pub(crate) async fn guard(
         return refuse(StatusCode::FORBIDDEN, why);
     }
     let wants_html = text(headers, &ACCEPT).is_some_and(|kinds| kinds.contains("text/html"));
-    if let Some(name) = page.filter(|_| wants_html) {
+    if let Some(name) = page.filter(|_| wants_html && is_browser(headers)) {
         return to_console(name);
     }
     let mut response = next.run(request).await;
@@ -78,28 +83,31 @@ fn text<'a>(headers: &'a HeaderMap, name: &impl AsRef<str>) -> Option<&'a str> {
     headers.get(name.as_ref()).map(|value| value.to_str().unwrap_or_default())
 }
 
+/// Whether a browser sent the request. A page can suppress `Origin` on a `GET`, but not
+/// `Accept-Language`. Node.js also sends that header, and differs from browsers in sending
+/// `Sec-Fetch-Mode` without `Sec-Fetch-Site`.
+fn is_browser(headers: &HeaderMap) -> bool {
+    headers.contains_key(ACCEPT_LANGUAGE)
+        && (headers.contains_key("sec-fetch-site") || !headers.contains_key("sec-fetch-mode"))
+}
+
 /// Whether a page of another origin caused the request.
 fn is_cross_site(headers: &HeaderMap) -> bool {
     // Browsers send this header over TLS and to loopback only. It stays correct behind a proxy.
     if let Some(site) = text(headers, &"sec-fetch-site") {
         return !["same-origin", "none"].contains(&site);
     }
-    let Some(page) = text(headers, &ORIGIN).or_else(|| text(headers, &REFERER)) else {
-        return false;
-    };
+    // Go's HTTP client sends `Referer` when it follows a redirect from another node.
+    let referer = || text(headers, &REFERER).filter(|_| is_browser(headers));
+    let Some(page) = text(headers, &ORIGIN).or_else(referer) else { return false };
     let authority = page.split_once("://").and_then(|(_, rest)| rest.split('/').next());
     authority.is_none() || authority != text(headers, &HOST)
 }
 
 /// The host name of a request that rule 2 applies to.
 fn name_to_check<'a>(headers: &'a HeaderMap, origin: &Origin) -> Option<&'a str> {
-    // A page can suppress `Origin` on a `GET`, but not `Accept-Language`. Node.js also sends that
-    // header, and differs from browsers in sending `Sec-Fetch-Mode` without `Sec-Fetch-Site`.
-    let is_browser = headers.contains_key(ACCEPT_LANGUAGE)
-        && headers.contains_key("sec-fetch-mode") == headers.contains_key("sec-fetch-site");
-    let is_local = origin.address.to_canonical().is_loopback();
     // With TLS, the browser has already checked the name against the certificate.
-    if origin.is_secure || !(headers.contains_key(ORIGIN) || is_browser && is_local) {
+    if origin.is_secure || !(headers.contains_key(ORIGIN) || is_browser(headers)) {
         return None;
     }
     let authority = text(headers, &HOST).unwrap_or_default();

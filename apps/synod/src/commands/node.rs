@@ -110,16 +110,14 @@ async fn serve(config: &Node) -> Result<Exit> {
     server.report_services_of(http_server.clone());
     let Member { client, peer, .. } = config.me();
     tracing::info!(node = config.id, pid = std::process::id(), client, peer, "serving");
-    let serving = clients.into_iter().map(|listener| {
+    let serving = Vec::from_iter(clients.into_iter().map(|listener| {
         let server = server.clone();
         node.runtime().spawn(async move { server.serve_clients(listener).await })
-    });
-    let serving: Vec<_> = serving.collect();
-    let observing = http.into_iter().map(|listener| {
+    }));
+    let observing = Vec::from_iter(http.into_iter().map(|listener| {
         let http = http_server.clone();
         tokio::spawn(async move { http.serve(listener).await })
-    });
-    let observing: Vec<_> = observing.collect();
+    }));
     let background_tasks = tokio::spawn(background_tasks(
         server.clone(),
         http_server.clone(),

@@ -51,8 +51,8 @@ pub(crate) async fn run(args: UiArgs) -> Result<Exit> {
 /// Instructions for a secure cluster. `cluster_flag` is appended to the command.
 pub(super) fn how_to_log_in(cluster_flag: &str) -> String {
     format!(
-        "To log in as root, first set a password: `{} users password root{cluster_flag}`. The \
-         browser warns until it trusts the cluster's ca.pem.",
+        "To log in as root, first set a password: `{} users password root{cluster_flag}`.\n\
+         The browser warns until you import the cluster's ca.pem.",
         program()
     )
 }

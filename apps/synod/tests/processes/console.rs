@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use crate::cluster::{Cluster, run, until};
+use crate::cluster::{Cluster, run, synod, until};
 use crate::manual::root;
 
 /// Runs `apps/console/tests/run.js`, which starts its own cluster.
@@ -59,7 +59,7 @@ async fn every_route_refuses_pages_of_other_sites_and_serves_programs() {
         &["origin: http://other.example"],
         &["origin: null"],
         &["origin: http://127.0.0.1:1"],
-        &["referer: http://other.example/page"],
+        &["referer: http://other.example/page", "accept-language: en"],
         &["sec-fetch-site: cross-site"],
         &["sec-fetch-site: same-site"],
         // The other site's name now leads to the node.
@@ -85,9 +85,12 @@ async fn every_route_refuses_pages_of_other_sites_and_serves_programs() {
             assert!(is_refused, "{line} {headers:?}: {response}");
         }
     }
+    assert!(send(address, "GET /backup", &["accept-language: en"]).contains("403 Forbidden"));
     let own = format!("origin: http://{address}");
-    let friendly: [&[&str]; 6] = [
+    let friendly: [&[&str]; 7] = [
         &[],
+        // Go, after a redirect from another node.
+        &["referer: http://node2.example:7301/queue/push"],
         &["host: any.example"],
         &[&own, "accept-language: en"],
         &["host: localhost:1", "origin: http://localhost:1"],
@@ -105,7 +108,12 @@ async fn every_route_refuses_pages_of_other_sites_and_serves_programs() {
     let data = send(address, "GET /store/status", &["accept: text/html"]);
     assert!(data.contains("content-security-policy: sandbox"), "{data}");
     assert!(send(address, "GET /tasks", &[]).contains("location: /#/tasks\r\n"));
-    assert!(send(address, "GET /kv", &[]).contains("\"entries\":[]"));
+    let browser = ["accept: text/html", "accept-language: en"];
+    assert!(send(address, "GET /kv", &browser).contains("location: /#/kv\r\n"));
+    // Java accepts HTML by default.
+    assert!(send(address, "GET /kv", &browser[..1]).contains("\"entries\":[]"));
+    let probe = send(address, "GET /healthz", &["host: any.example", "accept-language: en"]);
+    assert!(probe.ends_with("ok\n"), "{probe}");
     assert!(send(address, "GET /kv?key=a", &[]).contains("404 Not Found"));
 }
 
@@ -126,4 +134,13 @@ async fn ui_prints_the_address_of_a_running_node_and_opens_it() {
     assert_eq!(until("the browser has run", read).await, url);
     cluster.kill_all();
     assert_eq!(cluster.synod(&["ui", "--no-open"]).code, Some(5));
+}
+
+#[test]
+fn up_and_ui_print_how_to_log_in_to_a_secure_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let [up, ui, _down] = ["up --secure --nodes 1 --port 0 -d", "ui --no-open", "down"]
+        .map(|words| run(synod(dir.path()).args(words.split(' '))));
+    assert!(ui.out.starts_with("https://") && ui.err.contains("users password root"), "{ui:?}");
+    assert!(up.out.contains(&ui.out) && up.out.contains("users password root"), "{up:?}");
 }

@@ -49,13 +49,17 @@ pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: 
     let names: Vec<_> = services.iter().map(|service| service.name).collect();
     outln!("ready: node {leader} leads, and the cluster serves {}\n", names.join(", "));
     let http = cluster.nodes.iter().find_map(|node| node.http.as_deref());
-    if let Some(http) = http {
-        outln!("Console: {strong}{}{strong:#}\n", secured(cluster, format!("http://{http}/")));
-    }
     let flag = match reached_by_default(dir) {
         true => String::new(),
         false => format!(" --cluster {}", shell_quote(&dir.join(layout::CLUSTER_FILE))),
     };
+    if let Some(http) = http {
+        outln!("Console: {strong}{}{strong:#}", secured(cluster, format!("http://{http}/")));
+        if cluster.tls.is_some() {
+            outln!("{}", crate::commands::ui::how_to_log_in(&flag));
+        }
+        outln!("");
+    }
     outln!("Try it:");
     for hint in services.iter().flat_map(examples).chain(["{synod} status{cluster}".into()]) {
         let hint = secured(cluster, hint.replace("{http}", http.unwrap_or_default()));
