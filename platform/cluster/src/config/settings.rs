@@ -18,14 +18,17 @@ const SECTIONS: [&str; 4] = ["listen", "log", "limits", "tls"];
 /// The name of the configuration in messages, if there is no file.
 pub const WITHOUT_FILE: &str = "the node's settings";
 
-/// Variables after `SYNOD_` that belong to other commands, or that images commonly set.
-const OTHER_VARIABLES: [&str; 17] = [
+/// Variables after `SYNOD_` that are no settings of the file, but have other uses.
+const OTHER_VARIABLES: &[&str] = &[
     "CA",
     "CERT",
     "CLUSTER",
+    "CONSOLE_HOSTS",
     "EPOCH",
     "GOSSIP_PORT",
     "JOBS",
+    "JOB_FOLDER",
+    "JOB_WORKER",
     "KEY",
     "LIMIT_MEMORY",
     "LOG",
@@ -33,9 +36,12 @@ const OTHER_VARIABLES: [&str; 17] = [
     "NODE",
     "PASSWORD",
     "PAXOS",
+    "RUN_ON",
     "TOKEN",
     "USER",
     "VERSION",
+    "VM_DETACHED",
+    "VM_TICKET",
     "WORKDIR",
 ];
 
@@ -51,7 +57,7 @@ impl Settings {
     /// Reads the variables that begin with `SYNOD_NODE_`.
     ///
     /// # Errors
-    /// If one of them is no setting, or has an invalid value.
+    /// If a setting has an invalid value. Unknown variables are left to [`resolve`](Self::resolve).
     pub fn from_environment(
         variables: impl IntoIterator<Item = (OsString, OsString)>,
     ) -> Result<Self> {
@@ -62,7 +68,7 @@ impl Settings {
             if OTHER_VARIABLES.contains(&rest) || is_service_link(&name, &value.to_string_lossy()) {
                 continue;
             }
-            let Some(rest) = name.strip_prefix(PREFIX) else {
+            let Some(rest) = name.strip_prefix(PREFIX).filter(|rest| is_key(&key_of(rest))) else {
                 settings.unknown.push(name.into());
                 continue;
             };
@@ -106,7 +112,9 @@ impl Settings {
             match file {
                 None => return Err(refused(name, &why)),
                 // Released versions started from a file in any environment.
-                Some(_) if is_setting => tracing::warn!("{name} is ignored: {why}"),
+                Some(_) if is_setting || name.starts_with(PREFIX) => {
+                    tracing::warn!("{name} is ignored: {why}");
+                }
                 Some(_) => {}
             }
         }
@@ -249,7 +257,8 @@ mod tests {
         );
 
         let mut settings =
-            settings("SYNOD_NODE_ID=9 SYNOD_NODE_LOG_HEARTBEAT_MS=30 SYNOD_X=1").unwrap();
+            settings("SYNOD_NODE_ID=9 SYNOD_NODE_LOG_HEARTBEAT_MS=30 SYNOD_X=1 SYNOD_NODE_X=1")
+                .unwrap();
         settings.set("--id", "id", "1").unwrap();
         let node = settings.resolve_on(Some((path, file)), "db-10").unwrap();
         assert_eq!((node.id, node.log.heartbeat_ms, node.join), (1, Some(30), true));
@@ -264,11 +273,39 @@ mod tests {
         assert_eq!(node(others).unwrap(), node("").unwrap());
     }
 
+    /// The variables that the sources below `path` name in a string of their own.
+    fn named_variables(path: &Path) -> Vec<String> {
+        if let Ok(entries) = path.read_dir() {
+            let paths = entries.map(|entry| entry.unwrap().path());
+            let sources = paths.filter(|path| !path.ends_with("tests"));
+            return sources.flat_map(|path| named_variables(&path)).collect();
+        }
+        if path.extension().is_none_or(|extension| extension != "rs") || path.ends_with(file!()) {
+            return Vec::new();
+        }
+        let is_variable = |word: &&str| {
+            word.starts_with("SYNOD_") && word.chars().all(|c| c.is_ascii_uppercase() || c == '_')
+        };
+        let text = std::fs::read_to_string(path).unwrap();
+        text.split('"').filter(is_variable).map(Into::into).collect()
+    }
+
+    #[test]
+    fn a_node_starts_with_every_variable_that_the_program_reads() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let folders = ["apps", "drivers", "platform", "services"];
+        let names = folders.map(|folder| named_variables(&root.join(folder))).concat();
+        assert!(names.contains(&"SYNOD_TOKEN".into()));
+        for name in names {
+            assert_eq!(node(&format!("{name}=1")).err().map(|error| error.what), None);
+        }
+    }
+
     #[test]
     fn errors_name_the_variable() {
         for (variable, words) in [
-            ("SYNOD_NODE_COLOUR=red", "no such setting"),
-            ("SYNOD_NODE_PORT=7101", "no such setting"),
+            ("SYNOD_NODE_COLOUR=red", "no such variable"),
+            ("SYNOD_NODE_PORT=7101", "no such variable"),
             ("SYNOD_PORT=7101", "no such variable"),
             ("SYNOD_SERVICES=kv", "SYNOD_NODE_SERVICES"),
             ("SYNOD_NODE_LOG_HEARTBEAT=5", "unknown field `heartbeat`"),
