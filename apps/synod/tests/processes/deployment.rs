@@ -69,6 +69,21 @@ async fn a_secure_node_starts_from_variables_and_exports_every_metric_of_the_ale
     assert_eq!(Vec::from_iter(used.difference(&names(&metrics))), [""; 0]);
 }
 
+#[tokio::test]
+async fn http_writes_never_reach_another_cluster_at_a_members_address() {
+    let mut cluster = Cluster::make(2, "");
+    let (dir, port) = (tempfile::tempdir().unwrap(), three_ports());
+    let mut command = synod(dir.path());
+    configure(&mut command, "kv");
+    let hosts = format!("{}:{port}:{}", cluster.clients[1], port + 1);
+    let _other = Running(command.args(["--cluster", "ff", "--hosts", &hosts]).spawn().unwrap());
+    let plain = Connector::default();
+    wait_until_ready(&plain, &format!("127.0.0.1:{}", port + 1)).await;
+    cluster.run(1);
+    until("node 1 listens", async || plain.connect(&cluster.https[0]).await.ok()).await;
+    assert_eq!(Reply::open(&plain, &cluster.https[0], "PUT /kv/k", "", b"v").await.code, 503);
+}
+
 #[test]
 fn an_unknown_variable_is_refused_and_nothing_is_created() {
     let dir = tempfile::tempdir().unwrap();

@@ -7,7 +7,7 @@ use synod_tls::{Connector, Stream};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
-use crate::cluster::{Cluster, TIMEOUT, steady};
+use crate::cluster::{Cluster, TIMEOUT, steady, until};
 
 /// A response whose body is not read yet.
 pub(crate) struct Reply {
@@ -231,6 +231,19 @@ async fn a_watch_from_a_compacted_revision_is_refused() {
     let reply = node.get("/kv/k?watch&rev=1").await;
     assert_eq!(reply.code, 410);
     assert!(reply.text().await.contains("compacted"));
+}
+
+#[tokio::test]
+async fn watches_leave_room_for_other_requests() {
+    let cluster = Cluster::start_with(1, "[limits]\nmax_http_connections = 8\n").await;
+    let node = Node::of(&cluster, 1);
+    let watches = [node.get("/kv?watch").await, node.get("/kv?watch").await];
+    assert_eq!(watches.each_ref().map(|watch| watch.code), [200, 200]);
+    assert!(node.get("/kv?watch").await.text().await.contains("too many watches"));
+    node.put("k", b"1").await;
+    drop(watches);
+    until("a watch fits again", async || (node.get("/kv?watch").await.code == 200).then_some(()))
+        .await;
 }
 
 #[tokio::test]

@@ -22,6 +22,7 @@ use axum::{Extension, Router};
 use bytes::Bytes;
 use serde_json::json;
 use synod_clerk::{Clerk, Deleted, Options, Reads};
+use synod_engine::ClusterId;
 use synod_kv::limits::MAX_VALUE_BYTES;
 use synod_kv::message::{Action, Done, Op, Query, Rejected, Revision, Span, Txn};
 use synod_kv::wire::Ask;
@@ -41,9 +42,12 @@ use response::{Refusal, etag, json_response, value_response};
 
 /// Time that a request waits for a connection to the cluster, or for this node to catch up.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// Time that a client has to send a value.
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The state that the routes share.
 pub(crate) struct Gateway {
+    cluster: ClusterId,
     handle: Handle<Watched, ReplyTo>,
     feed: Arc<Feed>,
     addresses: Arc<Addresses>,
@@ -52,17 +56,22 @@ pub(crate) struct Gateway {
     clerk: OnceCell<Clerk>,
     /// Allows one scan of the local store at a time.
     scans: Arc<Semaphore>,
+    /// Limits watches to a quarter of the HTTP connections, so that other requests find room.
+    watches: Arc<Semaphore>,
 }
 
 impl Gateway {
     pub(crate) fn new(
+        cluster: ClusterId,
         handle: Handle<Watched, ReplyTo>,
         feed: Arc<Feed>,
         addresses: Arc<Addresses>,
         limits: Limits,
     ) -> Arc<Self> {
         let scans = Arc::new(Semaphore::new(1));
-        Arc::new(Self { handle, feed, addresses, limits, clerk: OnceCell::new(), scans })
+        let watches = Arc::new(Semaphore::new(limits.max_http_connections.div_ceil(4)));
+        let clerk = OnceCell::new();
+        Arc::new(Self { cluster, handle, feed, addresses, limits, clerk, scans, watches })
     }
 
     /// The routes `/kv` and `/kv/KEY`, without the service's prefix.
@@ -102,21 +111,19 @@ impl Gateway {
                 self.get(key, reads, &conditions).await
             }
             Operation::Put { key, conditions } => {
-                let too_long = Rejected::ValueSize { max_bytes: MAX_VALUE_BYTES as u64 };
-                let value = to_bytes(body, MAX_VALUE_BYTES).await.map_err(|_| {
-                    let why = format!("the body is incomplete or too long: {too_long}");
-                    Refusal::unchanged(StatusCode::PAYLOAD_TOO_LARGE, why)
-                })?;
-                // The store keeps the value. A copy does not keep the connection's buffer alive.
-                let value = Bytes::copy_from_slice(&value);
-                let put = Action::Put { key: key.clone(), value, prev: false };
-                let revision = self.write(&permit, &key, put, &conditions).await?;
+                let put = |value| Action::Put { key: key.clone(), value, prev: false };
+                // The body is read only for a caller who may write it.
+                permit.operation(&Op::Txn(conditional(&key, put(Bytes::new()), &conditions)))?;
+                let value = read_value(body).await?;
+                let revision = self.write(conditional(&key, put(value), &conditions)).await?;
                 let body = json_response(&json!({ "revision": revision }));
                 Ok(([(ETAG, etag(revision))], body).into_response())
             }
             Operation::Delete { key, conditions } => {
                 let delete = Action::Delete { keys: Span::One(key.clone()), prev: false };
-                let revision = self.write(&permit, &key, delete, &conditions).await?;
+                let txn = conditional(&key, delete, &conditions);
+                permit.operation(&Op::Txn(txn.clone()))?;
+                let revision = self.write(txn).await?;
                 Ok(json_response(&json!({ "revision": revision })))
             }
             Operation::DeletePrefix(prefix) => self.delete_prefix(&permit, prefix).await,
@@ -143,17 +150,8 @@ impl Gateway {
         Ok(value_response(entry))
     }
 
-    /// Applies `action` to `key` if the conditions hold. Returns the new revision.
-    async fn write(
-        &self,
-        permit: &Permit,
-        key: &Bytes,
-        action: Action,
-        conditions: &Conditions,
-    ) -> Result<Revision, Refusal> {
-        let txn =
-            Txn { compares: conditions.compares(key), success: vec![action], failure: vec![] };
-        permit.operation(&Op::Txn(txn.clone()))?;
+    /// Applies a [`conditional`] write. Returns the new revision.
+    async fn write(&self, txn: Txn) -> Result<Revision, Refusal> {
         let done = self.clerk().await?.txn(txn).await?;
         match done.results.first() {
             _ if !done.succeeded => Err(Refusal::differs()),
@@ -181,7 +179,9 @@ impl Gateway {
     }
 
     async fn clerk(&self) -> Result<&Clerk, Refusal> {
-        let connect = || Clerk::connect(self.addresses.all(), Options::default());
+        // A node of another cluster may have taken a dead member's address.
+        let options = Options { cluster: Some(self.cluster), ..Options::default() };
+        let connect = || Clerk::connect(self.addresses.all(), options);
         match timeout(TIMEOUT, self.clerk.get_or_try_init(connect)).await {
             Ok(connected) => connected.map_err(Refusal::unavailable),
             Err(_) => Err(Refusal::unavailable("no server could be reached in time")),
@@ -192,5 +192,23 @@ impl Gateway {
     async fn revision(&self, reads: Reads) -> Result<Revision, Refusal> {
         let clerk = self.clerk().await?.with_reads(reads);
         Ok(clerk.range(Bytes::new(), Some(Bytes::new()), 0).await?.revision)
+    }
+}
+
+/// A transaction that applies `action` if `key` meets the conditions.
+fn conditional(key: &Bytes, action: Action, conditions: &Conditions) -> Txn {
+    Txn { compares: conditions.compares(key), success: vec![action], failure: vec![] }
+}
+
+async fn read_value(body: Body) -> Result<Bytes, Refusal> {
+    match timeout(BODY_TIMEOUT, to_bytes(body, MAX_VALUE_BYTES)).await {
+        // The store keeps the value. A copy does not keep the connection's buffer alive.
+        Ok(Ok(value)) => Ok(Bytes::copy_from_slice(&value)),
+        Ok(Err(_)) => {
+            let too_long = Rejected::ValueSize { max_bytes: MAX_VALUE_BYTES as u64 };
+            let why = format!("the body is incomplete or too long: {too_long}");
+            Err(Refusal::unchanged(StatusCode::PAYLOAD_TOO_LARGE, why))
+        }
+        Err(_) => Err(Refusal::unchanged(StatusCode::REQUEST_TIMEOUT, "the body came too slowly")),
     }
 }

@@ -110,7 +110,7 @@ impl Server {
         let metrics = Metrics::register(&mut registry, &places, &feed);
         let addresses = Arc::new(Addresses::new(clients.clone(), members, advertised));
         let hosted = Hosted::new(Shown {
-            gateway: Gateway::new(handle.clone(), feed.clone(), addresses.clone(), limits),
+            gateway: Gateway::new(cluster, handle.clone(), feed.clone(), addresses.clone(), limits),
             handle: handle.clone(),
             places: places.clone(),
             connections: metrics.connections.clone(),

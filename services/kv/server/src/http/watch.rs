@@ -18,6 +18,7 @@ use synod_kv::message::{Event, Revision};
 use synod_kv::wire::{Ended, FromServer, Watch, WatchMessage};
 use synod_node::RequestContext;
 use synod_runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 
 use super::Gateway;
@@ -38,6 +39,9 @@ pub(super) async fn serve(
     context: &RequestContext,
 ) -> Result<Response, Refusal> {
     permit.watch(&watch.keys)?;
+    let slot = gateway.watches.clone().try_acquire_owned().map_err(|_| {
+        Refusal::unavailable("this node has too many watches (a quarter of max_http_connections)")
+    })?;
     // A node that is behind would otherwise report old writes as new.
     watch.seen = gateway.revision(Reads::Linearizable).await?;
     let mut stream = Stream {
@@ -49,6 +53,7 @@ pub(super) async fn serve(
         through: 0,
         had_leader: true,
         has_ended: false,
+        _slot: slot,
     };
     let mut frames = Vec::new();
     stream.watches.begin(0, watch, &mut frames);
@@ -71,6 +76,7 @@ struct Stream {
     /// Whether the node knew a leader at the last heartbeat.
     had_leader: bool,
     has_ended: bool,
+    _slot: OwnedSemaphorePermit,
 }
 
 impl Stream {
