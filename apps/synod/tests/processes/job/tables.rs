@@ -42,6 +42,14 @@ fn sums_of_csv_are_exact_wherever_the_file_is_split() {
 }
 
 #[test]
+fn many_keys_are_summed_within_little_memory() {
+    let rows = (0..40_000).map(|number| format!("{:05} {}.5\n", number % 20_000, number / 20_000));
+    let totals = over(rows.collect::<String>(), "sum --by 1 --value 2 --workers 1 --memory 4M");
+    let expected = (0..20_000).map(|key| format!("{key:05}\t2\t2\t0.5\t1.5\t1"));
+    assert!(totals.lines().skip(1).eq(expected));
+}
+
+#[test]
 fn sums_beyond_128_bits_do_not_depend_on_the_order() {
     let numbers = ["1e38", "1e38", "1e-30", "-1e38", "0.1", "-1e38", "1e60", "-1e60"];
     let ends = format!("\t-1{0}\t1{0}\t", "0".repeat(60));

@@ -64,6 +64,15 @@ impl Table {
         &mut slot.count
     }
 
+    /// Loads an item's slot into the cache. The loads of successive calls overlap.
+    #[inline]
+    pub(super) fn prefetch(&self, item: &[u8]) {
+        if item.len() <= SHORT && !self.slots.is_empty() {
+            let at = Packed::new(item).hash() as usize & (self.slots.len() - 1);
+            std::hint::black_box(self.slots[at].count);
+        }
+    }
+
     #[cold]
     fn grow(&mut self) {
         let more = vec![Slot::default(); (self.slots.len() * 2).max(FIRST_SLOTS)];

@@ -48,7 +48,7 @@ impl<'a> Reader<'a> {
         let begin = line_after(&mut counted.file, piece.offset, length)?;
         let end = line_after(&mut counted.file, piece.offset + piece.bytes, length)?;
         counted.file.seek(SeekFrom::Start(begin))?;
-        Ok(text::lines(Box::new(counted.take(end.saturating_sub(begin))), self.mode, begin == 0))
+        text::lines(Box::new(counted.take(end.saturating_sub(begin))), self.mode, begin == 0)
     }
 
     fn read_pieces(&mut self, out: &mut [u8]) -> io::Result<usize> {

@@ -29,8 +29,37 @@ pub(super) fn decode<'a>(
 }
 
 /// The lines of a piece of a splittable file.
-pub(super) fn lines(stream: Stream<'_>, mode: Mode, is_file_start: bool) -> Stream<'_> {
-    converted(stream, LineEnds::new(mode, is_file_start, false))
+pub(super) fn lines(
+    mut stream: Stream<'_>,
+    mode: Mode,
+    is_file_start: bool,
+) -> io::Result<Stream<'_>> {
+    if mode == Mode::OriginalLines {
+        let start = read_up_to(&mut stream, BYTE_ORDER_MARK.len() as u64)?;
+        let start = if is_file_start && start == BYTE_ORDER_MARK { Vec::new() } else { start };
+        let source = Box::new(Cursor::new(start).chain(stream));
+        return Ok(Box::new(Unchanged { source, is_in_line: false }));
+    }
+    Ok(converted(stream, LineEnds::new(mode, is_file_start, false)))
+}
+
+/// Passes lines on without copying them, and ends the last one.
+struct Unchanged<'a> {
+    source: Stream<'a>,
+    is_in_line: bool,
+}
+
+impl Read for Unchanged<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let mut read = self.source.read(out)?;
+        if read == 0 && self.is_in_line && !out.is_empty() {
+            (out[0], read) = (b'\n', 1);
+        }
+        if let Some(last) = out[..read].last() {
+            self.is_in_line = *last != b'\n';
+        }
+        Ok(read)
+    }
 }
 
 /// A conversion that works chunk by chunk.

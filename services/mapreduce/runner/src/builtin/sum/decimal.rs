@@ -19,7 +19,10 @@ pub(crate) struct Decimal {
 impl Decimal {
     /// The number `units / 10^scale`.
     pub(crate) fn new(units: i128, scale: u32) -> Self {
-        Self::trimmed(units < 0, units.unsigned_abs().to_string().into_bytes(), scale as usize)
+        // Printing 64 bits is faster.
+        let size = units.unsigned_abs();
+        let digits = u64::try_from(size).map_or_else(|_| size.to_string(), |size| size.to_string());
+        Self::trimmed(units < 0, digits.into_bytes(), scale as usize)
     }
 
     fn trimmed(is_negative: bool, mut digits: Vec<u8>, mut scale: usize) -> Self {

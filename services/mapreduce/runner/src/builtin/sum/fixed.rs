@@ -14,6 +14,7 @@ static POWERS: [i128; 39] = {
 /// The totals of some numbers, in units of `10^-scale`. An operation that would overflow returns
 /// `None` and changes nothing.
 #[derive(Clone, Copy, Default)]
+#[repr(align(64))]
 pub(super) struct Fixed {
     pub(super) count: u64,
     pub(super) scale: u32,

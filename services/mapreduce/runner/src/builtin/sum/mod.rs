@@ -7,6 +7,10 @@
 mod decimal;
 mod fixed;
 
+use std::hint::black_box;
+use std::mem::take;
+use std::ops::Range;
+
 use self::fixed::Fixed;
 use super::print::Printer;
 use super::table::Table;
@@ -22,36 +26,70 @@ pub(super) const RESULTS: [&str; 5] = ["count", "sum", "min", "max", "mean"];
 const FIXED: u8 = 0;
 const NUMBER: u8 = 1;
 
+/// With more keys than this, the totals exceed the processor's cache.
+const CACHED_KEYS: usize = 8_192;
+/// Number of additions whose cache misses overlap.
+const BATCH: usize = 64;
+
 /// The totals of one map task.
 #[derive(Default)]
 pub(super) struct Partials {
     /// The position in `totals` of each key, from 1.
     positions: Table,
     totals: Vec<Fixed>,
+    /// The numbers that are not added yet: the key's range in `pending_keys`, units and scale.
+    pending: Vec<(Range<usize>, i128, u32)>,
+    pending_keys: Vec<u8>,
 }
 
 impl Partials {
+    /// The index of a key in `totals`. The key appears in the result even if it gets no numbers.
     #[inline]
-    fn total(&mut self, key: &[u8]) -> &mut Fixed {
+    pub(super) fn add_key(&mut self, key: &[u8]) -> usize {
         let position = self.positions.entry(key);
         if *position == 0 {
             self.totals.push(Fixed::default());
             *position = self.totals.len() as u64;
         }
-        &mut self.totals[*position as usize - 1]
-    }
-
-    /// Makes a key appear in the result, even if it has no numbers.
-    pub(super) fn add_key(&mut self, key: &[u8]) {
-        self.total(key);
+        *position as usize - 1
     }
 
     /// Adds the number `units / 10^scale`.
     #[inline]
     pub(super) fn add(&mut self, key: &[u8], units: i128, scale: u32, out: &mut Emit<'_>) {
-        if self.total(key).add(units, scale).is_none() {
-            emit_number(key, &Decimal::new(units, scale), out);
+        if self.totals.len() < CACHED_KEYS {
+            let index = self.add_key(key);
+            if self.totals[index].add(units, scale).is_none() {
+                emit_number(key, &Decimal::new(units, scale), out);
+            }
+            return;
         }
+        let start = self.pending_keys.len();
+        self.pending_keys.extend_from_slice(key);
+        self.pending.push((start..self.pending_keys.len(), units, scale));
+        if self.pending.len() == BATCH || self.pending_keys.len() > BATCH << 10 {
+            self.add_pending(out);
+        }
+    }
+
+    /// Adds in several passes, each of which waits for memory about once.
+    fn add_pending(&mut self, out: &mut Emit<'_>) {
+        let (mut pending, mut keys) = (take(&mut self.pending), take(&mut self.pending_keys));
+        pending.iter().for_each(|(key, ..)| self.positions.prefetch(&keys[key.clone()]));
+        let mut indexes = [0; BATCH];
+        for (index, (key, ..)) in indexes.iter_mut().zip(&pending) {
+            *index = self.add_key(&keys[key.clone()]);
+        }
+        for index in &indexes[..pending.len()] {
+            black_box(self.totals[*index].count);
+        }
+        for (index, (key, units, scale)) in indexes.into_iter().zip(pending.drain(..)) {
+            if self.totals[index].add(units, scale).is_none() {
+                emit_number(&keys[key], &Decimal::new(units, scale), out);
+            }
+        }
+        keys.clear();
+        (self.pending, self.pending_keys) = (pending, keys);
     }
 
     pub(super) fn add_long(&mut self, key: &[u8], number: &Decimal, out: &mut Emit<'_>) {
@@ -67,6 +105,7 @@ impl Partials {
 
     /// Emits all totals and forgets them.
     pub(super) fn empty(&mut self, out: &mut Emit<'_>) {
+        self.add_pending(out);
         let mut value = vec![FIXED];
         self.positions.drain(|key, position| {
             value.truncate(1);

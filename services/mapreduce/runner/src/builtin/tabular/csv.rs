@@ -75,7 +75,34 @@ impl<'a> Records<'a> {
     pub(super) fn advance(&mut self) -> Result<(), QuoteError> {
         self.ends.clear();
         (self.start, self.has_doubled_quotes) = (self.position, false);
-        let mut field = self.position;
+        let mut at = self.position;
+        while let Some(block) = self.text[at..].first_chunk() {
+            let stops = positions(block, [b'"', b'\n']);
+            let mut separators =
+                positions(block, [self.separator]) & stops.wrapping_sub(1) & !stops;
+            self.ends.extend((0..separators.count_ones()).map(|_| {
+                let end = at + separators.trailing_zeros() as usize;
+                separators &= separators - 1;
+                end
+            }));
+            at += stops.trailing_zeros() as usize;
+            match block.get(stops.trailing_zeros() as usize) {
+                None => {}
+                Some(b'"') => break,
+                Some(_) => {
+                    self.ends.push(at);
+                    self.position = at + 1;
+                    return Ok(());
+                }
+            }
+        }
+        (self.block, self.marks) = (at, marks(&self.text[at..], self.separator));
+        self.finish_record()
+    }
+
+    /// Visits the marks up to the end of the record. Only records with quotes need this slower way.
+    fn finish_record(&mut self) -> Result<(), QuoteError> {
+        let mut field = self.ends.last().map_or(self.start, |end| end + 1);
         loop {
             let at = self.next_mark()?;
             let byte = self.text[at];
@@ -97,7 +124,7 @@ impl<'a> Records<'a> {
     /// Moves past the first record, on the assumption that the text starts inside quotes.
     pub(super) fn advance_from_quotes(&mut self) -> Result<(), QuoteError> {
         self.close_quote()?;
-        self.advance()
+        self.finish_record()
     }
 
     /// Moves past the quote that closes the current field.
@@ -140,7 +167,7 @@ impl<'a> Records<'a> {
     }
 
     /// The content of a field, and whether it may have doubled quotes.
-    #[inline]
+    #[inline(always)]
     pub(super) fn field(&self, index: usize) -> (&'a [u8], bool) {
         let start = if index == 0 { self.start } else { self.ends[index - 1] + 1 };
         let mut field = &self.text[start..self.ends[index]];
@@ -171,13 +198,23 @@ pub(super) fn push_unquoted(mut content: &[u8], out: &mut Vec<u8>) {
 /// A bit for each separator, quote and LF in the first block of `text`.
 #[inline]
 fn marks(text: &[u8], separator: u8) -> u64 {
-    let Some(block) = text.first_chunk::<BLOCK_BYTES>() else {
+    let Some(block) = text.first_chunk() else {
         let is_mark = |byte: u8| byte == separator || byte == b'"' || byte == b'\n';
         return text.iter().rev().fold(0, |bits, byte| bits << 1 | u64::from(is_mark(*byte)));
     };
-    block.as_chunks::<16>().0.iter().rev().fold(0, |bits, lane| {
-        let equals = |byte| u8x16::new(*lane).cmp_eq(u8x16::splat(byte));
-        let found = equals(separator) | equals(b'"') | equals(b'\n');
-        bits << 16 | u64::from(found.move_mask() as u16)
-    })
+    positions(block, [separator, b'"', b'\n'])
+}
+
+/// A bit for each byte of the block that is one of `bytes`.
+#[inline(always)]
+fn positions<const N: usize>(block: &[u8; BLOCK_BYTES], bytes: [u8; N]) -> u64 {
+    let mut bits = 0;
+    for (number, lane) in block.as_chunks::<16>().0.iter().enumerate() {
+        let mut found = u8x16::splat(0);
+        for byte in bytes {
+            found |= u8x16::new(*lane).cmp_eq(u8x16::splat(byte));
+        }
+        bits |= u64::from(found.move_mask() as u16) << (16 * number);
+    }
+    bits
 }

@@ -59,7 +59,7 @@ impl<'a> Mapper<'a> {
                 let number = number::read(row, columns, options, warnings)?;
                 let key = group_key(row, columns, key);
                 match number {
-                    Number::Missing => partials.add_key(key),
+                    Number::Missing => _ = partials.add_key(key),
                     Number::Short { units, scale } => partials.add(key, units.into(), scale, out),
                     Number::Long(number) => partials.add_long(key, &number, out),
                 }
