@@ -8,6 +8,7 @@ mod habits;
 mod hadoop;
 mod lab;
 mod requests;
+mod spark;
 mod streaming;
 mod tables;
 

@@ -6,6 +6,7 @@ pub mod hadoop;
 mod place;
 mod progress;
 mod show;
+mod spark;
 mod stdin;
 mod table_args;
 
@@ -83,6 +84,9 @@ pub enum Job {
         #[arg(long)]
         json: bool,
     },
+    /// Run one attempt; started by Spark's executors
+    #[command(hide = true)]
+    SparkAttempt,
     /// Run one task again by itself, and print its output
     Try {
         /// The job's number
@@ -105,9 +109,7 @@ pub fn run(args: JobArgs) -> Result<Exit> {
         _ if matches!(job, Job::Worker | Job::Hadoop(_)) => run_locally(job),
         RunOn::Local => run_locally(job),
         RunOn::Cluster => Err(Failure::usage("this program cannot run jobs on a cluster")),
-        RunOn::Spark(master) => {
-            Err(Failure::usage(format!("this program cannot run jobs on {master}")))
-        }
+        RunOn::Spark(master) => spark::run(master.as_str(), job),
     }
 }
 
@@ -135,6 +137,7 @@ fn run_locally(job: Job) -> Result<Exit> {
             let status = launch(jobs)?.resume(&job, &mut |status| progress.show(status));
             progress.end(status, json)
         }
+        Job::SparkAttempt => spark::serve_attempt(),
         Job::Try { id, task } => {
             let job = find(&jobs, Some(&id), false)?;
             job.try_task(&task).map_err(failure)?;

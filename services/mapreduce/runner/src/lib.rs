@@ -49,6 +49,7 @@
 //! | `input`, `sort` | reading splits; sorting within a bound of memory |
 //! | [`portable`] | a job as one file, and single attempts on any machine |
 //! | `remote` | input and output in synod's file system |
+//! | [`spark`] | the same jobs on a Spark cluster |
 //! | `functions`, `builtin` | map and reduce in Rust: the user's functions and the built-in jobs |
 
 mod builtin;
@@ -70,6 +71,7 @@ mod replan;
 mod retry;
 mod run;
 mod sort;
+pub mod spark;
 mod spec;
 pub mod status;
 pub mod store;

@@ -24,7 +24,7 @@ use crate::worker::{COORDINATOR, wait_time};
 use crate::{Code, Job, JobError, Kind, Spec};
 use pool::{WorkerEvent, WorkerPool};
 pub(crate) use records::Records;
-pub(crate) use result::RESULT_FOLDER;
+pub(crate) use result::{RESULT_FOLDER, check_not_empty, publish};
 
 /// Interval between status updates.
 const STATUS_INTERVAL: Duration = Duration::from_millis(200);
@@ -152,8 +152,9 @@ impl Coordinator<'_> {
         let mut status = self.status();
         (status.left_ms, status.page) = (None, None);
         status.workers.clear();
+        let tasks = self.driver.engine().tasks().expect("this node is the coordinator");
         let result = match ended {
-            Ok(End::Done) => result::publish(self.plan, self.driver.engine()).map(|bytes| {
+            Ok(End::Done) => publish(self.plan, tasks).map(|bytes| {
                 (status.state, status.output_bytes) = (State::Done, bytes);
             }),
             Ok(End::Cancelled) => {
@@ -245,7 +246,7 @@ fn left(status: &Status, elapsed: Duration) -> Option<u64> {
 }
 
 /// A short description of a job.
-fn describe(spec: &Spec) -> String {
+pub(crate) fn describe(spec: &Spec) -> String {
     match &spec.code {
         Code::Programs { map, reduce: Some(reduce), .. } => format!("{map} | sort | {reduce}"),
         Code::Programs { map, reduce: None, .. } => map.clone(),

@@ -147,7 +147,7 @@ pub(crate) fn wait_time(driver: &Driver<Node>, limit: Duration) -> Duration {
 }
 
 /// Ends this process and the programs that it runs, which are all in its group.
-fn kill_own_group() -> ! {
+pub(crate) fn kill_own_group() -> ! {
     if getpgrp() == getpid() {
         signal_group(std::process::id(), Signal::KILL).ok();
     }

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
-use synod_jobs::{Attempt, Failure, Node, Phase};
+use synod_jobs::{Attempt, Failure, Phase, Tasks};
 
 use crate::plan::Plan;
 use crate::remote::Remote;
@@ -16,19 +16,10 @@ use crate::{JobError, Kind};
 pub(crate) const RESULT_FOLDER: &str = "result";
 
 /// Publishes the outputs of the last phase. Returns their size in bytes.
-pub(super) fn publish(plan: &Plan, coordinator: &Node) -> Result<u64, JobError> {
-    let tasks = coordinator.tasks().expect("this node is the coordinator");
+pub(crate) fn publish(plan: &Plan, tasks: &Tasks) -> Result<u64, JobError> {
     let phase = if plan.reduces == 0 { Phase::Map } else { Phase::Reduce };
     let mapped: u64 = tasks.results(Phase::Map).flat_map(|(_, output)| &output.sizes).sum();
-    let read: u64 = plan.files.iter().map(|file| file.bytes).sum();
-    if plan.has_programs() && mapped == 0 && read > 0 && !plan.spec.may_be_empty {
-        let map = plan.program(Phase::Map).unwrap_or_default();
-        let what = format!(
-            "`{map}` printed nothing for {read} bytes of input; nothing was written. If empty \
-             output is expected, pass --allow-empty"
-        );
-        return Err(JobError::new(Kind::Failed, what));
-    }
+    check_not_empty(plan, mapped)?;
     let results = tasks.results(phase).map(|(source, _)| plan.output_of(source.attempt));
     let results: Vec<_> = results.collect();
     let sizes = tasks.results(phase).map(|(_, output)| output.sizes.iter().sum());
@@ -70,6 +61,21 @@ pub(super) fn publish(plan: &Plan, coordinator: &Node) -> Result<u64, JobError> 
     }
     rename_new(&whole, output).map_err(JobError::system(moving()))?;
     Ok(bytes)
+}
+
+/// Fails if the map programs printed nothing, which is rarely intended. `mapped` is the size of
+/// their output.
+pub(crate) fn check_not_empty(plan: &Plan, mapped: u64) -> Result<(), JobError> {
+    let read: u64 = plan.files.iter().map(|file| file.bytes).sum();
+    if plan.has_programs() && mapped == 0 && read > 0 && !plan.spec.may_be_empty {
+        let map = plan.program(Phase::Map).unwrap_or_default();
+        let what = format!(
+            "`{map}` printed nothing for {read} bytes of input; nothing was written. If empty \
+             output is expected, pass --allow-empty"
+        );
+        return Err(JobError::new(Kind::Failed, what));
+    }
+    Ok(())
 }
 
 /// Renames a folder, and fails if the target exists.
