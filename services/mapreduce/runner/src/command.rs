@@ -1,6 +1,7 @@
 //! Commands that users name as map and reduce.
 
 use std::ffi::OsString;
+use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
@@ -30,9 +31,20 @@ pub(crate) fn arguments(spec: &Spec, command: &str, folder: &Path) -> Vec<OsStri
     if let Some(program) =
         arguments.first_mut().filter(|program| is_executable(&folder.join(&**program)))
     {
-        *program = folder.join(&*program).into();
+        let path = folder.join(&*program);
+        *program = path.clone().into();
+        if is_plain_script(&path) {
+            arguments.insert(0, "/bin/sh".into());
+        }
     }
     arguments
+}
+
+/// Whether a program is text without a `#!` line. Java passes such a file to the shell.
+fn is_plain_script(path: &Path) -> bool {
+    let mut head = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(64).read_to_end(&mut head));
+    read.is_ok() && !head.starts_with(b"#!") && !head.contains(&0)
 }
 
 fn runs_as_in_hadoop(spec: &Spec) -> bool {

@@ -144,13 +144,17 @@ pub fn open_decompressed(path: &Path) -> io::Result<Box<dyn Read + Send>> {
     Ok(crate::input::Format::of_head(&head).decompress(io::Cursor::new(head).chain(file)))
 }
 
-/// Writes a file, which appears only when it is complete.
+/// Writes a file, which appears only when it is complete. A local link, pipe or device is written
+/// to instead of being replaced.
 ///
 /// # Errors
 /// If the file exists and may not be replaced, or cannot be written.
 pub fn write(path: &Path, content: &mut dyn Read, replace: bool) -> io::Result<()> {
     if find(path)?.is_some_and(|entry| entry.is_folder || !replace) {
         return Err(exists());
+    }
+    if fs::symlink_metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
+        return io::copy(content, &mut fs::File::create(path)?).map(drop);
     }
     let draft = path.with_file_name(format!(".copying-{:016x}", synod_io::random::u64()));
     let written = write_new(&draft, content).and_then(|()| rename(&draft, path, replace));

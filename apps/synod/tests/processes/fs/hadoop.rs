@@ -72,7 +72,11 @@ async fn the_file_commands_and_jobs_work_alike_on_both_file_systems() {
         assert_eq!(call("fs -rm -r -f -skipTrash @/in @/absent", 0), "Deleted @/in\n");
     }
     hadoop(&cluster, "fs -rm -r /", 1);
-    fs::write(cluster.path("map"), "#!/bin/sh\ncat >/dev/null; echo shipped\n").unwrap();
+    assert_eq!(hadoop(&cluster, "fs -get /plain/new/out/part-00000 -", 0), "1\t\n2\t\n");
+    std::os::unix::fs::symlink("a", cluster.path("link")).unwrap();
+    hadoop(&cluster, "fs -getmerge /plain/new/out link", 0);
+    assert_eq!(fs::read(cluster.path("a")).unwrap(), b"1\t\n2\t\n");
+    fs::write(cluster.path("map"), "cat >/dev/null; echo shipped\n").unwrap();
     hadoop(&cluster, "fs -put map /plain", 0);
     let job = "streaming -files hdfs:///plain/map#m -input /data/new/out -output /second -mapper m";
     hadoop(&cluster, job, 0);

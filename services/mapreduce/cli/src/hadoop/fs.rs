@@ -74,6 +74,10 @@ pub(super) fn run(mut words: &[&str]) -> Result<Exit> {
     let mut shell =
         Shell { paths: Paths::new(&configuration, true)?, command, flags, exit: Exit::Done };
     match command {
+        "get" | "copyToLocal" if names.len() > 1 && names.last() == Some(&"-") => {
+            shell.command = "cat";
+            shell.for_each_path(&names[..names.len() - 1])?;
+        }
         "put" | "copyFromLocal" | "get" | "copyToLocal" | "cp" | "mv" => shell.transfer(names)?,
         "getmerge" => shell.merge(names)?,
         _ => shell.for_each_path(if names.is_empty() { &["."] } else { names })?,

@@ -4,13 +4,11 @@ use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
 use synod_cli::exit::Result;
-use synod_cli::target::ClusterArgs;
+use synod_cli::target::addresses_in_url;
 use synod_mapreduce::hadoop::Configuration;
 use synod_mapreduce::store;
 
 use super::refusal;
-
-const CLUSTER_VARIABLE: &str = "SYNOD_CLUSTER";
 
 /// The settings of `core-site.xml` and `mapred-site.xml` in `HADOOP_CONF_DIR`.
 pub(super) fn site_configuration() -> Result<Configuration> {
@@ -52,7 +50,10 @@ impl Paths {
     /// With `follows_cluster`, `SYNOD_CLUSTER` selects the default file system if no setting does.
     pub(super) fn new(configuration: &Configuration, follows_cluster: bool) -> Result<Self> {
         let is_remote = match configuration.get("fs.defaultFS").map(str::trim) {
-            None => follows_cluster && named_cluster().is_some(),
+            None => {
+                follows_cluster
+                    && std::env::var_os("SYNOD_CLUSTER").is_some_and(|name| !name.is_empty())
+            }
             Some(name) if name == "local" || name.starts_with("file:") => false,
             Some(name) if name.starts_with("hdfs:") || !name.contains("://") => true,
             Some(name) => {
@@ -109,18 +110,9 @@ impl Paths {
         if let Some(root) = self.root.get() {
             return Ok(root);
         }
-        let target =
-            ClusterArgs { cluster: named_cluster(), timeout_ms: None, json: false }.target()?;
-        let nodes = match target.cluster {
-            Some(cluster) => cluster.nodes.into_iter().filter_map(|node| node.http).collect(),
-            None => target.addresses,
-        };
+        let nodes = addresses_in_url("")?;
         Ok(self.root.get_or_init(|| format!("synod://{}", nodes.join(","))))
     }
-}
-
-fn named_cluster() -> Option<String> {
-    std::env::var(CLUSTER_VARIABLE).ok().filter(|name| !name.is_empty())
 }
 
 /// An absolute path without empty names, `.` and `..`.

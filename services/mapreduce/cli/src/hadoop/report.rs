@@ -42,16 +42,20 @@ impl Log {
     /// Prints the end of a job that has succeeded.
     pub(crate) fn end(&self, status: &Status) {
         print(&format!("Job {} completed successfully", job_name(status)));
-        let mut groups = BTreeMap::<_, String>::new();
+        let mut groups = BTreeMap::<_, BTreeMap<_, i128>>::new();
         for (name, amount) in &status.counters {
             let (name, sign) =
-                name.strip_suffix(NEGATIVE).map_or((&name[..], ""), |name| (name, "-"));
+                name.strip_suffix(NEGATIVE).map_or((&name[..], 1), |name| (name, -1));
             let (group, name) = name.split_once(',').unwrap_or(("synod", name));
-            write!(groups.entry(group).or_default(), "\n\t\t{name}={sign}{amount}").ok();
+            *groups.entry(group).or_default().entry(name).or_default() +=
+                sign * i128::from(*amount);
         }
-        let mut text = format!("Counters: {}", status.counters.len());
-        for (group, lines) in groups {
-            write!(text, "\n\t{group}{lines}").ok();
+        let mut text = format!("Counters: {}", groups.values().map(BTreeMap::len).sum::<usize>());
+        for (group, counters) in groups {
+            write!(text, "\n\t{group}").ok();
+            for (name, total) in counters {
+                write!(text, "\n\t\t{name}={total}").ok();
+            }
         }
         print(&text);
         if let Some(output) = &status.output {

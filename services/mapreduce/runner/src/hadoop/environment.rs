@@ -1,4 +1,4 @@
-//! The environment variables that tell a program about its job and task.
+//! The environment variables that describe the job and the task to a program.
 
 use std::ffi::OsString;
 use std::path::Path;

@@ -76,7 +76,7 @@ const WITHOUT_EFFECT: &[&str] = &[
     "mapred.create.symlink",
     "stream.tmpdir",
     "stream.jobconf.truncate.limit",
-    // These two apply only to `slowmatch`.
+    // The record limits apply only to `slowmatch`.
     "stream.recordreader.maxrec",
     "stream.recordreader.lookahead",
     // Key and value of the reducer's lines are joined with the tab that separated them.

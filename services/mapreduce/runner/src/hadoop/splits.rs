@@ -12,7 +12,7 @@ use super::streaming::{InputFormat, MAX_MAPS, Streaming};
 use crate::Spec;
 use crate::input::{InputFile, Mode, Piece, Split};
 
-/// One split for each piece of each file. An empty file has a split too.
+/// Makes one split for each piece of each file. An empty file has a split too.
 pub(crate) fn cut(files: &[InputFile], spec: &Spec, streaming: &Streaming) -> Vec<Split> {
     let total: u64 = files.iter().map(|file| file.bytes).sum();
     let mut pieces = Vec::new();

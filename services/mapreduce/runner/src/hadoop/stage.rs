@@ -1,7 +1,7 @@
 //! Turns the entries of `-files` and `-archives` into local files and folders.
 //!
 //! Remote files are downloaded, archives are unpacked, and scripts are copied to make them
-//! executable. All of that goes into a temporary folder, which lives as long as the specification.
+//! executable. All of that goes into a temporary folder, which is removed with the specification.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Seek};
