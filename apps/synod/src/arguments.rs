@@ -9,8 +9,25 @@ use crate::features;
 
 /// Flags that may also precede the command's name, as with etcdctl and kubectl. The second field
 /// says whether a value follows.
-const MOVABLE_FLAGS: [(&str, bool); 4] =
-    [("--cluster", true), ("--timeout", true), ("--timeout-ms", true), ("--json", false)];
+const MOVABLE_FLAGS: [(&str, bool); 5] = [
+    ("--cluster", true),
+    ("--timeout", true),
+    ("--timeout-ms", true),
+    ("--json", false),
+    ("--json-objects", false),
+];
+
+/// Makes `--json-objects` another name for `--json` in `command` and all commands below it.
+pub(crate) fn add_json_objects(command: Command) -> Command {
+    let add =
+        |flag: Arg| if flag.get_long() == Some("json") { flag.alias("json-objects") } else { flag };
+    command.mut_args(add).mut_subcommands(add_json_objects)
+}
+
+/// Whether `flag` is among the words before `--`.
+pub(crate) fn has_flag(words: &[OsString], flag: &str) -> bool {
+    words.iter().take_while(|word| *word != "--").any(|word| word == flag)
+}
 
 /// Moves flags that precede the name of their command behind it.
 pub(crate) fn reorder(words: impl IntoIterator<Item = OsString>, cli: &Command) -> Vec<OsString> {

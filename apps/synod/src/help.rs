@@ -7,7 +7,7 @@ use clap::{Command, CommandFactory};
 use synod_cli::exit::CODES;
 
 use crate::cli::Cli;
-use crate::{features, timeout};
+use crate::{arguments, features, timeout};
 
 mod notes;
 
@@ -43,7 +43,7 @@ const MORE: &str = "`synod COMMAND --help` describes a command.";
 
 /// The definition of the whole command line.
 pub(crate) fn command() -> Command {
-    let cli = notes::add_notes(timeout::add_flag(Cli::command()));
+    let cli = notes::add_notes(timeout::add_flag(arguments::add_json_objects(Cli::command())));
     let (heading, name) = (Style::new().bold().underline(), Style::new().bold());
     let mut list = String::new();
     for (title, commands) in groups(&cli) {

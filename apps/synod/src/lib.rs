@@ -53,9 +53,12 @@ fn run() -> ExitCode {
         Ok(cli) => cli,
         Err(mut error) => {
             arguments::add_hint(&mut error, &help::command(), &args);
-            return wrong_usage(&error);
+            return wrong_usage(&error, &args);
         }
     };
+    if arguments::has_flag(&args, "--json-objects") {
+        output::use_json_objects();
+    }
     match commands::run(cli) {
         Ok(exit) if output::is_lost() => {
             let what = "the output could not be written (is the device full?)";
@@ -87,8 +90,9 @@ fn parse(mut command: clap::Command, args: &[OsString]) -> Result<cli::Cli, clap
 }
 
 /// Prints a usage error or the help text. With `--json`, an error is printed as JSON.
-fn wrong_usage(error: &clap::Error) -> ExitCode {
-    if error.use_stderr() && std::env::args_os().any(|word| word == "--json") {
+fn wrong_usage(error: &clap::Error, args: &[OsString]) -> ExitCode {
+    let json = ["--json", "--json-objects"].iter().any(|flag| arguments::has_flag(args, flag));
+    if error.use_stderr() && json {
         exit::Failure::report_usage(&error.render().to_string());
     } else {
         // The output may be closed.

@@ -57,8 +57,7 @@ fn done(cluster: &Cluster, words: &str, script: &str) -> String {
 }
 
 fn json(cluster: &Cluster, words: &str) -> Vec<Value> {
-    let printed = done(cluster, &format!("{words} --json"), "");
-    printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    serde_json::from_str(&done(cluster, &format!("{words} --json"), "")).unwrap()
 }
 
 /// The first line that an app prints, a pid.

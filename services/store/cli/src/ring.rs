@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use synod_clerk::{Joining, Operator, status_of};
 use synod_cli::exit::{self, Exit, Failure};
-use synod_cli::output::{print_json, table};
+use synod_cli::output::{print_json, print_json_list, table};
 use synod_cli::target::{ClusterArgs, Target};
 use synod_cli::{note, outln};
 use synod_consensus::{Change, MemberRole};
@@ -145,7 +145,7 @@ pub(crate) async fn keyspaces(
         table.add_row([name, &*n, json!(conflicts).as_str().unwrap_or_default()]);
     }
     if json {
-        ring.keyspaces.iter().for_each(|keyspace| print_json(&json!(keyspace)));
+        print_json_list(&json!(ring.keyspaces), "keyspace");
     } else {
         outln!("{table}");
     }

@@ -106,7 +106,8 @@ pub(crate) async fn wait(
         is_lost();
         std::process::exit(code.into());
     }
-    Err(failure)
+    // The list of tasks is the last line of JSON, and already has the reason.
+    if json { Ok(Exit::No) } else { Err(failure) }
 }
 
 /// The exit code that a shell would give a task. As in Mesos, a task's status has no field for it:

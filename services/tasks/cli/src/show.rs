@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::{print_json, table};
+use synod_cli::output::{print_json_list, table};
 use synod_cli::{note, outln};
 
 use crate::master::Master;
@@ -37,7 +37,7 @@ fn size(mib: &Value) -> String {
 
 pub(crate) fn tasks(tasks: &[&Value], json: bool) {
     if json {
-        return tasks.iter().copied().for_each(print_json);
+        return print_json_list(&json!(tasks), "task");
     }
     let mut table = table(&["task", "state", "for", "agent", "cpus", "mem", "address", "message"]);
     for task in tasks {
@@ -98,7 +98,7 @@ pub(crate) fn ps(overview: &Value, all: bool, json: bool) -> Exit {
 
 pub(crate) fn agents(overview: &Value, json: bool) -> Exit {
     if json {
-        list(&overview["agents"]).iter().for_each(print_json);
+        print_json_list(&overview["agents"], "agent");
         return Exit::Done;
     }
     let mut table =
@@ -120,10 +120,10 @@ pub(crate) fn agents(overview: &Value, json: bool) -> Exit {
     Exit::Done
 }
 
-/// Prints each line, in JSON as an object with this `field`. Exit code 1 if there are none.
+/// Prints each line, with `--json-objects` as an object with this `field`. Exit code 1 if there are none.
 pub(crate) fn lines(lines: &Value, field: &str, json: bool) -> Exit {
     match json {
-        true => list(lines).iter().for_each(|line| print_json(&json!({ field: line }))),
+        true => print_json_list(lines, field),
         false => list(lines).iter().for_each(|line| outln!("{}", text(line))),
     }
     if list(lines).is_empty() { Exit::No } else { Exit::Done }

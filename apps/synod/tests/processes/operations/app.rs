@@ -52,10 +52,8 @@ impl App {
     /// Waits until each instance runs exactly once, on a member, and `tasks ps` agrees.
     pub(crate) async fn running(&self, site: &Site) -> Processes {
         eventually(async || {
-            let (printed, processes) =
-                (site.synod(&format!("tasks ps {NAME} --json")).await, self.processes());
-            let parse = |line| serde_json::from_str::<serde_json::Value>(line).unwrap();
-            let tasks: serde_json::Value = printed.lines().map(parse).collect();
+            let (tasks, processes) =
+                (site.json(&format!("tasks ps {NAME}")).await, self.processes());
             let live = tasks.as_array().unwrap().iter().filter(|task| task["has_ended"] == false);
             let is_right = live.map(|task| &task["state"]).eq(["running"; INSTANCES].iter())
                 && processes.len() == INSTANCES
