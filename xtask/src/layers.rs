@@ -42,6 +42,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("services/*/sim", &["core/*", "drivers/sim", "testkit/*", "services/OWN/core"]),
     ("services/fs/sim", &["protocols/raft", "services/fs/chunks", "services/fs/namespace"]),
+    ("services/mapreduce/sim", &["protocols/raft"]),
     ("testkit/*", &["core/*", "protocols/*", "drivers/sim", "drivers/explore", "testkit/*"]),
     // Exceptions to "testkit names no service": these four hold the tables of services by name.
     ("testkit/bench", WORKBENCH),

@@ -2,7 +2,8 @@
 //!
 //! | part | role |
 //! |---|---|
-//! | [`run`] | the run of one seed: a job under faults, then recovery |
+//! | [`run`] | the run of one seed on one machine: a job under faults, then recovery |
+//! | [`cluster`] | the same for several jobs on a cluster |
 //! | `machine` | a simulated node, which runs map and reduce tasks |
 //! | `checker` | the check of the job's output and counters |
 //!
@@ -10,6 +11,7 @@
 //! partition. The runner's files, sorting and processes have their own tests.
 
 mod checker;
+pub mod cluster;
 mod machine;
 mod trial;
 

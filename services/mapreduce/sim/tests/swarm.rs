@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use synod_engine::Without;
-use synod_mapreduce_sim::{MIXES, POINTS, RULES, TRANSPORTS, run};
+use synod_mapreduce_sim::{MIXES, POINTS, RULES, TRANSPORTS, cluster, run};
 use synod_sim::{Chance, Decisions, Kind, Mix, Plan, Run, Swarm};
 
 /// The plan of a seed as in `synod swarm`, which takes mixes and transports in turn.
@@ -71,4 +71,32 @@ fn the_number_of_events_bounds_the_faults_and_sizes_the_job() {
     let [short, usual, long] = [1, 20_000, 100_000].map(swarm);
     assert!(short.counts.crashes == 0 && usual.counts.crashes > 0);
     assert!(long.events > 2 * usual.events);
+}
+
+/// The plan of a seed as in `synod swarm job`.
+fn cluster_plan(seed: u64) -> Plan {
+    let mix = cluster::MIXES[seed as usize % cluster::MIXES.len()].clone();
+    Plan { seed, mix, transport: cluster::TRANSPORTS[0], ..Plan::default() }
+}
+
+#[test]
+fn jobs_on_a_cluster_survive_leader_changes_dead_workers_and_cut_links() {
+    let run = |seed| cluster::run(cluster_plan(seed), Without::default()).report;
+    let summary = Swarm::new(0..100).run(run);
+    assert_eq!(summary.worst(), Kind::Ok, "{summary}");
+    assert_eq!(summary.missed(cluster::POINTS), [""; 0], "{summary}");
+    assert!(run(7) == run(7));
+}
+
+#[test]
+fn each_removed_rule_is_found_on_a_cluster() {
+    for rule in cluster::RULES {
+        let without = Without::named(cluster::RULES, &[rule]).unwrap();
+        let mut reports = (0..300).map(|seed| cluster::run(cluster_plan(seed), without).report);
+        let failure = reports.find(|report| !report.verdict.is_sound());
+        let failure = failure.unwrap_or_else(|| panic!("no run fails without {rule}"));
+        println!("without {rule}: {failure}");
+        let sound = cluster::run(cluster_plan(failure.seed), Without::default());
+        assert!(sound.report.verdict.is_sound());
+    }
 }

@@ -2,6 +2,7 @@
 //! `on` for a state machine that implements [`Simulated`], `trial!` for a service with a `sim` crate.
 
 use synod_consensus::Scripted;
+use synod_mapreduce_sim::cluster as job_cluster;
 use synod_sim::{Plan, Run};
 use synod_trials::Trial;
 use synod_workload::queue::Tasks;
@@ -40,7 +41,8 @@ pub(super) const TRIALS: &[Trial] = &[
     ),
     trial!("fs", "The file system: master, chunk servers and clients", synod_fs_sim),
     trial!("tasks", "The cluster manager: masters, agents and frameworks", synod_tasks_sim),
-    trial!("job", "MapReduce: a coordinator and its workers", synod_mapreduce_sim),
+    trial!("job", "MapReduce: a replicated coordinator, workers and their shuffle", job_cluster),
+    trial!("job-local", "MapReduce on one machine", synod_mapreduce_sim),
     trial!("vm", "The virtual machine: primary, backups and relay", synod_vm_sim),
 ];
 
