@@ -13,6 +13,8 @@ pub mod backup;
 mod front;
 #[cfg(feature = "fs")]
 mod fs;
+#[cfg(feature = "jobs")]
+mod jobs;
 mod kv;
 mod offline;
 mod queue;
@@ -69,6 +71,8 @@ pub const SERVICES: &[Service] = &[
     auth::SERVICE,
     #[cfg(feature = "tasks")]
     tasks::SERVICE,
+    #[cfg(feature = "jobs")]
+    jobs::SERVICE,
 ];
 
 /// A service that a node can host.
@@ -123,6 +127,12 @@ impl Service {
     #[must_use]
     pub fn shown(&self, node: &AnyNode) -> Option<Hosted> {
         self.shown.and_then(|shown| shown(node, self.group))
+    }
+
+    /// The name of another service that a node must host together with this one.
+    #[must_use]
+    pub fn requires(&self) -> Option<&'static str> {
+        (self.name == "jobs").then_some("fs")
     }
 
     /// Looks up a service by name.

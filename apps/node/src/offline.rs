@@ -34,7 +34,7 @@ impl Service {
     /// The services that the node with this file hosts.
     ///
     /// # Errors
-    /// If the file names one that this program lacks.
+    /// If the file names one that this program lacks, or omits one that another requires.
     pub fn hosted_by(file: &Node) -> Result<Vec<Self>, String> {
         if file.joins_all_services() {
             return Ok(SERVICES.to_vec());
@@ -48,7 +48,15 @@ impl Service {
                 )
             })
         };
-        file.services.names().map(service).collect()
+        let services = file.services.names().map(service).collect::<Result<Vec<_>, _>>()?;
+        for service in &services {
+            let is_hosted = |name: &&str| services.iter().any(|other| other.name == *name);
+            if let Some(missing) = service.requires().filter(|name| !is_hosted(name)) {
+                let name = service.name;
+                return Err(format!("the service {name} needs {missing} too; nothing was changed"));
+            }
+        }
+        Ok(services)
     }
 
     /// Validates the service's configuration on the node with this file. Changes nothing.

@@ -73,6 +73,13 @@ impl UpArgs {
             services.retain(|name| name != ALL);
             services.extend(names.map(str::to_owned));
         }
+        let required =
+            services.iter().filter_map(|name| synod_serve::Service::named(name)?.requires());
+        for name in required.map(str::to_owned).collect::<Vec<_>>() {
+            if !services.contains(&name) {
+                services.push(name);
+            }
+        }
         LocalOptions { services, nodes, engine, port, restart }
     }
 

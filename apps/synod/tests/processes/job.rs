@@ -2,6 +2,7 @@
 //!
 //! [`lab`] has the tests of the first lab of MIT's course on distributed systems; [`faults`] has what they lack.
 
+mod cluster;
 mod faults;
 mod files;
 mod habits;
@@ -23,12 +24,12 @@ use tempfile::TempDir;
 
 use crate::cluster::synod;
 
-/// A folder with input, programs and jobs of its own.
-pub(super) struct Site(TempDir);
+/// A folder with input, programs and jobs of its own. They run on the cluster whose file is given.
+pub(super) struct Site(TempDir, Option<PathBuf>);
 
 impl Site {
     pub(super) fn new() -> Self {
-        Self(tempfile::tempdir().unwrap())
+        Self(tempfile::tempdir().unwrap(), None)
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -57,10 +58,18 @@ impl Site {
         fs::set_permissions(self.path(name), fs::Permissions::from_mode(0o755)).unwrap();
     }
 
+    /// Like `program`, for a script that shares files with others in this folder, on any worker.
+    pub(super) fn shared_program(&self, name: &str, script: &str) {
+        self.program(name, &format!("cd '{}'\n{script}", self.0.path().display()));
+    }
+
     /// Starts `synod job` with these words, to be waited for.
     pub(super) fn start(&self, words: &[&str]) -> Child {
         let mut synod = synod(self.0.path());
         synod.env("SYNOD_JOBS", self.path("jobs")).arg("job").args(words);
+        if let Some(cluster) = &self.1 {
+            synod.env("SYNOD_CLUSTER", cluster).args(["--run-on", "cluster"]);
+        }
         synod.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     }
 

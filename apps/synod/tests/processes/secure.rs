@@ -4,6 +4,7 @@
 mod clusters;
 mod connections;
 mod forgery;
+mod jobs;
 mod matrix;
 mod setup;
 

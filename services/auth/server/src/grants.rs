@@ -6,7 +6,7 @@
 use synod_auth::{AUTH, CLUSTER, Kind, Permission};
 
 /// Built-in services whose requests name no key or path, and so always need a right to the whole service.
-const WITHOUT_NAMES: [&str; 4] = ["queue", "tasks", CLUSTER, AUTH];
+const WITHOUT_NAMES: [&str; 5] = ["queue", "tasks", "jobs", CLUSTER, AUTH];
 
 /// Checks the permissions of one grant. `services` are the names that this program has, if they are known.
 pub(crate) fn check(permissions: &[Permission], services: Option<&[&str]>) -> Result<(), String> {

@@ -1,7 +1,8 @@
-//! `synod job`: MapReduce on this machine. This crate turns arguments into a `Spec`; the library
-//! runs it.
+//! `synod job`: MapReduce on this machine or on a cluster. This crate turns arguments into a
+//! `Spec`; the library runs it.
 
 mod args;
+mod cluster;
 pub mod hadoop;
 mod place;
 mod progress;
@@ -9,6 +10,7 @@ mod show;
 mod spark;
 mod stdin;
 mod table_args;
+mod worker;
 
 use clap::{Args, Subcommand};
 use synod_cli::exit::{Exit, Failure, Result};
@@ -94,9 +96,17 @@ pub enum Job {
         /// The task, such as `map-3`
         task: String,
     },
-    /// Run as a worker; started by `run`
+    /// Add this machine to the workers of a cluster, until it is stopped
+    Worker(worker::WorkerArgs),
+    /// Show the workers of a cluster
+    Workers {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Execute one step of a job; started by a cluster's worker
     #[command(hide = true)]
-    Worker,
+    ClusterStep,
 }
 
 /// Runs `synod job`.
@@ -105,10 +115,20 @@ pub fn run(args: JobArgs) -> Result<Exit> {
         synod_cli::target::addresses_in_url(hosts).map_err(|failure| failure.what)
     });
     let JobArgs { place, job } = args;
-    match place.run_on {
-        _ if matches!(job, Job::Worker | Job::Hadoop(_)) => run_locally(job),
+    match &job {
+        Job::Worker(_) if Launch::is_worker() => Launch::serve(),
+        Job::Worker(args) => return worker::run(&place, args),
+        Job::ClusterStep => synod_mapreduce::cluster::run_step(),
+        Job::Hadoop(_) | Job::SparkAttempt => return run_locally(job),
+        _ => {}
+    }
+    match &place.run_on {
+        RunOn::Cluster => cluster::run(&place, job),
+        _ if matches!(job, Job::Workers { .. }) => cluster::run(&place, job),
+        _ if place.cluster.is_some() || place.staging.is_some() => Err(Failure::usage(
+            "--cluster and --staging need --run-on cluster; nothing was changed",
+        )),
         RunOn::Local => run_locally(job),
-        RunOn::Cluster => Err(Failure::usage("this program cannot run jobs on a cluster")),
         RunOn::Spark(master) => spark::run(master.as_str(), job),
     }
 }
@@ -143,7 +163,9 @@ fn run_locally(job: Job) -> Result<Exit> {
             job.try_task(&task).map_err(failure)?;
             Ok(Exit::Done)
         }
-        Job::Worker => Launch::serve(),
+        Job::Worker(_) | Job::Workers { .. } | Job::ClusterStep => {
+            unreachable!("`run` handles these")
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The flag `--run-on`, which selects the machines that run a job.
 
 use clap::Args;
+use synod_cli::target::{ClusterArgs, addresses_in_url};
 
 /// The flags that all job commands share.
 #[derive(Args, Clone, Debug)]
@@ -9,6 +10,30 @@ pub(crate) struct PlaceArgs {
     #[arg(long, global = true, env = "SYNOD_RUN_ON", value_parser = parse)]
     #[arg(value_name = "local|cluster|spark://HOST:PORT", default_value = "local")]
     pub(crate) run_on: RunOn,
+    /// With `--run-on cluster`: a cluster.toml, or addresses of nodes [default: $SYNOD_CLUSTER, the
+    /// hosts of a `synod://` path, or the running `synod up`]
+    #[arg(long, global = true, value_name = "FILE|ADDRESSES")]
+    pub(crate) cluster: Option<String>,
+    /// With `--run-on cluster`: the directory of the file system through which a local output
+    /// travels [default: /.jobs]
+    #[arg(long, global = true, value_name = "DIRECTORY")]
+    pub(crate) staging: Option<String>,
+}
+
+impl PlaceArgs {
+    /// Finds the addresses of the cluster's nodes, and installs its connector. `hosts` are those of
+    /// a `synod://` path of the job.
+    pub(crate) fn nodes(&self, hosts: Option<&str>) -> synod_cli::exit::Result<Vec<String>> {
+        let from_environment = std::env::var("SYNOD_CLUSTER").ok().filter(|name| !name.is_empty());
+        let cluster = self.cluster.clone().or(from_environment);
+        if let Some(hosts) = hosts.filter(|_| cluster.is_none()) {
+            return addresses_in_url(hosts);
+        }
+        let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
+        let nodes = target.cluster.iter().flat_map(|cluster| &cluster.nodes);
+        let http: Vec<_> = nodes.filter_map(|node| node.http.clone()).collect();
+        Ok(if http.is_empty() { target.addresses } else { http })
+    }
 }
 
 /// The machines that run a job.

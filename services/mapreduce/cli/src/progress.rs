@@ -53,7 +53,8 @@ impl Progress {
         let status = status.map_err(|error| failure(error).in_json(json))?;
         for (name, count) in &status.counters {
             if (name.starts_with(WARNING) || name == "records left out") && !json {
-                note!("{name}: {count}; `synod job logs {}` has examples", status.id);
+                let flag = crate::show::place_flag(&status);
+                note!("{name}: {count}; `synod job logs {}{flag}` has examples", status.id);
             }
         }
         if json {

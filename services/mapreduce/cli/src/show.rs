@@ -4,7 +4,7 @@ use synod_cli::exit::{Exit, Result};
 use synod_cli::outln;
 use synod_cli::output::{table, write_raw};
 use synod_mapreduce::status::{duration, size};
-use synod_mapreduce::{Job, Jobs, Kind, State};
+use synod_mapreduce::{Job, Jobs, Kind, State, Status};
 
 use super::{failure, print_status};
 
@@ -15,13 +15,16 @@ pub(super) fn list(jobs: &Jobs, json: bool) -> Result<Exit> {
     let statuses =
         statuses.filter(|status| !matches!(status, Err(gone) if gone.kind == Kind::Usage));
     let statuses = statuses.map(|status| status.map_err(failure));
-    let statuses = statuses.collect::<Result<Vec<_>>>()?;
+    Ok(self::statuses(&statuses.collect::<Result<Vec<_>>>()?, json))
+}
+
+pub(super) fn statuses(statuses: &[Status], json: bool) -> Exit {
     if json {
         statuses.iter().for_each(print_status);
-        return Ok(Exit::Done);
+        return Exit::Done;
     }
     let mut table = table(&["job", "what", "state", "map", "reduce", "took", "output"]);
-    for status in &statuses {
+    for status in statuses {
         let output =
             status.output.as_ref().map_or(String::new(), |path| path.display().to_string());
         table.add_row([
@@ -35,7 +38,7 @@ pub(super) fn list(jobs: &Jobs, json: bool) -> Result<Exit> {
         ]);
     }
     outln!("{table}");
-    Ok(Exit::Done)
+    Exit::Done
 }
 
 fn named(state: State) -> &'static str {
@@ -49,10 +52,13 @@ fn named(state: State) -> &'static str {
 }
 
 pub(super) fn status(job: &Job, json: bool) -> Result<Exit> {
-    let status = job.status().map_err(failure)?;
+    Ok(one(&job.status().map_err(failure)?, json))
+}
+
+pub(super) fn one(status: &Status, json: bool) -> Exit {
     if json {
-        print_status(&status);
-        return Ok(Exit::Done);
+        print_status(status);
+        return Exit::Done;
     }
     outln!("job {}: {}", status.id, status.what);
     outln!("{} after {}: {}", named(status.state), duration(status.elapsed_ms), status.line());
@@ -62,14 +68,14 @@ pub(super) fn status(job: &Job, json: bool) -> Result<Exit> {
     if let (Some(output), State::Done) = (&status.output, status.state) {
         outln!("{} in {}", size(status.output_bytes), output.display());
     }
-    for worker in &status.workers {
+    if let Some(local) = status.local_maps {
+        outln!("{local} of {} finished maps ran on a host of their input", status.maps.done);
+    }
+    for (index, worker) in status.workers.iter().enumerate() {
         let attempt = worker.attempt.as_deref().unwrap_or("nothing");
-        outln!(
-            "worker {} (process {}): {attempt}, {} %",
-            worker.number,
-            worker.pid,
-            worker.percent
-        );
+        let process = || format!("worker {} (process {})", worker.number, worker.pid);
+        let name = status.worker_names.get(index).cloned().unwrap_or_else(process);
+        outln!("{name}: {attempt}, {} %", worker.percent);
     }
     for failed in &status.failures {
         outln!("{} failed: {}", failed.attempt, failed.why.trim_end());
@@ -78,15 +84,24 @@ pub(super) fn status(job: &Job, json: bool) -> Result<Exit> {
         outln!("{name}: {count}");
     }
     if matches!(status.state, State::Interrupted | State::Failed) {
-        outln!("`synod job resume {}` continues it", status.id);
+        outln!("`synod job resume {}{}` continues it", status.id, place_flag(status));
     }
-    Ok(Exit::Done)
+    Exit::Done
+}
+
+/// The flag that other commands need to find this job.
+pub(super) fn place_flag(status: &Status) -> &'static str {
+    if status.local_maps.is_some() { " --run-on cluster" } else { "" }
 }
 
 pub(super) fn logs(job: &Job, task: Option<&str>) -> Result<Exit> {
-    for (attempt, text) in job.logs(task).map_err(failure)? {
+    Ok(print_logs(job.logs(task).map_err(failure)?))
+}
+
+pub(super) fn print_logs(logs: Vec<(String, Vec<u8>)>) -> Exit {
+    for (attempt, text) in logs {
         outln!("== {attempt}");
         write_raw(&text);
     }
-    Ok(Exit::Done)
+    Exit::Done
 }

@@ -1,4 +1,4 @@
-//! MapReduce on one machine: any program, Rust functions, or built-in jobs, over files of any size.
+//! MapReduce on one machine or on a [cluster]: any program, Rust functions, or built-in jobs, over files of any size.
 //!
 //! A job runs one worker process per core. The tasks of a dead worker are run again. Results are
 //! recorded, so an interrupted job can be resumed. The coordinator is the pure state machine of [`synod_jobs`].
@@ -47,12 +47,14 @@
 //! | `local`, `page`, `status`, `folder` | the coordinator process: worker pool, records, status page and status file |
 //! | `worker`, `link`, `work` | the worker process, its socket, and the execution of one task |
 //! | `input`, `sort` | reading splits; sorting within a bound of memory |
+//! | [`cluster`] | submitting a job to a cluster, and executing its steps there |
 //! | [`portable`] | a job as one file, and single attempts on any machine |
 //! | `remote` | input and output in synod's file system |
 //! | [`spark`] | the same jobs on a Spark cluster |
 //! | `functions`, `builtin` | map and reduce in Rust: the user's functions and the built-in jobs |
 
 mod builtin;
+pub mod cluster;
 mod command;
 mod error;
 mod failure;

@@ -24,7 +24,7 @@ use crate::worker::{COORDINATOR, wait_time};
 use crate::{Code, Job, JobError, Kind, Spec};
 use pool::{WorkerEvent, WorkerPool};
 pub(crate) use records::Records;
-pub(crate) use result::{RESULT_FOLDER, check_not_empty, publish};
+pub(crate) use result::{RESULT_FOLDER, check_not_empty, publish, rename_new};
 
 /// Interval between status updates.
 const STATUS_INTERVAL: Duration = Duration::from_millis(200);
@@ -210,6 +210,8 @@ impl Coordinator<'_> {
             maps: phase(maps),
             reduces: phase(reduces),
             workers: workers.collect(),
+            worker_names: Vec::new(),
+            local_maps: None,
             failures: failures.collect(),
             counters: known
                 .map_or_else(BTreeMap::new, |tasks| crate::hadoop::counters::net(tasks.counters())),
@@ -227,7 +229,7 @@ impl Coordinator<'_> {
 
 /// Estimates the remaining time in milliseconds from the rate so far. Until the maps are done, the
 /// reduces' input is assumed to be half of the maps' input.
-fn left(status: &Status, elapsed: Duration) -> Option<u64> {
+pub(crate) fn left(status: &Status, elapsed: Duration) -> Option<u64> {
     let Status { maps, reduces, .. } = status;
     let is_mapped = maps.done == maps.tasks;
     let reduce_bytes = match (reduces.tasks, is_mapped) {

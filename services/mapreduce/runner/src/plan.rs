@@ -1,5 +1,6 @@
 //! The plan of a job: its specification, its tasks and its paths.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
@@ -39,6 +40,9 @@ pub(crate) struct Plan {
     /// calls first.
     #[serde(with = "crate::stored_path")]
     pub(crate) earlier: Vec<PathBuf>,
+    /// The numbers of the files that a cluster reads from copies in its file system.
+    #[serde(default)]
+    pub(crate) staged: BTreeSet<u32>,
 }
 
 impl Plan {

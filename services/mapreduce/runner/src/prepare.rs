@@ -71,6 +71,7 @@ pub(crate) fn plan(
         folder: job.folder.clone(),
         worker,
         earlier,
+        staged: Default::default(),
         spec,
     };
     plan.write()?;

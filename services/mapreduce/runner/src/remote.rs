@@ -13,6 +13,8 @@ const SCHEME: &str = "synod://";
 /// `PIECE_BYTES`.
 const FIRST_READ_BYTES: u64 = 64 << 10;
 const PIECE_BYTES: u64 = 8 << 20;
+/// The default size of a split.
+const SPLIT_BYTES: u64 = 32 << 20;
 
 static RUNTIME: LazyLock<io::Result<Runtime>> =
     LazyLock::new(|| Builder::new_current_thread().enable_all().build());
@@ -29,26 +31,50 @@ pub fn find_nodes_with(find: FindNodes) {
     FIND_NODES.get_or_init(|| find);
 }
 
+/// In a cluster's worker: the client for all paths, and the copies of inputs from elsewhere.
+static MOUNTED: OnceLock<(Client, BTreeMap<PathBuf, String>)> = OnceLock::new();
+
+/// Makes `client` serve all paths of this process, and reads each key of `copies` from its value.
+pub(crate) fn mount(client: Client, copies: BTreeMap<PathBuf, String>) {
+    MOUNTED.get_or_init(|| (client, copies));
+}
+
+/// Makes `client` serve the paths that name no host.
+pub(crate) fn set_default(client: Client) {
+    synod_io::sync::lock(&CLIENTS).insert(String::new(), client);
+}
+
+/// Runs a future on the runtime of all clients.
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> io::Result<T> {
+    Ok(RUNTIME.as_ref().map_err(io::Error::other)?.block_on(future))
+}
+
 pub(crate) fn wait<T>(request: impl Future<Output = Result<T, Error>>) -> io::Result<T> {
-    RUNTIME.as_ref().map_err(io::Error::other)?.block_on(request).map_err(io::Error::other)
+    block_on(request)?.map_err(io::Error::other)
 }
 
 /// A file or directory in the file system.
 pub(crate) struct Remote<'a> {
     /// Addresses of nodes, with commas between them.
-    nodes: &'a str,
-    path: &'a str,
+    pub(crate) nodes: &'a str,
+    pub(crate) path: &'a str,
 }
 
 impl<'a> Remote<'a> {
     /// `None` if the name is that of a local file.
     pub(crate) fn named(name: &'a std::path::Path) -> Option<Self> {
+        if let Some(path) = MOUNTED.get().and_then(|(_, copies)| copies.get(name)) {
+            return Some(Self { nodes: "", path });
+        }
         let rest = name.to_str()?.strip_prefix(SCHEME)?;
         let (nodes, path) = rest.find('/').map_or((rest, "/"), |slash| rest.split_at(slash));
         Some(Self { nodes, path })
     }
 
     pub(crate) fn resolve(&self) -> io::Result<(Client, Path)> {
+        if let Some((client, _)) = MOUNTED.get() {
+            return Ok((client.clone(), self.path.parse().map_err(io::Error::other)?));
+        }
         let mut clients = synod_io::sync::lock(&CLIENTS);
         if !clients.contains_key(self.nodes) {
             let addresses = match FIND_NODES.get() {
@@ -88,7 +114,7 @@ impl<'a> Remote<'a> {
 
     pub(crate) fn open(&self) -> io::Result<RemoteFile> {
         let (client, path) = self.resolve()?;
-        Ok(RemoteFile { file: wait(client.open(&path))?, window: io::Cursor::default(), start: 0 })
+        wait(client.open(&path)).map(RemoteFile::new)
     }
 
     /// Fails unless the name is free, in a directory that exists.
@@ -150,12 +176,29 @@ pub(crate) struct RemoteFile {
     start: u64,
 }
 
+impl RemoteFile {
+    pub(crate) fn new(file: File) -> Self {
+        Self { file, window: io::Cursor::default(), start: 0 }
+    }
+}
+
 impl Read for RemoteFile {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let length = self.window.get_ref().len() as u64;
         if self.window.position() == length {
             let start = self.start + length;
-            let end = start.saturating_add((2 * length).clamp(FIRST_READ_BYTES, PIECE_BYTES));
+            // A split usually ends with the first line after a multiple of `unit`, so the window
+            // stops there and begins small again.
+            let unit = u64::from(self.file.layout().chunk_bytes).min(SPLIT_BYTES);
+            let (offset, wanted) =
+                (start % unit, (2 * length).clamp(FIRST_READ_BYTES, PIECE_BYTES));
+            let is_at_border = offset == 0 && unit > PIECE_BYTES;
+            let room = if unit > PIECE_BYTES { unit - offset } else { wanted };
+            let end = start.saturating_add(if is_at_border {
+                FIRST_READ_BYTES
+            } else {
+                wanted.min(room)
+            });
             (self.window, self.start) = (io::Cursor::new(wait(self.file.read(start..end))?), start);
         }
         self.window.read(out)

@@ -42,6 +42,12 @@ pub struct Launch {
 }
 
 impl Launch {
+    /// Whether a coordinator on this machine has started this process as its worker.
+    #[must_use]
+    pub fn is_worker() -> bool {
+        std::env::var_os(worker::FOLDER).is_some()
+    }
+
     /// Runs this process as a worker until its coordinator has no more tasks.
     pub fn serve() -> ! {
         worker::serve(None)

@@ -26,6 +26,12 @@ pub struct Status {
     pub reduces: Phase,
     /// The workers and their attempts.
     pub workers: Vec<Worker>,
+    /// On a cluster: the name of the worker for each entry of `workers`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub worker_names: Vec<String>,
+    /// On a cluster: the number of finished maps that ran on a host of their input.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_maps: Option<u64>,
     /// The failed attempts, grouped by task.
     pub failures: Vec<Failed>,
     /// The sums of the tasks' counters. Each task counts once.

@@ -1,13 +1,41 @@
 //! The seven tests of the first lab of MIT's 6.5840, with programs in place of Go functions.
+//! Each runs on this machine and on a cluster.
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use super::{SPLIT, SUM, Site};
 
-#[test]
-fn words_are_counted_as_one_program_would() {
-    let site = Site::with_books();
+macro_rules! in_both_places {
+    ($($test:ident),+ $(,)?) => {
+        mod locally {
+            $(#[test]
+            fn $test() {
+                super::$test(&super::Site::with_books());
+            })+
+        }
+
+        mod on_a_cluster {
+            $(#[tokio::test]
+            async fn $test() {
+                let (_cluster, site) = crate::job::cluster::start(3, "slots = 2").await;
+                super::$test(&site);
+            })+
+        }
+    };
+}
+
+in_both_places!(
+    words_are_counted_as_one_program_would,
+    an_index_names_the_files_of_each_word,
+    maps_run_at_the_same_time_in_different_processes,
+    reduces_run_at_the_same_time_in_different_processes,
+    no_task_is_done_twice_without_need,
+    when_the_command_ends_the_output_is_whole,
+    programs_that_crash_and_stall_change_nothing_of_the_output,
+);
+
+fn words_are_counted_as_one_program_would(site: &Site) {
     let run = ["run", "--map", SPLIT, "--reduce", SUM, "-i", "book-*.txt", "-o", "out"];
     assert_eq!(site.done(&[&run[..], &["--workers", "3"]].concat()), site.counted());
     let parts = fs::read_dir(site.path("out")).unwrap().count();
@@ -15,9 +43,7 @@ fn words_are_counted_as_one_program_would() {
     assert!(!site.path(".out.job-1").exists(), "nothing half done is left");
 }
 
-#[test]
-fn an_index_names_the_files_of_each_word() {
-    let site = Site::with_books();
+fn an_index_names_the_files_of_each_word(site: &Site) {
     site.write("book-0.txt", "only here\n");
     site.program(
         "map",
@@ -45,49 +71,42 @@ done
 n=2; [ -e alone ] && n=1
 rm here/$$"#;
 
-#[test]
-fn maps_run_at_the_same_time_in_different_processes() {
-    let site = Site::with_books();
-    site.program("map", &format!("cat > /dev/null\n{MEET}\nprintf 'ran %s\\t1\\n' $n"));
+fn maps_run_at_the_same_time_in_different_processes(site: &Site) {
+    site.shared_program("map", &format!("cat > /dev/null\n{MEET}\nprintf 'ran %s\\t1\\n' $n"));
     let run = ["run", "--map", "./map", "--reduce", SUM, "--whole-files", "--workers", "2"];
     let met = site.done(&[&run[..], &["-i", "book-*.txt", "-o", "out"]].concat());
     assert!(met.iter().any(|line| line.starts_with("ran 2\t")), "{met:?}");
 }
 
-#[test]
-fn reduces_run_at_the_same_time_in_different_processes() {
-    let site = Site::with_books();
-    site.program("reduce", &format!("cat > /dev/null\n{MEET}\necho ran $n"));
+fn reduces_run_at_the_same_time_in_different_processes(site: &Site) {
+    site.shared_program("reduce", &format!("cat > /dev/null\n{MEET}\necho ran $n"));
     let run = ["run", "--map", SPLIT, "--reduce", "./reduce", "--workers", "2", "--reduces", "4"];
     let met = site.done(&[&run[..], &["-i", "book-*.txt", "-o", "out"]].concat());
     assert_eq!(met.len(), 4);
     assert!(met.iter().filter(|line| *line == "ran 2").count() >= 2, "{met:?}");
 }
 
-#[test]
-fn no_task_is_done_twice_without_need() {
-    let site = Site::with_books();
+fn no_task_is_done_twice_without_need(site: &Site) {
     // A task is slow that takes twice as long as any before it: a stall of two seconds does not make one so. Two workers are
     // idle while the last three run.
-    site.program("map", r#"cat > /dev/null; : > "$(mktemp marker-XXXXXX)"; sleep 2.5; echo a"#);
-    site.program("reduce", "cat > /dev/null; ls marker-* | wc -l | tr -d ' '");
+    site.shared_program(
+        "map",
+        r#"cat > /dev/null; : > "$(mktemp marker-XXXXXX)"; sleep 2.5; echo a"#,
+    );
+    site.shared_program("reduce", "cat > /dev/null; ls marker-* | wc -l | tr -d ' '");
     let run = ["run", "--map", "./map", "--reduce", "./reduce", "--whole-files", "--workers", "5"];
     let markers =
         site.done(&[&run[..], &["--reduces", "1", "-i", "book-*.txt", "-o", "out"]].concat());
     assert_eq!(markers, ["8"]);
 }
 
-#[test]
-fn when_the_command_ends_the_output_is_whole() {
-    let site = Site::with_books();
+fn when_the_command_ends_the_output_is_whole(site: &Site) {
     site.program("reduce", &format!("[ \"$mapreduce_task_partition\" = 1 ] && sleep 1\n{SUM}"));
     let run = ["run", "--map", SPLIT, "--reduce", "./reduce", "--workers", "3", "--reduces", "3"];
     assert_eq!(site.done(&[&run[..], &["-i", "book-*.txt", "-o", "out"]].concat()), site.counted());
 }
 
-#[test]
-fn programs_that_crash_and_stall_change_nothing_of_the_output() {
-    let site = Site::with_books();
+fn programs_that_crash_and_stall_change_nothing_of_the_output(site: &Site) {
     // By chance a third fails half-way, and a third takes its time.
     let moody = r#"case $(( $(od -An -N2 -tu2 /dev/urandom) % 3 )) in
 0) head -c 1000 | tr ' ' '\n'; exit 1 ;;

@@ -140,6 +140,14 @@ const ROWS: &[(&str, &str)] = &[
     ("GET /tasks/log?agent=none&container=1 => 502", "read tasks"),
     (r#"POST /tasks/scale {"name":"t","instances":0}"#, "write tasks"),
     ("POST /tasks/link => 426", "write tasks"),
+    ("POST /jobs/list", "read jobs"),
+    ("POST /jobs/workers", "read jobs"),
+    (r#"POST /jobs/status {"job":1}"#, "read jobs"),
+    (r#"POST /jobs/logs {"job":1}"#, "read jobs"),
+    (r#"POST /jobs/cancel {"job":1}"#, "write jobs"),
+    ("POST /jobs/submit {} => 400", "write jobs"),
+    (r#"POST /jobs/resume {"job":1,"run":0} => 400"#, "write jobs"),
+    ("POST /jobs/link => 426", "write jobs"),
     ("GET /state", "read tasks"),
     ("GET /master/state", "read tasks"),
     ("GET /metrics/snapshot", "read tasks"),
@@ -310,7 +318,7 @@ fn permission(need: &str) -> (Value, Vec<Value>) {
 
 #[tokio::test]
 async fn every_request_needs_its_rights_and_no_others() {
-    let secure = Secure::start(1, r#""kv", "queue", "store", "fs", "tasks""#).await;
+    let secure = Secure::start(1, r#""kv", "queue", "store", "fs", "tasks", "jobs""#).await;
     secure.done("users add ann");
     assert_eq!(secure.done("tasks run --name first --cpus 0.1 --wait -- echo hello"), "hello\n");
     secure.done("store status --wait");

@@ -194,7 +194,7 @@ impl<R: Rules> Worker<R> {
                     self.on_end(id, Err(Failure::Fatal(why.clone())), Vec::new());
                 }
                 _ if waiting.missing.is_empty() => {
-                    self.effects.push(Effect::Start(waiting.assignment))
+                    self.effects.push(Effect::Start(waiting.assignment));
                 }
                 _ => drop(self.waiting.insert(id, waiting)),
             }

@@ -32,14 +32,14 @@ pub(crate) use read::Reader;
 pub(crate) use text::BYTE_ORDER_MARK;
 
 /// An open file, local or remote.
-trait Source: Read + Seek + Send {}
+pub(crate) trait Source: Read + Seek + Send {}
 
 impl<T: Read + Seek + Send> Source for T {}
 
 /// A stage of decoding.
 type Stream<'a> = Box<dyn Read + Send + 'a>;
 
-fn open(path: &Path) -> io::Result<Box<dyn Source>> {
+pub(crate) fn open(path: &Path) -> io::Result<Box<dyn Source>> {
     Ok(match Remote::named(path) {
         Some(remote) => Box::new(remote.open()?),
         None => Box::new(File::open(path)?),

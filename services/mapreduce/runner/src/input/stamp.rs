@@ -44,6 +44,18 @@ impl Stamp {
     }
 }
 
+impl InputFile {
+    /// Fails if the file has changed since it was planned.
+    pub(crate) fn verify(&self) -> io::Result<()> {
+        verify(self)
+    }
+
+    /// Accepts any version of the file, for reading a copy in its place.
+    pub(crate) fn forget_version(&mut self) {
+        self.stamp = None;
+    }
+}
+
 /// Fails if the planned bytes of a file have changed. A file may grow, as a log does.
 pub(super) fn verify(planned: &InputFile) -> io::Result<()> {
     let Some(stamp) = planned.stamp else { return Ok(()) };

@@ -79,7 +79,7 @@ pub(crate) fn check_not_empty(plan: &Plan, mapped: u64) -> Result<(), JobError> 
 }
 
 /// Renames a folder, and fails if the target exists.
-fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
     match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
         // Not every file system supports `NOREPLACE`.
         Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS) if !to.exists() => {

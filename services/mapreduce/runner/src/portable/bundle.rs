@@ -99,6 +99,19 @@ impl Bundle {
         Ok(serde_json::from_slice(&header)?)
     }
 
+    /// Takes the files that came from below `cwd` from there again, and all others from
+    /// `extracted`, where [`extract`](Self::extract) has put them.
+    pub(crate) fn refresh(&mut self, extracted: &Path, cwd: &Path) -> io::Result<()> {
+        for entry in &mut self.entries {
+            let current = cwd.join(&entry.name);
+            let is_ours = fs::canonicalize(&current).is_ok_and(|path| path == entry.origin);
+            let source = if is_ours { current } else { extracted.join(&entry.name) };
+            let origin = entry.origin.clone();
+            *entry = Entry { origin, ..shipment::examine(entry.name.clone(), &source)? };
+        }
+        Ok(())
+    }
+
     /// Reads the contents that follow the header into `folder`.
     pub(crate) fn extract(&self, from: &mut impl Read, folder: &Path) -> io::Result<()> {
         fs::create_dir_all(folder)?;

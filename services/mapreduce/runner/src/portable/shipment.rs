@@ -22,8 +22,11 @@ pub(super) struct Entry {
     /// The path within the working folder.
     #[serde(with = "crate::stored_path")]
     pub(super) name: PathBuf,
-    /// The path on the submitter's machine.
+    /// The path from which the job's submitter first took the file.
     #[serde(with = "crate::stored_path")]
+    pub(super) origin: PathBuf,
+    /// The path from which the contents are read.
+    #[serde(skip)]
     pub(super) source: PathBuf,
     pub(super) is_executable: bool,
     /// The size of a file. `None` for a folder.
@@ -109,7 +112,8 @@ pub(super) fn examine(name: PathBuf, source: &Path) -> io::Result<Entry> {
     }
     Ok(Entry {
         name,
-        source: fs::canonicalize(source)?,
+        origin: fs::canonicalize(source)?,
+        source: source.into(),
         is_executable: metadata.permissions().mode() & 0o111 != 0,
         bytes: metadata.is_file().then_some(metadata.len()),
     })

@@ -1,0 +1,249 @@
+//! Jobs on a cluster: its workers, its faults, and its commands.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+use synod_io::process::BlockingGroup;
+
+use super::{SPLIT, SUM, Site};
+use crate::cluster::{Cluster, synod_of, until};
+
+/// Starts nodes whose `jobs.toml` has these settings, and makes a site whose jobs run there.
+pub(super) async fn start(nodes: usize, settings: &str) -> (Cluster, Site) {
+    start_with(nodes, settings, "").await
+}
+
+async fn start_with(nodes: usize, settings: &str, more_services: &str) -> (Cluster, Site) {
+    let mut cluster =
+        Cluster::make(nodes, &format!(r#"services = ["kv", "fs", "jobs"{more_services}]"#));
+    for node in 1..=nodes {
+        fs::create_dir_all(cluster.path(&format!("node{node}"))).unwrap();
+        fs::write(cluster.path(&format!("node{node}/jobs.toml")), settings).unwrap();
+    }
+    cluster.run_all();
+    cluster.ready().await;
+    let Site(folder, _) = Site::with_books();
+    let site = Site(folder, Some(cluster.path("cluster.toml")));
+    wait_for_workers(&site, if settings.contains("worker = false") { 0 } else { nodes }).await;
+    until("all chunk servers are up", async || {
+        let servers = synod_files::Client::new(cluster.https.clone(), Default::default());
+        let servers = servers.servers().await.ok()?;
+        (servers.values().filter(|server| server.is_up).count() == nodes).then_some(())
+    })
+    .await;
+    (cluster, site)
+}
+
+async fn wait_for_workers(site: &Site, count: usize) {
+    until("the workers are connected", async || {
+        let ran = site.run(&["workers", "--json"]);
+        let lines = ran.stdout.iter().filter(|byte| **byte == b'\n').count();
+        (ran.status.success() && lines == count).then_some(())
+    })
+    .await;
+}
+
+/// Starts `synod job worker` after these shell commands. It is killed when the result is dropped.
+fn worker(cluster: &Cluster, name: &str, setup: &str) -> BlockingGroup {
+    let mut command: Command = synod_of("/bin/sh".as_ref(), &cluster.path(""));
+    let script =
+        format!("{setup}\nexec \"$0\" job worker --cluster cluster.toml --slots 1 --dir {name}");
+    command.args(["-c", &script, env!("CARGO_BIN_EXE_synod")]).env("WORKER", name);
+    BlockingGroup::spawn(command.stderr(Stdio::null())).unwrap()
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+fn fs_done(cluster: &Cluster, line: &str) -> String {
+    let ran = cluster.synod_with_long_timeout(&words(&format!("fs {line}")));
+    assert_eq!(ran.code, Some(0), "{line}: {ran:?}");
+    ran.out
+}
+
+/// Waits until neither the file system nor any node's worker has files of a job.
+async fn wait_until_clean(cluster: &Cluster, directory: &str) {
+    let files = synod_files::Client::new(cluster.https.clone(), Default::default());
+    let directory = directory.parse().unwrap();
+    until("the files of all jobs are gone", async || {
+        let is_empty = |node| {
+            let scratch = fs::read_dir(cluster.path(&format!("node{node}/jobs/scratch")));
+            scratch.into_iter().flatten().next().is_none()
+        };
+        let names = files.list(&directory).await.ok()?;
+        let is_clean = names.iter().all(|(name, _)| !name.starts_with(".job-"))
+            && files.trash(&directory).await.ok()?.is_empty()
+            && (1..=cluster.https.len()).all(is_empty);
+        is_clean.then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn results_have_the_bytes_of_a_local_run_and_maps_run_beside_their_chunks() {
+    let (cluster, site) = start(3, "slots = 2").await;
+    let lines = (0..40_000).map(|line| format!("key{}\tvalue {line}\n", line * 7_919 % 101));
+    fs::write(cluster.path("big"), lines.collect::<String>()).unwrap();
+    fs_done(&cluster, "put big /big --copies 1 --chunk-bytes 65536");
+    // Without a reducer, the values of a key appear in the order of the input.
+    for (name, job) in [("count", "count"), ("sort", "sort"), ("regroup", "run --map cat")] {
+        for place in ["local", "cluster"] {
+            let line = format!(
+                "job {job} -i synod:///big -o synod:///{name}-{place} --reduces 4 --run-on {place} --json"
+            );
+            let ran = crate::cluster::run(cluster.command(&words(&line)).env("SYNOD_JOBS", "jobs"));
+            assert_eq!(ran.code, Some(0), "{line}: {ran:?}");
+        }
+        for part in 0..4 {
+            let read = |place| fs_done(&cluster, &format!("cat /{name}-{place}/mr-out-{part}"));
+            assert!(read("local") == read("cluster"), "{name}, part {part}");
+        }
+    }
+    let status = site.status();
+    let (maps, local) =
+        (status["maps"]["tasks"].as_u64().unwrap(), status["local_maps"].as_u64().unwrap());
+    assert_eq!(maps, fs::metadata(cluster.path("big")).unwrap().len().div_ceil(65_536));
+    // A busy machine may make a worker wait long enough to take another's map.
+    assert!(local * 4 >= maps * 3, "{status}");
+    wait_until_clean(&cluster, "/").await;
+
+    let printed = String::from_utf8(site.printed(&["count", "book-*.txt"])).unwrap();
+    assert_eq!(printed.lines().collect::<Vec<_>>(), site.counted());
+    wait_until_clean(&cluster, "/.jobs").await;
+}
+
+#[tokio::test]
+async fn a_job_outlives_its_submitter_and_the_leader_and_keeps_its_finished_reduces() {
+    let (mut cluster, site) = start(3, "slots = 1").await;
+    let wait = "[ $mapreduce_task_partition = 0 ] || until [ -e go ]; do sleep 0.1; done";
+    site.shared_program(
+        "reduce",
+        &format!("echo $mapreduce_task_partition >> started\n{wait}\n{SUM}"),
+    );
+    let run = words("run --reduce ./reduce --reduces 3 --no-backups -i book-*.txt -o out --map");
+    let mut submitter = site.start(&[&run[..], &[SPLIT]].concat());
+    site.until("a reduce is done", |status| (status["reduces"]["done"] == 1).then_some(()));
+    submitter.kill().unwrap();
+    submitter.wait().unwrap();
+    // Only the leader accepts a worker's link, and all other nodes redirect.
+    let client = synod_net::http::Client::new(Default::default(), TIMEOUTS);
+    let request = synod_net::http::Request::post("/jobs/link", "").upgrade("synod-jobs/1");
+    let leader = until("a node leads the jobs", async || {
+        for (address, node) in cluster.https.iter().zip(1..) {
+            if client.send(address, &request).await.ok()?.status() == 101 {
+                return Some(node);
+            }
+        }
+        None
+    });
+    let leader = leader.await;
+    cluster.kill(leader);
+    site.write("go", "");
+    assert_eq!(site.done(&["resume"]), site.counted());
+    let started = fs::read_to_string(site.path("started")).unwrap();
+    assert_eq!(started.lines().filter(|line| *line == "0").count(), 1, "{started}");
+}
+
+const TIMEOUTS: synod_net::http::Timeouts =
+    synod_net::http::Timeouts::new(crate::cluster::TIMEOUT, crate::cluster::TIMEOUT);
+
+#[tokio::test]
+async fn other_machines_join_and_the_maps_of_a_dead_one_are_redone() {
+    let (cluster, site) = start(1, "worker = false").await;
+    let first = worker(&cluster, "first", "");
+    wait_for_workers(&site, 1).await;
+    site.shared_program("map", &format!("echo $WORKER >> mapped\n{SPLIT}"));
+    site.shared_program("reduce", &format!("[ $WORKER = second ] || sleep 60\n{SUM}"));
+    let run = site.start(&words("run --map ./map --reduce ./reduce -i book-*.txt -o out"));
+    site.until("the maps are done", |status| (status["maps"]["done"] == 8).then_some(()));
+    drop(first);
+    let _second = worker(&cluster, "second", "");
+    assert!(run.wait_with_output().unwrap().status.success());
+    assert_eq!(site.output("out"), site.counted());
+    let mapped = fs::read_to_string(site.path("mapped")).unwrap();
+    assert_eq!(mapped, "first\n".repeat(8) + &"second\n".repeat(8));
+}
+
+#[tokio::test]
+async fn a_worker_with_a_full_disk_or_without_the_interpreter_does_not_fail_the_job() {
+    let (cluster, site) = start(1, "worker = false").await;
+    let _workers = [
+        worker(&cluster, "good", ""),
+        worker(&cluster, "bare", "PATH=/nowhere"),
+        worker(&cluster, "full", "trap '' XFSZ; ulimit -f 1"),
+    ];
+    wait_for_workers(&site, 3).await;
+    site.write("words.awk", r#"{ for (i = 1; i <= NF; i++) print $i "\t1" }"#);
+    let run = ["run", "--map", "awk -f words.awk", "--reduce", SUM, "--max-attempts", "1"];
+    assert_eq!(site.done(&[&run[..], &words("-i book-*.txt -o out")].concat()), site.counted());
+    let failures = site.status()["failures"].to_string();
+    assert!(failures.contains("cannot run `awk") && failures.contains("no room"), "{failures}");
+}
+
+#[tokio::test]
+async fn workers_run_as_tasks_of_the_cluster_manager() {
+    let (cluster, site) = start_with(1, "worker = false", r#", "tasks""#).await;
+    let mut run = words("tasks run --name mapreduce --instances 2 --cpus 0.1 --mem 1024 --");
+    run.extend([env!("CARGO_BIN_EXE_synod"), "job", "worker", "--cluster", &cluster.https[0]]);
+    let ran = cluster.synod_with_long_timeout(&run);
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    wait_for_workers(&site, 2).await;
+    assert_eq!(site.done(&words("count book-*.txt -o out")), site.counted());
+    assert_eq!(cluster.synod_with_long_timeout(&words("tasks stop mapreduce")).code, Some(0));
+    wait_for_workers(&site, 0).await;
+}
+
+#[tokio::test]
+async fn a_short_job_does_not_wait_for_a_long_one_which_can_be_cancelled() {
+    let (cluster, site) = start(1, "slots = 2").await;
+    let long = site.start(&[
+        "run",
+        "--map",
+        "cat; sleep 1",
+        "--split",
+        "200",
+        "-i",
+        "book-*.txt",
+        "-o",
+        "long",
+    ]);
+    let is_busy = |status: &Value| status["workers"].as_array().is_some_and(|all| all.len() == 2);
+    site.until("the long job has both slots", |status| is_busy(status).then_some(()));
+    assert_eq!(site.done(&words("count book-*.txt -o out")), site.counted());
+    let first: Value = serde_json::from_slice(&site.printed(&words("status 1 --json"))).unwrap();
+    assert!(first["maps"]["done"].as_u64() < first["maps"]["tasks"].as_u64(), "{first}");
+
+    site.printed(&words("cancel 1"));
+    assert_eq!(long.wait_with_output().unwrap().status.code(), Some(3));
+    let list = String::from_utf8(site.printed(&["list"])).unwrap();
+    assert!(list.contains("cancelled") && list.contains("done"), "{list}");
+    wait_until_clean(&cluster, "/.jobs").await;
+}
+
+#[tokio::test]
+async fn a_failed_job_shows_its_logs_and_resumes_with_the_corrected_program() {
+    let (_cluster, site) = start(1, "").await;
+    site.shared_program("map", &format!("echo >> mapped\n{SPLIT}"));
+    site.program("reduce", "cat > /dev/null; echo the reducer is broken >&2; exit 7");
+    let run = words("run --map ./map --reduce ./reduce --no-backups -i book-*.txt -o out");
+    let refusal = site.refused(&run);
+    assert!(
+        refusal.contains("exit code 7") && refusal.contains("resume 1 --run-on cluster"),
+        "{refusal}"
+    );
+    let logs = String::from_utf8(site.printed(&["logs"])).unwrap();
+    assert!(logs.contains("== reduce-") && logs.contains("the reducer is broken"), "{logs}");
+
+    site.program("reduce", SUM);
+    assert_eq!(site.done(&["resume"]), site.counted());
+    assert_eq!(fs::read_to_string(site.path("mapped")).unwrap().len(), 8, "no map ran again");
+}
+
+#[test]
+fn a_node_with_jobs_but_without_the_file_system_is_refused() {
+    let cluster = Cluster::make(1, r#"services = ["kv", "jobs"]"#);
+    let ran = cluster.synod(&["node", "--check", "--config", cluster.config(1).to_str().unwrap()]);
+    assert!(ran.code == Some(2) && ran.err.contains("needs fs"), "{ran:?}");
+}

@@ -1,0 +1,70 @@
+//! Jobs on a cluster with TLS: who may submit one, and who may fetch map output.
+
+use serde_json::Value;
+use synod_tls::Connector;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::Secure;
+use crate::cluster::{run, until};
+
+/// Whether the worker at this address answers a request for a segment.
+async fn serves(connector: &Connector, address: &str) -> bool {
+    let ask = async {
+        let mut stream = connector.connect(address).await?;
+        // Partition 0 of the attempt map-0.0.0 of job 0, after the length of the request.
+        stream.write_all(&[6, 0, 0, 0, 0, 0, 0]).await?;
+        stream.flush().await?;
+        stream.read_u64().await
+    };
+    ask.await.is_ok()
+}
+
+#[tokio::test]
+async fn a_job_needs_the_right_to_run_programs_and_uses_only_its_submitters_files() {
+    let secure = Secure::start(3, r#""kv", "fs", "jobs""#).await;
+    for words in [
+        "roles grant home read,write fs /ann/",
+        "roles grant home read jobs",
+        "users add ann --role home",
+    ] {
+        secure.done(words);
+    }
+    for path in ["/ann/in", "/bo/in"] {
+        let put = async || secure.with(&[], &format!("fs put - {path}"), "a b\nc a\n").code;
+        until("files can be written", async || (put().await == Some(0)).then_some(())).await;
+    }
+    let job = |user: &str, words: &str| {
+        let words: Vec<_> = ["job"].into_iter().chain(words.split(' ')).collect();
+        let mut command = secure.0.command(&words);
+        run(command.args(["--run-on", "cluster"]).env("SYNOD_CERT", format!("certs/{user}.pem")))
+    };
+    let count = "count synod:///ann/in -o synod:///ann/out --reduces 3";
+    let denied = job("ann", count);
+    assert!(denied.code == Some(3) && denied.err.contains("ann lacks write on jobs"), "{denied:?}");
+    assert!(!secure.done("fs ls /ann").contains(".job-"), "nothing is left");
+
+    secure.done("roles grant home write jobs");
+    for words in
+        ["count synod:///bo/in -o synod:///ann/out", "count synod:///ann/in -o synod:///bo/out"]
+    {
+        assert!(job("ann", words).err.contains("permission denied"), "{words}");
+    }
+    let elsewhere = r#"{"what": "", "paths": {"folder": "/ann/.job-1", "target": "/bo/out"},
+        "splits": [], "reduces": 1, "max_attempts": 1, "backups": false}"#;
+    assert_eq!(secure.http(&secure.user("ann"), "POST /jobs/submit", elsewhere).await.0, 403);
+    let done = job("ann", count);
+    assert_eq!(done.code, Some(0), "{done:?}");
+    let environment = job("ann", "run --map env -i synod:///ann/in --staging /ann");
+    assert!(environment.out.contains("mapreduce_job_id=2"), "{environment:?}");
+    assert!(!environment.out.contains("SYNOD_"), "{environment:?}");
+
+    let workers = job("root", "workers --json").out;
+    let worker: Value = serde_json::from_str(workers.lines().next().unwrap()).unwrap();
+    let address = worker["address"].as_str().unwrap();
+    assert!(serves(&secure.user("any"), address).await);
+    for connector in [secure.user("ann"), secure.anonymous(), Connector::default()] {
+        assert!(!serves(&connector, address).await);
+    }
+    let joined = job("ann", "worker --dir worker");
+    assert!(joined.code != Some(0) && joined.err.contains("node's certificate"), "{joined:?}");
+}

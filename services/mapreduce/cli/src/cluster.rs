@@ -1,0 +1,159 @@
+//! The job commands with `--run-on cluster`.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::outln;
+use synod_cli::output::{print_json, table};
+use synod_mapreduce::cluster::{Cluster, ClusterError};
+use synod_mapreduce::{Spec, Status};
+use synod_mapreduce_client::Outcome;
+
+use crate::place::PlaceArgs;
+use crate::progress::Progress;
+use crate::{Job, show, stdin};
+
+/// Time for which a request looks for a leader.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) fn run(place: &PlaceArgs, job: Job) -> Result<Exit> {
+    let connect = |json: bool| connect(place, None).map_err(|failure| failure.in_json(json));
+    match job {
+        Job::Run(args) => args.spec().and_then(|(spec, json)| start(place, spec, json)),
+        Job::BuiltIn(job) => job.spec().and_then(|(spec, json)| start(place, spec, json)),
+        Job::List { json } => {
+            Ok(show::statuses(&connect(json)?.list().map_err(failure(json))?, json))
+        }
+        Job::Status { id, json } => {
+            Ok(show::one(&find(&connect(json)?, id.as_deref(), json)?, json))
+        }
+        Job::Logs { id, task } => {
+            let cluster = connect(false)?;
+            let mut logs =
+                cluster.logs(&find(&cluster, id.as_deref(), false)?.id).map_err(failure(false))?;
+            logs.retain(|(name, _)| {
+                task.as_ref()
+                    .is_none_or(|task| name == task || name.starts_with(&format!("{task}.")))
+            });
+            logs.sort();
+            Ok(show::print_logs(logs))
+        }
+        Job::Cancel { id, if_exists, json, .. } => {
+            cancel(&connect(json)?, id.as_deref(), if_exists, json)
+        }
+        Job::Resume { id, json } => {
+            let (cluster, mut progress) = (connect(json)?, Progress::new(json));
+            let id = find(&cluster, id.as_deref(), json)?.id;
+            let status = cluster.resume(&id, &mut |status| progress.show(status));
+            progress.end(Ok(status.map_err(failure(json))?), json)
+        }
+        Job::Workers { json } => workers(&connect(json)?, json),
+        _ => {
+            Err(Failure::usage("this command works only with --run-on local; nothing was changed"))
+        }
+    }
+}
+
+/// Runs a job to its end.
+pub(crate) fn start(place: &PlaceArgs, spec: Spec, json: bool) -> Result<Exit> {
+    let (mut progress, prints_status) = (Progress::new(json), json && !spec.json_results);
+    let ended = connect(place, hosts_in(&spec)).and_then(|cluster| {
+        stdin::with_copy(spec, |spec| {
+            let status = cluster.run(spec, &mut |status| progress.show(status));
+            progress.end(Ok(status.map_err(failure(json))?), prints_status)
+        })
+    });
+    ended.map_err(|failure| failure.in_json(json))
+}
+
+/// The hosts of the job's output or first input that has the form `synod://HOSTS/PATH`.
+fn hosts_in(spec: &Spec) -> Option<&str> {
+    let paths = spec.output.iter().chain(&spec.input_paths).map(PathBuf::as_path);
+    let mut paths = paths.chain(spec.inputs.iter().map(Path::new));
+    paths.find_map(|path| {
+        path.to_str()?.strip_prefix("synod://")?.split('/').next().filter(|hosts| !hosts.is_empty())
+    })
+}
+
+fn connect(place: &PlaceArgs, hosts: Option<&str>) -> Result<Cluster> {
+    let mut cluster = Cluster::new(place.nodes(hosts)?, TIMEOUT);
+    if let Some(staging) = &place.staging {
+        cluster.staging.clone_from(staging);
+    }
+    Ok(cluster)
+}
+
+/// The job of this number, or the latest.
+fn find(cluster: &Cluster, id: Option<&str>, json: bool) -> Result<Status> {
+    cluster.status(id).map_err(failure(json))?.ok_or_else(|| {
+        let what = match id {
+            Some(id) => {
+                format!("there is no job {id}; `synod job list --run-on cluster` shows all jobs")
+            }
+            None => "the cluster has no jobs yet".to_owned(),
+        };
+        Failure::new(Exit::No, what).in_json(json)
+    })
+}
+
+fn cancel(cluster: &Cluster, id: Option<&str>, if_exists: bool, json: bool) -> Result<Exit> {
+    match find(cluster, id, json) {
+        Err(absent) if if_exists && absent.exit == Exit::No => {
+            if json {
+                print_json(&serde_json::json!({ "id": id, "state": "absent" }));
+            }
+        }
+        found => {
+            let id = found?.id;
+            cluster.cancel(&id).map_err(failure(json))?;
+            match json {
+                true => print_json(&serde_json::json!({ "id": id, "state": "cancelled" })),
+                false => outln!("job {id} is cancelled"),
+            }
+        }
+    }
+    Ok(Exit::Done)
+}
+
+fn workers(cluster: &Cluster, json: bool) -> Result<Exit> {
+    let workers = cluster.workers().map_err(failure(json))?;
+    if json {
+        workers.iter().for_each(|worker| print_json(&serde_json::json!(worker)));
+        return Ok(Exit::Done);
+    }
+    let mut table = table(&["worker", "address", "state", "running", "slots"]);
+    for worker in workers {
+        let state = match (worker.is_full, worker.is_draining) {
+            (true, _) => "disk full",
+            (false, true) => "draining",
+            (false, false) => "up",
+        };
+        let (running, slots) = (worker.running.to_string(), worker.slots.to_string());
+        table.add_row([worker.name, worker.address, state.to_owned(), running, slots]);
+    }
+    outln!("{table}");
+    Ok(Exit::Done)
+}
+
+fn failure(json: bool) -> impl Fn(ClusterError) -> Failure {
+    move |error| {
+        let failure = match error {
+            ClusterError::Job(error) => crate::failure(error),
+            ClusterError::Request(error) => request_failure(&error),
+            other => Failure::new(Exit::Fatal, other),
+        };
+        failure.in_json(json)
+    }
+}
+
+pub(crate) fn request_failure(error: &synod_mapreduce_client::Error) -> Failure {
+    let (exit, effect) = match error.outcome {
+        Outcome::NotSent => (Exit::Unreachable, "nothing was changed"),
+        Outcome::Unavailable | Outcome::Denied | Outcome::Refused => {
+            (Exit::NotDone, "nothing was changed")
+        }
+        Outcome::Unknown => (Exit::Unknown, "the request may or may not have taken effect"),
+    };
+    Failure::new(exit, format!("{error}; {effect}"))
+}

@@ -1,0 +1,143 @@
+//! `synod job worker`: adds this machine to the workers of a cluster.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::net::{ToSocketAddrs, UdpSocket};
+use std::num::NonZeroU16;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::interrupt::stop_signal;
+use synod_cli::note;
+use synod_engine::NodeId;
+use synod_mapreduce_server::worker::{Options, Worker};
+use synod_tls::{Connector, Files, Mode, Tls};
+
+use crate::place::PlaceArgs;
+
+/// Maximum number of workers that share one directory.
+const MAX_WORKERS: u32 = 1_024;
+
+/// The arguments of `synod job worker`.
+#[derive(Args, Debug)]
+pub struct WorkerArgs {
+    /// Number of tasks at a time; by default one per core
+    #[arg(long, value_name = "N")]
+    slots: Option<NonZeroU16>,
+    /// The directory for programs and map output; several workers may share it [default:
+    /// $MESOS_SANDBOX, or ~/.local/state/synod]
+    #[arg(long)]
+    dir: Option<PathBuf>,
+    /// The name or address by which other workers reach this machine [default: the address from
+    /// which it reaches the cluster]
+    #[arg(long)]
+    host: Option<String>,
+    /// The port at which other workers fetch map output; 0 takes any
+    #[arg(long, default_value_t = 0)]
+    port: u16,
+    /// The node on this machine. The worker prefers the maps whose chunks are there
+    #[arg(long, value_name = "NODE")]
+    near: Option<u64>,
+    /// With TLS: the list of revoked certificates, which may then fetch no map output
+    #[arg(long, value_name = "FILE")]
+    revoked: Option<PathBuf>,
+}
+
+pub(crate) fn run(place: &PlaceArgs, args: &WorkerArgs) -> Result<Exit> {
+    let nodes = place.nodes(None)?;
+    let tls = tls(args)?;
+    let host = args.host.clone().or_else(|| nodes.iter().find_map(|node| own_address(node).ok()));
+    let host =
+        host.ok_or_else(|| Failure::new(Exit::Unreachable, "no route leads to the cluster"))?;
+    let named =
+        |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let state = || named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state")));
+    let dir = args
+        .dir
+        .clone()
+        .or_else(|| named("MESOS_SANDBOX"))
+        .or_else(|| Some(state()?.join("synod")));
+    let dir = dir.ok_or_else(|| Failure::usage("HOME is not set, so --dir is needed"))?;
+    let dir = std::path::absolute(dir).map_err(|error| Failure::new(Exit::Data, error))?;
+    let options = |number: u32| {
+        let dir = dir.join(format!("worker-{number}"));
+        let mut options =
+            Options::new(format!("{host}:{}", dir.display()), dir, nodes.clone(), host.clone());
+        (options.port, options.slots) = (args.port, args.slots);
+        (options.near, options.tls) = (args.near.map(NodeId), tls.clone());
+        options
+    };
+    synod_cli::block_on(async {
+        let stop = stop_signal()?;
+        let worker = open(options).await.map_err(|error| {
+            let exit =
+                if error.kind() == ErrorKind::AddrInUse { Exit::Address } else { Exit::Data };
+            Failure::new(
+                exit,
+                format!("cannot start a worker at {host} in {}: {error}", dir.display()),
+            )
+        })?;
+        let info = worker.info();
+        note!(
+            "worker {} has {} slots, and serves map output at {}",
+            info.name,
+            info.slots,
+            info.address
+        );
+        tls.iter().cloned().for_each(|tls| drop(tokio::spawn(reload(tls))));
+        let ended = worker.run(async { drop(stop.await) }).await;
+        ended.map(|()| Exit::Done).map_err(|error| crate::cluster::request_failure(&error))
+    })
+}
+
+/// Opens a worker in the first numbered directory that no other worker uses.
+async fn open(options: impl Fn(u32) -> Options) -> io::Result<Worker> {
+    for number in 1..MAX_WORKERS {
+        match Worker::open(options(number)).await {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            opened => return opened,
+        }
+    }
+    Worker::open(options(MAX_WORKERS)).await
+}
+
+/// The address of this machine on the route to a node. No packet is sent.
+fn own_address(node: &str) -> io::Result<String> {
+    let node = node.to_socket_addrs()?.next().ok_or(ErrorKind::NotFound)?;
+    let socket = UdpSocket::bind(if node.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+    socket.connect(node)?;
+    let own = socket.local_addr()?.ip();
+    Ok(if own.is_ipv4() { own.to_string() } else { format!("[{own}]") })
+}
+
+/// The settings with which the worker accepts connections, if the cluster uses TLS.
+fn tls(args: &WorkerArgs) -> Result<Option<Tls>> {
+    let mut files: BTreeMap<_, _> = Connector::current().environment().into_iter().collect();
+    let Some(ca) = files.remove("SYNOD_CA") else {
+        return match args.revoked {
+            Some(_) => Err(Failure::usage("--revoked needs a cluster with TLS")),
+            None => Ok(None),
+        };
+    };
+    let own = files.remove("SYNOD_CERT").zip(files.remove("SYNOD_KEY"));
+    let tls = Tls::node(Files { ca, own, revoked: args.revoked.clone() }, Mode::Require);
+    tls.map(Some).map_err(|error| {
+        Failure::usage(format!(
+            "{error}; a worker needs a node's certificate in SYNOD_CERT: `synod certs node NAME HOST` \
+             issues one"
+        ))
+    })
+}
+
+/// Follows changes of the certificates and of the revocation list.
+async fn reload(tls: Tls) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        Connector::current().tls().map(Tls::refresh);
+        if let Some(Err(error)) = tls.refresh() {
+            note!("the changed TLS files are not used: {error}");
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The link between a worker and the leader: an upgraded HTTP connection that carries frames.
+
+use std::io;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use synod_codec::{decode, encode, frame};
+use synod_jobs::cluster::{Orders, Report, WorkerId};
+use synod_net::http::{Client, Request, Timeouts};
+use synod_net::{Error, Failover, Framed, Retry};
+use synod_tls::{Connector, Stream};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The route of the upgrade.
+pub const ROUTE: &str = "/jobs/link";
+/// The name and version of the protocol.
+pub const PROTOCOL: &str = "synod-jobs/1";
+
+const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(1), Duration::from_secs(2));
+const MAX_FRAME_BYTES: usize = 256 << 20;
+
+/// A frame from a worker.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Up {
+    /// The worker's state.
+    Report(Report),
+    /// The worker stops, and its files are gone.
+    Left(WorkerId),
+}
+
+/// A frame from the leader.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Down {
+    /// The HTTP addresses of the nodes, the leader's first. Sent once, at the start.
+    Nodes(Vec<String>),
+    /// The work that the worker should have.
+    Orders(Orders),
+}
+
+/// Connects to the leader. Tries each node once.
+///
+/// # Errors
+/// If no leader is found, or it refuses the worker.
+pub async fn connect(nodes: &Failover) -> Result<Framed<Stream>, Error> {
+    let client = &Client::new(Connector::current(), TIMEOUTS);
+    let request = &Request::post(ROUTE, "").upgrade(PROTOCOL);
+    let attempt = |address: String| async move {
+        crate::checked(client.send(&address, request).await?, &address)?.upgrade().await
+    };
+    nodes.run(Retry::ONE_ROUND.repeatable(true), attempt).await
+}
+
+/// Sends a frame.
+///
+/// # Errors
+/// If the link has ended.
+pub async fn send(
+    link: &mut Framed<impl AsyncWrite + Unpin>,
+    message: &impl Serialize,
+) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    frame::write(0, 0, &mut bytes, |out| encode(message, out));
+    link.send(&bytes).await
+}
+
+/// Receives a frame.
+///
+/// # Errors
+/// If the link ends, or a frame is invalid.
+pub async fn receive<T: DeserializeOwned>(
+    link: &mut Framed<impl AsyncRead + Unpin>,
+) -> io::Result<T> {
+    let frame = link.receive(|buffer| frame::read(buffer, MAX_FRAME_BYTES)).await?;
+    decode(&frame.payload).map_err(io::Error::other)
+}

@@ -1,0 +1,115 @@
+//! The protocol between a worker and the process that executes one step, and their shared files.
+//!
+//! The worker writes an [`Order`] as one line of JSON to the standard input of `synod job
+//! cluster-step`, and reads a line for each [`Update`]. The process ends when its input is closed.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use synod_engine::NodeId;
+use synod_jobs::cluster::{Assignment, Fetch, JobId, WorkerId};
+use synod_jobs::{Attempt, Failure, Output};
+
+/// The arguments of the program that executes a step.
+pub const ARGUMENTS: [&str; 2] = ["job", "cluster-step"];
+/// The exit code of a process whose attempt has exceeded `mapreduce.task.timeout`.
+pub const TIMEOUT_EXIT_CODE: i32 = 124;
+
+/// A step, and all that its process needs to know about the worker.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Order {
+    /// The step.
+    pub assignment: Assignment,
+    /// The worker's id.
+    pub worker: WorkerId,
+    /// The worker's files.
+    pub scratch: Scratch,
+    /// The addresses of the file system's nodes.
+    pub nodes: Vec<String>,
+    /// The node on this machine.
+    pub near: Option<NodeId>,
+    /// The paths of the authority, the worker's certificate and its key. They are not in the
+    /// environment, which programs inherit.
+    pub tls: Option<[OsString; 3]>,
+}
+
+/// A line from the process.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Update {
+    /// The progress, in millionths.
+    Progress(u32),
+    /// The result. It is the last line.
+    Ended(Result<Output, Failure>),
+}
+
+/// The folder in which a worker keeps the files of jobs.
+///
+/// ```text
+///   7/bundle-0/           the plan and the programs of job 7, for its first run
+///     map-3.1.4/          an attempt: its output, the index of a map, and temporary files
+///     map-3.1.4.part2     a segment that was fetched from another worker
+/// ```
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Scratch(OsString);
+
+impl Scratch {
+    /// The scratch folder at an absolute path.
+    #[must_use]
+    pub fn new(folder: PathBuf) -> Self {
+        Self(folder.into())
+    }
+
+    /// The folder itself.
+    #[must_use]
+    pub fn root(&self) -> &Path {
+        Path::new(&self.0)
+    }
+
+    /// The folder of a job.
+    #[must_use]
+    pub fn job(&self, job: JobId) -> PathBuf {
+        self.root().join(job.to_string())
+    }
+
+    /// The folder of an attempt.
+    #[must_use]
+    pub fn attempt(&self, job: JobId, attempt: Attempt) -> PathBuf {
+        self.job(job).join(attempt.to_string())
+    }
+
+    /// The log of an attempt.
+    #[must_use]
+    pub fn log(&self, job: JobId, attempt: Attempt) -> PathBuf {
+        self.attempt(job, attempt).join("log")
+    }
+
+    /// The index of a map's output: the offsets at which its segments begin and the last one ends,
+    /// as little-endian `u64`.
+    #[must_use]
+    pub fn index(&self, job: JobId, map: Attempt) -> PathBuf {
+        self.attempt(job, map).join("index")
+    }
+
+    /// The file of a segment that was fetched.
+    #[must_use]
+    pub fn fetched(&self, fetch: Fetch) -> PathBuf {
+        self.job(fetch.job).join(format!("{}.part{}", fetch.map, fetch.partition))
+    }
+
+    /// The file and the range of a segment of a map that ran on this worker.
+    ///
+    /// # Errors
+    /// If the worker does not have the segment.
+    pub fn own(&self, fetch: Fetch) -> io::Result<(PathBuf, Range<u64>)> {
+        let index = File::open(self.index(fetch.job, fetch.map))?;
+        let mut offsets = [[0; 8]; 2];
+        index.read_exact_at(offsets.as_flattened_mut(), 8 * u64::from(fetch.partition))?;
+        let [start, end] = offsets.map(u64::from_le_bytes);
+        Ok((self.attempt(fetch.job, fetch.map).join(fetch.map.to_string()), start..end))
+    }
+}

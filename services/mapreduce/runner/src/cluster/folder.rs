@@ -1,0 +1,99 @@
+//! The folder of a job in the cluster's file system.
+//!
+//! ```text
+//!   .job-RANDOM/bundle-0            the plan and the programs of the first run
+//!               input-3             a copy of input file 3, if it is not in the file system
+//!               reduce-1.1.9        the output of an attempt of the last phase
+//!               result/mr-out-1     the result while it is put together; then it is renamed
+//!               out/                the finished result, if the submitter has to fetch it
+//! ```
+
+use std::io::{self, Read};
+
+use synod_files::{Access, Change, Client, Error, Layout, Path, Refusal};
+use synod_jobs::Attempt;
+
+use crate::portable::Bundle;
+use crate::remote::{RemoteFile, block_on, wait};
+
+/// Size of the pieces in which a file is uploaded.
+const PIECE_BYTES: u64 = 8 << 20;
+
+pub(super) struct Folder {
+    pub(super) files: Client,
+    pub(super) path: Path,
+}
+
+impl Folder {
+    pub(super) fn at(files: Client, path: &str) -> io::Result<Self> {
+        Ok(Self { files, path: path.parse().map_err(io::Error::other)? })
+    }
+
+    fn join(&self, name: &str) -> io::Result<Path> {
+        self.path.join(name).map_err(io::Error::other)
+    }
+
+    pub(super) fn bundle(&self, run: u32) -> io::Result<Path> {
+        self.join(&format!("bundle-{run}"))
+    }
+
+    pub(super) fn input(&self, file: u32) -> io::Result<Path> {
+        self.join(&format!("input-{file}"))
+    }
+
+    pub(super) fn output(&self, attempt: Attempt) -> io::Result<Path> {
+        self.join(&attempt.to_string())
+    }
+
+    pub(super) fn draft(&self) -> io::Result<Path> {
+        self.join("result")
+    }
+
+    pub(super) fn result(&self) -> io::Result<Path> {
+        self.join("out")
+    }
+
+    pub(super) fn open(&self, path: &Path) -> io::Result<RemoteFile> {
+        wait(self.files.open(path)).map(RemoteFile::new)
+    }
+
+    /// The bundle of a run without the contents of its files.
+    pub(super) fn header(&self, run: u32) -> io::Result<Bundle> {
+        Bundle::read_header(&mut self.open(&self.bundle(run)?)?)
+    }
+
+    /// Writes a file, replacing any that has the name. Returns its size.
+    pub(super) fn upload(
+        &self,
+        path: &Path,
+        layout: Layout,
+        mut from: impl Read,
+    ) -> io::Result<u64> {
+        let access = Access::new(&synod_files::Options::default().user, 0o644);
+        let mut writer = wait(self.files.create_as(path, layout, access, true))?.writer(0);
+        let mut bytes = 0;
+        loop {
+            let mut piece = Vec::with_capacity(PIECE_BYTES as usize);
+            if from.by_ref().take(PIECE_BYTES).read_to_end(&mut piece)? == 0 {
+                return wait(writer.finish()).map(|()| bytes);
+            }
+            bytes += piece.len() as u64;
+            wait(writer.write(piece.into()))?;
+        }
+    }
+
+    /// Makes a change. Returns the refusal if the file system refuses it.
+    pub(super) fn change(&self, path: &Path, change: Change) -> io::Result<Option<Refusal>> {
+        match block_on(self.files.change(path, change))? {
+            Ok(()) => Ok(None),
+            Err(Error::Refused(refusal)) => Ok(Some(refusal)),
+            Err(error) => Err(io::Error::other(error)),
+        }
+    }
+
+    /// Removes the folder, if it exists, and keeps no copy in the trash.
+    pub(super) fn remove(&self) -> io::Result<()> {
+        self.change(&self.path, Change::Delete { recursive: true })?;
+        self.change(&self.path, Change::Purge).map(drop)
+    }
+}

@@ -1,0 +1,44 @@
+//! `jobs.toml`, in the directory of a node. The file is optional, and so is each key.
+
+use std::io::ErrorKind;
+use std::num::NonZeroU16;
+use std::path::Path;
+
+use serde::Deserialize;
+
+const FILE: &str = "jobs.toml";
+
+/// The settings of a node's worker.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Config {
+    /// Whether the node runs a worker.
+    pub worker: bool,
+    /// Maximum number of attempts at a time. The default is one per core.
+    pub slots: Option<NonZeroU16>,
+    /// The port at which other workers fetch map output. The default, 0, takes any free port.
+    pub port: u16,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self { worker: true, slots: None, port: 0 }
+    }
+}
+
+impl Config {
+    /// Reads the settings in `dir`.
+    ///
+    /// # Errors
+    /// A message for the operator if the file is unreadable or invalid.
+    pub fn read(dir: &Path) -> Result<Self, String> {
+        let path = dir.join(FILE);
+        let config = match std::fs::read_to_string(&path) {
+            Ok(text) => toml::from_str(&text).map_err(|error| error.to_string()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),
+            Err(error) => Err(error.to_string()),
+        };
+        config.map_err(|why| format!("{}: {why}", path.display()))
+    }
+}

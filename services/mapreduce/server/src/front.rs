@@ -1,0 +1,136 @@
+//! Carries the reports of workers to the leader's duties, and their orders back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use synod_engine::NodeId;
+use synod_io::sync::lock;
+use synod_io::{clock, random};
+use synod_jobs::cluster::{DutyInput, Jobs, Orders, SILENCE_MS, WorkerId};
+use synod_mapreduce_client::link::{self, Down, Up};
+use synod_net::Framed;
+use synod_runtime::{DutiesSender, Handle, Oneshot};
+use synod_tls::Stream;
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::time::timeout;
+
+use crate::Duties;
+
+/// Maximum number of workers. Each link needs a file descriptor of the leader.
+const MAX_LINKS: usize = 500;
+/// A link is closed when this many orders wait for its worker.
+const MAX_QUEUED_ORDERS: usize = 1_024;
+
+/// State shared by all routes.
+pub(crate) struct Front {
+    pub(crate) me: NodeId,
+    addresses: BTreeMap<NodeId, String>,
+    pub(crate) group: Handle<Jobs, Oneshot<Jobs>>,
+    pub(crate) draining: watch::Sender<BTreeSet<NodeId>>,
+    pub(crate) link_permits: Arc<Semaphore>,
+    /// The current run of the duties, if this node leads.
+    run: Mutex<Option<Arc<Run>>>,
+}
+
+/// One run of the duties, with the links that were opened during it.
+pub(crate) struct Run {
+    inputs: DutiesSender<DutyInput>,
+    links: Mutex<BTreeMap<WorkerId, mpsc::Sender<Orders>>>,
+}
+
+impl Front {
+    pub(crate) fn new(
+        me: NodeId,
+        addresses: BTreeMap<NodeId, String>,
+        group: Handle<Jobs, Oneshot<Jobs>>,
+    ) -> Arc<Self> {
+        let (draining, run) = Default::default();
+        let link_permits = Arc::new(Semaphore::new(MAX_LINKS));
+        Arc::new(Self { me, addresses, group, draining, link_permits, run })
+    }
+
+    /// The HTTP address of a node.
+    pub(crate) fn address(&self, node: NodeId) -> Option<String> {
+        self.group.http_address(node).or_else(|| self.addresses.get(&node).cloned())
+    }
+
+    pub(crate) fn run(&self) -> Option<Arc<Run>> {
+        lock(&self.run).clone()
+    }
+
+    /// Serves each run of the duties on this node, until the node stops.
+    pub(crate) async fn serve_duties(self: Arc<Self>, mut duties: Duties) {
+        while let Some(mut session) = duties.next_session().await {
+            let run = Arc::new(Run { inputs: session.sender(), links: Mutex::default() });
+            let mut draining = self.draining.subscribe();
+            let send_inputs = async {
+                let start =
+                    DutyInput::Start { incarnation: random::u64(), now_ms: clock::now_ms() };
+                run.inputs.send(start).await.ok()?;
+                *lock(&self.run) = Some(run.clone());
+                loop {
+                    let nodes = draining.borrow_and_update().clone();
+                    run.inputs.send(DutyInput::Draining(nodes)).await.ok()?;
+                    draining.changed().await.ok()?;
+                }
+            };
+            let deliver_orders = async {
+                while let Some((worker, orders)) = session.recv().await {
+                    let mut links = lock(&run.links);
+                    if links.get(&worker).is_some_and(|link| link.try_send(orders).is_err()) {
+                        links.remove(&worker);
+                    }
+                }
+            };
+            tokio::select! {
+                None::<()> = send_inputs => {}
+                () = deliver_orders => {}
+            }
+            *lock(&self.run) = None;
+            lock(&run.links).clear();
+        }
+    }
+
+    /// Serves a worker's link until it breaks or the run ends.
+    pub(crate) async fn serve_link(&self, run: &Run, link: Framed<Stream>) -> io::Result<()> {
+        let (mut reader, mut writer) = link.split();
+        let members = self.group.status().log.members;
+        let others = members.iter().map(|member| member.node).filter(|node| *node != self.me);
+        let nodes = [self.me].into_iter().chain(others).filter_map(|node| self.address(node));
+        let nodes = Down::Nodes(nodes.collect());
+        let (sender, mut orders) = mpsc::channel(MAX_QUEUED_ORDERS);
+        let (mut sender, mut worker) = (Some(sender), None);
+        let receive = async {
+            loop {
+                let frame = timeout(Duration::from_millis(SILENCE_MS), link::receive(&mut reader));
+                let input = match frame.await?? {
+                    Up::Report(report) => {
+                        if let Some(sender) = sender.take() {
+                            lock(&run.links).insert(*worker.insert(report.info.id), sender);
+                        }
+                        DutyInput::Report(report)
+                    }
+                    Up::Left(worker) => DutyInput::Left(worker),
+                };
+                run.inputs.send(input).await.map_err(io::Error::other)?;
+            }
+        };
+        let send = async {
+            link::send(&mut writer, &nodes).await?;
+            while let Some(orders) = orders.recv().await {
+                link::send(&mut writer, &Down::Orders(orders)).await?;
+            }
+            Ok(())
+        };
+        let ended = tokio::select! {
+            ended = receive => ended,
+            ended = send => ended,
+        };
+        drop(orders);
+        // A newer link of the same worker stays.
+        lock(&run.links).retain(|other, link| Some(*other) != worker || !link.is_closed());
+        ended
+    }
+}

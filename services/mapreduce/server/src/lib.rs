@@ -1,0 +1,48 @@
+//! MapReduce in a node. This crate does the I/O, and [`synod_jobs::cluster`] makes the decisions.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `routes` | the requests of commands and of the console, at any node |
+//! | `front` | the links of workers, at the leader, and their connection to its duties |
+//! | [`worker`] | a worker, in a node or alone: its link, its child processes, and the shuffle |
+//! | `lifecycle`, `config` | the service's part in operating a cluster; `jobs.toml` |
+
+mod config;
+mod front;
+mod lifecycle;
+mod routes;
+pub mod worker;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use synod_engine::NodeId;
+use synod_jobs::cluster::{DutyInput, Jobs, Orders, WorkerId};
+use synod_node::JsonService;
+use synod_runtime::{DutiesHandle, Handle, Oneshot};
+
+pub use config::Config;
+pub use lifecycle::JobsLifecycle;
+
+/// The name of the service.
+pub const SERVICE: &str = "jobs";
+
+/// The server's connection to the leader's duties.
+pub type Duties = DutiesHandle<DutyInput, (WorkerId, Orders)>;
+
+/// Starts the server on the current tokio runtime. Returns the routes for the node's HTTP server,
+/// and the lifecycle of the node whose worker uses `worker_dir`.
+///
+/// `addresses` has the configured HTTP addresses of the nodes.
+#[must_use]
+pub fn start(
+    me: NodeId,
+    addresses: BTreeMap<NodeId, String>,
+    group: Handle<Jobs, Oneshot<Jobs>>,
+    duties: Duties,
+    worker_dir: PathBuf,
+) -> (JsonService<Jobs>, JobsLifecycle) {
+    let front = front::Front::new(me, addresses, group);
+    tokio::spawn(front.clone().serve_duties(duties));
+    (routes::service(&front), JobsLifecycle::new(front, worker_dir))
+}

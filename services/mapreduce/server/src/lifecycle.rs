@@ -1,0 +1,127 @@
+//! The part of MapReduce in operating a cluster.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use synod_engine::{ClusterId, NodeId};
+use synod_io::sync::lock;
+use synod_jobs::cluster::{Answer, Query, Stage, WorkerView};
+use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
+use synod_node::backup::external::ExternalData;
+use synod_node::{Lifecycle, Page, Setup};
+use synod_runtime::Outcome;
+use tokio::task::spawn_blocking;
+
+use crate::Config;
+use crate::front::Front;
+
+/// The [`Lifecycle`] of the coordinator and the worker on one node.
+pub struct JobsLifecycle {
+    front: Arc<Front>,
+    worker_dir: PathBuf,
+    worker_error: Arc<Mutex<Option<String>>>,
+}
+
+impl JobsLifecycle {
+    pub(crate) fn new(front: Arc<Front>, worker_dir: PathBuf) -> Self {
+        Self { front, worker_dir, worker_error: Arc::default() }
+    }
+
+    /// The place for the reason why the node's worker does not run.
+    #[must_use]
+    pub fn worker_error(&self) -> Arc<Mutex<Option<String>>> {
+        self.worker_error.clone()
+    }
+
+    /// The workers, and the number of running jobs. `None` unless this node leads.
+    async fn look(&self) -> Option<(Vec<WorkerView>, u64)> {
+        self.front.run()?;
+        let Outcome::Done(Answer::Workers(workers)) = self.front.group.query(Query::Workers).await
+        else {
+            return None;
+        };
+        Some((workers, self.front.group.look(|jobs| jobs.count(Stage::Running) as u64).await?))
+    }
+}
+
+impl Lifecycle for JobsLifecycle {
+    fn check(setup: &Setup<'_>) -> Result<(), String> {
+        if setup.lacks_http {
+            return Err(
+                "jobs are served on the HTTP port: give this [[node]] an http address".into()
+            );
+        }
+        Config::read(setup.dir).map(drop)
+    }
+
+    /// A worker keeps nothing over a restart.
+    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Map output can be made again, and all other files of a job are in the file system.
+    fn external_data() -> Option<ExternalData> {
+        None
+    }
+
+    async fn health(&self) -> Health {
+        let mut health = Health::default();
+        health.problems.extend(lock(&self.worker_error).as_ref().map(|why| {
+            let what = format!("the worker of node {} does not run: {why}", self.front.me.0);
+            Problem::error("worker_fails", what, "the node tries again every ten seconds")
+        }));
+        let Some((workers, running)) = self.look().await else { return health };
+        health.gauge("running", "Jobs that run or wait", running);
+        health.gauge("workers", "Live workers", workers.len() as u64);
+        let full = workers.iter().filter(|worker| worker.is_full).map(|worker| &worker.name);
+        let full: Vec<_> = full.collect();
+        if !full.is_empty() {
+            let what = "workers get no tasks because their disks are full";
+            let problem = Problem::warning("workers_full", what, "free space on their machines");
+            health.problems.push(problem.affecting(full.len() as u64, full));
+        }
+        if running > 0 && workers.iter().all(|worker| worker.is_full || worker.is_draining) {
+            let what = format!("{running} jobs wait, and no worker can take tasks");
+            health.problems.push(Problem::error("no_workers", what, "start `synod job worker`"));
+        }
+        health
+    }
+
+    /// A drain waits for the running attempts. The leader runs finished maps again elsewhere.
+    async fn departure(&self, node: NodeId) -> Option<Departure> {
+        let (workers, running_jobs) = self.look().await?;
+        let own = workers.iter().filter(|worker| worker.node == Some(node));
+        let attempts: u64 = own.clone().map(|worker| u64::from(worker.running)).sum();
+        let takes_tasks = running_jobs > 0 && own.clone().any(|worker| !worker.is_draining);
+        let pending = attempts + u64::from(takes_tasks);
+        Some(Departure::new(pending, format!("{attempts} attempts to finish"), Vec::new()))
+    }
+
+    async fn follow(&self, cluster: &ClusterState) {
+        self.front.draining.send_if_modified(|nodes| {
+            std::mem::replace(nodes, cluster.draining.clone()) != cluster.draining
+        });
+    }
+
+    async fn disk_usage(&self) -> DiskUsage {
+        let dir = self.worker_dir.clone();
+        DiskUsage::new(spawn_blocking(move || size_of_tree(&dir)).await.unwrap_or(0), 0)
+    }
+
+    /// The worker checks the same reserve twice a second. It then fails its attempts, and is told to
+    /// remove the files of failed jobs.
+    async fn reclaim(&self) {}
+
+    fn page(&self) -> Option<Page> {
+        Some(Page::new("Jobs", include_str!("page.js")))
+    }
+}
+
+fn size_of_tree(folder: &Path) -> u64 {
+    let size = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => size_of_tree(&entry.path()),
+        metadata => metadata.map_or(0, |metadata| metadata.len()),
+    };
+    fs::read_dir(folder).into_iter().flatten().flatten().map(size).sum()
+}

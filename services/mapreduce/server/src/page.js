@@ -1,0 +1,165 @@
+// The console's page of the service `jobs`: running jobs, the history, and the workers.
+
+import {
+  badge, button, card, crumbs, empty, facts, formatBytes, formatCount, formatDuration, formatTime,
+  h, header, meter, notice, stack, stats, table, toast,
+} from "/console/kit.js";
+
+/** @typedef {import("/console/kit.js").Page} Page */
+/** @typedef {{tasks: number, done: number, bytes: number, bytes_done: number}} Tally */
+/** @typedef {{attempt: string, worker: string, percent: number, elapsed_ms: number, is_slow: boolean}} Attempt */
+/**
+ * @typedef {object} Job
+ * @property {number} id
+ * @property {string} what
+ * @property {string | null} user
+ * @property {"running" | "done" | "failed" | "cancelled"} stage
+ * @property {string | null} why
+ * @property {Tally} maps
+ * @property {Tally} reduces
+ * @property {number} local_maps
+ * @property {Attempt[]} running
+ * @property {{attempt: string, why: string}[]} failures
+ * @property {Record<string, number>} counters
+ * @property {number} began_ms
+ * @property {number} elapsed_ms
+ * @property {string | null} output
+ * @property {number} output_bytes
+ * @property {boolean} is_released
+ */
+/** @typedef {{name: string, address: string, slots: number, running: number, is_full: boolean, is_draining: boolean}} Worker */
+
+const TONES = /** @type {const} */ ({ running: "info", done: "good", failed: "bad", cancelled: "idle" });
+
+/** @param {Page} page */
+export default async function (page) {
+  const id = page.params.get("id");
+  await page.poll(1000, () => (id === null ? showAll(page) : showJob(page, Number(id))));
+}
+
+/** @param {Tally} tally */
+function progress(tally) {
+  if (tally.tasks === 0) return "none";
+  const fraction = tally.done === tally.tasks ? 1 : tally.bytes_done / Math.max(tally.bytes, 1);
+  return meter(fraction, `${tally.done} of ${tally.tasks}`);
+}
+
+/** @param {Page} page */
+async function showAll(page) {
+  /** @type {[Job[], Worker[]]} */
+  const [jobs, workers] = await Promise.all([
+    page.json("/jobs/list", { method: "POST" }),
+    page.json("/jobs/workers", { method: "POST" }),
+  ]);
+  const running = jobs.filter((job) => job.stage === "running");
+  const ended = jobs.filter((job) => job.stage !== "running").reverse();
+  const slots = workers.reduce((sum, worker) => sum + worker.slots, 0);
+  const busy = workers.reduce((sum, worker) => sum + worker.running, 0);
+  const none = empty("No job runs", "Submit one:", "synod job count FILE --run-on cluster");
+  page.show(
+    header("Jobs"),
+    stats([
+      ["Running", running.length],
+      ["Workers", workers.length, `${busy} of ${slots} slots busy`],
+      ["Failed", ended.filter((job) => job.stage === "failed").length, "in the history"],
+    ]),
+    card("Running", jobTable(page, running, none)),
+    card("History", jobTable(page, ended, empty("No job has ended", "The last 200 are kept."))),
+    card("Workers", workerTable(workers)),
+  );
+}
+
+/**
+ * @param {Page} page
+ * @param {Job[]} jobs
+ * @param {HTMLElement} whenEmpty
+ */
+function jobTable(page, jobs, whenEmpty) {
+  const rows = jobs.map((job) => [
+    stack(h("a", { href: page.link({ id: job.id }) }, `Job ${job.id}`), job.what.slice(0, 60)),
+    badge(job.stage, TONES[job.stage]),
+    progress(job.maps),
+    progress(job.reduces),
+    formatTime(job.began_ms),
+    formatDuration(job.elapsed_ms),
+  ]);
+  const wide = ["Maps", "Reduces", "Started"].map((title) => ({ title, wide: true }));
+  return table(["Job", "State", ...wide, { title: "Time", numeric: true }], rows, whenEmpty);
+}
+
+/** @param {Worker[]} workers */
+function workerTable(workers) {
+  const rows = workers.map((worker) => [
+    stack(worker.name, worker.address),
+    worker.is_full ? badge("disk full", "bad") : worker.is_draining ? badge("draining", "warn") : badge("up", "good"),
+    meter(worker.running / worker.slots, `${worker.running} of ${worker.slots}`),
+  ]);
+  return table(["Worker", "State", "Slots"], rows, empty("No workers", "Add a machine:", "synod job worker"));
+}
+
+/**
+ * @param {Page} page
+ * @param {number} id
+ */
+async function showJob(page, id) {
+  /** @type {[Job[], {attempt: string, text: number[]}[]]} */
+  const [[job], logs] = await Promise.all([
+    page.json("/jobs/status", { json: { job: id } }),
+    page.json("/jobs/logs", { json: { job: id } }),
+  ]);
+  const title = crumbs([["Jobs", page.link({})], [`Job ${id}`]]);
+  if (job === undefined) {
+    page.show(header(title), card(null, empty("No such job", "It may have left the history.")));
+    return;
+  }
+  const cancel = async () => {
+    /** @type {{refused?: string}} */
+    const response = await page.json("/jobs/cancel", { json: { job: id } });
+    toast(response.refused ?? `Job ${id} is cancelled`);
+  };
+  const canCancel = job.stage !== "done" && !job.is_released;
+  const decoder = new TextDecoder();
+  const attempts = job.running.map((attempt) => [
+    stack(attempt.attempt, attempt.is_slow ? `${attempt.worker}, slow` : attempt.worker),
+    meter(attempt.percent / 100, `${attempt.percent} %`),
+    formatDuration(attempt.elapsed_ms),
+  ]);
+  page.show(
+    header(title, canCancel ? button("Cancel", cancel, "danger") : null),
+    job.why === null ? null : notice("bad", job.why),
+    card(null, summary(job)),
+    listing("Running attempts", ["Attempt", "Progress", "Time"], attempts),
+    listing("Failed attempts", ["Attempt", "Reason"], job.failures.map((failure) => [failure.attempt, failure.why])),
+    listing("Counters", ["Name", "Count"], Object.entries(job.counters).map(([name, count]) => [name, formatCount(count)])),
+    listing("Logs", ["Attempt", "Standard error"], logs.map((log) => [
+      log.attempt,
+      h("pre", {}, log.text.length > 0 ? decoder.decode(new Uint8Array(log.text)) : "Further logs were not kept."),
+    ])),
+  );
+}
+
+/**
+ * A card with a table, or nothing if there are no rows.
+ * @param {string} title
+ * @param {string[]} columns
+ * @param {(string | HTMLElement)[][]} rows
+ */
+function listing(title, columns, rows) {
+  return rows.length > 0 ? card(title, table(columns, rows, null)) : null;
+}
+
+/** @param {Job} job */
+function summary(job) {
+  const output = job.output ?? "standard output";
+  return facts([
+    ["State", badge(job.stage, TONES[job.stage])],
+    ["Job", job.what],
+    ["Started", job.user === null ? formatTime(job.began_ms) : `${formatTime(job.began_ms)} by ${job.user}`],
+    ["Time", formatDuration(job.elapsed_ms)],
+    ["Input", formatBytes(job.maps.bytes)],
+    ["Maps", progress(job.maps)],
+    ["Maps on the host of their input", `${job.local_maps} of ${job.maps.done}`],
+    ["Reduces", progress(job.reduces)],
+    ["Output", job.stage === "done" ? `${output}, ${formatBytes(job.output_bytes)}` : output],
+  ]);
+}

@@ -1,0 +1,192 @@
+//! The HTTP routes. All are `POST`, with JSON.
+//!
+//! | route | body | right | at another node than the leader |
+//! |---|---|---|---|
+//! | `/jobs/list`, `/jobs/workers` | | `read` | forwarded |
+//! | `/jobs/status`, `/jobs/logs` | `{"job": 7}` | `read` | forwarded |
+//! | `/jobs/cancel` | `{"job": 7}` | `write` | forwarded |
+//! | `/jobs/submit`, `/jobs/resume` | the job | `write`, and rights in `fs` | redirected |
+//! | `/jobs/link` | | a node's certificate | redirected |
+
+#![allow(clippy::result_large_err, reason = "the error is the response, and is moved once")]
+
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::header::{CONNECTION, CONTENT_TYPE, LOCATION, ORIGIN, UPGRADE};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use axum::{Extension, Router};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use synod_auth::{Kind, Names};
+use synod_files::Path;
+use synod_io::clock;
+use synod_jobs::cluster::{Answer, Command, Grant, JobId, Jobs, Paths, Query, Stage, Submission};
+use synod_mapreduce_client::{About, Resume, link};
+use synod_node::{Caller, Calls, JsonService, Needs, RequestContext, refuse};
+use synod_runtime::Outcome;
+
+use crate::SERVICE;
+use crate::front::Front;
+
+const FS: &str = "fs";
+const SUBMIT: &str = "/jobs/submit";
+const RESUME: &str = "/jobs/resume";
+/// Starts the name of a job's folder. No other directory is removed after a job.
+const FOLDER_PREFIX: &str = ".job-";
+const MAX_SUBMISSION_BYTES: usize = 8 << 20;
+
+type Reply<T = Response> = Result<T, Response>;
+
+pub(crate) fn service(front: &Arc<Front>) -> JsonService<Jobs> {
+    let calls = Calls::new(front.group.clone());
+    let no_answer = |answer: &Answer| matches!(answer, Answer::AskLeader);
+    let cancel = |About { job }: About| Command::Cancel { job, now_ms: clock::now_ms() };
+    let status = |About { job }: About<Option<JobId>>| Query::Job(job);
+    let submit = post(submit).layer(DefaultBodyLimit::max(MAX_SUBMISSION_BYTES));
+    let service = JsonService::new(SERVICE, front.group.clone(), Query::Probe)
+        .shows(|jobs| json!({ "running": jobs.count(Stage::Running) }))
+        .route("/list", calls.read_of_leader(no_answer, |(): ()| Query::List))
+        .route("/workers", calls.read_of_leader(no_answer, |(): ()| Query::Workers))
+        .route("/status", calls.read_of_leader(no_answer, status))
+        .route("/logs", calls.read(|About { job }: About| Query::Logs(job)))
+        .route("/cancel", calls.write(cancel))
+        .route("/submit", submit.with_state(front.clone()))
+        .route("/resume", post(resume).with_state(front.clone()))
+        .streaming(Router::new().route(link::ROUTE, post(upgrade)).with_state(front.clone()));
+    let reads = ["/jobs/list", "/jobs/workers", "/jobs/status", "/jobs/logs"];
+    reads.into_iter().fold(service, |service, path| service.needs(path, Needs::Right(Kind::Read)))
+}
+
+async fn submit(
+    State(front): State<Arc<Front>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Reply {
+    let submission: Submission = parse(&headers, &body)?;
+    submission.check().map_err(bad)?;
+    let grant = authorize(&caller, &submission.paths)?;
+    write(&front, SUBMIT, &Command::Submit { submission, grant, now_ms: clock::now_ms() }).await
+}
+
+async fn resume(
+    State(front): State<Arc<Front>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Reply {
+    let Resume { job, run } = parse(&headers, &body)?;
+    let Outcome::Done(Answer::Jobs(mut found)) = front.group.query(Query::Job(Some(job))).await
+    else {
+        return Err(to_leader(&front, RESUME));
+    };
+    let view = found.pop().ok_or_else(|| bad(format!("there is no job {job}")))?;
+    if view.user.as_deref() != caller.name() {
+        caller.may(Kind::Admin.on(SERVICE, Names::All)).map_err(IntoResponse::into_response)?;
+    }
+    let grant = authorize(&caller, &view.paths)?;
+    write(&front, RESUME, &Command::Resume { job, run, grant }).await
+}
+
+fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: &[u8]) -> Reply<T> {
+    // The owner of any host name can point it at a node, and these routes run programs.
+    if headers.contains_key(ORIGIN) {
+        let why = "requests from browsers are not allowed; nothing was changed";
+        return Err(refuse(StatusCode::FORBIDDEN, why));
+    }
+    serde_json::from_slice(body).map_err(bad)
+}
+
+fn bad(why: impl std::fmt::Display) -> Response {
+    refuse(StatusCode::BAD_REQUEST, format!("{why}; nothing was changed"))
+}
+
+/// Checks that the caller may use the job's folder and write its result. Returns the rights against
+/// which workers check the job's input.
+fn authorize(caller: &Caller, paths: &Paths) -> Reply<Grant> {
+    let parse =
+        |text: &String| text.parse::<Path>().map_err(|error| bad(format!("{text}: {error}")));
+    let may = |kind: Kind, path: &Path| {
+        let name = format!("{}/", path.as_str().trim_end_matches('/'));
+        caller.may(kind.on(FS, Names::One(name.as_bytes()))).map_err(IntoResponse::into_response)
+    };
+    let folder = parse(&paths.folder)?;
+    if !folder.name().is_some_and(|name| name.starts_with(FOLDER_PREFIX)) {
+        return Err(bad(format!("the name of a job's folder must begin with {FOLDER_PREFIX}")));
+    }
+    may(Kind::Read, &folder)?;
+    may(Kind::Write, &folder)?;
+    paths.target.iter().try_for_each(|target| may(Kind::Write, &parse(target)?))?;
+    let readable = caller.permissions().into_iter();
+    let readable = readable.filter(|right| right.covers(Kind::Read.on(FS, Names::Any)));
+    let readable = readable.map(|right| right.prefix).collect();
+    Ok(Grant { user: caller.name().map(str::to_owned), readable })
+}
+
+async fn write(front: &Front, route: &str, command: &Command) -> Reply {
+    if front.run().is_none() {
+        return Err(to_leader(front, route));
+    }
+    match front.group.write(command.encoded()).await {
+        Outcome::Done(response) => {
+            Ok(([(CONTENT_TYPE, "application/json")], json!(response).to_string()).into_response())
+        }
+        Outcome::Refused(refusal) => {
+            Err(refuse(StatusCode::SERVICE_UNAVAILABLE, format!("{refusal}; nothing was changed")))
+        }
+        Outcome::Unknown => {
+            Err(refuse(StatusCode::GATEWAY_TIMEOUT, "the request may or may not take effect"))
+        }
+    }
+}
+
+/// Redirects to the leader. Forwarding would replace the caller's identity by this node's.
+fn to_leader(front: &Front, route: &str) -> Response {
+    let leader = front.group.status().log.leader.filter(|leader| *leader != front.me);
+    match leader.and_then(|leader| front.address(leader)) {
+        Some(address) => {
+            let location = [(LOCATION, format!("//{address}{route}"))];
+            (StatusCode::TEMPORARY_REDIRECT, location).into_response()
+        }
+        None => refuse(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "no node leads: a majority must be up and connected; nothing was changed",
+        ),
+    }
+}
+
+async fn upgrade(
+    State(front): State<Arc<Front>>,
+    Extension(caller): Extension<Caller>,
+    Extension(context): Extension<RequestContext>,
+    request: Request,
+) -> Reply {
+    let headers = [(CONNECTION, "upgrade"), (UPGRADE, link::PROTOCOL)];
+    if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != link::PROTOCOL) {
+        let why = format!("this route is for workers that use the protocol {}", link::PROTOCOL);
+        return Err((headers, refuse(StatusCode::UPGRADE_REQUIRED, why)).into_response());
+    }
+    if !caller.is_trusted_as_node() {
+        let why = "a worker sees the data of all jobs, so it needs a node's certificate";
+        return Err(caller.deny(why.into()).into_response());
+    }
+    let run = front.run().ok_or_else(|| to_leader(&front, link::ROUTE))?;
+    let Ok(permit) = front.link_permits.clone().try_acquire_owned() else {
+        return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, "the cluster has too many workers"));
+    };
+    let (upgraded, stopping) = (hyper::upgrade::on(request), context.stopping());
+    tokio::spawn(async move {
+        let upgraded = upgraded.await.map_err(std::io::Error::other);
+        let Ok(link) = upgraded.and_then(synod_net::http::upgraded) else { return };
+        tokio::select! {
+            ended = front.serve_link(&run, link) => tracing::debug!(?ended, "a worker's link has ended"),
+            () = stopping => {}
+        }
+        drop(permit);
+    });
+    Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
+}

@@ -1,0 +1,250 @@
+//! A worker of a cluster. It drives the pure [`synod_jobs::cluster::Worker`].
+//!
+//! `uplink` keeps the link to the leader, `process` runs each step in a child process, and
+//! `shuffle` serves and fetches map output. The worker itself holds no data in memory.
+
+mod process;
+mod shuffle;
+mod uplink;
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::num::NonZeroU16;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::time::Duration;
+
+use synod_engine::{NodeId, Sound};
+use synod_io::random;
+use synod_jobs::cluster::{
+    self, Assignment, Effect, Fetch, FetchError, HEARTBEAT_MS, Orders, WorkId, WorkerId, WorkerInfo,
+};
+use synod_jobs::{Failure, Output};
+use synod_mapreduce_client::link::Up;
+use synod_mapreduce_client::step::{Order, Scratch};
+use synod_runtime::{DiskReserve, FreeSpace};
+use synod_tls::{Connector, Tls};
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+
+/// The disk space that a worker leaves free on a machine that is no node.
+const RESERVE_BYTES: u64 = 512 << 20;
+/// Time that a stopping worker tries to tell the leader.
+const LEAVE_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The settings of a worker.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Options {
+    /// The worker's name, which is unique in the cluster and stays over restarts.
+    pub name: String,
+    /// The worker's directory. Its subfolder `scratch` is emptied at the start and at the end.
+    pub dir: PathBuf,
+    /// Addresses of nodes of the cluster.
+    pub nodes: Vec<String>,
+    /// The name or address by which other workers reach this machine.
+    pub host: String,
+    /// The port at which they fetch map output. With 0, any free port is taken.
+    pub port: u16,
+    /// Maximum number of attempts at a time. The default is one per core.
+    pub slots: Option<NonZeroU16>,
+    /// The node whose chunks are on this machine.
+    pub near: Option<NodeId>,
+    /// The limit on what the worker writes to its disk.
+    pub reserve: DiskReserve,
+    /// The settings with which the worker accepts TLS. They need a node's certificate.
+    pub tls: Option<Tls>,
+}
+
+impl Options {
+    /// The default settings of a worker outside a node.
+    #[must_use]
+    pub fn new(name: String, dir: PathBuf, nodes: Vec<String>, host: String) -> Self {
+        let reserve = DiskReserve::new(FreeSpace::default(), RESERVE_BYTES);
+        Self { name, dir, nodes, host, port: 0, slots: None, near: None, reserve, tls: None }
+    }
+}
+
+/// An input of the worker's main loop.
+enum Event {
+    /// A link to the leader is open. It has named the nodes at these addresses.
+    Connected(Vec<String>),
+    Orders(Orders),
+    /// The cluster refuses the worker, and a retry will not help.
+    Refused(synod_net::Error),
+    Fetched(Fetch, Result<(), FetchError>),
+    Progress(WorkId, u32),
+    Ended(WorkId, Result<Output, Failure>, Vec<u8>),
+}
+
+/// A worker that has its directory and its port.
+pub struct Worker {
+    options: Options,
+    engine: cluster::Worker,
+    scratch: Scratch,
+    listener: Option<TcpListener>,
+    /// Dropping a sender kills its step.
+    steps: BTreeMap<WorkId, oneshot::Sender<()>>,
+    tasks: JoinSet<()>,
+    fetcher: shuffle::Fetcher,
+    _lock: File,
+}
+
+impl Worker {
+    /// Takes the worker's directory and its port.
+    ///
+    /// # Errors
+    /// [`ErrorKind::WouldBlock`] if another worker uses the directory.
+    pub async fn open(options: Options) -> io::Result<Self> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&options.dir)?;
+        let lock = File::create(options.dir.join("lock"))?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => {
+                io::Error::new(ErrorKind::WouldBlock, "another worker runs")
+            }
+            TryLockError::Error(error) => error,
+        })?;
+        let scratch = Scratch::new(fs::canonicalize(&options.dir)?.join("scratch"));
+        // Steps of a killed worker may still be ending. Their files have other names than new ones.
+        fs::remove_dir_all(scratch.root()).ok();
+        fs::create_dir_all(scratch.root())?;
+        let listener = shuffle::listen(&options.host, options.port).await?;
+        let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
+        let info = WorkerInfo {
+            id: WorkerId(random::u64()),
+            name: options.name.clone(),
+            address: format!("{}:{}", options.host, listener.local_addr()?.port()),
+            node: options.near,
+            slots: options.slots.map_or_else(cores, |slots| slots.get().into()),
+        };
+        Ok(Self {
+            engine: cluster::Worker::new(info, Sound),
+            fetcher: shuffle::Fetcher::new(scratch.clone(), options.reserve.clone()),
+            options,
+            scratch,
+            listener: Some(listener),
+            steps: BTreeMap::new(),
+            tasks: JoinSet::new(),
+            _lock: lock,
+        })
+    }
+
+    /// The worker's properties.
+    #[must_use]
+    pub fn info(&self) -> &WorkerInfo {
+        self.engine.info()
+    }
+
+    /// Works until `stop` completes.
+    ///
+    /// # Errors
+    /// If the cluster refuses the worker.
+    pub async fn run(mut self, stop: impl Future<Output = ()>) -> Result<(), synod_net::Error> {
+        let (sender, mut events) = mpsc::channel(256);
+        let (reports, latest) = watch::channel(Up::Report(self.engine.report(false)));
+        let mut uplink =
+            tokio::spawn(uplink::run(self.options.nodes.clone(), latest, sender.clone()));
+        let listener = self.listener.take().expect("a worker runs once");
+        self.tasks.spawn(shuffle::serve(listener, self.options.tls.clone(), self.scratch.clone()));
+        let mut heartbeat = interval(Duration::from_millis(HEARTBEAT_MS));
+        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut stop, mut is_full) = (pin!(stop), false);
+        let result = loop {
+            let mut is_due = false;
+            tokio::select! {
+                () = &mut stop => break Ok(()),
+                _ = heartbeat.tick() => (is_due, is_full) = (true, self.check_disk()),
+                Some(_) = self.tasks.join_next() => {}
+                Some(event) = events.recv() => {
+                    if let Err(refusal) = self.on_event(event) {
+                        break Err(refusal);
+                    }
+                }
+            }
+            for effect in self.engine.take_effects() {
+                self.perform(effect, &sender);
+            }
+            if is_due || self.engine.has_news() {
+                reports.send_replace(Up::Report(self.engine.report(is_full)));
+            }
+        };
+        self.tasks.shutdown().await;
+        reports.send_replace(Up::Left(self.info().id));
+        timeout(LEAVE_TIMEOUT, &mut uplink).await.ok();
+        uplink.abort();
+        // Whatever is left is removed at the next start.
+        fs::remove_dir_all(self.scratch.root()).ok();
+        result
+    }
+
+    fn on_event(&mut self, event: Event) -> Result<(), synod_net::Error> {
+        match event {
+            Event::Refused(refusal) => return Err(refusal),
+            Event::Connected(nodes) => self.options.nodes = nodes,
+            Event::Orders(orders) => self.engine.on_orders(orders),
+            Event::Fetched(fetch, result) => self.engine.on_fetched(fetch, result),
+            Event::Progress(id, done) => self.engine.on_progress(id, done),
+            Event::Ended(id, result, log) => {
+                if self.steps.remove(&id).is_some() {
+                    self.engine.on_end(id, result, log);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the disk is full, and then fails the running attempts.
+    fn check_disk(&mut self) -> bool {
+        let Err(error) = self.options.reserve.check(self.scratch.root(), 1) else { return false };
+        let is_attempt = |(_, step): &WorkId| matches!(step, cluster::StepId::Attempt(_));
+        for (id, _) in self.steps.extract_if(.., |id, _| is_attempt(id)) {
+            let why = format!("no room to write {}: {error}", self.scratch.root().display());
+            self.engine.on_end(id, Err(Failure::Fatal(why)), Vec::new());
+        }
+        true
+    }
+
+    fn perform(&mut self, effect: Effect, events: &mpsc::Sender<Event>) {
+        let events = events.clone();
+        match effect {
+            Effect::Start(assignment) => {
+                let (kill, killed) = oneshot::channel();
+                self.steps.insert(assignment.id, kill);
+                let order = self.order(assignment);
+                self.tasks.spawn(process::run(order, killed, events));
+            }
+            Effect::Kill(id) => drop(self.steps.remove(&id)),
+            Effect::Fetch(fetch, address) => {
+                let fetching = self.fetcher.fetch(fetch, address);
+                self.tasks.spawn(async move {
+                    events.send(Event::Fetched(fetch, fetching.await)).await.ok();
+                });
+            }
+            Effect::Discard(job) => {
+                // The rename is quick, and keeps fetches in flight from adding files.
+                let removed = self.scratch.root().join(format!("removed-{:x}", random::u64()));
+                if fs::rename(self.scratch.job(job), &removed).is_ok() {
+                    spawn_blocking(move || process::remove(&removed));
+                }
+            }
+        }
+    }
+
+    fn order(&self, assignment: Assignment) -> Order {
+        let files: BTreeMap<_, _> = Connector::current().environment().into_iter().collect();
+        let file = |name: &str| files.get(name).cloned().map(PathBuf::into_os_string);
+        let tls = || Some([file("SYNOD_CA")?, file("SYNOD_CERT")?, file("SYNOD_KEY")?]);
+        Order {
+            assignment,
+            worker: self.info().id,
+            scratch: self.scratch.clone(),
+            nodes: self.options.nodes.clone(),
+            near: self.options.near,
+            tls: tls(),
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Keeps a worker connected to the leader, whichever node that is.
+
+use std::io;
+use std::time::Duration;
+
+use synod_io::random;
+use synod_jobs::cluster::LINK_TIMEOUT_MS;
+use synod_mapreduce_client::link::{self, Down, Up};
+use synod_net::{Failover, Framed, Outcome};
+use synod_tls::Stream;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
+
+use super::Event;
+
+/// Sends the latest report whenever it changes, and passes orders on. Returns after it has sent
+/// [`Up::Left`].
+pub(super) async fn run(
+    configured: Vec<String>,
+    mut reports: watch::Receiver<Up>,
+    events: mpsc::Sender<Event>,
+) {
+    let (mut known, mut has_connected, mut failures) = (configured.clone(), false, 0);
+    let mut nodes = Failover::new(known.clone());
+    loop {
+        match link::connect(&nodes).await {
+            Ok(link) => {
+                (has_connected, failures) = (true, 0);
+                match serve(link, &mut reports, &events, (&configured, &mut known)).await {
+                    Ok(()) => return,
+                    Err(error) => tracing::info!(%error, "the worker has lost the leader"),
+                }
+                // The first address is that of the leader that was lost.
+                known.rotate_left(1);
+                nodes = Failover::new(known.clone());
+            }
+            Err(error)
+                if !has_connected
+                    && matches!(error.outcome, Outcome::Denied | Outcome::Refused) =>
+            {
+                events.send(Event::Refused(error)).await.ok();
+                return;
+            }
+            Err(error) => {
+                failures += 1;
+                if failures == 20 {
+                    tracing::warn!(%error, "the worker finds no leader, and keeps trying");
+                }
+            }
+        }
+        sleep(Duration::from_millis(20 + random::u64() % (50 << failures.min(3)))).await;
+    }
+}
+
+/// Serves one link. `known` becomes the addresses that the leader names, and the configured ones.
+async fn serve(
+    link: Framed<Stream>,
+    reports: &mut watch::Receiver<Up>,
+    events: &mpsc::Sender<Event>,
+    (configured, known): (&[String], &mut Vec<String>),
+) -> io::Result<()> {
+    let (mut reader, mut writer) = link.split();
+    let receive = async {
+        loop {
+            let frame = timeout(Duration::from_millis(LINK_TIMEOUT_MS), link::receive(&mut reader));
+            let event = match frame.await?? {
+                Down::Orders(orders) => Event::Orders(orders),
+                Down::Nodes(nodes) => {
+                    let others = configured.iter().filter(|address| !nodes.contains(address));
+                    *known = nodes.iter().chain(others).cloned().collect();
+                    Event::Connected(known.clone())
+                }
+            };
+            events.send(event).await.map_err(|_| io::Error::other("the worker has stopped"))?;
+        }
+    };
+    let send = async {
+        loop {
+            let message = reports.borrow_and_update().clone();
+            link::send(&mut writer, &message).await?;
+            if matches!(message, Up::Left(_)) || reports.changed().await.is_err() {
+                return Ok(());
+            }
+        }
+    };
+    tokio::select! {
+        ended = receive => ended,
+        ended = send => ended,
+    }
+}
