@@ -99,13 +99,16 @@ async function show(page, session, monitor) {
   closeDialogs();
   if (!title)
     return page.show(header("Not found"), card(null, empty("No such page", "This cluster does not run that service.")));
-  try {
-    if (name === OVERVIEW.name) overview(page, monitor, session);
-    else await (await import(`/console/pages/${name}.js`)).default(page);
-  } catch (error) {
-    // A browser remembers a failed import until the document is reloaded.
-    const retry = error instanceof TypeError ? () => location.reload() : page.reload;
+  if (name === OVERVIEW.name) return overview(page, monitor, session);
+  const showFailure = (/** @type {unknown} */ error, /** @type {() => void} */ retry) =>
     page.show(header(title), card(null, failure(error, retry)));
+  const module = await import(`/console/pages/${name}.js`).catch(console.error);
+  // A browser remembers a failed import until the document is reloaded.
+  if (!module) return showFailure("this node did not deliver the page", () => location.reload());
+  try {
+    await module.default(page);
+  } catch (error) {
+    showFailure(error, page.reload);
   }
 }
 

@@ -96,7 +96,7 @@ function nodes(monitor) {
       stack(h("strong", null, `Node ${member.node}`), [member.http, member.seat !== "voter" && ` · ${member.seat}`]),
       stack(badge(state.text, state.tone), state.why && sentence(state.why)),
       role,
-      lag === null ? "–" : lag === 0 ? "In sync" : plural(lag, "entry", "entries"),
+      lag === null ? "–" : h("span", { class: "lag" }, lag === 0 ? "In sync" : plural(lag, "entry", "entries")),
       disk(metrics, status?.disk === "low"),
       status ? stack(formatDuration(status.uptime_ms), `v${status.version}`) : "–",
     ];

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { chooseFile, press } from "../harness.js";
+import { chooseFile, press, until } from "../harness.js";
 
 export const expected = [403];
 
@@ -35,8 +35,10 @@ export default async function ({ page, cluster }) {
   await page.getByText("This folder is empty").waitFor();
   assert.doesNotMatch(await cluster.run("fs", "ls", "/my #1 folder?").catch(String), /a\+b/);
 
-  const create = (index) => fetch(`${cluster.url}/webhdfs/v1/many/d${100 + index}?op=MKDIRS`, { method: "PUT" });
-  await Promise.all(Array.from({ length: 120 }, (_, index) => create(index)));
+  for (let number = 100; number < 220; number++) {
+    const create = () => fetch(`${cluster.url}/webhdfs/v1/many/d${number}?op=MKDIRS`, { method: "PUT" });
+    await until("a folder is created", async () => (await create()).ok);
+  }
   await page.goto(`${cluster.url}/#/fs?path=/many`);
   await page.getByText("100 of 120 entries").waitFor();
   await page.getByRole("link", { name: "Next" }).click();
