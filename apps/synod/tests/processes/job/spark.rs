@@ -95,17 +95,15 @@ fn write_jobs(site: &Site) {
 #[tokio::test]
 async fn three_jobs_give_the_same_files_and_counters_wherever_they_run() {
     let site = Site::new();
-    let Some(spark) = Spark::start(&site).await else {
-        return synod_skip::skipped("pyspark is not installed");
-    };
+    let spark = Spark::start(&site).await;
+    let environment = spark.as_ref().map(|spark| spark.environment.clone()).unwrap_or_default();
     write_jobs(&site);
-    let secure = Secure::start(1, r#""kv", "fs""#).await;
+    let secure = Secure::start(1, r#""kv", "fs", "jobs""#).await;
     let command = |words: &str| {
         let mut synod = synod(&site.path(""));
-        synod
-            .env("SYNOD_JOBS", site.path("jobs"))
-            .env("SYNOD_CLUSTER", secure.0.path("cluster.toml"));
-        run(synod.envs(spark.environment.clone()).args(words.split(' ')))
+        synod.env("SYNOD_JOBS", site.path("jobs"));
+        synod.env("SYNOD_CLUSTER", secure.0.path("cluster.toml"));
+        run(synod.envs(environment.clone()).args(words.split(' ')))
     };
     until("the input is stored", async || {
         (command("fs put --force sales.csv /sales.csv").code == Some(0)).then_some(())
@@ -117,8 +115,9 @@ async fn three_jobs_give_the_same_files_and_counters_wherever_they_run() {
         "sort long --split 12M -o OUT",
     ];
     for (number, job) in jobs.into_iter().enumerate() {
-        let places = ["local", &spark.master].into_iter().enumerate();
-        let results = places.map(|(place_number, place)| {
+        let places =
+            ["local", "cluster"].into_iter().chain(spark.iter().map(|spark| spark.master.as_str()));
+        let results = places.enumerate().map(|(place_number, place)| {
             let out = format!("out-{number}-{place_number}");
             fs::create_dir_all(site.path("fails")).unwrap();
             let ran = command(&format!(
@@ -143,6 +142,9 @@ async fn three_jobs_give_the_same_files_and_counters_wherever_they_run() {
         assert!(number > 0 || counters.as_object().unwrap().values().any(|count| count == maps));
         assert!(results.iter().all(|result| *result == results[0]), "{job}");
     }
+    let Some(spark) = spark else {
+        return synod_skip::skipped("pyspark is not installed, so the jobs did not run on Spark");
+    };
     assert!(!command("fs ls /").out.contains(".job-"));
     for worker in ["one", "two"] {
         assert_eq!(
