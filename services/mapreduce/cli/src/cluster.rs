@@ -39,6 +39,11 @@ pub(crate) fn run(place: &PlaceArgs, job: Job) -> Result<Exit> {
             logs.sort();
             Ok(show::print_logs(logs))
         }
+        Job::Cancel { id: None, json, .. } | Job::Resume { id: None, json } => {
+            let what =
+                "name the job: a cluster's latest job may be someone else's; nothing was changed";
+            Err(Failure::usage(what).in_json(json))
+        }
         Job::Cancel { id, if_exists, json, .. } => {
             cancel(&connect(json)?, id.as_deref(), if_exists, json)
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use synod_jobs::cluster::{AttemptLog, JobId, JobView, Response, Submission, WorkerView};
+use synod_jobs::cluster::{AttemptLog, JobId, JobView, Response, Seal, Submission, WorkerView};
 use synod_net::http::{self, Request, StatusCode, Timeouts};
 pub use synod_net::{Error, Outcome};
 use synod_net::{Failover, Retry};
@@ -41,6 +41,8 @@ pub struct Resume {
     pub job: JobId,
     /// The run that has failed.
     pub run: u32,
+    /// The hashes of the bundle for the next run.
+    pub seal: Seal,
 }
 
 /// A client of the service. Every request is safe to repeat, and is repeated until its timeout.
@@ -65,8 +67,8 @@ impl Client {
     }
 
     /// Continues a job whose run `run` has failed.
-    pub async fn resume(&self, job: JobId, run: u32) -> Result<JobId, Error> {
-        self.command("resume", &Resume { job, run }).await
+    pub async fn resume(&self, job: JobId, run: u32, seal: Seal) -> Result<JobId, Error> {
+        self.command("resume", &Resume { job, run, seal }).await
     }
 
     /// Cancels a job unless it is done, and frees its files.

@@ -33,7 +33,7 @@ mod view;
 mod worker;
 
 pub use duty::{Duty, DutyInput};
-pub use job::{AttemptLog, Grant, JobId, Paths, Split, Stage, Submission};
+pub use job::{AttemptLog, Grant, JobId, Paths, Seal, Split, Stage, Submission};
 pub use message::{
     Activity, Assignment, Fetch, Orders, Prefetch, Report, Step, StepId, WorkId, WorkerId,
     WorkerInfo,

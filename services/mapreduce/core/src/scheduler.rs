@@ -33,6 +33,8 @@ pub(crate) struct Scheduler<R> {
     sources: Option<Arc<[Source]>>,
     /// For each task, the number of workers lost while running it.
     deaths: BTreeMap<Task, u32>,
+    /// Adopted attempts that were given up. Their repeated reports must not count again.
+    withdrawn: BTreeSet<Attempt>,
     issued: u32,
     /// Number of times that a task has returned to `waiting`.
     pub(crate) requeues: u64,
@@ -50,6 +52,7 @@ impl<R: Rules> Scheduler<R> {
             stats: Default::default(),
             sources: None,
             deaths: BTreeMap::new(),
+            withdrawn: BTreeSet::new(),
             issued: 0,
             requeues: 0,
             facts: Vec::new(),
@@ -147,7 +150,10 @@ impl<R: Rules> Scheduler<R> {
         if let Some(assignment) = self.running.get(&attempt) {
             return assignment.worker == worker;
         }
-        let is_adopted = attempt.epoch < self.tasks.epoch() && self.waiting.remove(&attempt.task);
+        let has_failed = self.withdrawn.contains(&attempt)
+            || self.tasks.failures(attempt.task).iter().any(|(failed, _)| *failed == attempt);
+        let is_adopted =
+            attempt.epoch < self.tasks.epoch() && !has_failed && self.waiting.remove(&attempt.task);
         if is_adopted {
             self.running.insert(attempt, Assignment::new(worker, now));
         }
@@ -187,6 +193,10 @@ impl<R: Rules> Scheduler<R> {
     }
 
     fn end_if_done(&mut self) {
+        if self.tasks.len(Phase::Reduce) > 0 && self.tasks.is_done(Phase::Reduce) {
+            // No task reads the lost maps any more. Their counters stay those of their last run.
+            self.tasks.revivals().into_iter().for_each(|fact| self.record(fact));
+        }
         if self.tasks.is_done(Phase::Map) && self.tasks.is_done(Phase::Reduce) {
             self.end(End::Done);
         }
@@ -220,6 +230,7 @@ impl<R: Rules> Scheduler<R> {
     /// Gives up a running attempt without counting a failure.
     pub(crate) fn withdraw(&mut self, attempt: Attempt) {
         self.running.remove(&attempt);
+        self.withdrawn.extend((attempt.epoch < self.tasks.epoch()).then_some(attempt));
         self.requeue(attempt.task);
     }
 

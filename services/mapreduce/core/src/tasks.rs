@@ -73,6 +73,8 @@ pub struct Tasks {
     done_reduces: usize,
     /// The input size of each reduce, summed over the maps that have a result.
     partition_bytes: Vec<u64>,
+    /// The last result of each map that was lost and has no new one.
+    lost: BTreeMap<Task, Done>,
     epoch: u32,
     failures: BTreeMap<Task, Vec<(Attempt, Failure)>>,
     end: Option<End>,
@@ -88,6 +90,7 @@ impl Tasks {
             done_maps: 0,
             done_reduces: 0,
             partition_bytes: vec![0; reduces as usize],
+            lost: BTreeMap::new(),
             epoch: 0,
             failures: BTreeMap::new(),
             end: None,
@@ -107,6 +110,7 @@ impl Tasks {
                     None => *self.count(attempt.task.phase) += 1,
                 }
                 self.add_sizes(attempt.task, &output, u64::wrapping_add);
+                self.lost.remove(&attempt.task);
                 *self.slot(attempt.task)? =
                     Some(Done { source: Source { attempt, holder }, output });
             }
@@ -118,6 +122,7 @@ impl Tasks {
                     )));
                 };
                 self.add_sizes(attempt.task, &lost.output, u64::wrapping_sub);
+                self.lost.insert(attempt.task, lost);
                 *self.count(attempt.task.phase) -= 1;
             }
             Fact::Failed(attempt, failure) => {
@@ -127,6 +132,16 @@ impl Tasks {
             Fact::Ended(end) => self.end = Some(end),
         }
         Ok(())
+    }
+
+    /// The facts that make the lost results of maps count again.
+    pub(crate) fn revivals(&self) -> Vec<Fact> {
+        let revive = |Done { source, output }: &Done| Fact::Done {
+            attempt: source.attempt,
+            holder: source.holder,
+            output: output.clone(),
+        };
+        self.lost.values().map(revive).collect()
     }
 
     /// Forgets the end and the failures, so that a failed job can continue.

@@ -4,6 +4,7 @@
 //! (`submit`). Workers execute its steps ([`run_step`]). A result with a local path is downloaded
 //! at the end (`deliver`).
 
+mod cache;
 mod deliver;
 mod folder;
 mod step;
@@ -80,8 +81,8 @@ impl Cluster {
             return Err(JobError::usage(format!("job {id} {what}")).into());
         }
         if view.stage == Stage::Failed {
-            self.ship_again(&view)?;
-            block_on(self.jobs.resume(view.id, view.run))??;
+            let seal = self.ship_again(&view)?;
+            block_on(self.jobs.resume(view.id, view.run, seal))??;
         }
         self.wait(view.id, watch)
     }
@@ -191,7 +192,7 @@ impl Cluster {
     }
 
     fn folder(&self, view: &JobView) -> io::Result<Folder> {
-        Folder::at(self.files.clone(), &view.paths.folder)
+        Folder::at(self.files.clone(), &view.paths.folder, view.paths.seal)
     }
 }
 

@@ -43,6 +43,9 @@ pub(crate) struct Plan {
     /// The numbers of the files that a cluster reads from copies in its file system.
     #[serde(default)]
     pub(crate) staged: BTreeSet<u32>,
+    /// Whether a fatal failure only moves the job to the other workers of a cluster.
+    #[serde(skip)]
+    pub(crate) is_on_cluster: bool,
 }
 
 impl Plan {

@@ -18,7 +18,8 @@ const MIN_WORKER_BYTES: u64 = 1 << 20;
 const SAMPLES: usize = 64;
 const SAMPLE_BYTES: u64 = 16 << 10;
 
-/// Plans a job. `create` makes its folder after all checks have passed.
+/// Plans a job. `create` makes its folder after all checks have passed. Without a `worker`
+/// command, the job is for other machines.
 pub(crate) fn plan(
     mut spec: Spec,
     worker: Vec<String>,
@@ -27,7 +28,7 @@ pub(crate) fn plan(
 ) -> Result<(Job, Plan), JobError> {
     let cwd = std::env::current_dir().map_err(JobError::system("find the current folder"))?;
     let shipped = shipped::resolve(&spec.shipped_files, &cwd)?;
-    check(&spec, &cwd, &shipped)?;
+    check(&spec, &cwd, &shipped, worker.is_empty())?;
     let files = input::find(&spec, &cwd)?;
     builtin::tabular::prepare(&mut spec, &files)?;
     let splits = input::cut(&files, &spec);
@@ -72,19 +73,26 @@ pub(crate) fn plan(
         worker,
         earlier,
         staged: Default::default(),
+        is_on_cluster: false,
         spec,
     };
     plan.write()?;
     Ok((job, plan))
 }
 
-fn check(spec: &Spec, cwd: &Path, shipped: &Shipped) -> Result<(), JobError> {
+fn check(spec: &Spec, cwd: &Path, shipped: &Shipped, is_remote: bool) -> Result<(), JobError> {
     builtin::check(&spec.code)?;
     if let Code::Programs { map, combine, reduce } = &spec.code {
         let commands = [Some(map), combine.as_ref(), reduce.as_ref()];
+        // Other machines have their own `PATH` and their own absolute paths.
+        let is_here = |line: &&String| {
+            let program = line.split_whitespace().next().unwrap_or("./");
+            !is_remote || program.contains('/') && !program.starts_with('/')
+        };
         commands
             .into_iter()
             .flatten()
+            .filter(is_here)
             .try_for_each(|line| command::check(spec, line, cwd, shipped))?;
     } else if spec.keys != KeyOptions::default() || spec.timeout_ms.is_some() || !shipped.is_empty()
     {

@@ -79,7 +79,7 @@ async fn resume(
     headers: HeaderMap,
     body: Bytes,
 ) -> Reply {
-    let Resume { job, run } = parse(&headers, &body)?;
+    let Resume { job, run, seal } = parse(&headers, &body)?;
     let Outcome::Done(Answer::Jobs(mut found)) = front.group.query(Query::Job(Some(job))).await
     else {
         return Err(to_leader(&front, RESUME));
@@ -89,7 +89,7 @@ async fn resume(
         caller.may(Kind::Admin.on(SERVICE, Names::All)).map_err(IntoResponse::into_response)?;
     }
     let grant = authorize(&caller, &view.paths)?;
-    write(&front, RESUME, &Command::Resume { job, run, grant }).await
+    write(&front, RESUME, &Command::Resume { job, run, grant, seal }).await
 }
 
 fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: &[u8]) -> Reply<T> {

@@ -33,6 +33,8 @@ pub const POINTS: &[&str] = &[
     "a worker died",
     "a worker was cut off",
     "a fetch failed",
+    "a worker had no room",
+    "a failed job was resumed",
     "a segment was fetched before its reduce began",
     "a finished map ran again",
     "an attempt was stopped",

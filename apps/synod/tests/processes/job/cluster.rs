@@ -141,7 +141,7 @@ async fn a_job_outlives_its_submitter_and_the_leader_and_keeps_its_finished_redu
     let leader = leader.await;
     cluster.kill(leader);
     site.write("go", "");
-    assert_eq!(site.done(&["resume"]), site.counted());
+    assert_eq!(site.done(&["resume", "1"]), site.counted());
     let started = fs::read_to_string(site.path("started")).unwrap();
     assert_eq!(started.lines().filter(|line| *line == "0").count(), 1, "{started}");
 }
@@ -176,10 +176,11 @@ async fn a_worker_with_a_full_disk_or_without_the_interpreter_does_not_fail_the_
     ];
     wait_for_workers(&site, 3).await;
     site.write("words.awk", r#"{ for (i = 1; i <= NF; i++) print $i "\t1" }"#);
-    let run = ["run", "--map", "awk -f words.awk", "--reduce", SUM, "--max-attempts", "1"];
+    site.program("map", "exec awk -f words.awk");
+    let run = ["run", "--map", "./map words.awk", "--reduce", SUM, "--max-attempts", "1"];
     assert_eq!(site.done(&[&run[..], &words("-i book-*.txt -o out")].concat()), site.counted());
     let failures = site.status()["failures"].to_string();
-    assert!(failures.contains("cannot run `awk") && failures.contains("no room"), "{failures}");
+    assert!(failures.contains("exit code 127") && failures.contains("no room"), "{failures}");
 }
 
 #[tokio::test]
@@ -224,7 +225,7 @@ async fn a_short_job_does_not_wait_for_a_long_one_which_can_be_cancelled() {
 
 #[tokio::test]
 async fn a_failed_job_shows_its_logs_and_resumes_with_the_corrected_program() {
-    let (_cluster, site) = start(1, "").await;
+    let (cluster, site) = start(1, "").await;
     site.shared_program("map", &format!("echo >> mapped\n{SPLIT}"));
     site.program("reduce", "cat > /dev/null; echo the reducer is broken >&2; exit 7");
     let run = words("run --map ./map --reduce ./reduce --no-backups -i book-*.txt -o out");
@@ -237,8 +238,31 @@ async fn a_failed_job_shows_its_logs_and_resumes_with_the_corrected_program() {
     assert!(logs.contains("== reduce-") && logs.contains("the reducer is broken"), "{logs}");
 
     site.program("reduce", SUM);
-    assert_eq!(site.done(&["resume"]), site.counted());
+    // Whoever may write to the job's folder must not be able to change what runs.
+    let folder = fs_done(&cluster, "ls /.jobs");
+    let folder = folder.split(['/', ' ', '\n']).find(|word| word.starts_with(".job-")).unwrap();
+    let bundle = format!("/.jobs/{folder}/bundle-0");
+    let original = cluster.command(&["fs", "cat", &bundle]).output().unwrap().stdout;
+    let forged = [&original[..original.len() - 1], b"#"].concat();
+    for (bytes, is_accepted) in [(forged, false), (original, true)] {
+        fs::write(cluster.path("bundle"), bytes).unwrap();
+        fs_done(&cluster, &format!("put --force bundle {bundle}"));
+        assert!(is_accepted || site.refused(&["resume", "1"]).contains("was changed"));
+    }
+    assert_eq!(site.done(&["resume", "1"]), site.counted());
     assert_eq!(fs::read_to_string(site.path("mapped")).unwrap().len(), 8, "no map ran again");
+}
+
+#[tokio::test]
+async fn a_drained_node_gets_no_tasks() {
+    let (cluster, site) = start(3, "slots = 1").await;
+    let ran = cluster.synod_with_long_timeout(&words("members drain 3"));
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let is_seen = || String::from_utf8(site.printed(&["workers"])).unwrap().contains("draining");
+    until("the leader knows of the drain", async || is_seen().then_some(())).await;
+    site.program("map", "cat > /dev/null; pwd");
+    let places = String::from_utf8(site.printed(&words("run --map ./map -i book-*.txt"))).unwrap();
+    assert!(places.contains("/jobs/scratch/") && !places.contains("/node3/"), "{places}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Jobs on a cluster with TLS: who may submit one, and who may fetch map output.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use synod_tls::Connector;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -49,8 +49,10 @@ async fn a_job_needs_the_right_to_run_programs_and_uses_only_its_submitters_file
     {
         assert!(job("ann", words).err.contains("permission denied"), "{words}");
     }
-    let elsewhere = r#"{"what": "", "paths": {"folder": "/ann/.job-1", "target": "/bo/out"},
-        "splits": [], "reduces": 1, "max_attempts": 1, "backups": false}"#;
+    let seal = json!({ "header": vec![0; 32], "whole": vec![0; 32] });
+    let paths = json!({ "folder": "/ann/.job-1", "target": "/bo/out", "seal": seal });
+    let elsewhere = json!({ "what": "", "paths": paths, "splits": [], "reduces": 1, "max_attempts": 1, "backups": false });
+    let elsewhere = &elsewhere.to_string();
     assert_eq!(secure.http(&secure.user("ann"), "POST /jobs/submit", elsewhere).await.0, 403);
     let done = job("ann", count);
     assert_eq!(done.code, Some(0), "{done:?}");

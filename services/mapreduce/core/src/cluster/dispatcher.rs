@@ -67,6 +67,8 @@ pub(super) struct Dispatcher<R> {
     /// The time from which tasks are assigned.
     ready_at: Instant,
     last_tick: Instant,
+    /// Whether a tick has passed since the last search for slow tasks.
+    has_ticked: bool,
 }
 
 impl<R: Rules> Dispatcher<R> {
@@ -82,6 +84,7 @@ impl<R: Rules> Dispatcher<R> {
             started: (now, now_ms),
             ready_at: if has_begun { now + TAKEOVER_WAIT } else { now },
             last_tick: now,
+            has_ticked: false,
         };
         dispatcher.follow(state);
         dispatcher
@@ -190,7 +193,7 @@ impl<R: Rules> Dispatcher<R> {
             // The leader itself was paused.
             self.workers.values_mut().for_each(|member| member.last_report = now);
         }
-        self.last_tick = now;
+        (self.last_tick, self.has_ticked) = (now, true);
         let silent = self.workers.values().filter(|member| now.since(member.last_report) > SILENCE);
         for worker in silent.map(|member| member.info.id).collect::<Vec<_>>() {
             self.remove_worker(worker);
@@ -265,10 +268,12 @@ impl<R: Rules> Dispatcher<R> {
             .map(|member| member.info.slots.saturating_sub(member.running()))
             .collect();
         let usable: Vec<_> = usable.map(|member| &member.info).collect();
+        let any_is_full = self.workers.values().any(|member| member.is_full);
+        let seeks_stragglers = core::mem::take(&mut self.has_ticked);
         let mut jobs = Vec::new();
         for (id, job) in &mut self.jobs {
-            job.fail_if_hopeless(&usable);
             let fit = job.fit(&usable);
+            job.fail_if_hopeless(now, &fit, any_is_full);
             job.settle_homes(*id, &fit);
             // After a change of leader, reduces wait for the addresses of all map output.
             let is_located = job.holders.iter().all(|holder| self.workers.contains_key(holder));
@@ -288,7 +293,8 @@ impl<R: Rules> Dispatcher<R> {
                     indexed
                         .find_map(|(at, (_, job, fit))| Some((at, job.backup(now, worker, fit)?)))
                 };
-                let Some((at, task)) = waiting.or_else(backup) else {
+                let Some((at, task)) = waiting.or_else(|| seeks_stragglers.then(backup).flatten())
+                else {
                     *slots = 0;
                     continue;
                 };

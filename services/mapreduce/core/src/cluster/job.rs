@@ -57,6 +57,17 @@ pub struct Paths {
     /// The directory of the result. With `None`, the result stays in `folder` until the submitter
     /// has fetched it.
     pub target: Option<String>,
+    /// The hashes of the current run's bundle. Others may be able to write to `folder`.
+    pub seal: Seal,
+}
+
+/// The SHA-256 hashes of a bundle.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Seal {
+    /// The hash of the plan and the list of files.
+    pub header: [u8; 32],
+    /// The hash of the whole bundle.
+    pub whole: [u8; 32],
 }
 
 /// The input of a map task.
@@ -252,11 +263,12 @@ impl Job {
     }
 
     /// Continues a failed job. Returns false if it was released.
-    pub(super) fn resume(&mut self, grant: Grant) -> bool {
+    pub(super) fn resume(&mut self, grant: Grant, seal: Seal) -> bool {
         let Some(live) = &mut self.live else { return false };
         live.tasks.reopen();
         (self.stage, self.why, self.ended_ms) = (Stage::Running, None, None);
         (self.run, self.grant) = (self.run + 1, Arc::new(grant));
+        self.submission.paths.seal = seal;
         self.failures.clear();
         true
     }

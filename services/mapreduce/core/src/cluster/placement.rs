@@ -24,7 +24,11 @@ const BACKLOG_PER_SLOT: usize = 4;
 /// Number of failures after which a worker without any success is excluded, if others succeed.
 const MAX_FAILURES: u32 = 3;
 /// Number of failed fetches, by it or from it, after which a worker is excluded.
-const MAX_FAILED_FETCHES: u32 = 3;
+const MAX_FAILED_FETCHES: usize = 3;
+/// Time for which a job that no worker can run waits for one that was away or full.
+const HOPELESS_WAIT: Duration = Duration::from_secs(15);
+/// Maximum size of the counters of all results. Every node keeps them in memory.
+const MAX_COUNTER_BYTES: usize = 16 << 20;
 
 /// The workers that may get new tasks.
 pub(super) type Usable<'a> = [&'a WorkerInfo];
@@ -34,7 +38,8 @@ pub(super) type Usable<'a> = [&'a WorkerInfo];
 struct Record {
     successes: u32,
     failures: u32,
-    failed_fetches: u32,
+    /// The other end of each failed fetch by or from this worker. Dead workers are left out.
+    failed_fetches: Vec<WorkerId>,
     /// A failure that every attempt on this worker would meet, such as a full disk.
     fatal: Option<(Attempt, Failure)>,
     /// The time since which the worker has found only the tasks of others.
@@ -67,6 +72,15 @@ pub(super) struct Placement<R> {
     pub(super) holders: BTreeSet<WorkerId>,
     records: BTreeMap<WorkerId, Record>,
     failed_on: BTreeSet<(Task, WorkerId)>,
+    /// The worker that runs the whole job while all are suspected.
+    fallback: Option<WorkerId>,
+    /// Whether a worker has left since this leader took the job.
+    has_lost_worker: bool,
+    /// The time since which no worker can run the job.
+    hopeless_since: Option<Instant>,
+    /// The workers for which `homes` was chosen.
+    housed: Vec<WorkerId>,
+    counter_bytes: usize,
     changes: Vec<Change>,
 }
 
@@ -101,6 +115,15 @@ impl<R: Rules> Placement<R> {
             finished,
             records: BTreeMap::new(),
             failed_on: BTreeSet::new(),
+            fallback: None,
+            has_lost_worker: false,
+            hopeless_since: None,
+            housed: Vec::new(),
+            counter_bytes: live
+                .tasks
+                .results(Phase::Map)
+                .map(|(_, output)| counter_bytes(output))
+                .sum(),
             changes: facts.map(Change::Fact).collect(),
         }
     }
@@ -126,12 +149,19 @@ impl<R: Rules> Placement<R> {
         let (holder, is_local) = (worker.id.holder(), self.is_local(attempt.task, worker));
         match result {
             Ok(output) => {
+                let bytes = counter_bytes(&output);
                 if self.scheduler.has_ended()
                     || !self.scheduler.complete(now, holder, attempt, output)
                 {
                     return;
                 }
                 self.record(worker.id).successes += 1;
+                self.counter_bytes += bytes;
+                if self.counter_bytes > MAX_COUNTER_BYTES {
+                    let what =
+                        format!("the counters of all tasks exceed {} MiB", MAX_COUNTER_BYTES >> 20);
+                    self.scheduler.end(End::Failed(attempt, Failure::Fatal(what)));
+                }
                 self.changes.push(Change::Attempt { attempt, is_local, failure: None, log });
                 if attempt.task.phase == Phase::Map {
                     self.finished.push(Source { attempt, holder: Some(holder) });
@@ -165,8 +195,15 @@ impl<R: Rules> Placement<R> {
                 let current = result.filter(|(source, _)| source.attempt == map);
                 if let Some(holder) = current.and_then(|(source, _)| WorkerId::of(&source)) {
                     // Either end may be at fault. The faulty one collects failures faster.
-                    self.record(worker).failed_fetches += 1;
-                    self.record(holder).failed_fetches += 1;
+                    self.record(holder).failed_fetches.extend((holder != worker).then_some(worker));
+                    let record = self.record(worker);
+                    record.failed_fetches.push(holder);
+                    if record.failed_fetches.iter().filter(|other| **other == worker).count()
+                        >= MAX_FAILED_FETCHES
+                    {
+                        // The worker cannot read its own disk.
+                        record.fatal = Some((attempt, failure));
+                    }
                     self.lose_outputs(holder);
                 }
             }
@@ -183,33 +220,56 @@ impl<R: Rules> Placement<R> {
     pub(super) fn remove_worker(&mut self, worker: WorkerId) {
         self.holders.remove(&worker);
         self.records.remove(&worker);
+        self.has_lost_worker = true;
+        self.records
+            .values_mut()
+            .for_each(|record| record.failed_fetches.retain(|other| *other != worker));
         self.scheduler.remove_worker(worker.holder());
     }
 
     /// The workers among `usable` that are fit for this job. Only fatal failures exclude all.
-    pub(super) fn fit<'a>(&self, usable: &Usable<'a>) -> Vec<&'a WorkerInfo> {
+    pub(super) fn fit<'a>(&mut self, usable: &Usable<'a>) -> Vec<&'a WorkerInfo> {
         let record = |worker: &WorkerInfo| self.records.get(&worker.id);
         let mut fit = usable.to_vec();
         fit.retain(|worker| record(worker).is_none_or(|record| record.fatal.is_none()));
         let any_success = self.records.values().any(|record| record.successes > 0);
         let is_suspect = |record: &Record| {
-            record.failed_fetches >= MAX_FAILED_FETCHES
+            record.failed_fetches.len() >= MAX_FAILED_FETCHES
                 || any_success && record.successes == 0 && record.failures >= MAX_FAILURES
         };
-        // A single worker needs no network, so the job can finish there.
-        let last =
-            fit.iter().copied().min_by_key(|worker| record(worker).map(|r| r.failed_fetches));
-        fit.retain(|worker| !record(worker).is_some_and(is_suspect));
-        if fit.is_empty() { last.into_iter().collect() } else { fit }
+        let mut trusted = fit.clone();
+        trusted.retain(|worker| !record(worker).is_some_and(is_suspect));
+        if !trusted.is_empty() {
+            return trusted;
+        }
+        // A single worker needs no network, so the job can finish there if it stays the same one.
+        let rank = |worker: &&WorkerInfo| {
+            (
+                Some(worker.id) != self.fallback,
+                record(worker).map(|record| record.failed_fetches.len()),
+            )
+        };
+        let fallback = fit.into_iter().min_by_key(rank);
+        self.fallback = fallback.map(|worker| worker.id).or(self.fallback);
+        fallback.into_iter().collect()
     }
 
-    /// Fails the job if all live workers that could run it have had a fatal failure.
-    pub(super) fn fail_if_hopeless(&mut self, usable: &Usable<'_>) {
-        let mut fatal = self.records.values().filter_map(|record| record.fatal.clone());
-        if let Some((attempt, failure)) = fatal.next()
-            && self.fit(usable).is_empty()
-            && self.scheduler.running().is_empty()
-        {
+    /// Fails the job if no worker is `fit` because of fatal failures or full disks. It waits a
+    /// little if a worker may return or get room.
+    pub(super) fn fail_if_hopeless(&mut self, now: Instant, fit: &Usable<'_>, any_is_full: bool) {
+        if !fit.is_empty() || !self.scheduler.running().is_empty() {
+            self.hopeless_since = None;
+            return;
+        }
+        let no_room = || {
+            let task = self.scheduler.ready().next().filter(|_| any_is_full)?;
+            let attempt = Attempt { task, epoch: self.scheduler.tasks.epoch(), nth: 0 };
+            Some((attempt, Failure::Fatal("no worker has room on its disk".into())))
+        };
+        let fatal = self.records.values().find_map(|record| record.fatal.clone());
+        let Some((attempt, failure)) = fatal.or_else(no_room) else { return };
+        let waited = now.since(*self.hopeless_since.get_or_insert(now));
+        if waited >= HOPELESS_WAIT || !self.has_lost_worker && !any_is_full {
             self.scheduler.end(End::Failed(attempt, failure));
         }
     }
@@ -217,11 +277,11 @@ impl<R: Rules> Placement<R> {
     /// Gives a home to each partition that has none among `fit`, in proportion to the slots.
     pub(super) fn settle_homes(&mut self, job: JobId, fit: &Usable<'_>) {
         let is_fit = |home: &WorkerId| fit.iter().any(|worker| worker.id == *home);
-        if self.finished.is_empty()
-            || self.homes.iter().all(|home| home.as_ref().is_some_and(is_fit))
-        {
+        let ids = fit.iter().map(|worker| worker.id);
+        if self.finished.is_empty() || ids.clone().eq(self.housed.iter().copied()) {
             return;
         }
+        self.housed = ids.collect();
         let count = |worker: &WorkerInfo| {
             self.homes.iter().filter(|home| **home == Some(worker.id)).count()
         };
@@ -345,4 +405,9 @@ impl<R: Rules> Placement<R> {
         (!self.scheduler.attempts_of(task).any(is_own) && self.allows(task, worker, fit))
             .then_some(task)
     }
+}
+
+/// The memory that the counters of a result need, roughly.
+fn counter_bytes(output: &Output) -> usize {
+    output.counters.keys().map(|name| name.len() + 32).sum()
 }

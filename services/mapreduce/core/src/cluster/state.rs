@@ -13,9 +13,9 @@ use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use synod_engine::Sound;
 
 use super::job::{Change, Job};
-use super::{AttemptLog, Grant, JobId, JobView, Stage, Submission, WorkerView};
-use crate::Tasks;
+use super::{AttemptLog, Grant, JobId, JobView, Seal, Stage, Submission, WorkerView};
 use crate::rules::Rules;
+use crate::{Phase, Tasks};
 
 /// Maximum number of map tasks in a job, whose submission must fit into one command.
 pub const MAX_MAPS: usize = 100_000;
@@ -23,6 +23,8 @@ pub const MAX_MAPS: usize = 100_000;
 pub const MAX_REDUCES: u32 = 10_000;
 /// Maximum of maps times reduces. Every node keeps the size of each segment.
 const MAX_SEGMENTS: u64 = 10_000_000;
+/// The same limit for all jobs that are not released.
+const MAX_LIVE_SEGMENTS: u64 = 3 * MAX_SEGMENTS;
 /// Number of finished jobs in the history.
 const MAX_HISTORY: usize = 200;
 /// Maximum number of jobs, including those that run and those whose files are still needed.
@@ -49,6 +51,8 @@ pub enum Command {
         run: u32,
         /// The rights of the user who resumes the job.
         grant: Grant,
+        /// The hashes of the bundle for the next run.
+        seal: Seal,
     },
     /// Cancels a job that is not done, and frees the files of any job.
     Cancel {
@@ -168,12 +172,14 @@ impl<R> Jobs<R> {
         jobs.filter_map(|(id, job)| Some((*id, &job.live.as_ref()?.tasks)))
     }
 
-    /// Makes the state of a backup that of a new cluster. Running jobs fail, because a restore must
-    /// start no program. They can be resumed.
+    /// Makes the state of a backup that of a new cluster. Unfinished jobs fail for good: a restore
+    /// must start no program, and their files were saved at another moment than their results.
     pub fn restore_from_backup(&mut self) {
-        for job in self.contents.jobs.values_mut().filter(|job| job.stage == Stage::Running) {
-            let (why, now_ms) = ("the cluster was restored from a backup".into(), job.began_ms);
-            Arc::make_mut(job).end(Stage::Failed, Some(why), now_ms);
+        let is_unfinished = |job: &&mut Arc<Job>| job.live.is_some() && job.stage != Stage::Done;
+        for job in self.contents.jobs.values_mut().filter(is_unfinished).map(Arc::make_mut) {
+            let why = job.why.take().unwrap_or("the cluster was restored from a backup".into());
+            job.end(Stage::Failed, Some(why), job.began_ms);
+            job.release();
         }
     }
 
@@ -185,6 +191,15 @@ impl<R> Jobs<R> {
         }
         job.check()?;
         self.trim_history();
+        let live = self
+            .tasks()
+            .map(|(_, tasks)| (tasks.len(Phase::Map) * tasks.len(Phase::Reduce)) as u64);
+        if live.sum::<u64>() + job.splits.len() as u64 * u64::from(job.reduces) > MAX_LIVE_SEGMENTS
+        {
+            return Err(
+                "the cluster has too many large jobs; wait for one, or cancel a failed one".into(),
+            );
+        }
         if self.contents.jobs.len() >= MAX_JOBS {
             return Err(format!("the cluster has {MAX_JOBS} unfinished jobs; cancel some"));
         }
@@ -216,10 +231,10 @@ impl<R> Jobs<R> {
         job.map(Arc::make_mut).ok_or_else(|| format!("there is no job {id}"))
     }
 
-    fn resume(&mut self, id: JobId, run: u32, grant: Grant) -> Result<JobId, String> {
+    fn resume(&mut self, id: JobId, run: u32, grant: Grant, seal: Seal) -> Result<JobId, String> {
         let job = self.job_mut(id)?;
         let is_repeated = job.run > run;
-        match is_repeated || job.stage == Stage::Failed && job.resume(grant) {
+        match is_repeated || job.stage == Stage::Failed && job.resume(grant, seal) {
             true => Ok(id),
             false => Err(format!("job {id} has not failed, or its files are gone")),
         }
@@ -287,7 +302,7 @@ impl<R: Rules> StateMachine for Jobs<R> {
             Ok(Command::Submit { submission, grant, now_ms }) => {
                 self.submit(submission, grant, now_ms)
             }
-            Ok(Command::Resume { job, run, grant }) => self.resume(job, run, grant),
+            Ok(Command::Resume { job, run, grant, seal }) => self.resume(job, run, grant, seal),
             Ok(Command::Cancel { job, now_ms }) => self.cancel(job, now_ms),
             Ok(Command::Begin(epoch)) => {
                 self.contents.epoch = self.contents.epoch.max(epoch);
@@ -340,7 +355,7 @@ mod tests {
     fn submit(jobs: &mut Jobs, folder: usize) -> Response {
         let submission = Submission {
             what: "count".into(),
-            paths: Paths { folder: folder.to_string(), target: None },
+            paths: Paths { folder: folder.to_string(), target: None, seal: Seal::default() },
             output: None,
             splits: Vec::new(),
             reduces: 1,
@@ -366,13 +381,12 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_job_waits_until_it_is_resumed() {
+    fn a_restored_job_does_not_run_again() {
         let mut jobs = Jobs::default();
         submit(&mut jobs, 0);
         let mut jobs = jobs.restore(<Jobs>::chunks(&jobs.freeze())).unwrap();
         jobs.restore_from_backup();
         assert_eq!(jobs.count(Stage::Failed), 1);
-        jobs.resume(JobId(1), 0, Grant::default()).unwrap();
-        assert_eq!(jobs.count(Stage::Running), 1);
+        assert!(jobs.resume(JobId(1), 0, Grant::default(), Seal::default()).is_err());
     }
 }

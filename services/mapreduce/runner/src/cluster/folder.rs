@@ -8,10 +8,12 @@
 //!               out/                the finished result, if the submitter has to fetch it
 //! ```
 
-use std::io::{self, Read};
+use std::io::{self, Read, Seek};
 
+use ring::digest::{Context, SHA256};
 use synod_files::{Access, Change, Client, Error, Layout, Path, Refusal};
 use synod_jobs::Attempt;
+use synod_jobs::cluster::Seal;
 
 use crate::portable::Bundle;
 use crate::remote::{RemoteFile, block_on, wait};
@@ -22,11 +24,12 @@ const PIECE_BYTES: u64 = 8 << 20;
 pub(super) struct Folder {
     pub(super) files: Client,
     pub(super) path: Path,
+    seal: Seal,
 }
 
 impl Folder {
-    pub(super) fn at(files: Client, path: &str) -> io::Result<Self> {
-        Ok(Self { files, path: path.parse().map_err(io::Error::other)? })
+    pub(super) fn at(files: Client, path: &str, seal: Seal) -> io::Result<Self> {
+        Ok(Self { files, path: path.parse().map_err(io::Error::other)?, seal })
     }
 
     fn join(&self, name: &str) -> io::Result<Path> {
@@ -59,7 +62,35 @@ impl Folder {
 
     /// The bundle of a run without the contents of its files.
     pub(super) fn header(&self, run: u32) -> io::Result<Bundle> {
-        Bundle::read_header(&mut self.open(&self.bundle(run)?)?)
+        self.read_header(run).map(|(bundle, _)| bundle)
+    }
+
+    fn read_header(&self, run: u32) -> io::Result<(Bundle, Hashing<RemoteFile>)> {
+        let mut file = Hashing::new(self.open(&self.bundle(run)?)?);
+        let bundle = Bundle::read_header(&mut file)?;
+        file.verify(self.seal.header).map(|()| (bundle, file))
+    }
+
+    /// Reads the bundle of a run, and writes its files into `to`. They must not be used after an
+    /// error.
+    pub(super) fn extract(&self, run: u32, to: &std::path::Path) -> io::Result<Bundle> {
+        let (bundle, mut file) = self.read_header(run)?;
+        bundle.extract(&mut file, to)?;
+        file.verify(self.seal.whole).map(|()| bundle)
+    }
+
+    /// Writes the bundle of a run, and returns its hashes.
+    pub(super) fn upload_bundle(&self, bundle: &Bundle, run: u32) -> io::Result<Seal> {
+        let mut file = tempfile::tempfile()?;
+        bundle.write(&mut file)?;
+        file.rewind()?;
+        let mut header = Hashing::new(&file);
+        Bundle::read_header(&mut header)?;
+        let header = header.hash();
+        file.rewind()?;
+        let mut whole = Hashing::new(file);
+        self.upload(&self.bundle(run)?, Layout::default(), &mut whole)?;
+        Ok(Seal { header, whole: whole.hash() })
     }
 
     /// Writes a file, replacing any that has the name. Returns its size.
@@ -95,5 +126,36 @@ impl Folder {
     pub(super) fn remove(&self) -> io::Result<()> {
         self.change(&self.path, Change::Delete { recursive: true })?;
         self.change(&self.path, Change::Purge).map(drop)
+    }
+}
+
+/// A reader that hashes the bytes that pass through it.
+struct Hashing<R> {
+    inner: R,
+    context: Context,
+}
+
+impl<R> Hashing<R> {
+    fn new(inner: R) -> Self {
+        Self { inner, context: Context::new(&SHA256) }
+    }
+
+    fn hash(&self) -> [u8; 32] {
+        self.context.clone().finish().as_ref().try_into().expect("SHA-256 has 32 bytes")
+    }
+
+    fn verify(&self, expected: [u8; 32]) -> io::Result<()> {
+        let changed = "the job's bundle was changed after its submission";
+        (self.hash() == expected)
+            .then_some(())
+            .ok_or(io::Error::new(io::ErrorKind::InvalidData, changed))
+    }
+}
+
+impl<R: Read> Read for Hashing<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.inner.read(out)?;
+        self.context.update(&out[..read]);
+        Ok(read)
     }
 }

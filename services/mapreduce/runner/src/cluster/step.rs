@@ -2,22 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
 
-use synod_files::{Change, Client, Layout, Options, Refusal};
+use synod_files::{Change, Client, Layout, Options};
 use synod_jobs::cluster::{Fetch, Step, WorkerId};
-use synod_jobs::{Attempt, Failure, Output, Source, Work};
+use synod_jobs::{Attempt, Failure, Output, Phase, Source, Work};
 use synod_mapreduce_client::step::{Order, Update};
 use synod_tls::{Connector, Files, Tls};
 
+use super::cache;
 use super::folder::Folder;
 use crate::failure::{Try, cannot_read, cannot_write};
 use crate::plan::Plan;
-use crate::portable::{self, AttemptOptions, Segment, Unpacked};
+use crate::portable::{self, AttemptOptions, Segment};
 use crate::remote::{self, Remote, wait};
 use crate::worker::kill_own_group;
 
@@ -75,14 +76,22 @@ fn connect(order: &Order) -> io::Result<Folder> {
     }
     let mut options = Options::default();
     options.near = order.near;
-    Folder::at(Client::new(order.nodes.clone(), options), &order.assignment.paths.folder)
+    Folder::at(
+        Client::new(order.nodes.clone(), options),
+        &order.assignment.paths.folder,
+        order.assignment.paths.seal,
+    )
 }
 
 fn attempt(order: &Order, folder: &Folder, work: &Work) -> Try<Output> {
     let (id, scratch, attempt) = (order.assignment.id.0, &order.scratch, work.attempt);
-    let mut job = unpack(order, folder)?;
-    job.plan.id = id.to_string();
-    mount(order, folder, &mut job.plan)?;
+    let run = order.assignment.run;
+    let cache = scratch.job(id).join(format!("bundle-{run}"));
+    cache::fill(&cache, folder, run).map_err(cannot_write(&cache))?;
+    let map = (attempt.task.phase == Phase::Map).then_some(attempt.task.number);
+    let (mut job, numbers) = cache::open(&cache, map).map_err(cannot_read(&cache))?;
+    (job.plan.id, job.plan.is_on_cluster) = (id.to_string(), true);
+    mount(order, folder, &mut job.plan, numbers)?;
     let segments = work.sources.iter().map(|source| segment(order, source, attempt.task.number));
     let segments = segments.collect::<Try<Vec<_>>>()?;
     let mut options = AttemptOptions::new(attempt, scratch.attempt(id, attempt));
@@ -106,32 +115,22 @@ fn attempt(order: &Order, folder: &Folder, work: &Work) -> Try<Output> {
         let file = File::open(&finished.path).map_err(cannot_read(&finished.path))?;
         let upload = |path| folder.upload(&path, Layout::default(), file);
         folder.output(attempt).and_then(upload).map_err(cannot("store the output"))?;
+        // A worker that was cut off may outlive the job, and has then made its folder anew.
+        let bundle = folder.bundle(run).and_then(|path| wait(folder.files.find(&path)));
+        if bundle.is_ok_and(|found| found.is_none()) {
+            folder.remove().map_err(cannot("remove the job's folder"))?;
+            return Err(Failure::Fatal("the job's folder was removed".into()));
+        }
     }
     Ok(finished.output)
 }
 
-/// Opens the job's bundle. The first attempt on a worker downloads it, while the others wait.
-fn unpack(order: &Order, folder: &Folder) -> Try<Unpacked> {
-    let (home, run) = (order.scratch.job(order.assignment.id.0), order.assignment.run);
-    let (local, lock_path) = (home.join(format!("bundle-{run}")), home.join("lock"));
-    let lock = File::create(&lock_path).map_err(cannot_write(&lock_path))?;
-    lock.lock().map_err(cannot_write(&lock_path))?;
-    match Unpacked::open(&local) {
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        opened => return opened.map_err(cannot_read(&local)),
-    }
-    // An attempt that was killed may have left a part.
-    fs::remove_dir_all(&local).ok();
-    let bundle = folder.bundle(run).and_then(|path| folder.open(&path));
-    Unpacked::unpack(bundle.map_err(cannot("read the job's bundle"))?, &local)
-        .map_err(cannot_write(&local))
-}
-
 /// Makes all input paths refer to this cluster, and checks that the submitter may read them. The
-/// plan comes from the submitter, and this process has a node's rights.
-fn mount(order: &Order, folder: &Folder, plan: &mut Plan) -> Try<()> {
+/// plan comes from the submitter, and this process has a node's rights. `numbers` are the
+/// numbers of the files in the whole job.
+fn mount(order: &Order, folder: &Folder, plan: &mut Plan, numbers: Vec<u32>) -> Try<()> {
     let mut copies: BTreeMap<PathBuf, String> = BTreeMap::new();
-    for (file, number) in plan.files.iter_mut().zip(0..) {
+    for (file, number) in plan.files.iter_mut().zip(numbers) {
         if plan.staged.contains(&number) {
             let copy = folder.input(number).map_err(cannot("name an input"))?;
             copies.insert(file.path.clone(), copy.to_string());
@@ -189,17 +188,28 @@ fn commit(
     let rename = |from: &synod_files::Path, to: &synod_files::Path| {
         folder.change(from, Change::Rename { to: to.clone(), replace: false })
     };
-    let publish = || -> io::Result<Option<Refusal>> {
+    let publish = || -> io::Result<Option<String>> {
+        let mut expected = BTreeMap::new();
         for (&(attempt, bytes), number) in results.iter().zip(0..) {
             let Some(name) = plan.spec.part_name(number, bytes) else { continue };
             let part = draft.join(&name).map_err(io::Error::other)?;
+            expected.insert(name, bytes);
             if let Some(refusal) = rename(&folder.output(attempt)?, &part)?
                 && !exists(&part)?
             {
-                return Ok(Some(refusal));
+                return Ok(Some(refusal.to_string()));
             }
         }
-        rename(&draft, &target)
+        if exists(&draft)? {
+            let found = wait(folder.files.list(&draft))?;
+            let is_short = |(name, status): &&(String, synod_files::Status)| {
+                expected.get(name).is_some_and(|bytes| *bytes != status.size)
+            };
+            if let Some((name, _)) = found.iter().find(is_short) {
+                return Ok(Some(format!("{name} does not have the size that its task wrote")));
+            }
+        }
+        Ok(rename(&draft, &target)?.map(|refusal| refusal.to_string()))
     };
     let Some(refusal) = publish().map_err(&failed)? else { return Ok(()) };
     // The draft is gone only if another try has published it, or the whole folder was removed.

@@ -1,14 +1,14 @@
 //! Plans a job, fills its folder in the file system, and submits it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, Read, Seek};
+
+use std::io::{self, Read};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use synod_engine::NodeId;
 use synod_files::{Error, Layout, Path};
-use synod_jobs::cluster::{JobId, JobView, Paths, Split, Submission};
+use synod_jobs::cluster::{JobId, JobView, Paths, Seal, Split, Submission};
 use synod_mapreduce_client::Outcome;
 
 use super::folder::Folder;
@@ -41,7 +41,7 @@ impl Cluster {
         let parent = target.as_ref().map_or(self.staging.clone(), |path| path.parent().to_string());
         let name =
             format!("{}/.job-{:016x}", parent.trim_end_matches('/'), synod_io::random::u64());
-        let folder = Folder::at(self.files.clone(), &name)
+        let folder = Folder::at(self.files.clone(), &name, Seal::default())
             .map_err(|error| JobError::usage(format!("--staging {parent}: {error}")))?;
         let split = |number| Split { bytes: plan.split_bytes(number), hosts: Vec::new() };
         let mut submission = Submission {
@@ -49,6 +49,7 @@ impl Cluster {
             paths: Paths {
                 folder: folder.path.to_string(),
                 target: target.map(|path| path.to_string()),
+                seal: Seal::default(),
             },
             output: spec.output.as_ref().map(|output| output.display().to_string()),
             splits: (0..bundle.maps()).map(split).collect(),
@@ -58,8 +59,10 @@ impl Cluster {
             max_running,
         };
         submission.check().map_err(JobError::usage)?;
-        let filled =
-            fill(&folder, &bundle).and_then(|()| locate(&folder, plan, &mut submission.splits));
+        let filled = fill(&folder, &bundle).and_then(|()| {
+            submission.paths.seal = folder.upload_bundle(&bundle, 0)?;
+            locate(&folder, plan, &mut submission.splits)
+        });
         let submitted = match filled {
             Ok(()) => block_on(self.jobs.submit(&submission))?.map_err(ClusterError::Request),
             Err(error) => Err(cannot_stage(&folder, &error).into()),
@@ -127,10 +130,9 @@ impl Cluster {
 
     /// Writes the bundle for the next run of a failed job. Files that were shipped from the current
     /// folder are read again, so that a corrected program takes effect.
-    pub(super) fn ship_again(&self, view: &JobView) -> Result<()> {
+    pub(super) fn ship_again(&self, view: &JobView) -> Result<Seal> {
         let (folder, temporary) = (self.folder(view)?, tempfile::tempdir()?);
-        let mut old = folder.open(&folder.bundle(view.run)?)?;
-        let mut bundle = Bundle::read_header(&mut old)?;
+        let mut bundle = folder.extract(view.run, temporary.path())?;
         for (file, number) in bundle.plan.files.iter().zip(0..) {
             // A copy outlives its original, such as standard input.
             let is_gone = bundle.plan.staged.contains(&number) && !file.path.exists();
@@ -139,9 +141,10 @@ impl Cluster {
                 return Err(JobError::usage(what).into());
             }
         }
-        bundle.extract(&mut old, temporary.path())?;
+
         bundle.refresh(temporary.path(), &std::env::current_dir()?)?;
-        Ok(upload_bundle(&folder, &bundle, view.run + 1)
+        Ok(folder
+            .upload_bundle(&bundle, view.run + 1)
             .map_err(|error| cannot_stage(&folder, &error))?)
     }
 }
@@ -156,13 +159,6 @@ fn cannot_stage(folder: &Folder, error: &io::Error) -> JobError {
     JobError::new(Kind::Failed, what)
 }
 
-fn upload_bundle(folder: &Folder, bundle: &Bundle, run: u32) -> io::Result<()> {
-    let mut file: File = tempfile::tempfile()?;
-    bundle.write(&mut file)?;
-    file.rewind()?;
-    folder.upload(&folder.bundle(run)?, Layout::default(), file).map(drop)
-}
-
 fn fill(folder: &Folder, bundle: &Bundle) -> io::Result<()> {
     let plan = &bundle.plan;
     // Only the submitter creates the draft. Its absence then proves that it was published.
@@ -175,7 +171,7 @@ fn fill(folder: &Folder, bundle: &Bundle) -> io::Result<()> {
             io::empty(),
         )?;
     }
-    upload_bundle(folder, bundle, 0)?;
+
     // A chunk for each split lets every map read from one host.
     let mut chunk_bytes = BTreeMap::new();
     for piece in plan.splits.iter().flatten().filter(|piece| piece.offset > 0) {

@@ -17,7 +17,7 @@ use crate::work::{Progress, TaskContext, timeout};
 pub const TIMEOUT_EXIT_CODE: i32 = timeout::EXIT_CODE;
 
 /// The folder of the programs and side files, within the folder of an unpacked bundle.
-const WORK_FOLDER: &str = "work";
+pub(crate) const WORK_FOLDER: &str = "work";
 
 /// A bundle in a folder of this machine. Several processes may use the folder at the same time.
 #[derive(Debug)]
@@ -94,7 +94,11 @@ impl Unpacked {
     /// # Errors
     /// [`io::ErrorKind::NotFound`] if no bundle was completely unpacked there.
     pub fn open(folder: &Path) -> io::Result<Self> {
-        let mut plan: Plan = serde_json::from_slice(&fs::read(folder.join(Plan::FILE))?)?;
+        Self::with_plan(serde_json::from_slice(&fs::read(folder.join(Plan::FILE))?)?, folder)
+    }
+
+    /// The job with this plan, whose files were extracted into the work folder of `folder`.
+    pub(crate) fn with_plan(mut plan: Plan, folder: &Path) -> io::Result<Self> {
         plan.folder = fs::canonicalize(folder)?;
         plan.cwd = plan.folder.join(WORK_FOLDER);
         Ok(Self { plan, progress: Progress::default() })

@@ -78,7 +78,10 @@ fn run<T>(
     let status = status.map_err(|error| failed(format!("cannot wait for `{command}`: {error}")))?;
     let streaming = context.plan.spec.streaming.as_ref();
     if !status.success() && !streaming.is_some_and(|streaming| streaming.ignores_exit_code) {
-        return Err(failed(format!("`{command}` {}", describe(status))));
+        // A shell and `env` exit with these codes if this machine cannot run the program.
+        let is_unfit = context.plan.is_on_cluster && matches!(status.code(), Some(126 | 127));
+        let failure = failed(format!("`{command}` {}", describe(status)));
+        return Err(if is_unfit { Failure::Fatal(failure.to_string()) } else { failure });
     }
     if let Fed::Part(bytes) = fed {
         let what = format!(

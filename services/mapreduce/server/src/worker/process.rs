@@ -37,7 +37,9 @@ pub(super) async fn run(order: Order, killed: oneshot::Receiver<()>, events: mps
         biased;
         _ = killed => None,
         result = execute(&order, log_path.as_deref(), &events) => Some(result.unwrap_or_else(|error| {
-            Err(Failure::Fatal(format!("cannot start a process for the task: {error}")))
+            let why = format!("cannot start a process: {error}");
+            // Another worker must take over. The last steps of a job move on after any failure.
+            Err(if attempt.is_some() { Failure::Fatal(why) } else { Failure::Task(why) })
         })),
     };
     let log = log_path.and_then(|path| tail(&path).ok()).unwrap_or_default();

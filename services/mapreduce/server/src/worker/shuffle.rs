@@ -6,20 +6,20 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_io::sync::lock;
-use synod_jobs::cluster::{Fetch, FetchError};
+use synod_jobs::cluster::{Fetch, FetchError, SILENCE_MS};
 use synod_mapreduce_client::step::Scratch;
 use synod_runtime::DiskReserve;
 use synod_tls::{Certificate, Connector, Mode, Stream, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 const MISSING: u64 = u64::MAX;
 /// Size of the pieces in which a segment is read and written.
@@ -30,6 +30,9 @@ const MAX_IDLE: usize = 32;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for one piece, and for the next request on a connection.
 const TIMEOUT: Duration = Duration::from_secs(8);
+/// Time for which a fetch is repeated. The leader then has declared a silent holder dead.
+const RETRY_TIME: Duration = Duration::from_millis(SILENCE_MS);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Listens at the host's address, or on all addresses if the host is not one of this machine.
 pub(super) async fn listen(host: &str, port: u16) -> io::Result<TcpListener> {
@@ -114,28 +117,53 @@ impl Fetcher {
         async move {
             let local =
                 |error| FetchError::Local(format!("cannot write {}: {error}", path.display()));
-            let remote = |error: io::Error| {
-                tracing::info!(%error, address, map = %fetch.map, "cannot fetch a map's output");
-                FetchError::Remote
-            };
-            let mut file = file.map_err(local)?;
-            let (mut stream, mut left) = fetcher.request(fetch, &address).await.map_err(remote)?;
-            fetcher.reserve.check(fetcher.scratch.root(), left).map_err(local)?;
-            let mut piece = Vec::new();
-            while left > 0 {
-                piece.resize(left.min(PIECE_BYTES) as usize, 0);
-                let read = timeout(TIMEOUT, stream.read_exact(&mut piece)).await;
-                left -= read.map_err(io::Error::from).flatten().map_err(remote)? as u64;
-                let write = spawn_blocking(move || file.write_all(&piece).map(|()| (file, piece)));
-                (file, piece) = write.await.map_err(io::Error::from).flatten().map_err(local)?;
+            let (file, deadline) = (Arc::new(file.map_err(local)?), Instant::now() + RETRY_TIME);
+            loop {
+                let error = match fetcher.copy(fetch, &address, &file).await {
+                    Ok(stored) => return stored.map_err(local),
+                    Err(error) => error,
+                };
+                // A holder that lacks the segment, or whose process is gone, will not recover it.
+                let is_final =
+                    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
+                if is_final || Instant::now() > deadline {
+                    tracing::info!(%error, address, map = %fetch.map, "cannot fetch a map's output");
+                    return Err(FetchError::Remote);
+                }
+                sleep(RETRY_PAUSE).await;
             }
-            let mut idle = lock(&fetcher.idle);
-            if idle.values().map(Vec::len).sum::<usize>() >= MAX_IDLE {
-                idle.clear();
-            }
-            idle.entry(address.clone()).or_default().push(stream);
-            Ok(())
         }
+    }
+
+    /// Copies a segment into `file`. The outer error is the network's, and the inner the disk's.
+    async fn copy(
+        &self,
+        fetch: Fetch,
+        address: &str,
+        file: &Arc<File>,
+    ) -> io::Result<io::Result<()>> {
+        let (mut stream, length) = self.request(fetch, address).await?;
+        if let Err(error) = self.reserve.check(self.scratch.root(), length) {
+            return Ok(Err(error));
+        }
+        let mut piece = Vec::new();
+        for offset in (0..length).step_by(PIECE_BYTES as usize) {
+            piece.resize((length - offset).min(PIECE_BYTES) as usize, 0);
+            timeout(TIMEOUT, stream.read_exact(&mut piece)).await??;
+            let file = file.clone();
+            piece = match spawn_blocking(move || file.write_all_at(&piece, offset).map(|()| piece))
+                .await?
+            {
+                Ok(piece) => piece,
+                Err(error) => return Ok(Err(error)),
+            };
+        }
+        let mut idle = lock(&self.idle);
+        if idle.values().map(Vec::len).sum::<usize>() >= MAX_IDLE {
+            idle.clear();
+        }
+        idle.entry(address.into()).or_default().push(stream);
+        Ok(Ok(()))
     }
 
     /// Returns a connection on which the segment follows, and its length.

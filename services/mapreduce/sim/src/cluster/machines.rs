@@ -8,7 +8,7 @@ use synod_consensus::Outcome;
 use synod_engine::{NodeId, Random, Without};
 use synod_jobs::cluster::{
     Assignment, Command, Effect, Fetch, FetchError, Grant, HEARTBEAT_MS, JobId, Jobs,
-    LINK_TIMEOUT_MS, Paths, Response, Split, Step, Submission, WorkId, Worker, WorkerId,
+    LINK_TIMEOUT_MS, Paths, Response, Seal, Split, Step, Submission, WorkId, Worker, WorkerId,
     WorkerInfo,
 };
 use synod_jobs::{Failure, Output, Phase};
@@ -31,6 +31,8 @@ enum Event {
     /// Submits the job with this index, until that is acknowledged.
     Submit(usize),
     Cancel(JobId),
+    /// Resumes the jobs that have failed.
+    Resume,
     /// Kills a machine or cuts it off.
     Fault,
     Restart(usize),
@@ -57,6 +59,8 @@ struct Machine {
     last_orders: (Duration, Stamp),
     /// The machine reaches no node until the first time, and no other machine until the second.
     cut_until: [Duration; 2],
+    /// The disk is full until this time.
+    full_until: Duration,
 }
 
 pub(super) struct Machines {
@@ -68,6 +72,8 @@ pub(super) struct Machines {
     /// Shares of attempts that fail and that are slow, in parts per million.
     fail_ppm: u32,
     slow_ppm: u32,
+    /// Whether machines never reach each other, as behind firewalls.
+    is_firewalled: bool,
     events: BTreeMap<(Duration, u64), Event>,
     /// Numbers events, workers and starts of steps.
     count: u64,
@@ -87,7 +93,7 @@ impl Machines {
             };
             Submission {
                 what: "model".into(),
-                paths: Paths { folder: index.to_string(), target: None },
+                paths: Paths { folder: index.to_string(), target: None, seal: Seal::default() },
                 output: None,
                 splits: (0..maps).map(split).collect(),
                 reduces: random.between(0, 4) as u32,
@@ -105,6 +111,7 @@ impl Machines {
             leader: 0,
             last_orders: Default::default(),
             cut_until: [Duration::ZERO; 2],
+            full_until: Duration::ZERO,
         };
         Self {
             rules,
@@ -114,6 +121,7 @@ impl Machines {
             files: Files::default(),
             fail_ppm: random.between(0, 100_000) as u32,
             slow_ppm: random.between(0, 150_000) as u32,
+            is_firewalled: random.below(10) == 0,
             events: BTreeMap::new(),
             count: 0,
             wakes_at: None,
@@ -158,13 +166,21 @@ impl Machines {
             Event::Cancel(job) => {
                 Self::write(outside, self.jobs(), &Command::Cancel { job, now_ms: 0 });
             }
+            Event::Resume => {
+                for job in (1..=self.jobs() as u64).map(JobId) {
+                    let (run, grant, seal) = (u32::MAX, Grant::default(), Seal::default());
+                    Self::write(outside, self.jobs(), &Command::Resume { job, run, grant, seal });
+                }
+                self.schedule(outside, [15_000, 25_000], Event::Resume);
+            }
             Event::Fault if !self.is_calm => {
                 let index = outside.rng().below(self.machines.len() as u64) as usize;
                 let until = outside.now() + Duration::from_millis(outside.rng().between(1, 15_000));
                 let machine = &mut self.machines[index];
-                match outside.rng().below(4) {
+                match outside.rng().below(5) {
                     0 => machine.cut_until = [until; 2],
                     1 => machine.cut_until[1] = until,
+                    2 => machine.full_until = until,
                     _ if machine.worker.take().is_some() => {
                         outside.reached("a worker died");
                         self.schedule(outside, [1, 15_000], Event::Restart(index));
@@ -230,7 +246,8 @@ impl Machines {
                 }
             }
             WorkerEvent::Fetched(fetch, address) => {
-                let is_linked = |machine: &Machine| machine.cut_until[1] <= now;
+                let is_linked =
+                    |machine: &Machine| machine.cut_until[1] <= now && !self.is_firewalled;
                 let holder = self.machines.iter().find(|machine| {
                     machine.worker.as_ref().is_some_and(|worker| worker.info().address == address)
                 });
@@ -264,13 +281,20 @@ impl Machines {
             _ if outside.rng().chance(self.fail_ppm) && !self.is_calm => {
                 return Err(Failure::Task("injected".into()));
             }
+            Step::Task(_) if self.machines[index].full_until > outside.now() => {
+                outside.reached("a worker had no room");
+                return Err(Failure::Fatal("no room".into()));
+            }
             Step::Task(work) => {
                 if is_map_of(assignment, job)
                     && self.files.mapped.contains(&(job, work.attempt.task.number))
                 {
                     outside.reached("a finished map ran again");
                 }
-                if work.attempt.epoch > 1 {
+                if assignment.run > 0 {
+                    outside.reached("a failed job was resumed");
+                }
+                if work.attempt.epoch > 1 + assignment.run {
                     outside.reached("a job ran under a second leader");
                 }
                 return self.files.run(
@@ -292,7 +316,8 @@ impl Machines {
     }
 
     fn report(&mut self, outside: &mut Outside<'_>, index: usize) {
-        let report = self.worker(index).report(false);
+        let is_full = self.machines[index].full_until > outside.now();
+        let report = self.worker(index).report(is_full);
         let machine = &self.machines[index];
         if machine.cut_until[0] > outside.now() {
             return outside.reached("a worker was cut off");
@@ -349,6 +374,7 @@ impl Workload<Raft, Node> for Machines {
             .for_each(|index| self.schedule(outside, [0, 500], Event::Restart(index)));
         (0..self.jobs()).for_each(|index| self.schedule(outside, [0, 8_000], Event::Submit(index)));
         self.schedule(outside, [1_000, 10_000], Event::Fault);
+        self.schedule(outside, [15_000, 25_000], Event::Resume);
         if outside.rng().chance(300_000) {
             self.schedule(outside, [0, 15_000], Event::Cancel(JobId(1)));
         }
