@@ -72,6 +72,17 @@ pub fn split_remote(name: &Path) -> Option<(&str, &str)> {
     Some(slash.map_or((name, "/"), |slash| name.split_at(SCHEME.len() + slash)))
 }
 
+/// The path of `name` in the folder that holds `path`. [`Path::with_file_name`] alone would shorten
+/// `synod:///` to `synod:/`, which is a local path.
+pub(crate) fn sibling(path: &Path, name: &str) -> PathBuf {
+    match split_remote(path) {
+        Some((nodes, within)) => {
+            format!("{nodes}{}", Path::new(within).with_file_name(name).display()).into()
+        }
+        None => path.with_file_name(name),
+    }
+}
+
 /// The local path of a `file:` URI. Any other name is returned unchanged.
 #[must_use]
 pub fn without_file_scheme(name: &str) -> &str {
@@ -156,7 +167,7 @@ pub fn write(path: &Path, content: &mut dyn Read, replace: bool) -> io::Result<(
     if fs::symlink_metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return io::copy(content, &mut fs::File::create(path)?).map(drop);
     }
-    let draft = path.with_file_name(format!(".copying-{:016x}", synod_io::random::u64()));
+    let draft = sibling(path, &format!(".copying-{:016x}", synod_io::random::u64()));
     let written = write_new(&draft, content).and_then(|()| rename(&draft, path, replace));
     if written.is_err() {
         // The first failure is the one to report.

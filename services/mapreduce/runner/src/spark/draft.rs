@@ -19,7 +19,7 @@ impl Draft {
     pub(super) fn create(plan: &Plan) -> Result<Option<Self>, JobError> {
         let output = plan.spec.output.clone().filter(|path| store::split_remote(path).is_some());
         let Some(output) = output else { return Ok(None) };
-        let folder = output.with_file_name(format!(".job-{:016x}", synod_io::random::u64()));
+        let folder = store::sibling(&output, &format!(".job-{:016x}", synod_io::random::u64()));
         store::make_folders(&folder)
             .map_err(JobError::system(format!("create {}", folder.display())))?;
         Ok(Some(Self { folder, output }))
