@@ -1,8 +1,24 @@
 // The console's page of the service `jobs`: running jobs, the history, and the workers.
 
 import {
-  badge, button, card, crumbs, empty, facts, formatBytes, formatCount, formatDuration, formatTime,
-  h, header, meter, notice, stack, stats, table, toast,
+  badge,
+  button,
+  card,
+  crumbs,
+  empty,
+  facts,
+  formatBytes,
+  formatCount,
+  formatDuration,
+  formatTime,
+  h,
+  header,
+  meter,
+  notice,
+  stack,
+  stats,
+  table,
+  toast,
 } from "/console/kit.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
@@ -129,12 +145,24 @@ async function showJob(page, id) {
     job.why === null ? null : notice("bad", job.why),
     card(null, summary(job)),
     listing("Running attempts", ["Attempt", "Progress", "Time"], attempts),
-    listing("Failed attempts", ["Attempt", "Reason"], job.failures.map((failure) => [failure.attempt, failure.why])),
-    listing("Counters", ["Name", "Count"], Object.entries(job.counters).map(([name, count]) => [name, formatCount(count)])),
-    listing("Logs", ["Attempt", "Standard error"], logs.map((log) => [
-      log.attempt,
-      h("pre", {}, log.text.length > 0 ? decoder.decode(new Uint8Array(log.text)) : "Further logs were not kept."),
-    ])),
+    listing(
+      "Failed attempts",
+      ["Attempt", "Reason"],
+      job.failures.map((failure) => [failure.attempt, failure.why]),
+    ),
+    listing(
+      "Counters",
+      ["Name", "Count"],
+      Object.entries(job.counters).map(([name, count]) => [name, formatCount(count)]),
+    ),
+    listing(
+      "Logs",
+      ["Attempt", "Standard error"],
+      logs.map((log) => [
+        log.attempt,
+        h("pre", {}, log.text.length > 0 ? decoder.decode(new Uint8Array(log.text)) : "Further logs were not kept."),
+      ]),
+    ),
   );
 }
 

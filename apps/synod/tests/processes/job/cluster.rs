@@ -186,7 +186,7 @@ async fn a_worker_with_a_full_disk_or_without_the_interpreter_does_not_fail_the_
 #[tokio::test]
 async fn workers_run_as_tasks_of_the_cluster_manager() {
     let (cluster, site) = start_with(1, "worker = false", r#", "tasks""#).await;
-    let mut run = words("tasks run --name mapreduce --instances 2 --cpus 0.1 --mem 1024 --");
+    let mut run = words("tasks run --name mapreduce --instances 2 --cpus 0.1 --mem 2G --");
     run.extend([env!("CARGO_BIN_EXE_synod"), "job", "worker", "--cluster", &cluster.https[0]]);
     let ran = cluster.synod_with_long_timeout(&run);
     assert_eq!(ran.code, Some(0), "{ran:?}");
@@ -269,5 +269,5 @@ async fn a_drained_node_gets_no_tasks() {
 fn a_node_with_jobs_but_without_the_file_system_is_refused() {
     let cluster = Cluster::make(1, r#"services = ["kv", "jobs"]"#);
     let ran = cluster.synod(&["node", "--check", "--config", cluster.config(1).to_str().unwrap()]);
-    assert!(ran.code == Some(2) && ran.err.contains("needs fs"), "{ran:?}");
+    assert!(ran.code == Some(2) && ran.out.contains("needs fs"), "{ran:?}");
 }

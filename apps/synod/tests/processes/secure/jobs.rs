@@ -40,7 +40,10 @@ async fn a_job_needs_the_right_to_run_programs_and_uses_only_its_submitters_file
     };
     let count = "count synod:///ann/in -o synod:///ann/out --reduces 3";
     let denied = job("ann", count);
-    assert!(denied.code == Some(3) && denied.err.contains("ann lacks write on jobs"), "{denied:?}");
+    assert!(
+        denied.code == Some(3) && denied.err.contains("lacks write on all of jobs"),
+        "{denied:?}"
+    );
     assert!(!secure.done("fs ls /ann").contains(".job-"), "nothing is left");
 
     secure.done("roles grant home write jobs");

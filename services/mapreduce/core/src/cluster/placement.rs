@@ -44,8 +44,8 @@ struct Record {
     fatal: Option<(Attempt, Failure)>,
     /// The time since which the worker has found only the tasks of others.
     waiting_since: Option<Instant>,
-    /// Number of finished maps that the worker was told about.
-    told: usize,
+    /// Number of finished maps that were announced to the worker.
+    announced: usize,
 }
 
 /// The maps whose input is on one node. None before `next` is waiting.
@@ -294,19 +294,19 @@ impl<R: Rules> Placement<R> {
             };
             *home = loads.iter_mut().min_by_key(share).map(|(count, worker)| {
                 *count += 1;
-                self.records.entry(worker.id).or_default().told = 0;
+                self.records.entry(worker.id).or_default().announced = 0;
                 worker.id
             });
         }
     }
 
-    /// The finished maps that a worker has not been told about, if it is the home of a partition
+    /// The finished maps that were not announced to a worker, if it is the home of a partition
     /// without a result.
     pub(super) fn prefetch(&mut self, job: JobId, worker: WorkerId) -> Option<Prefetch> {
         let count = self.finished.len();
-        let told = core::mem::replace(&mut self.record(worker).told, count);
+        let announced = core::mem::replace(&mut self.record(worker).announced, count);
         let result = |task| self.scheduler.tasks.result(task).map(|(source, _)| source);
-        let mut sources = self.finished[told..].to_vec();
+        let mut sources = self.finished[announced..].to_vec();
         sources.retain(|source| result(source.attempt.task) == Some(*source));
         let partitions = (0..self.homes.len() as u32).filter(|&number| {
             self.homes[number as usize] == Some(worker)

@@ -23,7 +23,7 @@ pub const MAX_MAPS: usize = 100_000;
 pub const MAX_REDUCES: u32 = 10_000;
 /// Maximum of maps times reduces. Every node keeps the size of each segment.
 const MAX_SEGMENTS: u64 = 10_000_000;
-/// The same limit for all jobs that are not released.
+/// Maximum number of segments of all jobs that are not released.
 const MAX_LIVE_SEGMENTS: u64 = 3 * MAX_SEGMENTS;
 /// Number of finished jobs in the history.
 const MAX_HISTORY: usize = 200;

@@ -115,7 +115,7 @@ fn attempt(order: &Order, folder: &Folder, work: &Work) -> Try<Output> {
         let file = File::open(&finished.path).map_err(cannot_read(&finished.path))?;
         let upload = |path| folder.upload(&path, Layout::default(), file);
         folder.output(attempt).and_then(upload).map_err(cannot("store the output"))?;
-        // A worker that was cut off may outlive the job, and has then made its folder anew.
+        // A worker that was cut off may outlive the job, and has then created its folder again.
         let bundle = folder.bundle(run).and_then(|path| wait(folder.files.find(&path)));
         if bundle.is_ok_and(|found| found.is_none()) {
             folder.remove().map_err(cannot("remove the job's folder"))?;
@@ -226,9 +226,9 @@ mod tests {
 
     #[test]
     fn a_plan_may_name_only_inputs_that_its_submitter_may_read() {
-        let may = |input: &str| may_read(&["/home/ann/".into()], input.as_ref());
-        assert!(may("synod://node:1/home/ann/a") && may("synod:///home/ann"));
-        for input in ["synod:///home/anna/a", "synod:///home/ann/../bob/a", "/home/ann/a"] {
+        let may = |input: &str| may_read(&["/data/ann/".into()], input.as_ref());
+        assert!(may("synod://node:1/data/ann/a") && may("synod:///data/ann"));
+        for input in ["synod:///data/anna/a", "synod:///data/ann/../bob/a", "/data/ann/a"] {
             assert!(!may(input), "{input}");
         }
     }
