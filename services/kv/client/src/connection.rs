@@ -50,6 +50,12 @@ impl OpenError {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::PermissionDenied)
     }
 
+    /// Whether the server rejected the credentials. The protocol marks this only by its prefix: a
+    /// node that has not loaded its users yet sends another one.
+    pub(crate) fn is_rejection(&self) -> bool {
+        self.is_denial() && self.to_string().starts_with(&format!("{DENIED}:"))
+    }
+
     pub(crate) fn denial(why: String) -> Self {
         io::Error::new(io::ErrorKind::PermissionDenied, why).into()
     }

@@ -219,12 +219,13 @@ impl Driver {
         }
     }
 
-    /// Ends all watches if another cluster has replaced this one. Watches have no deadline and
-    /// would wait forever.
-    fn mind_other_cluster(&mut self) {
-        if let Link::Searching(search) = &self.link
-            && let Some(other) = search.other_cluster()
-        {
+    /// Ends all watches if the credentials are no longer valid, or another cluster has replaced this
+    /// one. Watches have no deadline and would wait forever.
+    fn end_hopeless_watches(&mut self) {
+        let Link::Searching(search) = &self.link else { return };
+        if let Some(error) = search.rejection() {
+            self.watching.end(&WatchError::Refused(error.to_string()));
+        } else if let Some(other) = search.other_cluster() {
             self.watching.end(&WatchError::Refused(format!(
                 "cluster {:016x} answers in place of the one that was watched; if that was restored from a \
                  backup, read what the keys hold and watch from there",
@@ -259,7 +260,7 @@ impl Driver {
                 match found {
                     Some(connection) => self.link = Link::Up(connection),
                     None => {
-                        self.mind_other_cluster();
+                        self.end_hopeless_watches();
                         self.lost();
                     }
                 }

@@ -171,6 +171,12 @@ impl Search {
         self.servers.iter().find_map(of).filter(|_| self.outcome == Outcome::Nobody)
     }
 
+    /// The error of a server that rejected the credentials, if no server accepted them.
+    pub(crate) fn rejection(&self) -> Option<&OpenError> {
+        let mut errors = self.servers.iter().filter_map(|asked| asked.error.as_ref());
+        errors.find(|error| error.is_rejection()).filter(|_| self.outcome == Outcome::Nobody)
+    }
+
     /// The address and error of each server, after a failed search.
     pub(crate) fn into_errors(self) -> Vec<(String, OpenError)> {
         let describe = |asked: Asked| (asked.address, asked.error.unwrap_or(OpenError::Timeout));

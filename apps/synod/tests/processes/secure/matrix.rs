@@ -396,12 +396,7 @@ async fn a_watch_ends_when_its_right_is_taken_away_and_others_go_on() {
     secure.done("kv put b/1 after");
     assert_eq!(b.next().await.unwrap().key(), "b/1");
     secure.done("users remove ann");
-    assert!(
-        timeout(MINUTE, b.next())
-            .await
-            .unwrap()
-            .unwrap_err()
-            .to_string()
-            .contains("ann was removed")
-    );
+    // A watch that is reconnecting at that moment gets the denial of a login instead.
+    let ended = timeout(MINUTE, b.next()).await.unwrap().unwrap_err().to_string();
+    assert!(ended.contains("ann was removed") || ended.contains("permission denied:"), "{ended}");
 }

@@ -101,8 +101,8 @@ struct Script {
     leader: Option<Leader>,
     /// Whether it knows a leader.
     is_led: bool,
-    /// Whether the server refuses clients for being at its connection limit.
-    is_full: bool,
+    /// The reason for which the server refuses new connections.
+    goodbye: Option<Goodbye>,
     /// Whether new connections get no welcome.
     is_mute: bool,
 }
@@ -131,7 +131,7 @@ impl Fake {
             members: Vec::new(),
             leader: None,
             is_led: true,
-            is_full: false,
+            goodbye: None,
             is_mute: false,
         };
         let fake = Self {
@@ -197,7 +197,12 @@ impl Fake {
 
     /// Turns clients away from now on.
     pub(crate) fn is_full(&self) {
-        self.script.lock().unwrap().is_full = true;
+        self.script.lock().unwrap().goodbye = Some(Goodbye::TooManyConnections { max: 7 });
+    }
+
+    /// Denies access to new connections, with this text.
+    pub(crate) fn denies(&self, why: &str) {
+        self.script.lock().unwrap().goodbye = Some(Goodbye::Malformed(why.into()));
     }
 
     /// Sets whether new connections get no welcome.
@@ -302,8 +307,8 @@ impl Fake {
         if script.is_mute {
             return true;
         }
-        if script.is_full {
-            Goodbye::TooManyConnections { max: 7 }.write(output);
+        if let Some(goodbye) = &script.goodbye {
+            goodbye.write(output);
             return false;
         }
         if hello.protocol > script.speaks {

@@ -147,3 +147,19 @@ async fn a_server_that_has_not_come_as_far_is_left_for_one_that_has() {
     let stale = clerk.with_reads(Reads::Stale);
     assert_eq!(stale.get("k").await.unwrap().unwrap().value, "v");
 }
+
+#[tokio::test]
+async fn a_reconnecting_watch_ends_if_its_user_is_rejected_but_waits_for_a_starting_node() {
+    let server = Fake::start(&World::default()).await;
+    server.send_at_most(1);
+    let clerk = clerk(&[&server]).await;
+    put(&clerk, 2).await;
+    server.denies("permission denied for now: starting");
+    let mut watcher = watch(&clerk, 1).await;
+    assert_eq!(revisions(&mut watcher, 1).await, [1]);
+    assert!(tokio::time::timeout(Duration::from_millis(300), watcher.next()).await.is_err());
+
+    server.denies("permission denied: no such user");
+    let ended = tokio::time::timeout(Duration::from_secs(60), watcher.next()).await.unwrap();
+    assert!(matches!(ended, Err(WatchError::Refused(why)) if why.contains("no such user")));
+}
