@@ -66,7 +66,10 @@ pub fn translated(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
             words[at] = "run".into();
             words.extend(job_flags(flags, true));
         }
-        (Some("hadoop"), None) if rest != ["--help"] => {
+        (Some("hadoop"), None) if rest.last().is_some_and(|word| word == "--help") => {
+            words.push("--help".into());
+        }
+        (Some("hadoop"), None) => {
             words.push("--".into());
             words.extend(rest);
         }
