@@ -17,7 +17,8 @@ export default async function ({ page, cluster }) {
   await page.getByRole("group", { name: "Checks that passed" }).getByText("clocks").waitFor();
   const links = await page.getByRole("navigation").getByRole("link").all();
   const titles = await Promise.all(links.map((link) => link.innerText()));
-  for (const title of ["Overview", "Keys", "Store", "Files", "Tasks", "Queue"]) assert(titles.includes(title), title);
+  for (const title of ["Overview", "Keys", "Store", "Files", "Tasks", "Queue", "Jobs"])
+    assert(titles.includes(title), title);
 
   const check = async (what) => {
     const overflowing = await page.evaluate(() => {
