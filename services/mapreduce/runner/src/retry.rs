@@ -50,6 +50,7 @@ impl Job {
             progress: &progress,
             log,
             segments: None,
+            result: None,
         };
         context.show(command).map_err(|failure| JobError::new(Kind::Failed, failure.to_string()))
     }

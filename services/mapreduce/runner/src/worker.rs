@@ -99,7 +99,7 @@ fn run_attempt(
         assert!(kept.is_ok(), "redirecting to an open file succeeds");
     }
     progress.begin();
-    TaskContext { plan, work, factory, progress, log, segments: None }.run()
+    TaskContext { plan, work, factory, progress, log, segments: None, result: None }.run()
 }
 
 /// The main loop of a worker. It ends by exiting the process, because a running task thread cannot

@@ -1,14 +1,14 @@
 //! The process in which a cluster's worker executes one step of a job.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
 
-use synod_files::{Change, Client, Layout, Options};
+use synod_files::{Change, Client, Options};
 use synod_jobs::cluster::{Fetch, Step, WorkerId};
 use synod_jobs::{Attempt, Failure, Output, Phase, Source, Work};
 use synod_mapreduce_client::step::{Order, Update};
@@ -97,6 +97,10 @@ fn attempt(order: &Order, folder: &Folder, work: &Work) -> Try<Output> {
     let mut options = AttemptOptions::new(attempt, scratch.attempt(id, attempt));
     (options.failures, options.is_last) = (work.failures, work.is_last);
     options.log = scratch.log(id, attempt);
+    if attempt.task.phase == Phase::Reduce || job.plan.reduces == 0 {
+        let output = folder.output(attempt).map_err(cannot("name the output"))?;
+        options.result = Some(format!("synod://{output}").into());
+    }
     let finished = thread::scope(|scope| {
         let ((_running, ended), job) = (channel::<()>(), &job);
         scope.spawn(move || {
@@ -112,9 +116,6 @@ fn attempt(order: &Order, folder: &Folder, work: &Work) -> Try<Output> {
         let path = scratch.index(id, attempt);
         fs::write(&path, index).map_err(cannot_write(&path))?;
     } else {
-        let file = File::open(&finished.path).map_err(cannot_read(&finished.path))?;
-        let upload = |path| folder.upload(&path, Layout::default(), file);
-        folder.output(attempt).and_then(upload).map_err(cannot("store the output"))?;
         // A worker that was cut off may outlive the job, and has then created its folder again.
         let bundle = folder.bundle(run).and_then(|path| wait(folder.files.find(&path)));
         if bundle.is_ok_and(|found| found.is_none()) {

@@ -41,13 +41,22 @@ pub struct AttemptOptions {
     /// The file to which the standard error of programs is appended. Built-in jobs print to the
     /// standard error of this process.
     pub log: PathBuf,
+    /// The path in synod's file system to which an attempt of the last phase writes its output.
+    pub(crate) result: Option<PathBuf>,
 }
 
 impl AttemptOptions {
     /// The settings of a task's first attempt, which logs to standard error.
     #[must_use]
     pub fn new(attempt: Attempt, scratch: PathBuf) -> Self {
-        Self { attempt, failures: 0, is_last: false, scratch, log: "/dev/stderr".into() }
+        Self {
+            attempt,
+            failures: 0,
+            is_last: false,
+            scratch,
+            log: "/dev/stderr".into(),
+            result: None,
+        }
     }
 }
 
@@ -113,7 +122,8 @@ impl Unpacked {
     /// # Errors
     /// The attempt's failure. [`Failure::Missing`] names the map of a damaged segment.
     pub fn run(&self, options: &AttemptOptions, segments: &[Segment]) -> Result<Finished, Failure> {
-        let AttemptOptions { attempt, failures, is_last, ref scratch, ref log } = *options;
+        let AttemptOptions { attempt, failures, is_last, ref scratch, ref log, ref result } =
+            *options;
         let maps = self.plan.splits.len();
         let (tasks, inputs) = match attempt.task.phase {
             Phase::Map => (maps, 0),
@@ -128,8 +138,10 @@ impl Unpacked {
         let work = &Work { attempt, failures, is_last, sources: [].into() };
         let (progress, log, segments) = (&self.progress, log.clone(), Some(segments));
         progress.begin();
-        let output = TaskContext { plan, work, factory: None, progress, log, segments }.run()?;
-        let path = plan.output_of(attempt);
+        let result = result.as_deref();
+        let output =
+            TaskContext { plan, work, factory: None, progress, log, segments, result }.run()?;
+        let path = result.map_or_else(|| plan.output_of(attempt), Path::to_owned);
         let mut segments = Vec::new();
         if attempt.task.phase == Phase::Map && plan.reduces > 0 {
             let run = Run::open(&path, plan.reduces as usize).map_err(cannot_read(&path))?;

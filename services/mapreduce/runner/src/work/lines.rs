@@ -1,11 +1,11 @@
 //! Lines of output.
 
-use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use synod_jobs::Failure;
 
+use super::result_file::ResultFile;
 use crate::failure::{Try, cannot_write};
 use crate::functions::Sink;
 
@@ -14,16 +14,15 @@ const BUFFER_BYTES: usize = 512 << 10;
 /// Writes records as lines.
 pub(super) struct Lines {
     path: PathBuf,
-    file: File,
+    file: ResultFile,
     buffer: Vec<u8>,
-    written: u64,
 }
 
 impl Lines {
     pub(super) fn create(path: &Path) -> Try<Self> {
-        let file = File::create(path).map_err(cannot_write(path))?;
+        let file = ResultFile::create(path).map_err(cannot_write(path))?;
         let buffer = Vec::with_capacity(BUFFER_BYTES + (64 << 10));
-        Ok(Self { path: path.into(), file, buffer, written: 0 })
+        Ok(Self { path: path.into(), file, buffer })
     }
 
     /// Writes a line that comes in two pieces.
@@ -37,7 +36,6 @@ impl Lines {
 
     fn flush(&mut self) -> Try<()> {
         self.file.write_all(&self.buffer).map_err(cannot_write(&self.path))?;
-        self.written += self.buffer.len() as u64;
         self.buffer.clear();
         Ok(())
     }
@@ -45,7 +43,7 @@ impl Lines {
     /// Flushes the file. Returns the number of bytes written.
     pub(super) fn finish(mut self) -> Try<u64> {
         self.flush()?;
-        Ok(self.written)
+        self.file.finish().map_err(cannot_write(&self.path))
     }
 }
 

@@ -22,7 +22,7 @@ pub(super) fn run(context: &TaskContext<'_>) -> Try<Output> {
     let TaskContext { plan, work, .. } = context;
     let number = work.attempt.task.number;
     context.progress.total.store(plan.split_bytes(number), Ordering::Relaxed);
-    let path = plan.output_of(work.attempt);
+    let path = context.output_path();
     if let Some(command) = plan.program(work.attempt.task.phase) {
         return program::map(context, command, &path);
     }

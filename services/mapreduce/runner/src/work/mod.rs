@@ -8,12 +8,13 @@ mod map;
 mod merged;
 mod program;
 mod reduce;
+mod result_file;
 pub(crate) mod timeout;
 mod window;
 
 use std::io::{self, Write as _};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -39,6 +40,8 @@ pub(crate) struct TaskContext<'a> {
     pub(crate) log: PathBuf,
     /// The input of a reduce. `None` if it is in the outputs of `work.sources` in the scratch folder.
     pub(crate) segments: Option<&'a [Segment]>,
+    /// The path for the output of the job's last phase. `None` if it goes to the scratch folder.
+    pub(crate) result: Option<&'a Path>,
 }
 
 /// An attempt's progress: input bytes read, out of a total.
@@ -92,6 +95,11 @@ impl TaskContext<'_> {
             Phase::Map => map::run(self),
             Phase::Reduce => reduce::run(self),
         })
+    }
+
+    /// The path of the attempt's output.
+    fn output_path(&self) -> PathBuf {
+        self.result.map_or_else(|| self.plan.output_of(self.work.attempt), Path::to_owned)
     }
 
     /// Runs the task's program with its output on standard output.

@@ -15,10 +15,12 @@ use std::thread;
 use synod_jobs::{Counters, Failure, Output, Phase};
 
 use super::map::{MAX_LINE_BYTES, sizes};
+use super::result_file::ResultFile;
 use super::window::Window;
 use super::{TaskContext, merged};
 use crate::failure::{Try, bad_input, cannot_write};
 use crate::hadoop::environment;
+use crate::remote::Remote;
 use crate::sort::run::Run;
 use crate::sort::sorter::{Sorter, with_suffix};
 use crate::sort::source::Source;
@@ -336,9 +338,19 @@ fn straight_to_file(
     path: &Path,
     selection: Option<&Selection<'_>>,
 ) -> Try<Output> {
+    let feed = |stdin: &mut ChildStdin| feed(context, stdin, selection);
+    if Remote::named(path).is_some() {
+        let store = |output: Option<ChildStdout>| {
+            let mut file = ResultFile::create(path)?;
+            output.map(|mut output| std::io::copy(&mut output, &mut file)).transpose()?;
+            file.finish()
+        };
+        let take = |output| store(output).map_err(cannot_write(path));
+        let ran = run(context, command, Stdio::piped(), feed, take)?;
+        return Ok(Output { sizes: vec![ran.taken], counters: ran.counters });
+    }
     let file = File::create(path).map_err(cannot_write(path))?;
     let ours = file.try_clone().map_err(cannot_write(path))?;
-    let feed = |stdin: &mut ChildStdin| feed(context, stdin, selection);
     let ran = run(context, command, file.into(), feed, |_| Ok(()));
     let ran = ran.map_err(|failure| match failure {
         // The program hit a full disk, and may not have reported that.

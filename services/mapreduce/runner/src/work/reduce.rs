@@ -11,7 +11,7 @@ use crate::sort::source::{Source, by_key};
 
 pub(super) fn run(context: &TaskContext<'_>) -> Try<Output> {
     let TaskContext { plan, work, .. } = context;
-    let path = plan.output_of(work.attempt);
+    let path = context.output_path();
     let command = plan.program(work.attempt.task.phase);
     if let Some(settings) = &plan.spec.streaming {
         return program::streaming::reduce(context, settings, command, &path);

@@ -96,7 +96,15 @@ fn find(context: &TaskContext<'_>, command: &str, without: &BTreeSet<u64>) -> Tr
     // Discard the program's errors during the search. They are already logged.
     let log = "/dev/null".into();
     let TaskContext { plan, work, factory, progress, .. } = *context;
-    let quiet = TaskContext { plan, work, factory, progress, log, segments: context.segments };
+    let quiet = TaskContext {
+        plan,
+        work,
+        factory,
+        progress,
+        log,
+        segments: context.segments,
+        result: None,
+    };
     let fails = |range: Range<u64>| {
         let selection = Selection { range, without };
         let feed = |stdin: &mut ChildStdin| feed(context, stdin, Some(&selection));

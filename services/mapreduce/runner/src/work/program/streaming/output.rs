@@ -1,6 +1,5 @@
 //! An output file in Hadoop's text format, compressed or not.
 
-use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -11,6 +10,7 @@ use flate2::write::{GzEncoder, ZlibEncoder};
 use crate::Spec;
 use crate::failure::{Try, cannot_write};
 use crate::hadoop::streaming::{Codec, Invocation, Streaming};
+use crate::work::result_file::ResultFile;
 
 const BUFFER_BYTES: usize = 512 << 10;
 
@@ -25,15 +25,15 @@ pub(super) struct OutputFile<'a> {
 }
 
 enum Encoder {
-    Plain(File),
-    Deflate(ZlibEncoder<File>),
-    Gzip(GzEncoder<File>),
-    Bzip2(BzEncoder<File>),
+    Plain(ResultFile),
+    Deflate(ZlibEncoder<ResultFile>),
+    Gzip(GzEncoder<ResultFile>),
+    Bzip2(BzEncoder<ResultFile>),
 }
 
 impl<'a> OutputFile<'a> {
     pub(super) fn create(path: &'a Path, spec: &Spec, streaming: &'a Streaming) -> Try<Self> {
-        let file = File::create(path).map_err(cannot_write(path))?;
+        let file = ResultFile::create(path).map_err(cannot_write(path))?;
         let encoder = match streaming.codec {
             None => Encoder::Plain(file),
             Some(Codec::Deflate) => {
@@ -93,10 +93,7 @@ impl<'a> OutputFile<'a> {
             Encoder::Gzip(encoder) => encoder.finish(),
             Encoder::Bzip2(encoder) => encoder.finish(),
         };
-        let file = file.map_err(&failed)?;
-        if self.stays_empty {
-            file.set_len(0).map_err(&failed)?;
-        }
-        Ok(file.metadata().map_err(&failed)?.len())
+        let file = if self.stays_empty { ResultFile::create(self.path) } else { file };
+        file.and_then(ResultFile::finish).map_err(&failed)
     }
 }
