@@ -14,6 +14,7 @@ source, output, mapper, reducer, reduces = sys.argv[1:]
 with SparkContext() as spark:
     began = time.monotonic()
     mapped = spark.textFile(source).pipe(mapper, checkCode=True)
-    by_key = mapped.keyBy(lambda line: line.partition("\t")[0]).repartitionAndSortWithinPartitions(int(reduces))
+    pairs = mapped.keyBy(lambda line: line.partition("\t")[0])
+    by_key = pairs.repartitionAndSortWithinPartitions(int(reduces), keyfunc=lambda key: key)
     by_key.values().pipe(reducer, checkCode=True).saveAsTextFile(output)
     print(time.monotonic() - began)
