@@ -305,6 +305,7 @@ mod tests {
             connector: Default::default(),
             resolver: crate::Resolver::default(),
             round_trip: None,
+            shared_ports: Default::default(),
             inbox: Arc::new(Inbox::new(Arc::default(), limits.max_inbox_bytes)),
             metrics: Arc::new(Metrics::new(
                 &mut prometheus_client::registry::Registry::default(),
