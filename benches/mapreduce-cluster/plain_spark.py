@@ -15,6 +15,7 @@ with SparkContext() as spark:
     began = time.monotonic()
     mapped = spark.textFile(source).pipe(mapper, checkCode=True)
     pairs = mapped.keyBy(lambda line: line.partition("\t")[0])
-    by_key = pairs.repartitionAndSortWithinPartitions(int(reduces), keyfunc=lambda key: key)
+    # PySpark's annotations do not accept `str` as a sortable key.
+    by_key = pairs.repartitionAndSortWithinPartitions(int(reduces))  # type: ignore[call-overload]
     by_key.values().pipe(reducer, checkCode=True).saveAsTextFile(output)
     print(time.monotonic() - began)
