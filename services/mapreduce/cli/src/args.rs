@@ -80,6 +80,9 @@ pub struct RunArgs {
     separator: Option<u8>,
     #[command(flatten)]
     hadoop: HadoopArgs,
+    /// Words that belong to no flag. They are refused with a hint.
+    #[arg(hide = true)]
+    stray: Vec<String>,
 }
 
 #[derive(Subcommand, Debug)]
@@ -230,6 +233,12 @@ impl RunArgs {
     pub(super) fn spec(self) -> Result<(Spec, bool)> {
         if let Some(built_in) = self.built_in {
             return built_in.spec();
+        }
+        if let Some(word) = self.stray.first() {
+            return Err(Failure::usage(format!(
+                "unexpected argument {word:?}: name inputs with -i, and put a program with its \
+                 arguments in quotes; nothing was changed"
+            )));
         }
         self.hadoop.check()?;
         let Some(map) = self.map else {

@@ -67,6 +67,7 @@ pub(crate) fn run(command: &HadoopCommand) -> Result<Exit> {
                 |error| Failure::new(Exit::NotDone, format!("cannot create {folder}: {error}"));
             create_home(Path::new(folder)).map_err(failed)?;
             note!("set HADOOP_HOME to {folder}, and add {folder}/bin to PATH");
+            note!("paths without hdfs:// are on this machine, unless SYNOD_CLUSTER is set");
         }
         []
         | ["help" | "-help" | "--help" | "-h"]

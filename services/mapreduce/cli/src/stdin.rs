@@ -42,6 +42,10 @@ pub(super) fn with_copy(mut spec: Spec, run: impl FnOnce(Spec) -> Result<Exit>) 
     spec.input_paths.extend(is_implied.then(|| file.clone()));
     run(spec).map_err(|mut failure| {
         failure.what = failure.what.replace(&*file.to_string_lossy(), "standard input");
+        if failure.exit == Exit::NotDone {
+            failure.what +=
+                "\nStandard input was not kept: to use `try` or `resume`, run the job on a file.";
+        }
         failure
     })
 }

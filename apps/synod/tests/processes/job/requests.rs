@@ -15,6 +15,7 @@ fn what_cannot_be_done_is_refused_before_anything_starts() {
         assert!(stderr.contains(why) && stderr.contains("nothing was changed"), "{stderr}");
     };
     refused(&["./map"], "chmod +x ./map");
+    refused(&["cat", "in"], "name inputs with -i");
     refused(&["map"], "did you mean ./map?");
     refused(&["./absent"], "there is no program ./absent");
     refused(&["cat", "-i", "absent-*.gz"], "absent-*.gz does not exist");
