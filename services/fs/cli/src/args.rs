@@ -6,6 +6,8 @@ use clap::{ArgAction, Args, Subcommand, value_parser};
 use synod_cli::absent::AbsentArgs;
 use synod_files::{Layout, Path};
 
+use crate::destination::Destination;
+
 const EXAMPLES: &str = "\
 Examples:
   synod up fs --detach
@@ -43,7 +45,7 @@ pub(crate) enum Command {
         #[arg(required = true)]
         local: Vec<PathBuf>,
         /// The destination path, or a directory to copy into
-        path: Path,
+        path: Destination,
         #[command(flatten)]
         flags: CopyArgs,
         #[command(flatten)]
@@ -115,7 +117,7 @@ pub(crate) enum Command {
         #[arg(required = true)]
         from: Vec<Path>,
         /// The new path, or a directory to move into
-        to: Path,
+        to: Destination,
         /// Replace an existing file, which goes to the trash
         #[arg(long, short)]
         force: bool,
@@ -243,7 +245,7 @@ pub(crate) struct CpArgs {
     #[arg(required = true)]
     pub(crate) from: Vec<Path>,
     /// The path of the copy, or a directory to copy into
-    pub(crate) to: Path,
+    pub(crate) to: Destination,
     /// Copy a directory with all its contents, also into a copy that exists
     #[arg(long, short, short_alias = 'R')]
     pub(crate) recursive: bool,

@@ -5,6 +5,7 @@
 //! failure. `list`, `space` and `show` print metadata. `pattern` expands wildcards.
 
 mod args;
+mod destination;
 mod draft;
 mod get;
 mod list;
@@ -62,7 +63,10 @@ fn connect(cluster: Option<String>, mut options: Options) -> Result<Client> {
 async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit> {
     match command {
         Command::Put { local, path, flags, layout } => {
-            done(json, &put::put(client, local, path, flags, layout.into()).await?);
+            if !local.iter().all(|source| source.is_dir()) {
+                path.check_for_file(client).await?;
+            }
+            done(json, &put::put(client, local, path.path, flags, layout.into()).await?);
         }
         Command::Get { path, local, flags } => get::get(client, path, local, flags, json).await?,
         Command::Cat { source, offset, length, records } => {

@@ -5,6 +5,7 @@ use synod_cli::exit::{Exit, Result};
 use synod_files::{Change, Client, Error, Path, Refusal, Status, check_visible};
 
 use crate::args::CpArgs;
+use crate::destination::Destination;
 use crate::draft;
 use crate::pattern::{expand, for_each};
 use crate::plan::{NEEDS_DIRECTORY, NEEDS_RECURSIVE, refuse};
@@ -61,12 +62,15 @@ pub(crate) async fn purge(client: &Client, path: &Path, json: bool) -> Result<()
 pub(crate) async fn rename(
     client: &Client,
     patterns: &[Path],
-    to: &Path,
+    to: &Destination,
     replace: bool,
     json: bool,
 ) -> Result<()> {
     let rename_one = async |from: &Path| {
-        let to = inside(client, to.clone(), from.name()).await?;
+        if client.find(from).await.about(from)?.is_some_and(|found| !found.is_directory()) {
+            to.check_for_file(client).await?;
+        }
+        let to = inside(client, to.path.clone(), from.name()).await?;
         if check_visible(from).is_ok() {
             check_visible(&to).about(&to)?;
         }
@@ -75,7 +79,7 @@ pub(crate) async fn rename(
         done(json, &json!({ "from": from, "to": to }));
         Ok(())
     };
-    for_each(&sources(client, patterns, to).await?, rename_one, json).await
+    for_each(&sources(client, patterns, &to.path).await?, rename_one, json).await
 }
 
 pub(crate) async fn copy(client: &Client, args: &CpArgs, json: bool) -> Result<()> {
@@ -84,7 +88,10 @@ pub(crate) async fn copy(client: &Client, args: &CpArgs, json: bool) -> Result<(
         if status.is_directory() && !args.recursive {
             return refuse(from, NEEDS_RECURSIVE);
         }
-        let to = inside(client, args.to.clone(), from.name()).await?;
+        if !status.is_directory() {
+            args.to.check_for_file(client).await?;
+        }
+        let to = inside(client, args.to.path.clone(), from.name()).await?;
         check_visible(&to).about(&to)?;
         if to.starts_with(from) {
             return refuse(from, "cannot be copied onto or into itself");
@@ -93,7 +100,7 @@ pub(crate) async fn copy(client: &Client, args: &CpArgs, json: bool) -> Result<(
         done(json, &json!({ "from": from, "to": to }));
         Ok(())
     };
-    for_each(&sources(client, &args.from, &args.to).await?, copy_one, json).await
+    for_each(&sources(client, &args.from, &args.to.path).await?, copy_one, json).await
 }
 
 /// Expands the sources of `cp` or `mv`. Several need a directory as their destination.
