@@ -10,7 +10,7 @@ export default async function ({ page, cluster }) {
   await cluster.run("job", "run", "--run-on", "cluster", "--map", map, "--input", input);
 
   await page.goto(`${cluster.url}/#/jobs`);
-  await page.getByText("node 1", { exact: true }).waitFor();
+  await page.getByRole("cell", { name: "node 1" }).waitFor();
   await page.getByRole("link", { name: "Job 1" }).click();
   await page.getByText("lines,seen", { exact: true }).waitFor();
   await page.locator("pre").getByText("from the mapper").waitFor();

@@ -284,7 +284,8 @@ mod tests {
             return Vec::new();
         }
         let is_variable = |word: &&str| {
-            word.starts_with("SYNOD_") && word.chars().all(|c| c.is_ascii_uppercase() || c == '_')
+            let name = word.strip_prefix("SYNOD_").unwrap_or_default();
+            !name.is_empty() && name.chars().all(|c| c.is_ascii_uppercase() || c == '_')
         };
         let text = std::fs::read_to_string(path).unwrap();
         text.split('"').filter(is_variable).map(Into::into).collect()

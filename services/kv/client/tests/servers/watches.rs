@@ -154,8 +154,8 @@ async fn a_reconnecting_watch_ends_if_its_user_is_rejected_but_waits_for_a_start
     server.send_at_most(1);
     let clerk = clerk(&[&server]).await;
     put(&clerk, 2).await;
-    server.denies("permission denied for now: starting");
     let mut watcher = watch(&clerk, 1).await;
+    server.denies("permission denied for now: starting");
     assert_eq!(revisions(&mut watcher, 1).await, [1]);
     assert!(tokio::time::timeout(Duration::from_millis(300), watcher.next()).await.is_err());
 
