@@ -78,13 +78,14 @@ fn read_value() -> Result<Bytes> {
 
 async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit> {
     match operation {
-        Operation::Get { keys, raw, reads, escape } => {
+        Operation::Get { keys, raw, limit, keys_only, reads, escape } => {
             let clerk = clerk.with_reads(reads.into());
             let key = match keys.keys() {
                 Keys::One(key) => key,
                 Keys::Prefix(prefix) => {
-                    let count =
-                        show_range(&clerk, bounds(prefix.into()), u64::MAX, escape, json).await?;
+                    let format = Format { keys_only, escape, json };
+                    let limit = limit.unwrap_or(u64::MAX);
+                    let count = show_range(&clerk, bounds(prefix.into()), limit, format).await?;
                     return Ok(if count > 0 { Exit::Done } else { Exit::No });
                 }
             };
@@ -117,12 +118,13 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
         }
         Operation::Txn { txn, escape, .. } => txn::run(clerk, txn, escape, json).await,
         Operation::Watch(args) => watch::run(clerk, args, json).await,
-        Operation::Range { start, end, prefix, limit, reads, escape } => {
+        Operation::Range { start, end, prefix, limit, keys_only, reads, escape } => {
             let bounds = match prefix.keys(start) {
                 Keys::One(start) => (start.into(), end.map(Bytes::from)),
                 Keys::Prefix(prefix) => bounds(prefix.into()),
             };
-            show_range(&clerk.with_reads(reads.into()), bounds, limit, escape, json).await?;
+            let format = Format { keys_only, escape, json };
+            show_range(&clerk.with_reads(reads.into()), bounds, limit, format).await?;
             Ok(Exit::Done)
         }
         Operation::Status => unreachable!("`run` shows the status without a clerk"),
@@ -154,25 +156,37 @@ async fn delete_all(clerk: &Clerk, prefix: String, if_exists: bool, json: bool) 
     Ok(if count > 0 || if_exists { Exit::Done } else { Exit::No })
 }
 
+/// How the entries of a range are printed.
+#[derive(Clone, Copy)]
+struct Format {
+    keys_only: bool,
+    escape: EscapeArgs,
+    json: bool,
+}
+
+impl Format {
+    fn print(self, key: &[u8], entry: &Entry) {
+        match (self.json, self.keys_only) {
+            (true, true) => print_json(&json!({ "key": bytes_as_json(key) })),
+            (true, false) => print_json(&entry_as_json(key, entry)),
+            (false, true) => self.escape.print(&[key]),
+            (false, false) => self.escape.print(&[key, &entry.value]),
+        }
+    }
+}
+
 /// Prints up to `limit` keys within `bounds`, page by page. Returns their number.
 async fn show_range(
     clerk: &Clerk,
     bounds: (Bytes, Option<Bytes>),
     limit: u64,
-    escape: EscapeArgs,
-    json: bool,
+    format: Format,
 ) -> Result<u64> {
     let ((mut start, end), mut count) = (bounds, 0);
     loop {
         let page_limit = (limit - count).min(MAX_RANGE_ENTRIES as u64);
         let page = clerk.range(start, end.clone(), page_limit).await?;
-        for (key, entry) in &page.entries {
-            if json {
-                print_json(&entry_as_json(key, entry));
-            } else {
-                escape.print(&[key, &entry.value]);
-            }
-        }
+        page.entries.iter().for_each(|(key, entry)| format.print(key, entry));
         count += page.entries.len() as u64;
         let Some((last, _)) = page.entries.last().filter(|_| page.more) else { return Ok(count) };
         if count >= limit {

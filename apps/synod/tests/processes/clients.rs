@@ -157,6 +157,8 @@ async fn what_people_know_from_other_tools_is_understood() {
     for all in ["get a/ --prefix", "get --prefix a/", "ls a/ --prefix", "range --prefix=a/"] {
         assert_eq!(synod(&format!("kv {all}")), "a/1\t-6\na/2\tx\n", "{all}");
     }
+    assert_eq!(synod("kv ls --keys-only"), "a/1\na/2\nb\n");
+    assert_eq!(synod("kv get --prefix a/ --limit 1 --keys-only"), "a/1\n");
     let seen = synod("kv watch a/ --prefix --rev 1 --count 2");
     assert_eq!(seen, "1\tput\ta/1\t-5\n2\tput\ta/2\tx\n");
     assert_eq!(synod("kv del a/ --prefix"), "2 deleted, revision 5\n");

@@ -18,6 +18,12 @@ pub(crate) enum Operation {
         /// Print only the value, without a trailing newline
         #[arg(long, conflicts_with_all = ["json", "prefix", "escape"])]
         raw: bool,
+        /// Maximum number of keys with the prefix [default: all]
+        #[arg(long, requires = "prefix", value_parser = clap::value_parser!(u64).range(1..))]
+        limit: Option<u64>,
+        /// Print only the keys with the prefix, without their values
+        #[arg(long, requires = "prefix")]
+        keys_only: bool,
         #[command(flatten)]
         reads: ReadArgs,
         #[command(flatten)]
@@ -73,6 +79,9 @@ pub(crate) enum Operation {
         /// Maximum number of keys. A long range is read in pages, each at its own revision
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
         limit: u64,
+        /// Print only the keys, without their values
+        #[arg(long)]
+        keys_only: bool,
         #[command(flatten)]
         reads: ReadArgs,
         #[command(flatten)]
