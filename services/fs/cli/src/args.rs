@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Args, Subcommand, value_parser};
 use synod_cli::absent::AbsentArgs;
-use synod_files::{Layout, Path};
+use synod_files::{Layout, Path, Refusal};
 
 use crate::destination::Destination;
 
@@ -54,6 +54,7 @@ pub(crate) enum Command {
     /// Download a file or directory
     Get {
         /// The file or directory to copy, or a pattern
+        #[arg(value_parser = parse_path)]
         path: Path,
         /// The local name, or a folder to copy into; - is standard output
         #[arg(default_value = ".")]
@@ -78,6 +79,7 @@ pub(crate) enum Command {
     /// Write standard input into a file at an offset
     Write {
         /// The file; it is created if it is missing
+        #[arg(value_parser = parse_path)]
         path: Path,
         /// The offset of the first byte; a gap before it reads as zeros
         #[arg(long)]
@@ -86,6 +88,7 @@ pub(crate) enum Command {
     /// Append records, each whole and once, while others append too
     Append {
         /// The file; it is created if it is missing
+        #[arg(value_parser = parse_path)]
         path: Path,
         /// The records; without any, the lines of standard input
         records: Vec<String>,
@@ -102,7 +105,7 @@ pub(crate) enum Command {
     /// Create directories and their missing parents; a directory that exists is no error
     Mkdir {
         /// The directories
-        #[arg(required = true)]
+        #[arg(required = true, value_parser = parse_path)]
         paths: Vec<Path>,
         /// Create missing parents, and accept a directory that exists; this is the default
         #[arg(long, short)]
@@ -114,7 +117,7 @@ pub(crate) enum Command {
     /// Move or rename, each source atomically
     Mv {
         /// Files or directories
-        #[arg(required = true)]
+        #[arg(required = true, value_parser = parse_path)]
         from: Vec<Path>,
         /// The new path, or a directory to move into
         to: Destination,
@@ -125,13 +128,16 @@ pub(crate) enum Command {
     /// Copy a file or tree at one instant, without copying its bytes
     Snapshot {
         /// A file or directory
+        #[arg(value_parser = parse_path)]
         from: Path,
         /// The path of the copy
+        #[arg(value_parser = parse_path)]
         to: Path,
     },
-    /// Change how many copies a file has
+    /// Change how many copies a file has, like HDFS's `setrep`
     Copies {
         /// The file
+        #[arg(value_parser = parse_path)]
         path: Path,
         /// The number of copies
         #[arg(value_parser = value_parser!(u8).range(1..=16))]
@@ -141,7 +147,7 @@ pub(crate) enum Command {
     #[command(visible_aliases = ["delete", "del"])]
     Rm {
         /// The files or directories to delete
-        #[arg(required = true)]
+        #[arg(required = true, value_parser = parse_path)]
         paths: Vec<Path>,
         /// Delete a directory with all its contents
         #[arg(long, short, short_alias = 'R')]
@@ -155,12 +161,13 @@ pub(crate) enum Command {
     /// Restore the most recent deletion at a path
     Undelete {
         /// The path that was given to `rm`
+        #[arg(value_parser = parse_path)]
         path: Path,
     },
     /// List the deletions that can be restored, or free their space
     Trash {
         /// Select only deletions at or below this path
-        #[arg(default_value = "/")]
+        #[arg(default_value = "/", value_parser = parse_path)]
         path: Path,
         /// Remove the selected deletions permanently
         #[arg(long)]
@@ -169,6 +176,11 @@ pub(crate) enum Command {
     /// Show the chunk servers and the files that lack copies; exit code 1 if a chunk lacks copies
     #[command(visible_alias = "status")]
     Health,
+}
+
+/// Parses a path, also as `synod job` writes it: `synod:///PATH`.
+pub(crate) fn parse_path(text: &str) -> Result<Path, Refusal> {
+    text.strip_prefix("synod://").unwrap_or(text).parse()
 }
 
 impl Command {
@@ -180,7 +192,7 @@ impl Command {
 #[derive(Args, Debug)]
 pub(crate) struct ReadArgs {
     /// Paths or patterns
-    #[arg(default_value = "/")]
+    #[arg(default_value = "/", value_parser = parse_path)]
     pub(crate) paths: Vec<Path>,
     /// Accept one node's answer, even without a majority, and print its maximum age
     #[arg(long)]
@@ -242,7 +254,7 @@ pub(crate) struct UsageArgs {
 #[derive(Args, Debug)]
 pub(crate) struct CpArgs {
     /// Files or directories
-    #[arg(required = true)]
+    #[arg(required = true, value_parser = parse_path)]
     pub(crate) from: Vec<Path>,
     /// The path of the copy, or a directory to copy into
     pub(crate) to: Destination,

@@ -6,6 +6,7 @@ use synod_cli::exit::Result;
 use synod_files::{Client, Path};
 
 use crate::About;
+use crate::args::parse_path;
 use crate::plan::refuse;
 
 /// A path, and whether it was typed with a `/` at its end.
@@ -19,7 +20,7 @@ impl FromStr for Destination {
     type Err = <Path as FromStr>::Err;
 
     fn from_str(text: &str) -> std::result::Result<Self, Self::Err> {
-        Ok(Self { path: text.parse()?, names_directory: text.ends_with('/') })
+        Ok(Self { path: parse_path(text)?, names_directory: text.ends_with('/') })
     }
 }
 

@@ -75,7 +75,14 @@ pub(crate) async fn rename(
             check_visible(&to).about(&to)?;
         }
         let change = Change::Rename { to: to.clone(), replace };
-        client.change(from, change).await.about(format!("{from} to {to}"))?;
+        let both = format!("{from} to {to}");
+        match client.change(from, change).await {
+            Err(Error::Refused(exists @ Refusal::Exists)) if !replace => {
+                let why = format!("{exists}; --force replaces a file");
+                return Err(failure(Exit::NotDone, both, why));
+            }
+            renamed => renamed.about(both)?,
+        }
         done(json, &json!({ "from": from, "to": to }));
         Ok(())
     };

@@ -71,6 +71,8 @@ fn copy_move_and_remove(cluster: &Cluster) {
             ("fs put a.txt /new/", 2, "/new: is no directory"),
             ("fs cp /a.txt /b.txt/", 2, "/b.txt: is no directory"),
             ("fs mv /a.txt /new/", 2, "/new: is no directory"),
+            ("fs mv /a.txt /z/a.txt", 3, "--force replaces"),
+            ("fs cat synod:///z/a.txt", 0, "two"),
             ("fs cp /a.txt /", 2, "itself"),
             ("fs cp /x /z", 2, "-r copies"),
             ("fs cp -r /x /x/y", 2, "itself"),
