@@ -32,7 +32,10 @@ pub(super) fn statuses(statuses: &[Status], json: bool) -> Exit {
             status.what.clone(),
             named(status.state).to_owned(),
             format!("{} %", status.maps.percent()),
-            format!("{} %", status.reduces.percent()),
+            match status.reduces.tasks {
+                0 => "none".to_owned(),
+                _ => format!("{} %", status.reduces.percent()),
+            },
             duration(status.elapsed_ms),
             output,
         ]);

@@ -77,7 +77,7 @@ pub(crate) fn check(
             return Ok(());
         }
         let hint = if cwd.join(program).is_file() {
-            format!("; did you mean ./{program}?")
+            format!("; write ./{program} for the file in this folder")
         } else if is_hadoop && program.matches('.').count() > 1 {
             "; Java classes are not supported".to_owned()
         } else {

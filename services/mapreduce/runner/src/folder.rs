@@ -144,7 +144,8 @@ impl Jobs {
             Some(id) => format!("there is no job {id}; `synod job list` shows all jobs"),
             None => "there are no jobs yet".to_owned(),
         };
-        found.ok_or_else(|| JobError::usage(what()))
+        let hint = "on this machine (for a cluster's jobs, add --run-on cluster)";
+        found.ok_or_else(|| JobError::usage(format!("{} {hint}", what())))
     }
 }
 

@@ -38,6 +38,7 @@ async fn the_file_commands_and_jobs_work_alike_on_both_file_systems() {
     let cluster = start_with_home().await;
     fs::write(cluster.path("a"), "2\n").unwrap();
     fs::write(cluster.path("b"), "1\n").unwrap();
+    assert_eq!(hadoop(&cluster, "fs -fs local -ls -C ./a", 0), "./a\n");
     let local = format!("file://{}", cluster.path("local").display());
     for root in ["hdfs://namenode.invalid:8020/data", "/plain", "relative", &local] {
         let call = |words: &str, code| {

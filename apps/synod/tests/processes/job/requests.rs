@@ -16,7 +16,8 @@ fn what_cannot_be_done_is_refused_before_anything_starts() {
     };
     refused(&["./map"], "chmod +x ./map");
     refused(&["cat", "in"], "name inputs with -i");
-    refused(&["map"], "did you mean ./map?");
+    refused(&["map"], "write ./map for the file");
+    refused(&["cat", "-i", "hdfs:///in"], "start with synod://");
     refused(&["./absent"], "there is no program ./absent");
     refused(&["cat", "-i", "absent-*.gz"], "absent-*.gz does not exist");
     assert!(!site.path("jobs").exists(), "not even a job");

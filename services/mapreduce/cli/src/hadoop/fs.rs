@@ -330,7 +330,13 @@ fn matches(name: &Name) -> io::Result<Vec<Entry>> {
     let is_relative = name.path.is_relative() && !name.path.starts_with(".");
     let mut entries = Vec::new();
     for path in store::matches(Path::new("."), &name.path, true)? {
-        let path = path.strip_prefix(".").ok().filter(|_| is_relative).unwrap_or(&path);
+        // The search has put `./` before a relative name.
+        let mut path = path.as_path();
+        if is_relative {
+            path = path.strip_prefix(".").unwrap_or(path);
+        } else if let Some(typed) = path.to_str().and_then(|text| text.strip_prefix("./")) {
+            path = Path::new(typed);
+        }
         entries.extend(store::find(path)?);
     }
     if entries.is_empty() { Err(store::not_found()) } else { Ok(entries) }

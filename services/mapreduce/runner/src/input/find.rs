@@ -68,11 +68,20 @@ fn resolve(name: &Path, cwd: &Path) -> Result<Vec<PathBuf>, JobError> {
         }
         let paths = pattern::matches(cwd, name, false).map_err(JobError::unreadable(name))?;
         if paths.is_empty() {
-            return Err(JobError::usage(format!("the input {} does not exist", name.display())));
+            return Err(missing(name));
         }
         paths.iter().try_for_each(|path| pattern::gather(path, &mut files))?;
     }
     Ok(files)
+}
+
+fn missing(name: &Path) -> JobError {
+    let may_mean_remote = name.is_absolute() || name.to_string_lossy().contains("://");
+    let hint = match may_mean_remote && Remote::named(name).is_none() {
+        true => " on this machine (paths in the cluster's file system start with synod://)",
+        false => "",
+    };
+    JobError::usage(format!("the input {} does not exist{hint}", name.display()))
 }
 
 fn whole(name: &Path, cwd: &Path) -> PathBuf {
