@@ -108,6 +108,10 @@ fn suggest_services(error: &mut Error, cli: &Command, typed: &str) {
         let inner = outer.find_subcommand(typed)?;
         Some(format!("{} {}", outer.get_name(), inner.get_name()))
     }));
+    // etcdctl's word for a backup.
+    if typed == "snapshot" && cli.find_subcommand("backup").is_some() {
+        suggestions.insert(0, "backup".into());
+    }
     if !suggestions.is_empty() {
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(suggestions));
     }
@@ -164,6 +168,7 @@ mod tests {
         };
         assert!(message("get").contains("'kv get'"), "{}", message("get"));
         assert!(message("add").contains("'members add'"), "{}", message("add"));
+        assert!(message("snapshot").contains("'backup'"), "{}", message("snapshot"));
         assert!(!message("frobnicate").contains("frobnicate'\n\n  tip"));
     }
 }

@@ -44,7 +44,7 @@ async fn explanation(master: &mut Master, name: &str) -> Result<String> {
 
 /// Waits until each instance has started and all others have ended, and shows them.
 pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Result<Exit> {
-    let (begin, mut is_explained) = (Instant::now(), json);
+    let (begin, mut explained) = (Instant::now(), None);
     loop {
         let overview = master.overview(Some(name)).await?;
         let instances = overview["apps"][0]["instances"].as_u64().unwrap_or(0);
@@ -66,14 +66,15 @@ pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Resul
         }
         if begin.elapsed() > master.timeout {
             let why = explanation(master, name).await?;
+            let why = if explained.as_ref() == Some(&why) { "timed out" } else { &why };
             return Err(Failure::new(
                 Exit::Unknown,
                 format!("{why}\nthe cluster keeps trying; `synod tasks stop {name}` ends that"),
             ));
         }
-        if !is_explained && begin.elapsed() > EXPLAIN_AFTER && (wanted.len() as u64) < instances {
-            is_explained = true;
-            note!("{}", explanation(master, name).await?);
+        let is_overdue = begin.elapsed() > EXPLAIN_AFTER && (wanted.len() as u64) < instances;
+        if is_overdue && !json && explained.is_none() {
+            note!("{}", explained.insert(explanation(master, name).await?));
         }
         pause(begin).await;
     }
