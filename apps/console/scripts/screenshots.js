@@ -44,6 +44,8 @@ const VIEWS = {
   tasks: "tasks",
   app: "tasks?app=web",
   task: "tasks?task=web.0.1",
+  jobs: "jobs",
+  job: "jobs?id=1",
   queue: "queue",
 };
 
@@ -70,6 +72,7 @@ async function seed(cluster) {
     SERVER,
   );
   await cluster.run("tasks", "run", "--name", "report", "--wait", "--", "echo", "done");
+  await cluster.run("job", "count", "synod:///data/orders.csv", "--run-on", "cluster");
   await fetch(`${cluster.url}/queue/push`, { method: "POST", body: '{"work": "resize cat.jpg"}' });
 }
 
