@@ -14,7 +14,7 @@ const RUNS = 5;
 async function fill(cluster, benchmark, count) {
   const options = [
     "--keys",
-    String(100 * keys),
+    String(10 * keys),
     "--value-bytes",
     "32",
     "--in-flight",
