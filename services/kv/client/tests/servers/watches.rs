@@ -153,10 +153,12 @@ async fn a_reconnecting_watch_ends_if_its_user_is_rejected_but_waits_for_a_start
     let server = Fake::start(&World::default()).await;
     server.send_at_most(1);
     let clerk = clerk(&[&server]).await;
-    put(&clerk, 2).await;
-    let mut watcher = watch(&clerk, 1).await;
+    put(&clerk, 1).await;
+    let mut watcher = watch(&clerk, 2).await;
+    // Both connections are open. The next event breaks the one of the watch.
     server.denies("permission denied for now: starting");
-    assert_eq!(revisions(&mut watcher, 1).await, [1]);
+    put(&clerk, 2).await;
+    assert_eq!(revisions(&mut watcher, 1).await, [2]);
     assert!(tokio::time::timeout(Duration::from_millis(300), watcher.next()).await.is_err());
 
     server.denies("permission denied: no such user");
