@@ -157,7 +157,7 @@ async fn a_reconnecting_watch_ends_if_its_user_is_rejected_but_waits_for_a_start
     let mut watcher = watch(&clerk, 2).await;
     // Both connections are open. The next event breaks the one of the watch.
     server.denies("permission denied for now: starting");
-    put(&clerk, 2).await;
+    put(&clerk, 1).await;
     assert_eq!(revisions(&mut watcher, 1).await, [2]);
     assert!(tokio::time::timeout(Duration::from_millis(300), watcher.next()).await.is_err());
 
