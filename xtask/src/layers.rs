@@ -34,6 +34,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("services/fs/client", &["services/fs/chunks", "services/fs/namespace"]),
     ("services/*/server", SERVER),
     ("services/fs/webhdfs", SERVER),
+    ("services/kv/etcd", SERVER),
     ("services/tasks/agent", SERVER),
     ("services/mapreduce/runner", SERVER),
     (
