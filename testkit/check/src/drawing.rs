@@ -1,9 +1,12 @@
 //! Draws a violation as an SVG timeline.
 //!
-//! Each client has one lane, and time runs from left to right. The time axis is not to scale: each
-//! distinct start or end time gets its own column. Operations in the longest valid order are
+//! Each client has one lane, and time runs from left to right. The time axis is not to scale: it
+//! keeps the order of all starts and ends, and stretches until each label fits into its bar.
+//! Concurrent operations of one client are stacked. Operations in the longest valid order are
 //! numbered. Operations that would have to come next, but cannot, are red. Only the end of one
 //! key's history is drawn.
+
+mod wrap;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
@@ -11,16 +14,22 @@ use std::fmt::{self, Display, Write};
 use synod_io::html::Escaped;
 
 use crate::{Counterexample, Evidence, Operation};
+use wrap::{LINE_HEIGHT, Wrapped};
 
 /// Maximum number of ordered operations drawn, counted from the end of the order.
 const SHOWN: usize = 60;
 
-/// Width of a lane's label, in pixels.
-const NAME: usize = 90;
-/// Width of one time column, in pixels.
-const MOMENT: usize = 64;
-/// Height of a lane, in pixels.
-const LANE: usize = 36;
+/// Maximum width of a label, in characters.
+const LABEL_COLUMNS: usize = 36;
+/// Maximum width of the caption, in characters.
+const CAPTION_COLUMNS: usize = 110;
+/// Maximum number of lines of a label or the caption. The tooltip of a bar has its whole text.
+const MAX_LINES: usize = 20;
+
+/// Space around the picture and between its parts, in pixels.
+const MARGIN: usize = 12;
+/// Space around a label, and between stacked bars, in pixels.
+const PADDING: usize = 6;
 
 /// Returns an SVG that shows why `history` is not linearizable.
 pub fn draw<I: Display, O: Display>(found: &Counterexample, history: &[Operation<I, O>]) -> String {
@@ -44,7 +53,7 @@ pub(crate) fn draw_as<I, O>(
     let (numbered, red, above): (Vec<usize>, &[usize], _) = match evidence {
         Evidence::Stuck { order, candidates, state } => {
             let above = format!(
-                "{about}: {} operations have an order, and leave {state}. None of the red ones can be next.",
+                "{about}: {} operations have an order, and leave {state}.\nNone of the red ones can be next.",
                 order.len()
             );
             (order.clone(), candidates, above)
@@ -57,104 +66,142 @@ pub(crate) fn draw_as<I, O>(
         }
     };
     let first = numbered.len().saturating_sub(SHOWN);
-    let shown: Vec<usize> = numbered[first..].iter().chain(red).copied().collect();
-    let picture = Picture::new(history, &shown);
-    let mut svg = String::new();
-    picture.frame(&mut svg, &above);
-    let numbers = (first + 1..=numbered.len()).map(Some).chain(red.iter().map(|_| None));
-    for (index, number) in shown.iter().zip(numbers) {
+    let numbered = (first + 1..).map(Some).zip(&numbered[first..]);
+    let bars = numbered.chain(red.iter().map(|index| (None, index))).map(|(number, index)| {
         let (label, title) = words(*index);
-        picture.operation(&mut svg, &history[*index], number, &label, &title);
-    }
-    svg.push_str("</svg>\n");
-    svg
+        Bar::new(&history[*index], number, &label, title)
+    });
+    render(&Wrapped::new(&above, CAPTION_COLUMNS, MAX_LINES), &bars.collect::<Vec<_>>())
 }
 
-/// The layout: the row of each client and the column of each time.
-struct Picture {
-    lanes: BTreeMap<u64, usize>,
-    moments: BTreeMap<u64, usize>,
+/// A point on the time axis. At equal times starts come first, because such operations are
+/// concurrent.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Moment {
+    At {
+        time: u64,
+        is_end: bool,
+    },
+    /// The end of an operation without a response.
+    Never,
 }
 
-impl Picture {
-    fn new<I, O>(history: &[Operation<I, O>], shown: &[usize]) -> Self {
-        let operations = || shown.iter().map(|index| &history[*index]);
-        let clients = operations().map(|operation| (operation.client, 0));
-        let begins = operations().map(|operation| operation.invoked);
-        let ends = operations().filter_map(|operation| Some(operation.returned.as_ref()?.at));
-        let mut lanes: BTreeMap<u64, usize> = clients.collect();
-        let mut moments: BTreeMap<u64, usize> = begins.chain(ends).map(|time| (time, 0)).collect();
-        (0..).zip(lanes.values_mut()).for_each(|(index, lane)| *lane = index);
-        (0..).zip(moments.values_mut()).for_each(|(index, moment)| *moment = index);
-        Self { lanes, moments }
-    }
+/// One operation.
+struct Bar {
+    client: u64,
+    start: Moment,
+    end: Moment,
+    is_ordered: bool,
+    label: Wrapped,
+    title: String,
+}
 
-    fn width(&self) -> usize {
-        NAME + (self.moments.len() + 3) * MOMENT
-    }
-
-    fn x(&self, time: u64) -> usize {
-        NAME + self.moments.get(&time).copied().unwrap_or_default() * MOMENT
-    }
-
-    /// Draws the caption and the lanes.
-    fn frame(&self, svg: &mut String, above: &str) {
-        let (width, height) = (self.width(), (self.lanes.len() + 3) * LANE);
-        put(
-            svg,
-            format_args!(
-                "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
-                 font-family=\"sans-serif\" font-size=\"12\">\n\
-                 <rect width=\"{width}\" height=\"{height}\" fill=\"white\"/>\n\
-                 <text x=\"8\" y=\"20\">{}</text>",
-                Escaped(above)
-            ),
-        );
-        for (client, lane) in &self.lanes {
-            let y = (lane + 2) * LANE;
-            put(
-                svg,
-                format_args!(
-                    "<line x1=\"0\" x2=\"{width}\" y1=\"{y}\" y2=\"{y}\" stroke=\"#ddd\"/>\n\
-                     <text x=\"8\" y=\"{}\" fill=\"#555\">client {client}</text>",
-                    y - LANE / 3
-                ),
-            );
-        }
-    }
-
-    /// Draws one operation. Without a response, its bar extends to the right edge.
-    fn operation<I, O>(
-        &self,
-        svg: &mut String,
+impl Bar {
+    fn new<I, O>(
         operation: &Operation<I, O>,
         number: Option<usize>,
         label: &str,
-        title: &str,
-    ) {
-        let lane = self.lanes.get(&operation.client).copied().unwrap_or_default();
-        let (left, y) = (self.x(operation.invoked), (lane + 1) * LANE + 4);
-        let right = match &operation.returned {
-            Some(returned) => self.x(returned.at),
-            None => self.width(),
-        };
-        let (colour, number) = match number {
-            Some(number) => ("#cfe3f7", format!("{number}. ")),
-            None => ("#f6b6b0", String::new()),
-        };
-        let label = format!("{number}{label}");
-        let room = (right - left).max(MOMENT / 2);
+        title: String,
+    ) -> Self {
+        let prefix = number.map(|number| format!("{number}. ")).unwrap_or_default();
+        let end = operation.returned.as_ref().map(|returned| returned.at.max(operation.invoked));
+        Self {
+            client: operation.client,
+            start: Moment::At { time: operation.invoked, is_end: false },
+            end: end.map_or(Moment::Never, |time| Moment::At { time, is_end: true }),
+            is_ordered: number.is_some(),
+            label: Wrapped::new(&format!("{prefix}{label}"), LABEL_COLUMNS, MAX_LINES),
+            title,
+        }
+    }
+
+    fn height(&self) -> usize {
+        self.label.height() + 2 * PADDING
+    }
+
+    /// Draws the bar. Without a response, it is dashed and extends to the right edge.
+    fn draw(&self, svg: &mut String, axis: &BTreeMap<Moment, usize>, y: usize) {
+        let (x, height) = (axis[&self.start], self.height());
+        let width = axis[&self.end] - x;
+        let fill = if self.is_ordered { "#cfe3f7" } else { "#f6b6b0" };
+        let dashes = if self.end == Moment::Never { " stroke-dasharray=\"4 3\"" } else { "" };
         put(
             svg,
             format_args!(
-                "<g><title>{}</title><rect x=\"{left}\" y=\"{y}\" width=\"{room}\" height=\"{}\" rx=\"3\" \
-                 fill=\"{colour}\" stroke=\"#456\"/>\n<svg x=\"{left}\" y=\"{y}\" width=\"{room}\" \
-                 height=\"{LANE}\"><text x=\"4\" y=\"17\">{}</text></svg></g>",
-                Escaped(title),
-                LANE - 8,
-                Escaped(&label)
+                "<g><title>{}</title><rect x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"{height}\" \
+                 rx=\"3\" fill=\"{fill}\" stroke=\"#456\"{dashes}/>",
+                Escaped(&self.title)
             ),
         );
+        put_lines(svg, x + PADDING, y + PADDING, &self.label.lines);
+        put(svg, format_args!("</g>"));
+    }
+}
+
+/// The x coordinate of each moment, from `left` on.
+fn time_axis(bars: &[Bar], left: usize) -> BTreeMap<Moment, usize> {
+    let mut ending: BTreeMap<Moment, Vec<&Bar>> = BTreeMap::new();
+    for bar in bars {
+        ending.entry(bar.start).or_default();
+        ending.entry(bar.end).or_default().push(bar);
+    }
+    let (mut axis, mut next) = (BTreeMap::new(), left);
+    for (moment, bars) in ending {
+        let label_ends = bars.iter().map(|bar| axis[&bar.start] + bar.label.width() + 2 * PADDING);
+        let x = label_ends.fold(next, usize::max);
+        axis.insert(moment, x);
+        next = x + MARGIN;
+    }
+    axis
+}
+
+/// Each client's bars, in rows without overlaps.
+fn lanes(bars: &[Bar]) -> BTreeMap<u64, Vec<Vec<&Bar>>> {
+    let mut by_start: Vec<_> = bars.iter().collect();
+    by_start.sort_by_key(|bar| bar.start);
+    let mut lanes: BTreeMap<u64, Vec<Vec<&Bar>>> = BTreeMap::new();
+    for bar in by_start {
+        let rows = lanes.entry(bar.client).or_default();
+        match rows.iter_mut().find(|row| row.last().is_some_and(|last| last.end < bar.start)) {
+            Some(row) => row.push(bar),
+            None => rows.push(vec![bar]),
+        }
+    }
+    lanes
+}
+
+fn render(caption: &Wrapped, bars: &[Bar]) -> String {
+    let lanes = lanes(bars);
+    let name = |client: &u64| format!("client {client}");
+    let names_width = lanes.keys().map(|client| wrap::width(&name(client))).max().unwrap_or(0);
+    let axis = time_axis(bars, names_width + 2 * MARGIN);
+    let width = axis.values().copied().fold(MARGIN + caption.width(), usize::max) + MARGIN;
+    let mut body = String::new();
+    put_lines(&mut body, MARGIN, MARGIN, &caption.lines);
+    let mut y = caption.height() + 2 * MARGIN;
+    for (client, rows) in &lanes {
+        put(&mut body, format_args!("<path d=\"M0 {y}H{width}\" stroke=\"#ddd\"/>"));
+        y += PADDING;
+        put_lines(&mut body, MARGIN, y + PADDING, &[name(client)]);
+        for row in rows {
+            row.iter().for_each(|bar| bar.draw(&mut body, &axis, y));
+            y += row.iter().map(|bar| bar.height()).max().unwrap_or(0) + PADDING;
+        }
+    }
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{y}\" \
+         viewBox=\"0 0 {width} {y}\" font-family=\"monospace\" font-size=\"12\">\n\
+         <rect width=\"{width}\" height=\"{y}\" fill=\"white\"/>\n{body}</svg>\n"
+    )
+}
+
+/// Appends lines of text whose top left corner is at `x` and `top`.
+fn put_lines(svg: &mut String, x: usize, top: usize, lines: &[String]) {
+    /// Distance from the top of a line to its baseline, in pixels.
+    const ASCENT: usize = 12;
+    for (row, line) in lines.iter().enumerate() {
+        let y = top + row * LINE_HEIGHT + ASCENT;
+        put(svg, format_args!("<text x=\"{x}\" y=\"{y}\">{}</text>", Escaped(line)));
     }
 }
 

@@ -2,6 +2,7 @@
 //! [`oracles`] check small ones by exhaustive search.
 
 mod brute;
+mod drawing;
 mod files;
 mod histories;
 mod jepsen;
