@@ -57,7 +57,7 @@ impl Tls {
         match self.0 {}
     }
 
-    pub(crate) async fn connect(&self, _: &str, _: TcpStream) -> io::Result<Session> {
+    pub(crate) async fn connect(&self, _: &str, _: TcpStream, _: bool) -> io::Result<Session> {
         match self.0 {}
     }
 

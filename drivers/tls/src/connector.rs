@@ -173,13 +173,25 @@ impl Connector {
     /// A network error, or [`ErrorKind::PermissionDenied`] if either side does not accept the
     /// other, which may only be reported by the first read.
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
+        self.open(address, false).await
+    }
+
+    /// Like [`connect`](Self::connect), and announces HTTP/2 in the TLS handshake, as gRPC requires.
+    ///
+    /// # Errors
+    /// As [`connect`](Self::connect).
+    pub async fn connect_http2(&self, address: &str) -> io::Result<Stream> {
+        self.open(address, true).await
+    }
+
+    async fn open(&self, address: &str, offers_http2: bool) -> io::Result<Stream> {
         if let Some(fault) = &self.fault {
             return Err(io::Error::new(ErrorKind::PermissionDenied, fault.clone()));
         }
         let address = self.host_and_port(address)?;
         let socket = dial(address).await?;
         let Some(tls) = &self.tls else { return Ok(socket.into()) };
-        let stream = match tls.connect(host(address), socket).await {
+        let stream = match tls.connect(host(address), socket, offers_http2).await {
             Err(_) if tls.mode() == Mode::Accept => dial(address).await?.into(),
             session => Stream::secure(session?),
         };

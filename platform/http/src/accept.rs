@@ -3,7 +3,7 @@
 //! TCP keepalive and the user timeout detect vanished hosts, whether or not data is in flight.
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,14 +67,25 @@ pub async fn accept_shared<P: SharedProtocol>(
     protocol: P,
 ) {
     let bound = listener.local_addr().map_or(Ipv4Addr::LOCALHOST.into(), |address| address.ip());
-    let mut arrivals = ports.register(P::PORT, bound);
-    let own = accept(listener, slots, protocol.clone());
-    let others = async move {
+    let others = accept_passed(ports, bound, slots, protocol.clone());
+    tokio::join!(accept(listener, slots, protocol), others);
+}
+
+/// Takes the protocol's connections from those `ports` that are reached at the address `bound`,
+/// from this call on. For a protocol without a listener of its own.
+pub fn accept_passed<P: SharedProtocol>(
+    ports: &SharedPorts,
+    bound: IpAddr,
+    slots: &Arc<ConnectionSlots>,
+    protocol: P,
+) -> impl Future<Output = ()> + Send + use<P> {
+    let (mut arrivals, slots) = (ports.register(P::PORT, bound), slots.clone());
+    async move {
         while let Some(mut arrival) = arrivals.recv().await {
             let protocol = protocol.clone();
             // If this fails, the stream works more slowly.
             arrival.stream().move_to_current_runtime().ok();
-            admit(slots, |slot| async move {
+            admit(&slots, |slot| async move {
                 match slot {
                     Some(slot) if tune(arrival.stream().socket(), &slot).is_ok() => {
                         protocol.serve_arrival(arrival, slot).await;
@@ -87,8 +98,7 @@ pub async fn accept_shared<P: SharedProtocol>(
                 }
             });
         }
-    };
-    tokio::join!(own, others);
+    }
 }
 
 /// Runs `handle` for a new connection: with a slot if one is free or an idle client gives one up,

@@ -58,7 +58,7 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-pub use accept::{Protocol, SharedProtocol, accept, accept_shared};
+pub use accept::{Protocol, SharedProtocol, accept, accept_passed, accept_shared};
 pub use admission::Needs;
 pub use caller::{Caller, Denial, IdPermutation};
 pub use calls::{Awaited, Calls};

@@ -18,6 +18,23 @@ const MAX_WAITING: usize = 64;
 
 const HTTP_METHODS: [&str; 7] = ["GET ", "HEAD ", "POST ", "PUT ", "DELETE ", "OPTIONS ", "PATCH "];
 
+/// The starts of connections that belong to the etcd API, if the node serves it.
+const ETCD_STARTS: [&str; 10] = [
+    "PRI * HTTP/2",
+    "POST /v3",
+    "GET /v3",
+    "GET /version",
+    "GET /health ",
+    "GET /health?",
+    "GET /livez",
+    "GET /readyz/",
+    "GET /readyz?",
+    ETCD_READINESS,
+];
+
+/// At the HTTP port, this route is the node's own.
+const ETCD_READINESS: &str = "GET /readyz ";
+
 /// Status 421 means that the request had no effect, and that another address may serve it.
 const NO_HTTP: &[u8] = b"HTTP/1.1 421 Misdirected Request\r\nconnection: close\r\n\r\n\
     {\"error\":\"the node serves no HTTP at this IP address; see `http` in its configuration\"}\n";
@@ -32,6 +49,9 @@ pub enum Port {
     Http,
     /// The protocol between nodes. Never served at another port.
     Peer,
+    /// The etcd API: HTTP/2, and HTTP/1 that starts with one of etcd's routes. It has no port of its
+    /// own.
+    Etcd,
 }
 
 /// A new connection, after the TLS handshake if there was one.
@@ -83,17 +103,16 @@ impl SharedPorts {
     /// Returns a connection that arrived at `port` if that port is to answer it. Otherwise the
     /// connection is passed on or refused. Waits for the client's first bytes, so apply a timeout.
     pub async fn route(&self, port: Port, mut arrival: Arrival) -> Option<Arrival> {
+        let ip = arrival.stream().socket().local_addr().ok()?.ip().to_canonical();
+        if let Some(etcd) = self.listener(Port::Etcd, ip)
+            && is_for_etcd(port, arrival.stream()).await
+        {
+            return etcd.send(arrival).await.err().map(|refused| refused.0);
+        }
         let Some(wanted) = detect(arrival.stream()).await.filter(|wanted| *wanted != port) else {
             return Some(arrival);
         };
-        let ip = arrival.stream().socket().local_addr().ok()?.ip().to_canonical();
-        let is_reachable = |bound: IpAddr| bound.is_unspecified() || bound == ip;
-        let listener = self
-            .listeners()
-            .iter()
-            .find(|listener| listener.port == wanted && is_reachable(listener.ip))
-            .map(|listener| listener.arrivals.clone());
-        let mut arrival = match listener {
+        let mut arrival = match self.listener(wanted, ip) {
             Some(listener) => listener.send(arrival).await.err()?.0,
             None => arrival,
         };
@@ -104,11 +123,36 @@ impl SharedPorts {
         None
     }
 
+    /// The listener of `port` that may take a connection which arrived at `ip`.
+    fn listener(&self, port: Port, ip: IpAddr) -> Option<mpsc::Sender<Arrival>> {
+        let is_reachable = |bound: IpAddr| bound.is_unspecified() || bound == ip;
+        self.listeners()
+            .iter()
+            .find(|listener| listener.port == port && is_reachable(listener.ip))
+            .map(|listener| listener.arrivals.clone())
+    }
+
     fn listeners(&self) -> MutexGuard<'_, Vec<Listener>> {
         let mut listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         listeners.retain(|listener| !listener.arrivals.is_closed());
         listeners
     }
+}
+
+/// Whether a connection that arrived at `port` belongs to the etcd API. Consumes no bytes.
+async fn is_for_etcd(port: Port, stream: &mut Stream) -> bool {
+    let starts = ETCD_STARTS.iter().filter(|start| port != Port::Http || **start != ETCD_READINESS);
+    let mut count = 1;
+    while let Some(first) = stream.peek(count).await.ok().filter(|first| first.len() >= count) {
+        if starts.clone().any(|start| first.starts_with(start.as_bytes())) {
+            return true;
+        }
+        if !starts.clone().any(|start| start.as_bytes().starts_with(first)) {
+            break;
+        }
+        count = first.len() + 1;
+    }
+    false
 }
 
 /// Finds the client protocol of a connection, and consumes no bytes.

@@ -27,6 +27,9 @@ use crate::{Certificate, Files, NODE};
 /// Maximum size of a file. A revocation list of this size names 100,000 certificates.
 const MAX_BYTES: u64 = 8 << 20;
 
+/// The name of HTTP/2 in ALPN (RFC 9113, section 3.2).
+pub(super) const HTTP2: &[u8] = b"h2";
+
 const HAS_VERSIONS: &str = "ring has cipher suites for TLS 1.3";
 
 /// The contents of the files; empty for a file that is not configured.
@@ -233,6 +236,8 @@ impl Trust {
         let mut config = builder.with_client_cert_verifier(clients).with_cert_resolver(own);
         (config.session_storage, config.send_tls13_tickets) =
             (Arc::new(NoServerSessionStorage {}), 0);
+        // In order of preference. Only the etcd API speaks HTTP/2, and gRPC clients offer nothing else.
+        config.alpn_protocols = vec![b"http/1.1".into(), b"http/1.0".into(), HTTP2.into()];
         Arc::new(config)
     }
 

@@ -2,6 +2,7 @@
 
 use std::io::{self, Cursor, ErrorKind, IoSlice, Read, Write};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use rustls::pki_types::{ServerName, UnixTime};
@@ -10,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
+use super::config::HTTP2;
 use super::{Tls, der, explain};
 use crate::stream::Duplex;
 use crate::{Certificate, Refused, send_and_close};
@@ -47,8 +49,16 @@ impl Tls {
         }
     }
 
-    pub(crate) async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<Session> {
-        let (checked, config) = (self.generation(), self.configs().client.clone());
+    pub(crate) async fn connect(
+        &self,
+        host: &str,
+        socket: TcpStream,
+        offers_http2: bool,
+    ) -> io::Result<Session> {
+        let (checked, mut config) = (self.generation(), self.configs().client.clone());
+        if offers_http2 {
+            Arc::make_mut(&mut config).alpn_protocols = vec![HTTP2.into()];
+        }
         let host = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let socket = BufReader::with_capacity(READ_BYTES, socket);
         let stream =
