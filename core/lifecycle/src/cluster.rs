@@ -21,8 +21,10 @@ impl FeatureLevel {
     pub const INITIAL: Self = Self(0);
     /// Adds the commands for draining, planned restarts and dropping keyspaces.
     pub const LIFECYCLE: Self = Self(1);
+    /// Adds leases, compaction and nested transactions to the key-value store.
+    pub const LEASES: Self = Self(2);
     /// The highest level that this program supports.
-    pub const SUPPORTED: Self = Self::LIFECYCLE;
+    pub const SUPPORTED: Self = Self::LEASES;
 }
 
 impl fmt::Display for FeatureLevel {

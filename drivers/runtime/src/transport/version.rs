@@ -14,6 +14,7 @@
 //! | 4 | a member may be an arbiter |
 //! | 5 | a session begins with node addresses; an undiallable peer fetches snapshots |
 //! | 6 | the frames of 5; the program supports feature level 1 |
+//! | 7 | the frames of 5; the program supports feature level 2 |
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -29,7 +30,7 @@ impl PeerVersion {
     /// The oldest that this program speaks.
     pub const OLDEST: Self = Self(2);
     /// The newest that this program speaks.
-    pub const NEWEST: Self = Self(6);
+    pub const NEWEST: Self = Self(7);
 
     /// The range of supported versions.
     pub const SPOKEN: RangeInclusive<Self> = Self::OLDEST..=Self::NEWEST;

@@ -5,8 +5,6 @@
 //! modified since a revision. The second kind scans the range or the history since that revision,
 //! whichever is shorter.
 
-use core::cmp::Ordering;
-
 use crate::keys::Keys;
 use crate::limits::{LONG_WRITE_KEYS, MAX_COMPARED_KEYS};
 use crate::message::{Action, Compare, Entry, Event, Relation, Revision, Target, Txn};
@@ -96,12 +94,7 @@ impl Compare {
             Target::Created(revision) => entry.create_revision.cmp(revision),
             Target::Modified(revision) => entry.mod_revision.cmp(revision),
         };
-        match self.relation {
-            Relation::Equal => ordering == Ordering::Equal,
-            Relation::NotEqual => ordering != Ordering::Equal,
-            Relation::Less => ordering == Ordering::Less,
-            Relation::Greater => ordering == Ordering::Greater,
-        }
+        self.relation.accepts(ordering)
     }
 
     /// Whether the comparison holds for every key that can exist at `revision`. Versions and

@@ -11,14 +11,14 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::limits::{HISTORY_CHUNK_BYTES, HISTORY_CHUNK_EVENTS, MAX_HISTORY_BYTES};
+use crate::limits::{HISTORY_CHUNK_BYTES, HISTORY_CHUNK_EVENTS};
 use crate::message::{Event, Revision};
 
 /// The events after revision `compacted`, by rising revision.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct History {
     compacted: Revision,
-    /// All chunks are full except the newest, which always exists.
+    /// All chunks are full except the oldest and the newest, which always exists.
     chunks: VecDeque<Arc<Chunk>>,
     bytes: usize,
 }
@@ -42,6 +42,41 @@ impl History {
         self.compacted
     }
 
+    /// The size of the events, as counted for the limit.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Upper bound on the number of events.
+    pub(crate) fn max_events(&self) -> usize {
+        self.bytes / Event::OVERHEAD_BYTES
+    }
+
+    /// The last revision in the newest chunk, which holds all events of an incomplete revision.
+    pub(crate) fn open_revision(&self) -> Option<Revision> {
+        self.chunks.back()?.events.last().map(Event::revision)
+    }
+
+    /// Drops the events up to `revision`.
+    pub(crate) fn compact(&mut self, revision: Revision) {
+        self.compacted = self.compacted.max(revision);
+        let is_old = |event: &Event| event.revision() <= revision;
+        while let Some(oldest) =
+            self.chunks.pop_front_if(|chunk| chunk.events.first().is_some_and(is_old))
+        {
+            self.bytes -= oldest.bytes;
+            let kept = &oldest.events[oldest.events.partition_point(is_old)..];
+            if !kept.is_empty() {
+                let chunk = Chunk::of(kept.to_vec());
+                self.bytes += chunk.bytes;
+                self.chunks.push_front(Arc::new(chunk));
+            }
+        }
+        // A shortened chunk may accept events again. A restored history must agree on that.
+        self.chunks.pop_back_if(|newest| newest.events.is_empty());
+        self.open_chunk();
+    }
+
     /// Adds an event of the newest revision.
     pub(crate) fn push(&mut self, event: Event) {
         self.bytes += event.size_bytes();
@@ -51,11 +86,9 @@ impl History {
     }
 
     /// Completes the newest revision, and drops old chunks beyond the byte limit.
-    pub(crate) fn complete(&mut self) {
-        if self.chunks.back().is_some_and(|chunk| chunk.is_full()) {
-            self.chunks.push_back(Arc::default());
-        }
-        while self.bytes > MAX_HISTORY_BYTES
+    pub(crate) fn complete(&mut self, max_bytes: usize) {
+        self.open_chunk();
+        while self.bytes > max_bytes
             && self.chunks.len() > 1
             && let Some(oldest) = self.chunks.pop_front()
         {
@@ -94,28 +127,35 @@ impl History {
     pub(crate) fn of_chunks(compacted: Revision, chunks: Vec<Vec<Event>>) -> Self {
         let mut history = Self { compacted, chunks: VecDeque::new(), bytes: 0 };
         for events in chunks {
-            let bytes = events.iter().map(Event::size_bytes).sum();
-            history.bytes += bytes;
-            history.chunks.push_back(Arc::new(Chunk { events, bytes }));
+            let chunk = Chunk::of(events);
+            history.bytes += chunk.bytes;
+            history.chunks.push_back(Arc::new(chunk));
         }
-        if history.chunks.back().is_none_or(|newest| newest.is_full()) {
-            history.chunks.push_back(Arc::default());
-        }
+        history.open_chunk();
         history
     }
 
-    /// Whether a store at `revision` could have this history.
-    pub(crate) fn is_possible(&self, revision: Revision) -> bool {
-        let mut last = self.compacted;
+    /// Whether a store at `revision` could have this history. In an `upgraded` store, revision 1 may
+    /// have no event, and compaction may have shortened the oldest chunk.
+    pub(crate) fn is_possible(&self, revision: Revision, max_bytes: usize, upgraded: bool) -> bool {
+        let mut last = self.compacted.max(revision.min(upgraded.into()));
         let events = self.chunks.iter().flat_map(|chunk| &chunk.events);
         let without_gaps = events.map(Event::revision).all(|revision| {
             let follows = revision == last || revision == last + 1;
             last = revision;
             follows && revision > self.compacted
         });
-        let full_but_the_newest = self.chunks.iter().rev().skip(1).all(|chunk| chunk.is_full());
-        let bounded = self.bytes <= MAX_HISTORY_BYTES || self.chunks.len() <= 2;
+        let mut inner = self.chunks.iter().skip(upgraded.into()).rev().skip(1);
+        let full_but_the_newest = inner.all(|chunk| chunk.is_full());
+        let bounded = self.bytes <= max_bytes || self.chunks.len() <= 2;
         without_gaps && last == revision && full_but_the_newest && bounded
+    }
+
+    /// Starts a new chunk unless the newest one has room.
+    fn open_chunk(&mut self) {
+        if self.chunks.back().is_none_or(|newest| newest.is_full()) {
+            self.chunks.push_back(Arc::default());
+        }
     }
 
     fn newest(&mut self) -> &mut Chunk {
@@ -124,6 +164,10 @@ impl History {
 }
 
 impl Chunk {
+    fn of(events: Vec<Event>) -> Self {
+        Self { bytes: events.iter().map(Event::size_bytes).sum(), events }
+    }
+
     fn is_full(&self) -> bool {
         self.events.len() >= HISTORY_CHUNK_EVENTS || self.bytes >= HISTORY_CHUNK_BYTES
     }

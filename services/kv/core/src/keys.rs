@@ -13,21 +13,35 @@ use alloc::vec::Vec;
 use bytes::{Bytes, BytesMut};
 
 use crate::history::History;
+use crate::import::Staged;
 use crate::key::Key;
+use crate::leases::Leases;
 use crate::limits::{
-    MAX_CHANGES_LOOKED_AT, MAX_KEY_BYTES, MAX_RANGE_BYTES, MAX_RANGE_ENTRIES, MAX_VALUE_BYTES,
+    MAX_CHANGES_LOOKED_AT, MAX_HISTORY_BYTES, MAX_KEY_BYTES, MAX_PAIR_BYTES, MAX_RANGE_BYTES,
+    MAX_RANGE_ENTRIES, MAX_VALUE_BYTES,
 };
 use crate::message::{
     Answer, Entry, Event, Expect, Op, Query, Record, Rejected, Revision, Span, Written,
 };
+use crate::mvcc::{LeaseId, NO_LEASE, Settings};
 use crate::tree::Tree;
+use crate::wire::MAX_EVENTS_BYTES;
 
 /// All keys, as of one revision.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Keys {
     pub(crate) revision: Revision,
     pub(crate) records: Tree<Arc<Record>>,
+    /// Bytes of the keys and values in `records`.
+    pub(crate) size_bytes: usize,
     pub(crate) history: History,
+    /// The revision of the last request to compact.
+    pub(crate) requested_compaction: Option<Revision>,
+    pub(crate) leases: Leases,
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) staged: Option<Arc<Staged>>,
+    /// The id of the last import that was finished, so that its last step can be repeated.
+    pub(crate) finished_import: Option<u64>,
 }
 
 impl Keys {
@@ -37,7 +51,7 @@ impl Keys {
             Op::Put { key, value } => {
                 check_key(&key)?;
                 check_value(value.len())?;
-                Ok(self.store(key, value))
+                Ok(self.store(key, value, NO_LEASE))
             }
             Op::Append { key, value } => {
                 check_key(&key)?;
@@ -56,27 +70,27 @@ impl Keys {
         }
     }
 
-    fn store(&mut self, key: Bytes, value: Bytes) -> Written {
+    fn store(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> Written {
         let revision = self.revision + 1;
-        self.set(revision, key, value);
+        self.set(revision, key, value, lease);
         self.complete(revision);
         Written::Stored { revision }
     }
 
     fn append(&mut self, key: Bytes, tail: Bytes) -> Result<Written, Rejected> {
-        let whole = match self.records.get(&Key::from(&key)) {
-            None => tail,
+        let (whole, lease) = match self.records.get(&Key::from(&key)) {
+            None => (tail, NO_LEASE),
             Some(record) => {
                 let start = &record.entry.value;
                 check_value(start.len().saturating_add(tail.len()))?;
                 let mut whole = BytesMut::with_capacity(start.len() + tail.len());
                 whole.extend_from_slice(start);
                 whole.extend_from_slice(&tail);
-                whole.freeze()
+                (whole.freeze(), record.lease)
             }
         };
         check_value(whole.len())?;
-        Ok(self.store(key, whole))
+        Ok(self.store(key, whole, lease))
     }
 
     fn delete(&mut self, key: &Bytes) -> Written {
@@ -97,14 +111,14 @@ impl Keys {
             (Expect::Revision(expected), Some(entry)) => entry.mod_revision == *expected,
         };
         if as_expected {
-            self.store(key, value)
+            self.store(key, value, NO_LEASE)
         } else {
             Written::Differs { revision: found.map(|entry| entry.mod_revision) }
         }
     }
 
     /// Sets a key at the incomplete `revision`. The event records the previous value.
-    pub(crate) fn set(&mut self, revision: Revision, key: Bytes, value: Bytes) {
+    pub(crate) fn set(&mut self, revision: Revision, key: Bytes, value: Bytes, lease: LeaseId) {
         let mut new = None;
         let previous = self.records.replace(Key::from(&key), |previous| {
             let (create_revision, version) = match previous.map(|previous| &previous.entry) {
@@ -112,11 +126,12 @@ impl Keys {
                 None => (revision, 1),
             };
             let entry = Entry { value, create_revision, mod_revision: revision, version };
-            let record = Arc::new(Record { key, entry });
+            let record = Arc::new(Record { key, entry, lease });
             new = Some(record.clone());
             record
         });
         if let Some(new) = new {
+            self.account(previous.as_deref(), Some(&new));
             self.history.push(Event::put(new, previous));
         }
     }
@@ -126,6 +141,7 @@ impl Keys {
         let removed = self.records.remove(&Key::from(key));
         let is_there = removed.is_some();
         if let Some(previous) = removed {
+            self.account(Some(&previous), None);
             self.history.push(Event::deleted(revision, previous));
         }
         is_there
@@ -134,16 +150,48 @@ impl Keys {
     /// Makes `revision` the current revision, after all its changes are made.
     pub(crate) fn complete(&mut self, revision: Revision) {
         self.revision = revision;
-        self.history.complete();
+        self.history.complete(self.max_history_bytes());
+        // An import needs an empty store, so an unfinished one can no longer succeed.
+        self.staged = None;
+    }
+
+    pub(crate) fn max_history_bytes(&self) -> usize {
+        let configured = self.settings.max_history_bytes;
+        configured.map_or(MAX_HISTORY_BYTES, |max| usize::try_from(max).unwrap_or(usize::MAX))
+    }
+
+    /// Adds or replaces a record without an event.
+    pub(crate) fn insert(&mut self, record: Arc<Record>) {
+        let previous = self.records.replace(Key::from(&record.key), |_| record.clone());
+        self.account(previous.as_deref(), Some(&record));
+    }
+
+    /// Updates the size and the keys of leases after `new` has replaced `old`.
+    fn account(&mut self, old: Option<&Record>, new: Option<&Record>) {
+        let size_bytes = |record: &Record| record.key.len() + record.entry.value.len();
+        self.size_bytes = self.size_bytes + new.map_or(0, size_bytes) - old.map_or(0, size_bytes);
+        let lease = |record: Option<&Record>| record.map_or(NO_LEASE, |record| record.lease);
+        if lease(old) == lease(new) {
+            return;
+        }
+        if let Some(old) = old.filter(|old| old.lease != NO_LEASE) {
+            self.leases.attached.remove(&(old.lease, old.key.clone()));
+        }
+        if let Some(new) = new.filter(|new| new.lease != NO_LEASE) {
+            self.leases.attached.insert((new.lease, new.key.clone()));
+        }
     }
 
     /// Rolls back all changes of the incomplete `revision`.
     pub(crate) fn take_back(&mut self, revision: Revision) {
-        for event in self.history.take_back(revision) {
+        for event in self.history.take_back(revision).collect::<Vec<_>>() {
             match event.prev_record() {
-                Some(previous) => self.records.replace(event.key().into(), |_| previous.clone()),
-                None => self.records.remove(&event.key().into()),
-            };
+                Some(previous) => self.insert(previous.clone()),
+                None => {
+                    let created = self.records.remove(&event.key().into());
+                    self.account(created.as_deref(), None);
+                }
+            }
         }
     }
 
@@ -166,15 +214,11 @@ impl Keys {
 
     /// The records of these keys, in order.
     pub(crate) fn within<'a>(&'a self, keys: &'a Span) -> impl Iterator<Item = &'a Arc<Record>> {
-        let start = match keys {
-            Span::One(key) => key,
-            Span::Range { start, .. } => start,
-        };
         let until = move |record: &&Arc<Record>| match keys {
             Span::One(key) => record.key == *key,
             Span::Range { end, .. } => end.as_ref().is_none_or(|end| record.key < *end),
         };
-        self.records.from(&start.into()).map(|(_, record)| record).take_while(until)
+        self.records.from(&keys.start().into()).map(|(_, record)| record).take_while(until)
     }
 
     /// The first entries of a range, and whether the limits cut it short. The first entry is exempt
@@ -221,8 +265,30 @@ impl Keys {
                 size_bytes += event.size_bytes();
                 events.push(event.clone());
             }
+            // An encoded event is smaller than its size in memory by at least this much.
+            const SAVED_BYTES: usize = 48;
+            if size_bytes - SAVED_BYTES * events.len() > MAX_EVENTS_BYTES {
+                // The revision does not fit into a message. The client must read the keys again.
+                events.retain(|event| event.revision() < through);
+                return match events.is_empty() {
+                    true => Answer::Compacted { revision, compacted: through },
+                    false => Answer::Changes { revision, through: through - 1, events },
+                };
+            }
         }
         Answer::Changes { revision, through: revision.max(after), events }
+    }
+}
+
+impl Record {
+    /// Whether a store at `revision` could hold this record.
+    pub(crate) fn is_possible(&self, revision: Revision) -> bool {
+        let Entry { ref value, create_revision, mod_revision, version } = self.entry;
+        !self.key.is_empty()
+            && self.key.len() + value.len() <= MAX_PAIR_BYTES
+            && (1..=mod_revision).contains(&create_revision)
+            && mod_revision <= revision
+            && (1..=mod_revision - create_revision + 1).contains(&version)
     }
 }
 

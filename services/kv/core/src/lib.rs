@@ -7,14 +7,17 @@
 //! | module | contents |
 //! |---|---|
 //! | [`message`] | commands, queries and responses, shared with clients |
+//! | [`mvcc`] | requests with leases, old revisions and nested transactions, as in etcd |
 //! | [`limits`] | the limits, which are part of the commands' semantics |
 //! | `keys`, `txn` | the effect of operations on keys; revisions |
+//! | `writes`, `reads`, `nested`, `import` | the effect of the requests in [`mvcc`] |
+//! | `leases`, `lease_timers` | the state of leases; the leader's decision that one has expired |
 //! | `compare` | comparisons of transactions, and their cost |
 //! | `tree` | the map of keys, with constant-time clones |
-//! | `history` | recent events, for watches |
+//! | `history` | recent events, for watches and reads at old revisions |
 //! | `sessions` | exactly-once semantics: sessions, cached responses, expiry by replicated time |
 //! | `store` | the state machine that combines keys and sessions |
-//! | [`rules`] | the named rules behind exactly-once semantics |
+//! | [`rules`] | the named rules behind exactly-once semantics and leases |
 //! | [`snapshot`] | serialization of the state |
 //! | [`wire`] | the protocol between clients and servers |
 //!
@@ -30,9 +33,8 @@
 //! 7. All nodes retain the same events, restored or not. A client that has seen everything up to a
 //!    revision receives every later event once and in order, or learns that they are compacted
 //!    (`history`).
-//!
-//! Not supported: leases on keys, and reads at an earlier revision (see
-//! `docs/decisions/0008-revisions-and-watches.md`).
+//! 8. A lease lasts at least its time to live after its last renewal was sent (`lease_timers`).
+//! 9. Below their feature level, the requests in [`mvcc`] change nothing, as on older nodes (`store`).
 //!
 //! `no_std` keeps I/O and clocks out of this crate, though its persistent map
 //! ([imbl](https://docs.rs/imbl)) links the standard library. That map is a B-tree, so no result
@@ -44,10 +46,16 @@ extern crate alloc;
 
 mod compare;
 mod history;
+mod import;
 mod key;
 mod keys;
+mod lease_timers;
+mod leases;
 pub mod limits;
 pub mod message;
+pub mod mvcc;
+mod nested;
+mod reads;
 pub mod rules;
 mod sessions;
 pub mod snapshot;
@@ -55,6 +63,8 @@ mod store;
 mod tree;
 mod txn;
 pub mod wire;
+mod writes;
 
 pub use compare::Cost;
+pub use lease_timers::LeaseTimers;
 pub use store::Store;

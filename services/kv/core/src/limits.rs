@@ -7,7 +7,10 @@
 //!
 //! The number of keys is limited only by memory, which holds the whole state.
 
-/// Maximum key length in bytes. The minimum is 1.
+use core::ops::RangeInclusive;
+
+/// Maximum key length in bytes. The minimum is 1. [`MAX_PAIR_BYTES`] applies to the requests in
+/// [`mvcc`](crate::mvcc) instead of this limit and the next.
 pub const MAX_KEY_BYTES: usize = 4 << 10;
 
 /// Longest value in bytes, also of one that grew by appending.
@@ -77,9 +80,44 @@ pub const MAX_TXN_ANSWER_BYTES: usize = 2 << 20;
 /// that response, the last one and the small ones, a session holds about 8 MiB.
 pub const MAX_KEPT_BYTES: usize = 4 << 20;
 
-/// Maximum bytes of retained events, including previous values. At 1,000 writes of 256 bytes per
+/// Default maximum bytes of retained events, including previous values. At 1,000 writes of 256 bytes per
 /// second, this is two minutes. Events share most of their memory with the keys.
 pub const MAX_HISTORY_BYTES: usize = 64 << 20;
+
+/// Default maximum bytes of retained events once the etcd API is enabled. Kubernetes compacts by
+/// itself and needs up to ten minutes, which this holds at 40 writes of 5 KiB per second.
+pub const ETCD_HISTORY_BYTES: u64 = 256 << 20;
+
+/// The values that the limit on retained events may be set to, in bytes.
+pub const HISTORY_LIMIT_RANGE: RangeInclusive<u64> = 1 << 20..=64 << 30;
+
+/// Maximum bytes of a key and its value in a [`Put`](crate::mvcc::Put). Above the 1.5 MiB to which
+/// etcd limits a request.
+pub const MAX_PAIR_BYTES: usize = 2 << 20;
+
+/// Maximum [size](crate::mvcc::Output::size_bytes) of an answer in a session or in the native
+/// protocol. Any one key fits.
+pub const MAX_ANSWER_BYTES: usize = 3 << 20;
+
+/// Shortest time to live of a key's lease in seconds, as in etcd with its default timeouts.
+pub const MIN_TTL_S: u64 = 2;
+
+/// Longest time to live of a key's lease in seconds, as in etcd.
+pub const MAX_TTL_S: u64 = 9_000_000_000;
+
+/// Maximum number of alarms, and of metadata entries.
+pub const MAX_SETTINGS_ENTRIES: usize = 1_024;
+
+/// Maximum bytes of the name and the value of a metadata entry.
+pub const MAX_METADATA_BYTES: usize = 4 << 10;
+
+/// Number of keys that a [`mvcc`](crate::mvcc) request may examine beyond two passes over the whole
+/// store.
+pub(crate) const SPARE_BUDGET_KEYS: usize = 1_000_000;
+
+/// Upper bound on restored and imported counters. Real counters never reach it, and accepted ones
+/// cannot overflow.
+pub(crate) const MAX_COUNTER: u64 = 1 << 62;
 
 /// Longest command that is applied in a few microseconds.
 pub(crate) const MAX_BRIEF_BYTES: usize = 4 << 10;

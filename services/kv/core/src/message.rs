@@ -8,9 +8,13 @@
 //! host proposes.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
+use synod_consensus::{Epoch, Index};
+
+use crate::mvcc;
 
 mod event;
 mod op;
@@ -69,6 +73,38 @@ pub enum Command {
         /// In milliseconds; clamped to the store's bound.
         elapsed_ms: u64,
     },
+    /// Apply a write without a session. Each copy that commits takes effect.
+    Apply(mvcc::Write),
+    /// Like [`Write`](Self::Write), with the same numbers, for a write of [`mvcc`].
+    Once {
+        /// The client's session.
+        session: SessionId,
+        /// The client's number for this command, from 1 on, the same in every retry.
+        number: u64,
+        /// The lowest number whose answer the client still waits for.
+        answered_below: u64,
+        /// The write to apply.
+        write: mvcc::Write,
+    },
+    /// A command of the leader's [`LeaseTimers`](crate::LeaseTimers).
+    Expiry(Expiry),
+}
+
+/// A command of the leader's [`LeaseTimers`](crate::LeaseTimers).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Expiry {
+    /// Restart all leases, and ignore the expiries of earlier epochs from now on.
+    Begin {
+        /// The leader's epoch.
+        epoch: Epoch,
+    },
+    /// Revoke leases whose time to live has passed.
+    Expire {
+        /// The leader's epoch.
+        epoch: Epoch,
+        /// Each lease with the log index of its last renewal. One that was renewed since stays.
+        leases: Vec<(mvcc::LeaseId, Index)>,
+    },
 }
 
 /// The response to a command.
@@ -91,6 +127,10 @@ pub enum Response {
     Written(Written),
     /// This copy of the command changed nothing.
     Rejected(Rejected),
+    /// The result of [`Command::Apply`] or [`Command::Once`].
+    Mvcc(mvcc::Reply),
+    /// [`Command::Expiry`] was applied or ignored.
+    Expiry,
 }
 
 /// The result of a write.

@@ -1,4 +1,4 @@
-//! The named rules behind exactly-once semantics: see [`synod_engine::rules!`].
+//! The named rules behind exactly-once semantics and leases: see [`synod_engine::rules!`].
 
 synod_engine::rules! {
     /// The rules of the store. Each is cited where it is kept.
@@ -15,5 +15,8 @@ synod_engine::rules! {
         /// The table of sessions is part of a snapshot. Without it, a node that was restored refuses
         /// what the others apply.
         fn sessions_in_snapshot;
+        /// A lease lasts its whole time to live after each renewal. Without it, the leader ends a
+        /// lease after half that time, while its holder still relies on it.
+        fn leases_last_their_ttl;
     }
 }

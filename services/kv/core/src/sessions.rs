@@ -19,11 +19,27 @@ use crate::limits::{
     CROWDED_SESSIONS, MAX_KEPT_BYTES, MAX_LEASE_MS, MAX_SESSIONS, MAX_TICK_MS, MAX_UNANSWERED,
     MIN_IDLE_MS, MIN_LEASE_MS,
 };
-use crate::message::{Rejected, Revision, SessionId, Written};
+use crate::message::{Rejected, Response, Revision, SessionId, Written};
+use crate::mvcc::Reply;
 use crate::rules::Rules;
 
 /// The result of a command that was within its session's window.
-pub(crate) type Outcome = Result<Written, Rejected>;
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Outcome {
+    Written(Written),
+    Rejected(Rejected),
+    Mvcc(Arc<Reply>),
+}
+
+impl From<Outcome> for Response {
+    fn from(outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::Written(written) => Self::Written(written),
+            Outcome::Rejected(rejected) => Self::Rejected(rejected),
+            Outcome::Mvcc(reply) => Self::Mvcc(Arc::unwrap_or_clone(reply)),
+        }
+    }
+}
 
 /// All open sessions, and replicated time.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -229,23 +245,16 @@ impl Session {
 /// Bytes that a response occupies beyond its slot in the table.
 fn large_bytes(outcome: &Outcome) -> usize {
     match outcome {
-        Ok(Written::Txn(done)) => done.size_bytes(),
-        Ok(
-            Written::Stored { .. }
-            | Written::Deleted { .. }
-            | Written::Absent
-            | Written::Differs { .. },
-        )
-        | Err(_) => 0,
+        Outcome::Written(Written::Txn(done)) => done.size_bytes(),
+        Outcome::Mvcc(reply) => (**reply).as_ref().map_or(0, |done| done.output.size_bytes()),
+        Outcome::Written(_) | Outcome::Rejected(_) => 0,
     }
 }
 
 fn is_possible_outcome(outcome: &Outcome, now: Revision) -> bool {
     match outcome {
-        Ok(Written::Stored { revision } | Written::Deleted { revision }) => *revision <= now,
-        Ok(Written::Differs { revision: found }) => found.is_none_or(|revision| revision <= now),
-        Ok(Written::Txn(done)) => done.revision <= now,
-        Ok(Written::Absent) => true,
-        Err(rejected) => rejected.is_kept(),
+        Outcome::Written(written) => written.revision().is_none_or(|revision| revision <= now),
+        Outcome::Rejected(rejected) => rejected.is_kept(),
+        Outcome::Mvcc(reply) => !(**reply).as_ref().is_ok_and(|done| done.revision > now),
     }
 }

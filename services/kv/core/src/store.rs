@@ -12,12 +12,13 @@ use synod_lifecycle::ClusterState;
 use crate::compare::Cost;
 use crate::history::History;
 use crate::keys::Keys;
-use crate::limits::{MAX_BRIEF_BYTES, MAX_COMMAND_BYTES, MAX_UNANSWERED};
-use crate::message::{
-    Answer, Command, Event, Op, Query, Rejected, Response, Revision, SessionId, Txn, Written,
-};
+use crate::leases::Moment;
+use crate::limits::{MAX_ANSWER_BYTES, MAX_BRIEF_BYTES, MAX_COMMAND_BYTES, MAX_UNANSWERED};
+use crate::message::{Answer, Command, Event, Query, Rejected, Response, Revision, SessionId, Txn};
+use crate::mvcc::{self, Done, Read, Reply, Settings};
+use crate::reads::Budget;
 use crate::rules::Rules;
-use crate::sessions::{Known, Sessions};
+use crate::sessions::{Known, Outcome, Sessions};
 use crate::snapshot;
 use crate::wire;
 
@@ -36,6 +37,14 @@ impl Store {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// An empty store at the feature level of the requests in [`mvcc`], for tests and simulations.
+    #[must_use]
+    pub fn upgraded() -> Self {
+        let mut store = Self::default();
+        store.cluster_mut().level = mvcc::LEVEL;
+        store
     }
 }
 
@@ -82,6 +91,45 @@ impl<R: Rules> Store<R> {
         self.keys.records.len()
     }
 
+    /// The number of leases.
+    #[must_use]
+    pub fn leases(&self) -> usize {
+        self.keys.leases.table.len()
+    }
+
+    /// The settings. They are replaced, not modified, while another reference exists.
+    #[must_use]
+    pub fn settings(&self) -> &Arc<Settings> {
+        &self.keys.settings
+    }
+
+    /// Whether the cluster has the feature level of the requests in [`mvcc`].
+    #[must_use]
+    pub fn is_upgraded(&self) -> bool {
+        self.cluster.level >= mvcc::LEVEL
+    }
+
+    /// Answers `read`. This may take as long as a few passes over all keys.
+    ///
+    /// # Errors
+    /// See [`mvcc::Error`].
+    pub fn evaluate(&self, read: &Read) -> Reply {
+        self.evaluate_within(read, self.keys.full_budget().0)
+    }
+
+    /// Like [`evaluate`](Self::evaluate), but examines at most `max_keys` keys and events.
+    ///
+    /// # Errors
+    /// Also [`mvcc::Error::TooExpensive`] if `read` needs more.
+    pub fn evaluate_within(&self, read: &Read, max_keys: usize) -> Reply {
+        if !self.is_upgraded() {
+            return Err(mvcc::Error::NotUpgraded);
+        }
+        let mut budget = Budget(max_keys.min(self.keys.full_budget().0));
+        let output = self.keys.evaluate(read, self.clock_ms(), &mut budget)?;
+        Ok(Done { revision: self.revision(), output })
+    }
+
     /// The number of open sessions.
     #[must_use]
     pub fn sessions(&self) -> usize {
@@ -113,17 +161,41 @@ impl<R: Rules> Store<R> {
     ///
     /// Keys keep their revisions. All sessions end and the history is dropped. Clients of the old
     /// cluster may have seen writes after the backup; they now find their sessions unknown and
-    /// their watches compacted.
+    /// their watches compacted. Leases start their time to live again.
     pub fn resume_beyond(&mut self, revision: Revision) {
         self.keys.revision = revision.max(self.keys.revision + 1);
         self.keys.history = History::of_chunks(self.keys.revision, Vec::new());
+        // The new cluster has its own epochs and members.
+        (self.keys.leases.fence, self.keys.staged) = (None, None);
+        Arc::make_mut(&mut self.keys.settings).alarms.clear();
+        let clock_ms = if self.leases() > 0 { self.clock_ms() } else { 0 };
         self.sessions = Sessions::default();
+        self.sessions.set_clock_ms(clock_ms);
     }
 
     fn dispatch(&mut self, index: Index, command: Command) -> Result<Response, Rejected> {
+        let now = Moment { index, clock_ms: self.clock_ms() };
         match command {
             Command::Write { session, number, answered_below, op } => {
-                self.write(session, number, answered_below, op).map(Response::Written)
+                self.once(session, number, answered_below, |keys| {
+                    keys.write(op).map_or_else(Outcome::Rejected, Outcome::Written)
+                })
+            }
+            // Older nodes cannot decode these commands, so they must not even renew a session.
+            Command::Apply(_) | Command::Once { .. } | Command::Expiry(_)
+                if !self.is_upgraded() =>
+            {
+                Ok(Response::Mvcc(Err(mvcc::Error::NotUpgraded)))
+            }
+            Command::Apply(write) => Ok(Response::Mvcc(self.keys.apply(write, now, usize::MAX))),
+            Command::Once { session, number, answered_below, write } => {
+                self.once(session, number, answered_below, |keys| {
+                    Outcome::Mvcc(Arc::new(keys.apply(write, now, MAX_ANSWER_BYTES)))
+                })
+            }
+            Command::Expiry(expiry) => {
+                self.keys.expire(expiry, now.clock_ms);
+                Ok(Response::Expiry)
             }
             Command::Open { lease_ms } => {
                 let session = SessionId(index.0);
@@ -145,27 +217,28 @@ impl<R: Rules> Store<R> {
         }
     }
 
-    fn write(
+    /// Runs `write` unless the session has seen `number` before.
+    fn once(
         &mut self,
         session: SessionId,
         number: u64,
         answered_below: u64,
-        op: Op,
-    ) -> Result<Written, Rejected> {
+        write: impl FnOnce(&mut Keys) -> Outcome,
+    ) -> Result<Response, Rejected> {
         let session = match self.sessions.renew(session) {
             Ok(session) => session,
             Err(rejected) if self.rules.expired_sessions_are_refused() => return Err(rejected),
-            Err(_) => return self.keys.write(op),
+            Err(_) => return Ok(write(&mut self.keys).into()),
         };
         session.acknowledge(answered_below);
         match session.known(number, self.rules) {
             Known::Answered(outcome) if self.rules.duplicates_are_answered_from_the_table() => {
-                outcome
+                Ok(outcome.into())
             }
             Known::New | Known::Answered(_) => {
-                let outcome = self.keys.write(op);
+                let outcome = write(&mut self.keys);
                 session.keep(number, outcome.clone());
-                outcome
+                Ok(outcome.into())
             }
             Known::Acknowledged => Err(Rejected::AlreadyAnswered),
             Known::BeyondWindow => Err(Rejected::WindowFull { max_unanswered: MAX_UNANSWERED }),

@@ -98,6 +98,21 @@ impl<V> Tree<V> {
         }
     }
 
+    /// The number of keys from `start` up to `end`, or `None` if there are more than `max`. Visits
+    /// each leaf, but not each key.
+    pub(crate) fn count(&self, start: &Key, end: Option<&Key>, max: usize) -> Option<usize> {
+        let is_before_end = |(key, _): &(Key, V)| end.is_none_or(|end| key < end);
+        let (mut iter, mut count) = (self.from(start), 0);
+        loop {
+            let leaf = iter.rest.as_slice();
+            let is_within = leaf.last().is_none_or(is_before_end);
+            count += if is_within { leaf.len() } else { leaf.partition_point(is_before_end) };
+            if count > max || !is_within || iter.next_leaf().is_none() {
+                return (count <= max).then_some(count);
+            }
+        }
+    }
+
     /// Iterates over all entries in order.
     pub(crate) fn iter(&self) -> Iter<'_, V> {
         Iter { above: alloc::vec![core::slice::from_ref(&self.root).iter()], rest: [].iter() }
@@ -259,9 +274,21 @@ impl<'a, V> Iterator for Iter<'a, V> {
             if let Some((key, value)) = self.rest.next() {
                 return Some((key, value));
             }
+            self.next_leaf()?;
+        }
+    }
+}
+
+impl<V> Iter<'_, V> {
+    /// Moves to the start of the next leaf. `None` at the end.
+    fn next_leaf(&mut self) -> Option<()> {
+        loop {
             match self.above.last_mut()?.next().map(|node| &**node) {
                 None => drop(self.above.pop()),
-                Some(Node::Leaf(leaf)) => self.rest = leaf.entries.iter(),
+                Some(Node::Leaf(leaf)) => {
+                    self.rest = leaf.entries.iter();
+                    return Some(());
+                }
                 Some(Node::Branch(branch)) => self.above.push(branch.children.iter()),
             }
         }
@@ -377,6 +404,10 @@ mod tests {
             for _ in 0..100 {
                 let start = key(random.below(keys));
                 assert!(tree.from(&start).eq(model.range(start.clone()..)));
+                let end = key(random.below(keys));
+                let count = model.range(start.clone()..).filter(|(key, _)| **key < end).count();
+                assert_eq!(tree.count(&start, Some(&end), count), Some(count));
+                assert!(count == 0 || tree.count(&start, None, count - 1).is_none());
             }
         }
     }

@@ -16,6 +16,7 @@ use crate::limits::{
     MAX_CHANGE_BYTES, MAX_KEY_BYTES, MAX_RANGE_BYTES, MAX_TXN_ACTIONS, MAX_TXN_ANSWER_BYTES,
 };
 use crate::message::{Action, Done, Entry, Rejected, Revision, Span, Txn, TxnDone, Written};
+use crate::mvcc::NO_LEASE;
 
 impl Keys {
     /// Applies one branch of `txn`. On error, the state is unchanged.
@@ -62,7 +63,7 @@ impl Branch {
                 self.change(key.len() + value.len() + old)?;
                 let prev = before.filter(|_| prev).cloned();
                 self.answer(prev.as_ref().map_or(0, Entry::size_bytes))?;
-                keys.set(self.revision, key, value);
+                keys.set(self.revision, key, value, NO_LEASE);
                 Ok(Done::Put { prev })
             }
             Action::Get { keys: span, limit } => {

@@ -20,17 +20,25 @@ use synod_codec::{Malformed, decode, encode};
 use synod_consensus::{Change, Contact, Refusal, Status};
 use synod_engine::{ClusterId, NodeId};
 
-use crate::message::{Answer, Command, Query, Response, Revision};
+use crate::message::{Answer, Query, Response, Revision};
+use crate::mvcc;
 
 pub mod admin;
 mod command;
 mod deprecated;
+mod request;
 mod watch;
 
 pub(crate) use command::{decode_cluster_command, is_write_of_one_key};
-pub use command::{encode_cluster_command, is_for_hosts, txn_of_ranges};
+pub use command::{
+    encode_cluster_command, encode_write, is_compaction, is_for_hosts, is_mvcc_write, txn_of_ranges,
+};
 #[allow(deprecated, reason = "released names")]
 pub use deprecated::{TELLS_MEMBERS, write_said};
+pub use request::{
+    write_command, write_operation, write_query, write_read, write_services, write_stale,
+    write_status,
+};
 #[doc(hidden)]
 pub use watch::WatchMessage as Said;
 pub use watch::{
@@ -39,7 +47,7 @@ pub use watch::{
 };
 
 /// The newest version of the protocol.
-pub const PROTOCOL: u16 = 5;
+pub const PROTOCOL: u16 = 6;
 
 /// The oldest supported version. In version 2, the server does not send the member list.
 pub const OLDEST_PROTOCOL: u16 = 2;
@@ -50,8 +58,14 @@ pub const MEMBERS_PROTOCOL: u16 = 3;
 /// The first version in which a client can request the [services](Ask::Services).
 pub const TELLS_SERVICES: u16 = 4;
 
+/// The first version that has the requests of [`mvcc`].
+pub const MVCC_PROTOCOL: u16 = 6;
+
 /// Largest message that a client reads, in bytes: beyond every bound of the store.
 pub const MAX_REPLY_BYTES: usize = 8 << 20;
+
+/// Maximum bytes of encoded events in one message. A larger revision is reported as compacted.
+pub const MAX_EVENTS_BYTES: usize = 7 << 20;
 
 /// The client's first message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -131,7 +145,7 @@ pub struct Request {
 /// The body of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Ask {
-    /// Apply this encoded [`Command`]. Ticks are not allowed: see [`is_for_hosts`].
+    /// Apply this encoded [`Command`](crate::message::Command). Ticks are not allowed: see [`is_for_hosts`].
     Write(Bytes),
     /// Answer this query linearizably.
     Read(Query),
@@ -152,6 +166,14 @@ pub enum Ask {
     Status,
     /// Report the status of each service on the node.
     Services,
+    /// Answer a read of [`mvcc`]. A range is cut at
+    /// [`MAX_RANGE_BYTES`](crate::limits::MAX_RANGE_BYTES).
+    Evaluate {
+        /// The read to answer.
+        read: mvcc::Read,
+        /// `None` for a linearizable read. Otherwise the minimum revision of the node's state.
+        at_least: Option<Revision>,
+    },
 }
 
 /// An operator's request to a group. Only the leader can execute it.
@@ -201,6 +223,8 @@ pub enum Outcome {
     BadRequest(String),
     /// The status of each service on the node, including the store.
     Services(Vec<ServiceReport>),
+    /// The answer to [`Ask::Evaluate`].
+    Evaluated(mvcc::Reply),
 }
 
 impl Outcome {
@@ -209,6 +233,9 @@ impl Outcome {
     pub fn revision(&self) -> Option<Revision> {
         match self {
             Self::Written(Response::Written(written)) => written.revision(),
+            Self::Written(Response::Mvcc(reply)) | Self::Evaluated(reply) => {
+                reply.as_ref().ok().map(|done| done.revision)
+            }
             Self::Read(answer) => Some(answer.revision()),
             Self::Behind { revision } => Some(*revision),
             Self::Written(_)
@@ -293,6 +320,7 @@ mod kind {
     pub(super) const MEMBERS: u8 = 14;
     pub(super) const SERVICES: u8 = 15;
     pub(super) const ADMIN: u8 = 16;
+    pub(super) const EVALUATE: u8 = 17;
 }
 
 const ID_BYTES: usize = 8;
@@ -313,6 +341,7 @@ impl FromClient {
             | kind::STALE..=kind::CANCEL
             | kind::OPERATE
             | kind::SERVICES
+            | kind::EVALUATE
                 if frame.payload.len() < ID_BYTES =>
             {
                 return Err(Garbled::Kind(frame.kind));
@@ -325,6 +354,10 @@ impl FromClient {
             kind::STALE => |payload: Bytes| {
                 let (at_least, query) = decode(&payload)?;
                 Ok(Ask::Stale { query, at_least })
+            },
+            kind::EVALUATE => |payload: Bytes| {
+                let (at_least, read) = decode(&payload)?;
+                Ok(Ask::Evaluate { read, at_least })
             },
             kind::WATCH => |payload: Bytes| decode(&payload).map(Ask::Watch),
             kind::CANCEL => |payload: Bytes| decode(&payload).map(|()| Ask::Cancel),
@@ -393,48 +426,6 @@ impl Reply {
 /// Appends a message with the members' client addresses to `out`.
 pub fn write_members(addresses: &[String], out: &mut Vec<u8>) {
     frame::write(kind::MEMBERS, 0, out, |out| encode(addresses, out));
-}
-
-/// Appends a request to apply `command` to `out`.
-pub fn write_command(id: u64, command: &Command, out: &mut Vec<u8>) {
-    frame::write(kind::WRITE, 0, out, |out| {
-        out.extend_from_slice(&id.to_le_bytes());
-        encode(command, out);
-    });
-}
-
-/// Appends a request to answer `query` to `out`.
-pub fn write_query(id: u64, query: &Query, out: &mut Vec<u8>) {
-    frame::write(kind::READ, 0, out, |out| {
-        out.extend_from_slice(&id.to_le_bytes());
-        encode(query, out);
-    });
-}
-
-/// Appends a request to operate on the group to `out`.
-pub fn write_operation(id: u64, operation: &Operation, out: &mut Vec<u8>) {
-    frame::write(kind::OPERATE, 0, out, |out| {
-        out.extend_from_slice(&id.to_le_bytes());
-        encode(operation, out);
-    });
-}
-
-/// Appends a request to answer `query` from what the node has applied to `out`.
-pub fn write_stale(id: u64, query: &Query, at_least: Revision, out: &mut Vec<u8>) {
-    frame::write(kind::STALE, 0, out, |out| {
-        out.extend_from_slice(&id.to_le_bytes());
-        encode(&(at_least, query), out);
-    });
-}
-
-/// Appends a request for the node's status to `out`.
-pub fn write_status(id: u64, out: &mut Vec<u8>) {
-    frame::write(kind::STATUS, 0, out, |out| out.extend_from_slice(&id.to_le_bytes()));
-}
-
-/// Appends a request for the node's services to `out`.
-pub fn write_services(id: u64, out: &mut Vec<u8>) {
-    frame::write(kind::SERVICES, 0, out, |out| out.extend_from_slice(&id.to_le_bytes()));
 }
 
 /// An error for bytes that are not a valid message.

@@ -6,12 +6,14 @@
 
 use crate::client::{Log, append, put, snapshot};
 use bytes::Bytes;
-use synod_consensus::StateMachine;
+use synod_consensus::{Epoch, Index, StateMachine};
 use synod_kv::Store;
 use synod_kv::limits::MIN_LEASE_MS;
 use synod_kv::message::{
     Action, Command, Compare, Expect, Op, Relation, SessionId, Span, Target, Txn,
 };
+use synod_kv::message::{Entry, Expiry};
+use synod_kv::mvcc::{self, Alarm, Configure, Delete, Import, KeyValue, Put, Range, Write};
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -97,4 +99,81 @@ fn a_snapshot_of_version_2() {
     assert_eq!(hex(&snapshot(&store()).concat()), frozen, "written");
     let pieces = std::iter::once(Bytes::from(unhex(frozen)));
     assert!(Store::new().restore(pieces).expect("it is read") == store());
+}
+
+/// Every kind of command of feature level 2, in an order in which each has an effect.
+fn commands_of_level_2() -> Vec<Command> {
+    let entry = Entry { value: "v".into(), create_revision: 3, mod_revision: 5, version: 2 };
+    let keys = vec![KeyValue::new("imported".into(), entry, 7)];
+    let load = |import| Import::Load { import, leases: vec![(7, 60)], keys: keys.clone() };
+    let targets = [
+        mvcc::Target::Value("v".into()),
+        mvcc::Target::Version(1),
+        mvcc::Target::Created(2),
+        mvcc::Target::Modified(3),
+        mvcc::Target::Lease(-4),
+    ];
+    let compare = |target| mvcc::Compare { keys: Span::all(), relation: Relation::Less, target };
+    let range = Range {
+        limit: 2,
+        order: mvcc::SortOrder::Descend,
+        sort_by: mvcc::SortTarget::Modified,
+        keys_only: true,
+        min_mod_revision: 1,
+        max_create_revision: 99,
+        ..Range::new(Span::all())
+    };
+    let delete = Delete { keys: Span::prefix("i"), prev: true };
+    let nested = mvcc::Txn {
+        compares: targets.map(compare).into(),
+        success: vec![mvcc::Op::Delete(delete.clone())],
+        failure: vec![mvcc::Op::Range(range), mvcc::Op::Put(Put::new("a", "2").with_lease(8))],
+    };
+    let txn = Write::Txn(mvcc::Txn { success: vec![mvcc::Op::Txn(nested)], ..Default::default() });
+    let writes = [
+        Write::Configure(Configure::EnableEtcd),
+        Write::Import(Import::Begin { revision: 9 }),
+        Write::Import(load(2)),
+        Write::Import(Import::Finish { import: 2, keys: 1 }),
+        Write::Import(Import::Abort { import: 2 }),
+        Write::Grant { lease: 8, ttl_s: 30 },
+        Write::KeepAlive { lease: 8 },
+        Write::Put(Put::new("a", "1")),
+        Write::Put(Put { value: None, lease: None, prev: true, ..Put::new("a", "") }),
+        Write::Compact { revision: 11 },
+        Write::Delete(delete),
+        Write::Revoke { lease: 7 },
+        Write::Configure(Configure::MaxHistoryBytes(2 << 20)),
+        Write::Configure(Configure::Metadata("name".into(), Some("value".into()))),
+    ];
+    let alarms =
+        [Configure::RaiseAlarm(1, Alarm::NoSpace), Configure::ClearAlarm(1, Alarm::Corrupt)];
+    let mut commands = Vec::from(writes.map(Command::Apply));
+    commands.extend([
+        Command::Open { lease_ms: MIN_LEASE_MS },
+        Command::Once { session: SessionId(15), number: 1, answered_below: 1, write: txn },
+        Command::Expiry(Expiry::Begin { epoch: Epoch(3) }),
+        Command::Expiry(Expiry::Expire { epoch: Epoch(3), leases: vec![(8, Index(6))] }),
+    ]);
+    commands.extend(alarms.map(|alarm| Command::Apply(Write::Configure(alarm))));
+    commands
+}
+
+#[test]
+fn commands_and_a_snapshot_of_level_2() {
+    let mut log = Log::upgraded();
+    let mut lines = Vec::new();
+    for command in commands_of_level_2() {
+        let mut bytes = Vec::new();
+        synod_codec::encode(&command, &mut bytes);
+        assert_eq!(synod_codec::decode(&bytes), Ok(command));
+        log.apply_bytes(&bytes);
+        lines.push(hex(&bytes));
+    }
+    assert_eq!((log.store.revision(), log.store.keys(), log.store.leases()), (13, 1, 1));
+    assert_eq!(lines, include_str!("frozen/commands_2.txt").lines().collect::<Vec<_>>());
+    let frozen = include_str!("frozen/snapshot_3.txt").trim_end();
+    assert_eq!(hex(&snapshot(&log.store).concat()), frozen, "written");
+    let pieces = std::iter::once(Bytes::from(unhex(frozen)));
+    assert!(Store::new().restore(pieces).expect("it is read") == log.store);
 }

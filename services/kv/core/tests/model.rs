@@ -33,6 +33,9 @@ struct Session {
 impl Model {
     fn apply(&mut self, index: u64, command: &Command) -> Response {
         match command {
+            Command::Apply(_) | Command::Once { .. } | Command::Expiry(_) => {
+                unreachable!("`mvcc_model` draws these")
+            }
             Command::Open { lease_ms } => {
                 let lease_ms = (*lease_ms).clamp(MIN_LEASE_MS, MAX_LEASE_MS);
                 let (last_used_ms, answers) = (self.clock_ms, BTreeMap::new());

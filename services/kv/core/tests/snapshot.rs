@@ -193,7 +193,7 @@ fn another_format_and_another_service_are_refused_by_name() {
     let mut whole = frames(&Store::new());
     whole[0].1[8] = 1;
     let error = forged(&whole).err().unwrap();
-    assert!(error.0.contains("format 1") && error.0.contains("reads format 2"), "{error}");
+    assert!(error.0.contains("format 1") && error.0.contains("formats 2 and 3"), "{error}");
     whole[0].1[0] = b'S';
     assert!(forged(&whole).err().unwrap().0.contains("synod-kv"));
 }

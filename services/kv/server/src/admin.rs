@@ -59,7 +59,8 @@ async fn change(
         return AdminReply::Retry("the node does not lead".into());
     }
     if let Err(error) = cluster.require(FeatureLevel::LIFECYCLE) {
-        let nodes: Vec<_> = not_upgraded(&status).iter().map(|node| node.0.to_string()).collect();
+        let nodes = not_upgraded(&status, FeatureLevel::LIFECYCLE);
+        let nodes: Vec<_> = nodes.iter().map(|node| node.0.to_string()).collect();
         return AdminReply::NotUpgraded(match &nodes[..] {
             [] => error.to_string(),
             nodes => format!("{error} (waiting for node {})", nodes.join(", ")),

@@ -33,17 +33,24 @@ pub fn peer_version_of(level: FeatureLevel) -> Option<PeerVersion> {
     match level {
         FeatureLevel::INITIAL => Some(PeerVersion::OLDEST),
         FeatureLevel::LIFECYCLE => Some(PeerVersion(6)),
+        FeatureLevel::LEASES => Some(PeerVersion(7)),
         _ => None,
     }
 }
 
-/// The other members that are not known to support [`FeatureLevel::SUPPORTED`].
-pub(crate) fn not_upgraded(status: &NodeStatus) -> Vec<NodeId> {
-    let needed = peer_version_of(FeatureLevel::SUPPORTED);
+/// The other members that are not known to support `level`.
+pub(crate) fn not_upgraded(status: &NodeStatus, level: FeatureLevel) -> Vec<NodeId> {
+    let needed = peer_version_of(level);
     let is_upgraded =
         |node| status.peers.iter().any(|peer| peer.node == node && peer.version >= needed);
     let members = status.log.members.iter().map(|member| member.node);
     members.filter(|node| *node != status.log.node && !is_upgraded(*node)).collect()
+}
+
+/// Whether some peers are connected, and all of them support [`FeatureLevel::LEASES`].
+pub(crate) fn only_absent_nodes_lag(status: &NodeStatus) -> bool {
+    let oldest = status.peers.iter().filter_map(|peer| peer.version).min();
+    oldest >= peer_version_of(FeatureLevel::LEASES)
 }
 
 /// The voters that are not draining.
@@ -117,13 +124,11 @@ impl Maintainer {
         if undrained_voters(status, cluster).is_empty() {
             due.push(ClusterCommand::CancelDrain(log.node));
         }
-        let supports_all = Some(self.own) >= peer_version_of(FeatureLevel::SUPPORTED);
-        if cluster.level < FeatureLevel::SUPPORTED
-            && supports_all
-            && not_upgraded(status).is_empty()
-        {
-            due.push(ClusterCommand::RaiseLevel(FeatureLevel::SUPPORTED));
-        }
+        let is_supported = |level: &FeatureLevel| {
+            Some(self.own) >= peer_version_of(*level) && not_upgraded(status, *level).is_empty()
+        };
+        let higher = (cluster.level.0 + 1..=FeatureLevel::SUPPORTED.0).map(FeatureLevel);
+        due.extend(higher.rev().find(is_supported).map(ClusterCommand::RaiseLevel));
         due
     }
 }

@@ -9,21 +9,26 @@
 //! Each event is encoded once, on first use, and shared by all readers.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::counter::Counter;
 use synod_codec::encode;
 use synod_io::sync::lock;
 use synod_kv::Store;
 use synod_kv::message::{Event, Revision};
-use tokio::sync::watch;
+use synod_kv::mvcc::Settings;
+use tokio::sync::{Semaphore, watch};
 
 /// Number of events at which a block accepts no more revisions.
 const FULL_BLOCK_EVENTS: usize = 256;
-/// Size at which a block accepts no more revisions. With one more revision, it still fits into a
-/// message.
+/// Size at which a block accepts no more revisions.
 const FULL_BLOCK_BYTES: usize = 256 << 10;
+/// Time for which readers can still fetch the events that a request has compacted.
+const COMPACTION_GRACE: Duration = Duration::from_secs(1);
+/// Maximum number of long reads that run at once, each on a frozen copy of the store.
+const MAX_SCANS: usize = 4;
 
 /// The events that the node's store remembers.
 #[derive(Debug)]
@@ -36,13 +41,53 @@ pub struct Feed {
     pub(crate) evicted_sessions: Counter,
     /// Whether the leader duties have run on this node.
     has_session_clock: AtomicBool,
+    /// The store's revision after the last command, which may not be published yet.
+    applied_revision: AtomicU64,
+    is_upgraded: AtomicBool,
+    is_etcd_enabled: AtomicBool,
+    /// The permits of long reads.
+    pub(crate) scans: Arc<Semaphore>,
 }
 
 #[derive(Debug, Default)]
 struct Shown {
+    /// The store's last compacted revision.
     compacted: Revision,
+    /// For each recent request to compact: the end of its grace, and `compacted` before it.
+    holds: VecDeque<(Instant, Revision)>,
     revision: Revision,
     blocks: VecDeque<Arc<Block>>,
+    settings: Arc<Settings>,
+}
+
+impl Shown {
+    /// The revision after which all events can be read.
+    fn floor(&self) -> Revision {
+        self.holds.front().map_or(self.compacted, |(_, revision)| *revision)
+    }
+}
+
+/// The next events for a reader of the feed.
+#[derive(Clone, Debug)]
+pub struct Batch {
+    block: Option<Arc<Block>>,
+    after: Revision,
+    through: Revision,
+}
+
+impl Batch {
+    /// The events in order. They form whole revisions, and there may be none.
+    pub fn events(&self) -> impl Iterator<Item = &Event> + Clone {
+        let events = self.block.as_ref().map_or(&[][..], |block| block.after(self.after));
+        events.iter().map(|shared| &shared.event)
+    }
+
+    /// The revision up to which the events are complete. It is below the reader's if this node is
+    /// behind the reader.
+    #[must_use]
+    pub fn through(&self) -> Revision {
+        self.through
+    }
 }
 
 /// Consecutive events of whole revisions; at least one.
@@ -65,9 +110,9 @@ struct Encoded {
     before: usize,
 }
 
-/// Events that the reader has not read are compacted.
+/// Events that the reader has not read are compacted, up to this revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Compacted(pub(crate) Revision);
+pub struct Compacted(pub Revision);
 
 impl Default for Feed {
     fn default() -> Self {
@@ -77,6 +122,10 @@ impl Default for Feed {
             sessions: AtomicUsize::new(0),
             evicted_sessions: Counter::default(),
             has_session_clock: AtomicBool::new(false),
+            applied_revision: AtomicU64::new(0),
+            is_upgraded: AtomicBool::new(false),
+            is_etcd_enabled: AtomicBool::new(false),
+            scans: Arc::new(Semaphore::new(MAX_SCANS)),
         }
     }
 }
@@ -95,27 +144,70 @@ impl Feed {
         self.has_session_clock.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn note_applied(&self, revision: Revision) {
+        self.applied_revision.store(revision, Ordering::Release);
+    }
+
+    pub(crate) fn applied_revision(&self) -> Revision {
+        self.applied_revision.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.is_upgraded.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_etcd_enabled(&self) -> bool {
+        self.is_etcd_enabled.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn settings(&self) -> Arc<Settings> {
+        self.lock().settings.clone()
+    }
+
+    /// Keeps the events of `store` for a moment although it is about to be compacted, so that a
+    /// compaction at the newest revision does not end the watches that keep up.
+    pub(crate) fn hold(&self, store: &Store) {
+        self.publish(store);
+        self.lock().holds.push_back((Instant::now() + COMPACTION_GRACE, store.compacted()));
+    }
+
+    /// The store's last compacted revision. A new watch must start after it, although
+    /// [`read`](Self::read) may still return older events for a second.
+    #[must_use]
+    pub fn compacted(&self) -> Revision {
+        self.lock().compacted
+    }
+
     /// Publishes the events of `store` since the last call. If a snapshot restore left a gap,
     /// replaces the feed with the store's whole history.
     pub(crate) fn publish(&self, store: &Store) {
         self.sessions.store(store.sessions(), Ordering::Relaxed);
         let revision = store.revision();
-        if revision == self.revision() {
+        self.note_applied(revision);
+        self.is_upgraded.store(store.is_upgraded(), Ordering::Release);
+        let mut shown = self.lock();
+        if !Arc::ptr_eq(&shown.settings, store.settings()) {
+            shown.settings = store.settings().clone();
+            self.is_etcd_enabled.store(shown.settings.is_etcd_enabled, Ordering::Release);
+        }
+        let (is_new, floor) = (revision != shown.revision, shown.floor());
+        while shown.holds.pop_front_if(|(end, _)| *end <= Instant::now()).is_some() {}
+        shown.compacted = store.compacted();
+        if !is_new && shown.floor() == floor {
             return;
         }
-        let mut shown = self.lock();
         let begin = shown.revision.max(store.compacted());
         if begin > shown.revision {
             shown.blocks.clear();
+            shown.holds.clear();
         }
         let mut events = store.events_after(begin).peekable();
         while events.peek().is_some() {
             shown.blocks.push_back(Arc::new(Block::of(&mut events)));
         }
-        shown.compacted = store.compacted();
         shown.revision = revision;
         let mut gone = Vec::new();
-        while shown.blocks.front().is_some_and(|block| block.last() <= shown.compacted) {
+        while shown.blocks.front().is_some_and(|block| block.last() <= shown.floor()) {
             gone.extend(shown.blocks.pop_front());
         }
         drop(shown);
@@ -125,24 +217,36 @@ impl Feed {
     }
 
     /// The last published revision.
-    pub(crate) fn revision(&self) -> Revision {
+    #[must_use]
+    pub fn revision(&self) -> Revision {
         *self.newest.borrow()
     }
 
     /// Follows the newest revision.
-    pub(crate) fn follow(&self) -> watch::Receiver<Revision> {
+    #[must_use]
+    pub fn follow(&self) -> watch::Receiver<Revision> {
         self.newest.subscribe()
     }
 
     /// The block with the first event after revision `after`; `None` if there is none. The block
     /// may start with older events.
     pub(crate) fn next(&self, after: Revision) -> Result<Option<Arc<Block>>, Compacted> {
+        self.read(after).map(|batch| batch.block)
+    }
+
+    /// The next events after revision `after`: a few hundred, or one larger revision.
+    ///
+    /// # Errors
+    /// [`Compacted`] if some of them are no longer retained.
+    pub fn read(&self, after: Revision) -> Result<Batch, Compacted> {
         let shown = self.lock();
-        if after < shown.compacted {
+        if after < shown.floor() {
             return Err(Compacted(shown.compacted));
         }
         let position = shown.blocks.partition_point(|block| block.last() <= after);
-        Ok(shown.blocks.get(position).cloned())
+        let block = shown.blocks.get(position).cloned();
+        let through = block.as_ref().map_or(shown.revision, |block| block.last());
+        Ok(Batch { block, after, through })
     }
 
     fn lock(&self) -> MutexGuard<'_, Shown> {
@@ -205,6 +309,9 @@ mod tests {
     use synod_consensus::{Index, StateMachine};
     use synod_kv::limits::MIN_LEASE_MS;
     use synod_kv::message::{Command, Op, SessionId};
+    use synod_kv::mvcc::{LEVEL, Put, Write};
+    use synod_kv::wire::{encode_cluster_command, encode_write};
+    use synod_lifecycle::ClusterCommand;
 
     use super::*;
 
@@ -275,6 +382,22 @@ mod tests {
         behind.publish(&store);
         assert_eq!(revisions(&behind, 10), Err(Compacted(20)));
         assert_eq!(revisions(&behind, 20), Ok((21..=store.revision()).collect()));
+    }
+
+    #[test]
+    fn a_compaction_at_the_newest_revision_spares_a_reader_that_keeps_up() {
+        let mut watched = crate::Watched::default();
+        let feed = watched.feed();
+        let level = encode_cluster_command(&ClusterCommand::RaiseLevel(LEVEL));
+        let put = encode_write(&Write::Put(Put::new("k", "v")));
+        let compact = encode_write(&Write::Compact { revision: 3 });
+        for (index, command) in (1..).zip([&level, &put, &put, &put, &compact]) {
+            watched.apply(Index(index), command);
+        }
+        assert_eq!((feed.compacted(), revisions(&feed, 0)), (2, Ok(vec![1, 2, 3])));
+        feed.lock().holds[0].0 = Instant::now();
+        watched.settle();
+        assert_eq!((revisions(&feed, 1), revisions(&feed, 2)), (Err(Compacted(2)), Ok(vec![3])));
     }
 
     #[test]

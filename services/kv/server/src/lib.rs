@@ -13,7 +13,7 @@
 //!
 //! [`Watched`] is the state machine that the node runs. It publishes events to the [`Feed`], which
 //! each connection reads at its own pace (`watches`). [`SessionClock`], its leader duties, advances
-//! the store's time. `shown` reports the store's status over HTTP. `permit` defines the permission
+//! the store's time and expires leases. [`StoreHandle`] lets other front ends use the store. `shown` reports the store's status over HTTP. `permit` defines the permission
 //! that each request needs. `http` serves the keys over HTTP.
 //!
 //! [`Limits`] bounds connections, requests in flight and unread replies. If a client reads too
@@ -27,9 +27,11 @@ mod cluster;
 mod connection;
 mod deprecated;
 mod feed;
+mod handle;
 mod http;
 mod limits;
 mod metrics;
+mod mvcc;
 mod outbox;
 mod permit;
 mod queue;
@@ -41,9 +43,10 @@ mod watched;
 mod watches;
 
 pub use cluster::peer_version_of;
-pub use feed::Feed;
+pub use feed::{Batch, Compacted, Feed};
+pub use handle::{CallError, Consistency, StoreHandle};
 pub use limits::Limits;
 pub use outbox::ReplyTo;
 pub use server::{Config, Server};
-pub use ticks::SessionClock;
-pub use watched::Watched;
+pub use ticks::{ClockTimer, SessionClock};
+pub use watched::{Answered, Question, Watched};

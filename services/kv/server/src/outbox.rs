@@ -6,15 +6,16 @@ use std::vec::Drain;
 
 use synod_consensus::Refusal;
 use synod_io::sync::lock;
-use synod_kv::message::{Answer as KvAnswer, Query, Response, Revision};
+use synod_kv::message::{Answer as KvAnswer, Response, Revision};
 use synod_kv::wire::{self, Leader};
 use synod_node::{IdPermutation, ReadinessProbe};
 use synod_runtime::{Answer, Outcome, Reply};
 use tokio::sync::{Notify, oneshot};
 
 use crate::addresses::Addresses;
+use crate::mvcc::{Task, bounded};
 use crate::queue::{Ask, Asked};
-use crate::watched::Watched;
+use crate::watched::{Answered, Question, Watched};
 
 /// Answers to one client that it has not been sent yet.
 #[derive(Debug)]
@@ -196,11 +197,27 @@ enum To {
     Readiness(ReadinessProbe),
     /// A change of the cluster's state that this node proposed.
     Node(oneshot::Sender<Outcome<Response>>),
+    /// A caller of the in-process handle.
+    Caller(Waiter),
     /// The reply is discarded.
     Nobody,
 }
 
+struct Waiter(oneshot::Sender<Answer<Watched>>);
+
+impl std::fmt::Debug for Waiter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Waiter")
+    }
+}
+
 impl ReplyTo {
+    /// A destination, and the receiver of its answer.
+    pub(crate) fn caller() -> (Self, oneshot::Receiver<Answer<Watched>>) {
+        let (sender, receiver) = oneshot::channel();
+        (Self(To::Caller(Waiter(sender))), receiver)
+    }
+
     pub(crate) fn client(outbox: Arc<Outbox>, id: u64) -> Self {
         Self::weighty(outbox, id, 0, 0)
     }
@@ -246,10 +263,20 @@ impl ReplyTo {
                 outbox.active_weight.fetch_sub(weight, Ordering::Relaxed);
                 let outcome = match answer {
                     Answer::Written(Outcome::Done(response)) => wire::Outcome::Written(response),
-                    Answer::Read(Outcome::Done(answer)) if answer.revision() < at_least => {
-                        wire::Outcome::Behind { revision: answer.revision() }
-                    }
-                    Answer::Read(Outcome::Done(answer)) => wire::Outcome::Read(answer),
+                    Answer::Read(Outcome::Done(answered)) => match answered {
+                        Answered::Plain(answer) if answer.revision() < at_least => {
+                            wire::Outcome::Behind { revision: answer.revision() }
+                        }
+                        Answered::Mvcc(revision, _) if revision < at_least => {
+                            wire::Outcome::Behind { revision }
+                        }
+                        Answered::Plain(answer) => wire::Outcome::Read(answer),
+                        Answered::Mvcc(_, reply) => wire::Outcome::Evaluated(bounded(reply)),
+                        Answered::Long(read) => {
+                            let ask = Ask::Task(Box::new(Task::Scan { read, at_least }));
+                            return outbox.postpone(Asked { id, ask }).then_some(outbox);
+                        }
+                    },
                     Answer::Operated(Outcome::Done(())) => wire::Outcome::Operated,
                     Answer::Written(Outcome::Refused(refusal))
                     | Answer::Read(Outcome::Refused(refusal))
@@ -273,6 +300,11 @@ impl ReplyTo {
                 }
                 None
             }
+            To::Caller(Waiter(waiting)) => {
+                // The caller may have given up.
+                drop(waiting.send(answer));
+                None
+            }
             To::Nobody => None,
         }
     }
@@ -283,7 +315,7 @@ impl Reply<Watched> for ReplyTo {
         self.one(Answer::Written(outcome));
     }
 
-    fn read(self, outcome: Outcome<KvAnswer>) {
+    fn read(self, outcome: Outcome<Answered>) {
         self.one(Answer::Read(outcome));
     }
 
@@ -294,11 +326,11 @@ impl Reply<Watched> for ReplyTo {
     fn has_room(&self) -> bool {
         match &self.0 {
             To::Client { outbox, .. } => outbox.has_room(),
-            To::Readiness(_) | To::Node(_) | To::Nobody => true,
+            To::Readiness(_) | To::Node(_) | To::Caller(_) | To::Nobody => true,
         }
     }
 
-    fn postponed(self, query: Query) {
+    fn postponed(self, query: Question) {
         if let To::Client { outbox, id, at_least, weight } = self.0 {
             outbox.active_weight.fetch_sub(weight, Ordering::Relaxed);
             let ask = Ask::Read { query, at_least, is_local: true };
@@ -308,10 +340,15 @@ impl Reply<Watched> for ReplyTo {
         }
     }
 
-    fn is_large(answer: &KvAnswer) -> bool {
+    fn is_large(answered: &Answered) -> bool {
         /// Value size from which accurate accounting of unread bytes matters more than batching
         /// wake-ups.
         const LARGE_BYTES: usize = 4 << 10;
+        let answer = match answered {
+            Answered::Plain(answer) => answer,
+            Answered::Mvcc(_, Ok(done)) => return done.output.size_bytes() >= LARGE_BYTES,
+            Answered::Mvcc(_, Err(_)) | Answered::Long(_) => return false,
+        };
         match answer {
             KvAnswer::Value { entry, .. } => {
                 entry.as_ref().is_some_and(|entry| entry.value.len() >= LARGE_BYTES)
@@ -341,7 +378,7 @@ mod tests {
 
     use bytes::BytesMut;
     use synod_engine::NodeId;
-    use synod_kv::message::Entry;
+    use synod_kv::message::{Entry, Query};
     use synod_kv::wire::{FromServer, Outcome as WireOutcome};
 
     use super::*;
@@ -390,14 +427,14 @@ mod tests {
         let read = |id| ReplyTo::weighty(outbox.clone(), id, 0, 5);
         let value = |bytes: usize| {
             let entry = Some(Entry { value: vec![0; bytes].into(), ..Entry::default() });
-            Outcome::Done(KvAnswer::Value { revision: 1, entry })
+            Outcome::Done(Answered::Plain(KvAnswer::Value { revision: 1, entry }))
         };
         outbox.expect(3);
         let [first, second] = [read(1), read(2)];
         assert_eq!((first.has_room(), outbox.active_weight()), (true, 10));
         first.read(value(600));
         assert!(!second.has_room());
-        second.postponed(Query::Get { key: "k".into() });
+        second.postponed(Question::Plain(Query::Get { key: "k".into() }));
         assert_eq!((outbox.active_weight(), outbox.in_flight()), (0, 2));
         let mut bytes = Vec::new();
         let postponed = outbox.take(&mut bytes).unwrap();

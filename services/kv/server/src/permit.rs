@@ -7,6 +7,12 @@
 //! | compare and swap | both |
 //! | transaction | all that its comparisons and both of its branches need; `read` for previous entries |
 //! | watch, changes | `watch` |
+//! | grant, keep-alive, revoke, put with a lease | `write` on some key, and on all keys of the lease |
+//! | time to live | `read` or `write` on some key; `read` on the keys that it lists |
+//! | list of leases, sizes | `read` or `write` on some key |
+//! | hash | `read` on all keys |
+//! | compaction, import | `admin` on all keys |
+//! | settings, alarms | `admin` on `cluster` |
 //! | change of members or leader | `admin` on `cluster` |
 //!
 //! The store numbers sessions in order, caches their responses, and knows no users. A user who
@@ -16,14 +22,16 @@
 use bytes::Bytes;
 use synod_auth::{CLUSTER, Kind, Names};
 use synod_kv::message::{Action, Command, Op, Query, Span, Txn};
+use synod_kv::mvcc::{self, Read, Write};
 use synod_kv::wire::Ask;
 use synod_node::{Caller, Denial, IdPermutation};
 
-const KV: &str = "kv";
+pub(crate) const KV: &str = "kv";
 
 /// Variant indexes of `Command` and `Op`.
 const KEEP_ALIVE: u8 = 1;
 const WRITE: u8 = 3;
+const ONCE: u8 = 6;
 const DELETE: u8 = 2;
 
 /// The permissions of one connection's client.
@@ -53,7 +61,8 @@ impl Permit {
                 }
                 Query::Changes { keys, .. } => self.watch(keys),
             },
-            Ask::Operate(_) => self.caller.may(Kind::Admin.on(CLUSTER, Names::All)),
+            Ask::Evaluate { read, .. } => self.mvcc_read(read),
+            Ask::Operate(_) => self.administer_cluster(),
             Ask::Status | Ask::Services if !self.caller.is_valid() => {
                 self.may(Kind::Read, Names::Any)
             }
@@ -69,7 +78,7 @@ impl Permit {
     /// Copies a command out of the receive buffer for the log, and translates its session id to the
     /// store's.
     pub(crate) fn unveiled(&mut self, command: &[u8]) -> Bytes {
-        let (Some(veil), Some((first @ KEEP_ALIVE..=WRITE, rest))) =
+        let (Some(veil), Some((first @ &(KEEP_ALIVE..=WRITE | ONCE), rest))) =
             (&self.veil, command.split_first())
         else {
             return Bytes::copy_from_slice(command);
@@ -95,6 +104,7 @@ impl Permit {
         }
         match synod_codec::decode(command) {
             Ok(Command::Write { op, .. }) => self.operation(&op),
+            Ok(Command::Apply(write) | Command::Once { write, .. }) => self.mvcc_write(&write),
             // A transaction that only reads needs a session too.
             Ok(Command::Open { .. }) if self.caller.has(Kind::Read.on(KV, Names::Any)) => Ok(()),
             Ok(Command::Open { .. }) => self.may(Kind::Write, Names::Any),
@@ -103,6 +113,7 @@ impl Permit {
             }
             // A newer node might understand a command that this one cannot decode.
             Ok(Command::KeepAlive { .. } | Command::Close { .. } | Command::Tick { .. })
+            | Ok(Command::Expiry(_))
             | Err(_) => self.may(Kind::Admin, Names::All),
         }
     }
@@ -129,6 +140,49 @@ impl Permit {
             Action::Put { key, prev, .. } => self.write(Names::One(key), *prev),
             Action::Get { keys, .. } => self.may(Kind::Read, names(keys)),
             Action::Delete { keys, prev } => self.write(names(keys), *prev),
+        })
+    }
+
+    fn administer_cluster(&self) -> Result<(), Denial> {
+        self.caller.may(Kind::Admin.on(CLUSTER, Names::All))
+    }
+
+    fn use_any_key(&self) -> Result<(), Denial> {
+        let may_write = self.caller.has(Kind::Write.on(KV, Names::Any));
+        if may_write { Ok(()) } else { self.may(Kind::Read, Names::Any) }
+    }
+
+    /// The keys of a lease are checked [later](crate::mvcc::Task), because that needs the store.
+    fn mvcc_write(&self, write: &Write) -> Result<(), Denial> {
+        match write {
+            Write::Put(put) => self.write(Names::One(&put.key), put.prev),
+            Write::Delete(delete) => self.write(names(&delete.keys), delete.prev),
+            Write::Txn(txn) => self.nested(txn),
+            Write::Grant { .. } | Write::KeepAlive { .. } | Write::Revoke { .. } => {
+                self.may(Kind::Write, Names::Any)
+            }
+            Write::Compact { .. } | Write::Import(_) => self.may(Kind::Admin, Names::All),
+            _ => self.administer_cluster(),
+        }
+    }
+
+    fn mvcc_read(&self, read: &Read) -> Result<(), Denial> {
+        match read {
+            Read::Range(range) => self.may(Kind::Read, names(&range.keys)),
+            Read::Txn(txn) => self.use_any_key().and_then(|()| self.nested(txn)),
+            Read::Lease { .. } | Read::Leases | Read::Stats => self.use_any_key(),
+            Read::Hash { .. } => self.may(Kind::Read, Names::All),
+            _ => self.administer_cluster(),
+        }
+    }
+
+    fn nested(&self, mvcc::Txn { compares, success, failure }: &mvcc::Txn) -> Result<(), Denial> {
+        compares.iter().try_for_each(|compare| self.may(Kind::Read, names(&compare.keys)))?;
+        success.iter().chain(failure).try_for_each(|op| match op {
+            mvcc::Op::Range(range) => self.may(Kind::Read, names(&range.keys)),
+            mvcc::Op::Put(put) => self.write(Names::One(&put.key), put.prev),
+            mvcc::Op::Delete(delete) => self.write(names(&delete.keys), delete.prev),
+            mvcc::Op::Txn(nested) => self.nested(nested),
         })
     }
 }

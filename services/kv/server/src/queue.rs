@@ -10,6 +10,9 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use synod_kv::message::{Query, Revision, Txn};
 
+use crate::mvcc::{Task, read_bytes};
+use crate::watched::Question;
+
 /// Maximum weight in flight. A short read weighs 1.
 const WINDOW: u32 = 8_192;
 /// The weight of a read of many keys.
@@ -25,9 +28,11 @@ pub(crate) struct Asked {
 #[derive(Debug)]
 pub(crate) enum Ask {
     /// A read at revision `at_least` or later. Served from this node's applied state if `is_local`.
-    Read { query: Query, at_least: Revision, is_local: bool },
+    Read { query: Question, at_least: Revision, is_local: bool },
     /// An encoded command, and the transaction in it.
     Transact(Bytes, Txn),
+    /// A request that takes several steps, or a thread of its own.
+    Task(Box<Task>),
 }
 
 /// The waiting requests and the current window.
@@ -48,15 +53,18 @@ impl Asked {
     /// The request's share of the window.
     pub(crate) fn weight(&self) -> u32 {
         match &self.ask {
-            Ask::Read { query: Query::Get { .. }, .. } => 1,
-            Ask::Read { query: Query::Range { .. } | Query::Changes { .. }, .. } => LONG_READ,
-            Ask::Transact(..) => WINDOW,
+            Ask::Read { query: Question::Plain(Query::Get { .. }), .. } => 1,
+            Ask::Read { .. } => LONG_READ,
+            Ask::Task(task) if task.is_cheap() => LONG_READ,
+            Ask::Transact(..) | Ask::Task(_) => WINDOW,
         }
     }
 
     fn size_bytes(&self) -> usize {
         match &self.ask {
-            Ask::Read { query, .. } => query.longest_key_bytes(),
+            Ask::Read { query: Question::Plain(query), .. } => query.longest_key_bytes(),
+            Ask::Read { query: Question::Mvcc(read), .. } => read_bytes(read),
+            Ask::Task(task) => task.size_bytes(),
             // The command is held both encoded and decoded.
             Ask::Transact(command, _) => 2 * command.len(),
         }
@@ -102,7 +110,7 @@ mod tests {
     use super::*;
 
     fn read(id: u64, query: Query) -> Asked {
-        Asked { id, ask: Ask::Read { query, at_least: 0, is_local: false } }
+        Asked { id, ask: Ask::Read { query: Question::Plain(query), at_least: 0, is_local: false } }
     }
 
     fn get(id: u64) -> Asked {

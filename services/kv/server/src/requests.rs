@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use synod_kv::Cost;
 use synod_kv::limits::{MAX_COMMAND_BYTES, MAX_COMPARED_KEYS, MAX_KEY_BYTES};
-use synod_kv::message::Txn;
+use synod_kv::message::{Query, Txn};
 use synod_kv::wire::admin::{Message, read_from_client};
 use synod_kv::wire::{
     self, Ended, FromClient, Goodbye, Outcome, Request, WatchMessage, write_watch_message,
@@ -17,11 +17,12 @@ use synod_runtime::{Call, Operation};
 
 use crate::admin;
 use crate::connection::End;
+use crate::mvcc::{self, Route};
 use crate::outbox::{Outbox, ReplyTo};
 use crate::permit::Permit;
 use crate::queue::{Ask, Asked, Queue};
 use crate::server::Shared;
-use crate::watched::Watched;
+use crate::watched::{Question, Watched};
 use crate::watches::Watches;
 
 /// Longest request: the longest command that the store takes.
@@ -73,21 +74,34 @@ pub(crate) fn submit(
                 let what = "clients may not send ticks".to_owned();
                 others.push((id, Outcome::BadRequest(what)));
             }
+            wire::Ask::Write(command) if wire::is_mvcc_write(&command) => {
+                let command = permit.unveiled(&command);
+                match mvcc::route_write(&command, &permit.caller) {
+                    Route::Propose => calls.push(propose(outbox, id, command)),
+                    Route::Queue(ask) => wait(id, ask),
+                    Route::Refuse(why) => others.push((id, Outcome::BadRequest(why.to_owned()))),
+                }
+            }
+            wire::Ask::Evaluate { read, at_least } => {
+                wait(id, mvcc::route_read(read, at_least, &permit.caller));
+            }
             wire::Ask::Write(command) => match wire::txn_of_ranges(&command) {
                 Some(txn) => wait(id, Ask::Transact(permit.unveiled(&command), txn)),
                 None => calls.push(propose(outbox, id, permit.unveiled(&command))),
             },
+            // The next page of a range may start at one of the longer keys that `mvcc` allows.
             wire::Ask::Read(query) | wire::Ask::Stale { query, .. }
-                if query.longest_key_bytes() > MAX_KEY_BYTES =>
+                if query.longest_key_bytes() > MAX_KEY_BYTES
+                    && !matches!(query, Query::Range { .. }) =>
             {
                 let what = format!("a key has at most {MAX_KEY_BYTES} bytes");
                 others.push((id, Outcome::BadRequest(what)));
             }
             wire::Ask::Read(query) => {
-                wait(id, Ask::Read { query, at_least: 0, is_local: false });
+                wait(id, Ask::Read { query: Question::Plain(query), at_least: 0, is_local: false });
             }
             wire::Ask::Stale { query, at_least } => {
-                wait(id, Ask::Read { query, at_least, is_local: true });
+                wait(id, Ask::Read { query: Question::Plain(query), at_least, is_local: true });
             }
             wire::Ask::Operate(operation) => calls.push(operate(outbox, id, operation)),
             wire::Ask::Watch(watch) => match permit.watch(&watch.keys) {
@@ -131,6 +145,11 @@ pub(crate) fn hand_over(shared: &Shared, outbox: &Arc<Outbox>, queue: &mut Queue
                 Call::Local { query, reply: reply(at_least) }
             }
             Ask::Transact(command, txn) => transact(shared, command, txn, reply(0)),
+            Ask::Task(task) => {
+                let reply = reply(task.at_least());
+                tokio::spawn(task.run(shared.store(), reply));
+                continue;
+            }
         });
     }
     if !calls.is_empty() {

@@ -23,6 +23,7 @@ use tokio::time::timeout;
 use crate::addresses::Addresses;
 use crate::connection;
 use crate::feed::Feed;
+use crate::handle::StoreHandle;
 use crate::http::Gateway;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
@@ -165,6 +166,12 @@ impl Server {
         self.shared.http.clone()
     }
 
+    /// The in-process handle of the store, for other front ends.
+    #[must_use]
+    pub fn store(&self) -> StoreHandle {
+        self.shared.store()
+    }
+
     /// Reports the services of `shown` to operators. Until this is called, only the store is
     /// reported.
     pub fn report_services_of(&self, shown: HttpServer) {
@@ -246,6 +253,10 @@ impl SharedProtocol for Clerks {
 }
 
 impl Shared {
+    pub(crate) fn store(&self) -> StoreHandle {
+        StoreHandle::new(self.handle.clone(), self.feed.clone())
+    }
+
     pub(crate) fn outbox(&self) -> Outbox {
         let Limits { max_unread_bytes, max_output_bytes, .. } = self.limits;
         Outbox::new(max_unread_bytes, max_output_bytes, self.addresses.clone())

@@ -13,7 +13,7 @@ use synod_runtime::{Call, Handle, NodeStatus};
 
 use crate::http::Gateway;
 use crate::outbox::ReplyTo;
-use crate::watched::Watched;
+use crate::watched::{Question, Watched};
 
 /// The store's implementation of `Service`.
 pub(crate) struct Shown {
@@ -42,7 +42,7 @@ impl Service for Shown {
     }
 
     fn ask(&self, question: ReadinessProbe) {
-        let query = Query::Get { key: Bytes::new() };
+        let query = Question::Plain(Query::Get { key: Bytes::new() });
         self.handle.call_all([Call::Read { query, reply: ReplyTo::readiness(question) }]);
     }
 

@@ -1,16 +1,20 @@
 //! The store's clock, as leader duties: the leader proposes ticks with the elapsed time.
 //!
-//! Only sessions depend on time. Without sessions no ticks are proposed, so an idle group can go
+//! Only sessions and leases depend on time. Without them no ticks are proposed, so an idle group can go
 //! quiet. If too many sessions are open, the leader also closes the longest-idle ones, so that
 //! repeatedly crashing clients cannot block writes. It uses the ordinary close command, which nodes
 //! of every version apply alike.
+//!
+//! The ticks only show how long a lease has left. [`LeaseTimers`] decide when it expires.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Epoch;
 use synod_engine::Instant;
+use synod_kv::LeaseTimers;
 use synod_kv::message::{Command, Response};
+use synod_kv::mvcc::{Done, Output};
 use synod_replica::{Duties, Orders};
 
 use crate::watched::Watched;
@@ -18,31 +22,64 @@ use crate::watched::Watched;
 /// Interval between ticks. Sessions last tens of seconds.
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The leader duties of [`Watched`]: a tick every second while a session is open.
+/// The leader duties of [`Watched`]: a tick every second while a session or a lease exists, and
+/// the expiry of leases.
 ///
 /// At most one tick that advances the time is in flight. After a period without commits, in which
 /// clients could not renew either, the clock advances by one bounded tick and sessions survive.
 #[derive(Debug)]
 pub struct SessionClock {
-    /// The time up to which ticks were proposed. `None` while no session is open.
+    /// The time up to which ticks were proposed. `None` without sessions and leases.
     ticked_until: Option<Instant>,
     is_tick_in_flight: bool,
+    leases: LeaseTimers,
+}
+
+/// The timers of [`SessionClock`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ClockTimer {
+    /// The next tick is due.
+    Tick,
+    /// The timers of leases need attention.
+    Leases,
 }
 
 impl SessionClock {
-    fn run_from_now(&mut self, orders: &mut Orders<()>) {
+    fn run_from_now(&mut self, orders: &mut Orders<ClockTimer>) {
         self.ticked_until = Some(orders.now());
-        orders.set_timer((), TICK_INTERVAL);
+        orders.set_timer(ClockTimer::Tick, TICK_INTERVAL);
+    }
+
+    fn tick(&mut self, state: &Watched, orders: &mut Orders<ClockTimer>) {
+        let is_needed = state.store().sessions() + state.store().leases() > 0;
+        self.ticked_until = self.ticked_until.filter(|_| is_needed);
+        let Some(ticked_until) = self.ticked_until else { return };
+        evictions(state).for_each(|command| orders.propose(command));
+        if std::mem::replace(&mut self.is_tick_in_flight, true) {
+            // The tick may be lost or only late. An empty tick is safe in both cases.
+            orders.propose(tick(Duration::ZERO));
+            orders.set_timer(ClockTimer::Tick, TICK_INTERVAL);
+        } else {
+            orders.propose(tick(orders.now().since(ticked_until)));
+            self.run_from_now(orders);
+        }
+    }
+
+    fn set_lease_timer(&self, orders: &mut Orders<ClockTimer>) {
+        if let Some(next) = self.leases.next() {
+            orders.set_timer(ClockTimer::Leases, next.since(orders.now()));
+        }
     }
 }
 
 impl Duties<Watched> for SessionClock {
-    /// Clients cannot renew their sessions on a full disk, so time must stand still too.
+    /// Clients cannot renew their sessions or leases on a full disk, so time must stand still too.
     const USES_DISK_RESERVE: bool = false;
 
-    type Timer = ();
+    type Timer = ClockTimer;
 
     /// Ticks are not fenced. A deposed leader's last tick only shortens sessions by a bounded time.
+    /// The timers of leases have their own fence, because older nodes know no begin command.
     fn begin(_: Epoch) -> Option<Bytes> {
         None
     }
@@ -51,33 +88,44 @@ impl Duties<Watched> for SessionClock {
         true
     }
 
-    fn start(state: &Watched, orders: &mut Orders<()>) -> Self {
+    fn start(state: &Watched, orders: &mut Orders<ClockTimer>) -> Self {
         state.feed().note_session_clock();
-        let mut clock = Self { ticked_until: None, is_tick_in_flight: false };
+        let leases = LeaseTimers::new(orders.epoch());
+        let mut clock = Self { ticked_until: None, is_tick_in_flight: false, leases };
         clock.run_from_now(orders);
+        clock.set_lease_timer(orders);
         clock
     }
 
-    fn applied(&mut self, response: &Response, orders: &mut Orders<()>) {
-        // Cluster commands also answer `Ticked`. An early tick is safe: each covers its own time.
-        if matches!(response, Response::Ticked) {
-            self.is_tick_in_flight = false;
-        } else if self.ticked_until.is_none() && matches!(response, Response::Opened { .. }) {
-            self.run_from_now(orders);
+    fn applied(&mut self, response: &Response, orders: &mut Orders<ClockTimer>) {
+        match response {
+            Response::Written(_) => return,
+            // Cluster commands also answer `Ticked`. An early tick is safe: each covers its own time.
+            Response::Ticked => self.is_tick_in_flight = false,
+            Response::Opened { .. }
+            | Response::Mvcc(Ok(Done {
+                output: Output::Granted { .. } | Output::Imported, ..
+            })) if self.ticked_until.is_none() => {
+                self.run_from_now(orders);
+            }
+            _ => {}
+        }
+        let before = self.leases.next();
+        self.leases.applied(response, orders.now());
+        if self.leases.next() != before {
+            self.set_lease_timer(orders);
         }
     }
 
-    fn fired(&mut self, state: &Watched, (): (), orders: &mut Orders<()>) {
-        self.ticked_until = self.ticked_until.filter(|_| state.store().sessions() > 0);
-        let Some(ticked_until) = self.ticked_until else { return };
-        evictions(state).for_each(|command| orders.propose(command));
-        if std::mem::replace(&mut self.is_tick_in_flight, true) {
-            // The tick may be lost or only late. An empty tick is safe in both cases.
-            orders.propose(tick(Duration::ZERO));
-            orders.set_timer((), TICK_INTERVAL);
-        } else {
-            orders.propose(tick(orders.now().since(ticked_until)));
-            self.run_from_now(orders);
+    fn fired(&mut self, state: &Watched, timer: ClockTimer, orders: &mut Orders<ClockTimer>) {
+        match timer {
+            ClockTimer::Tick => self.tick(state, orders),
+            ClockTimer::Leases => {
+                for command in self.leases.due(state.store(), orders.now()) {
+                    orders.propose(command);
+                }
+                self.set_lease_timer(orders);
+            }
         }
     }
 }

@@ -8,11 +8,36 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_kv::Store;
-use synod_kv::message::{Answer, Query, Response};
+use synod_kv::message::{Answer, Query, Response, Revision, Span};
+use synod_kv::mvcc::{Done, Error, Output, Range, Read, Reply};
+use synod_kv::wire::is_compaction;
 use synod_lifecycle::ClusterState;
 use tokio::sync::watch;
 
 use crate::feed::Feed;
+
+/// Maximum number of keys and events that a read examines on the apply thread.
+const MAX_INLINE_KEYS: usize = 1_200;
+
+/// A read of [`Watched`].
+#[derive(Clone, Debug)]
+pub enum Question {
+    /// A query that every feature level has.
+    Plain(Query),
+    /// A read with leases and revisions.
+    Mvcc(Arc<Read>),
+}
+
+/// The answer to a [`Question`].
+#[derive(Clone, Debug)]
+pub enum Answered {
+    /// The answer to a plain query.
+    Plain(Answer),
+    /// The store's revision, and the result of the read.
+    Mvcc(Revision, Reply),
+    /// The read would delay writes. Evaluate it on a frozen copy of this node's state.
+    Long(Arc<Read>),
+}
 
 /// A store with a feed. The store's state does not depend on the feed.
 #[derive(Debug, Default)]
@@ -42,20 +67,34 @@ impl Watched {
 
 impl StateMachine for Watched {
     type Response = Response;
-    type Query = Query;
-    type Answer = Answer;
+    type Query = Question;
+    type Answer = Answered;
     type Frozen = Store;
 
     fn apply(&mut self, index: Index, command: &[u8]) -> Response {
-        self.store.apply(index, command)
+        if is_compaction(command) {
+            self.feed.hold(&self.store);
+        }
+        let response = self.store.apply(index, command);
+        // A response may reach its caller before `settle`, and the caller may then read these.
+        self.feed.note_applied(self.store.revision());
+        if let Response::Mvcc(Ok(Done { output: Output::Empty, .. })) = response {
+            self.feed.publish(&self.store);
+        }
+        response
     }
 
     fn is_brief(&self, command: &[u8]) -> bool {
         self.store.is_brief(command)
     }
 
-    fn is_brief_query(&self, query: &Query) -> bool {
-        self.store.is_brief_query(query)
+    fn is_brief_query(&self, question: &Question) -> bool {
+        match question {
+            Question::Plain(query) => self.store.is_brief_query(query),
+            Question::Mvcc(read) => {
+                matches!(**read, Read::Range(Range { keys: Span::One(_), revision: 0, .. }))
+            }
+        }
     }
 
     fn settle(&mut self) {
@@ -65,8 +104,16 @@ impl StateMachine for Watched {
         }
     }
 
-    fn read(&self, query: &Query) -> Answer {
-        self.store.read(query)
+    fn read(&self, question: &Question) -> Answered {
+        // A snapshot may have been installed since the last command.
+        self.feed.note_applied(self.store.revision());
+        match question {
+            Question::Plain(query) => Answered::Plain(self.store.read(query)),
+            Question::Mvcc(read) => match self.store.evaluate_within(read, MAX_INLINE_KEYS) {
+                Err(Error::TooExpensive) => Answered::Long(read.clone()),
+                reply => Answered::Mvcc(self.store.revision(), reply),
+            },
+        }
     }
 
     fn freeze(&self) -> Store {

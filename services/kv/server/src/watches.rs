@@ -13,13 +13,14 @@ use bytes::Bytes;
 use synod_kv::limits::MAX_KEY_BYTES;
 use synod_kv::message::{Event, Revision, Span};
 use synod_kv::wire::{
-    Ended, Filter, Watch, WatchMessage, write_events, write_progress, write_watch_message,
+    Ended, Filter, MAX_EVENTS_BYTES, Watch, WatchMessage, write_events, write_progress,
+    write_watch_message,
 };
 use synod_node::Denial;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::feed::{Block, Compacted, Feed};
+use crate::feed::{Block, Compacted, Feed, Shared};
 use crate::limits::Limits;
 
 /// Maximum blocks processed per turn, before yielding to other tasks.
@@ -99,8 +100,8 @@ impl Watches {
             || is_range && self.ranges() >= self.limits.max_range_watches
         {
             Ended::TooMany
-        } else if let Err(Compacted(compacted)) = self.feed.next(after) {
-            Ended::Compacted { compacted }
+        } else if after < self.feed.compacted() {
+            Ended::Compacted { compacted: self.feed.compacted() }
         } else {
             if self.is_empty() {
                 self.together.through = revision;
@@ -177,7 +178,9 @@ impl Watches {
         match self.feed.next(through) {
             Ok(None) => false,
             Ok(Some(block)) => {
-                self.together.write_updates(&self.watches, &block, out);
+                for id in self.together.write_updates(&self.watches, &block, out) {
+                    self.end(id, Ended::Compacted { compacted: block.last() }, out);
+                }
                 true
             }
             Err(Compacted(compacted)) => {
@@ -204,12 +207,12 @@ impl Watches {
                 let mut batch = Batch::default();
                 for shared in block.after(after) {
                     if shared.event.revision() <= through && subscription.wants(&shared.event) {
-                        batch.count += 1;
-                        shared.write(subscription.prev, &mut batch.events);
+                        batch.push(shared, subscription.prev);
                     }
                 }
-                batch.write(id, through, out);
-                if through == self.together.through {
+                if !batch.write(id, through, out) {
+                    self.end(id, Ended::Compacted { compacted: through }, out);
+                } else if through == self.together.through {
                     self.join(id);
                 } else {
                     self.behind.push_back((id, through));
@@ -257,13 +260,14 @@ impl Watches {
 }
 
 impl Together {
-    /// Sends each watch its matching events of `block`.
+    /// Sends each watch its matching events of `block`. Returns the watches for which they do not
+    /// fit into a message.
     fn write_updates(
         &mut self,
         watches: &BTreeMap<u64, Subscription>,
         block: &Block,
         out: &mut Vec<u8>,
-    ) {
+    ) -> Vec<u64> {
         let mut batches = BTreeMap::<u64, Batch>::new();
         for shared in block.after(self.through) {
             let of_one = self.of_one.get(shared.event.key()).into_iter().flatten();
@@ -271,16 +275,13 @@ impl Together {
                 let subscription =
                     watches.get(id).filter(|subscription| subscription.wants(&shared.event));
                 if let Some(subscription) = subscription {
-                    let batch = batches.entry(*id).or_default();
-                    batch.count += 1;
-                    shared.write(subscription.prev, &mut batch.events);
+                    batches.entry(*id).or_default().push(shared, subscription.prev);
                 }
             }
         }
         self.through = block.last();
-        for (id, batch) in batches {
-            batch.write(id, self.through, out);
-        }
+        let unsent = batches.into_iter().filter(|(id, batch)| !batch.write(*id, self.through, out));
+        unsent.map(|(id, _)| id).collect()
     }
 
     fn ids(&self) -> Vec<u64> {
@@ -318,10 +319,23 @@ struct Batch {
 }
 
 impl Batch {
-    fn write(&self, id: u64, through: Revision, out: &mut Vec<u8>) {
-        if self.count > 0 {
+    fn push(&mut self, shared: &Shared, prev: bool) {
+        if self.fits() {
+            self.count += 1;
+            shared.write(prev, &mut self.events);
+        }
+    }
+
+    fn fits(&self) -> bool {
+        self.events.len() <= MAX_EVENTS_BYTES
+    }
+
+    /// Returns false, and writes nothing, if the events do not fit into a message.
+    fn write(&self, id: u64, through: Revision, out: &mut Vec<u8>) -> bool {
+        if self.count > 0 && self.fits() {
             write_events(id, through, self.count, &self.events, out);
         }
+        self.fits()
     }
 }
 

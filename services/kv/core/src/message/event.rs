@@ -7,20 +7,23 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Entry, Revision};
+use crate::mvcc::{KeyValue, LeaseId, NO_LEASE};
 
 /// A key with its current or former entry. Immutable, and shared by the map, the history and the
 /// watches.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Record {
     /// The key.
     pub key: Bytes,
     /// The value and its metadata.
     pub entry: Entry,
+    /// The key's lease, or [`NO_LEASE`].
+    pub lease: LeaseId,
 }
 
 /// A change of one key. Clones share the records.
 ///
-/// Serialized as revision, key, new entry and previous entry.
+/// Serialized as revision, key, new entry and previous entry, without leases.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Event {
     revision: Revision,
@@ -32,6 +35,9 @@ pub struct Event {
 }
 
 impl Event {
+    /// Memory of an event and its records, excluding keys and values.
+    pub(crate) const OVERHEAD_BYTES: usize = 128;
+
     /// Creates the event of a put that replaced `prev` with `now`.
     pub(crate) fn put(now: Arc<Record>, prev: Option<Arc<Record>>) -> Self {
         Self::new(now.entry.mod_revision, Some(now), prev)
@@ -43,11 +49,9 @@ impl Event {
     }
 
     fn new(revision: Revision, now: Option<Arc<Record>>, prev: Option<Arc<Record>>) -> Self {
-        /// Memory of an event and its records, excluding keys and values.
-        const OVERHEAD_BYTES: usize = 128;
         let values = [&now, &prev].into_iter().flatten().map(|record| record.entry.value.len());
         let key = now.as_ref().or(prev.as_ref()).map_or(0, |record| record.key.len());
-        let size_bytes = (OVERHEAD_BYTES + key + values.sum::<usize>()) as u32;
+        let size_bytes = (Self::OVERHEAD_BYTES + key + values.sum::<usize>()) as u32;
         Self { revision, size_bytes, has_prev: true, now, prev }
     }
 
@@ -74,6 +78,19 @@ impl Event {
     #[must_use]
     pub fn prev(&self) -> Option<&Entry> {
         self.prev.as_ref().filter(|_| self.has_prev).map(|record| &record.entry)
+    }
+
+    /// Like [`entry`](Self::entry), with the key and its lease. Events that were received over the
+    /// native protocol show no lease.
+    #[must_use]
+    pub fn key_value(&self) -> Option<KeyValue> {
+        self.now.as_ref().map(KeyValue::of)
+    }
+
+    /// Like [`prev`](Self::prev), with the key and its lease.
+    #[must_use]
+    pub fn prev_key_value(&self) -> Option<KeyValue> {
+        self.prev.as_ref().filter(|_| self.has_prev).map(KeyValue::of)
     }
 
     /// Returns a copy that hides the previous entry.
@@ -126,7 +143,7 @@ impl<'de> Deserialize<'de> for Event {
             return Err(D::Error::custom("an event has the revision of what it stored"));
         }
         let has_prev = prev.is_some() || now.is_some();
-        let record = |entry| Arc::new(Record { key: key.clone(), entry });
+        let record = |entry| Arc::new(Record { key: key.clone(), entry, lease: NO_LEASE });
         let prev = prev.or_else(|| now.is_none().then(Entry::default));
         Ok(Self { has_prev, ..Self::new(revision, now.map(record), prev.map(record)) })
     }

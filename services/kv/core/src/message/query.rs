@@ -36,8 +36,7 @@ pub enum Query {
 }
 
 impl Query {
-    /// The longest of the keys that it names, in bytes. No key of the store is longer than
-    /// [`MAX_KEY_BYTES`](crate::limits::MAX_KEY_BYTES).
+    /// The longest of the keys that it names, in bytes.
     #[must_use]
     pub fn longest_key_bytes(&self) -> usize {
         let range = |start: &Bytes, end: Option<&Bytes>| start.len().max(end.map_or(0, Bytes::len));
@@ -161,6 +160,13 @@ impl Span {
             Self::Range { start, end } => {
                 &start[..] <= key && end.as_ref().is_none_or(|end| key < &end[..])
             }
+        }
+    }
+
+    /// The lowest key that the span may contain.
+    pub(crate) fn start(&self) -> &Bytes {
+        match self {
+            Self::One(start) | Self::Range { start, .. } => start,
         }
     }
 

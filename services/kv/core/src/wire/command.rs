@@ -6,9 +6,15 @@ use synod_codec::{decode, encode};
 use synod_lifecycle::ClusterCommand;
 
 use crate::message::{Action, Command, Op, Span, Txn};
+use crate::mvcc::Write;
 
 /// The continuation bit of a varint. No variant index needs a second byte.
 const LONG: u8 = 0x80;
+
+/// The variant indexes of [`Command::Apply`], [`Command::Once`] and [`Command::Expiry`].
+const APPLY: u8 = 5;
+const ONCE: u8 = 6;
+const EXPIRY: u8 = 7;
 
 /// The prefix of an encoded [`ClusterCommand`]. No [`Command`] starts with its first byte.
 const CLUSTER: &[u8] = b"\x7fcluster";
@@ -21,17 +27,46 @@ pub fn encode_cluster_command(command: &ClusterCommand) -> Vec<u8> {
     bytes
 }
 
+/// Encodes [`Command::Apply`] of `write`.
+#[must_use]
+pub fn encode_write(write: &Write) -> Vec<u8> {
+    /// Upper bound on the bytes of a put besides its key and value.
+    const OVERHEAD_BYTES: usize = 24;
+    let content_bytes = match write {
+        Write::Put(put) => put.key.len() + put.value.as_ref().map_or(0, bytes::Bytes::len),
+        _ => 0,
+    };
+    let mut bytes = Vec::with_capacity(OVERHEAD_BYTES + content_bytes);
+    bytes.push(APPLY);
+    encode(write, &mut bytes);
+    bytes
+}
+
+/// Whether an encoded command is [`Command::Apply`] or [`Command::Once`].
+#[must_use]
+pub fn is_mvcc_write(command: &[u8]) -> bool {
+    matches!(command.first(), Some(&(APPLY | ONCE)))
+}
+
+/// Whether an encoded command is a [`Write::Compact`].
+#[must_use]
+pub fn is_compaction(command: &[u8]) -> bool {
+    /// The variant index of [`Write::Compact`].
+    const COMPACT: u8 = 6;
+    matches!(command, [APPLY, COMPACT, ..]) || op_of(ONCE, command) == Some(COMPACT)
+}
+
 pub(crate) fn decode_cluster_command(command: &[u8]) -> Option<ClusterCommand> {
     decode(command.strip_prefix(CLUSTER)?).ok()
 }
 
-/// Whether only the leader itself may propose an encoded command: a tick, or a change of the
-/// cluster's state.
+/// Whether only the leader itself may propose an encoded command: a tick, an expiry of leases, or a
+/// change of the cluster's state.
 #[must_use]
 pub fn is_for_hosts(command: &[u8]) -> bool {
     /// The variant index of [`Command::Tick`].
     const TICK: u8 = 4;
-    command.first().is_some_and(|first| *first == TICK || *first >= LONG)
+    command.first().is_some_and(|first| matches!(*first, TICK | EXPIRY | LONG..))
         || command.starts_with(CLUSTER)
 }
 
@@ -53,19 +88,26 @@ pub fn txn_of_ranges(command: &[u8]) -> Option<Txn> {
     is_of_ranges.then_some(txn)
 }
 
-/// Whether an encoded [`Command`] is a put, delete or compare-and-swap. Appends are excluded
-/// because they copy the existing value.
+/// Whether an encoded [`Command`] is a put, delete, compare-and-swap or renewal of a lease. Appends
+/// are excluded because they copy the existing value.
 pub(crate) fn is_write_of_one_key(command: &[u8]) -> bool {
     /// The variant indexes of `Put`, `Delete` and `Cas`.
     const OF_ONE_KEY: [u8; 3] = [0, 2, 3];
-    op_of_write(command).is_some_and(|op| OF_ONE_KEY.contains(&op))
+    // In a `Write`, 0 and 1 are the variant indexes of `Put` and `KeepAlive`.
+    matches!(command, [APPLY, 0 | 1, ..])
+        || op_of_write(command).is_some_and(|op| OF_ONE_KEY.contains(&op))
 }
 
 /// The variant index of the operation in an encoded [`Command::Write`].
 fn op_of_write(command: &[u8]) -> Option<u8> {
     /// The variant index of [`Command::Write`].
     const WRITE: u8 = 3;
-    let (&WRITE, mut rest) = command.split_first()? else { return None };
+    op_of(WRITE, command)
+}
+
+/// The variant index of the operation in a session's command of the variant `variant`.
+fn op_of(variant: u8, command: &[u8]) -> Option<u8> {
+    let mut rest = command.strip_prefix(&[variant])?;
     // Skip the varints `session`, `number` and `answered_below`.
     for _ in 0..3 {
         let last = rest.iter().position(|byte| *byte < LONG)?;

@@ -7,6 +7,8 @@ use synod_kv::Store;
 use synod_kv::message::{
     Answer, Command, Entry, Expect, Op, Query, Rejected, Response, SessionId, Written,
 };
+use synod_kv::mvcc::{Error, LeaseId, Output, Page, Range, Read, Reply, Write};
+use synod_kv::wire::encode_write;
 
 pub(crate) fn bytes(text: impl AsRef<[u8]>) -> Bytes {
     Bytes::copy_from_slice(text.as_ref())
@@ -42,6 +44,40 @@ pub(crate) struct Log {
 }
 
 impl Log {
+    /// An empty store that accepts the requests of `mvcc`.
+    pub(crate) fn upgraded() -> Self {
+        Self { store: Store::upgraded(), index: 0 }
+    }
+
+    /// Applies `write` without a session.
+    pub(crate) fn execute(&mut self, write: &Write) -> Reply {
+        match self.apply_bytes(&encode_write(write)) {
+            Response::Mvcc(reply) => reply,
+            other => panic!("not the reply to a write: {other:?}"),
+        }
+    }
+
+    pub(crate) fn grant(&mut self, ttl_s: u64) -> LeaseId {
+        match self.execute(&Write::Grant { lease: 0, ttl_s }).unwrap().output {
+            Output::Granted { lease, .. } => lease,
+            other => panic!("no lease was granted: {other:?}"),
+        }
+    }
+
+    pub(crate) fn page(&self, range: Range) -> Result<Page, Error> {
+        match self.store.evaluate(&Read::Range(range))?.output {
+            Output::Range(page) => Ok(page),
+            other => panic!("not a page: {other:?}"),
+        }
+    }
+
+    /// Replaces the store with one restored from its snapshot, which must equal it.
+    pub(crate) fn restart(&mut self) {
+        let restored = Store::new().restore(snapshot(&self.store).into_iter()).unwrap();
+        assert!(restored == self.store, "the restored store differs");
+        self.store = restored;
+    }
+
     pub(crate) fn apply(&mut self, command: &Command) -> Response {
         let mut encoded = Vec::new();
         encode(command, &mut encoded);

@@ -1,0 +1,156 @@
+//! The leases and their keys, as replicated state.
+//!
+//! The state holds no deadlines. The leader measures time ([`LeaseTimers`](crate::LeaseTimers)) and
+//! proposes an [`Expiry`], which is ignored if it is out of date.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+use synod_consensus::{Epoch, Index};
+
+use crate::keys::Keys;
+use crate::limits::{MAX_TTL_S, MIN_TTL_S};
+use crate::message::Expiry;
+use crate::mvcc::{Error, LeaseId, LeaseInfo, NO_LEASE, Output};
+use crate::reads::Budget;
+
+/// All leases.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Leases {
+    pub(crate) table: OrdMap<LeaseId, Lease>,
+    /// The keys that have a lease, ordered by lease.
+    pub(crate) attached: OrdSet<(LeaseId, Bytes)>,
+    pub(crate) fence: Option<Fence>,
+}
+
+/// One lease.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Lease {
+    pub(crate) ttl_s: u64,
+    /// The last grant or keep-alive.
+    pub(crate) renewed: Moment,
+}
+
+/// The position of a command in the log, and the replicated time there.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Moment {
+    pub(crate) index: Index,
+    pub(crate) clock_ms: u64,
+}
+
+/// The only leader whose expiries count.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Fence {
+    pub(crate) epoch: Epoch,
+    /// The replicated time at which this leader restarted all leases.
+    clock_ms: u64,
+}
+
+impl Leases {
+    pub(crate) fn get(&self, id: LeaseId) -> Result<&Lease, Error> {
+        self.table.get(&id).ok_or(Error::LeaseNotFound)
+    }
+
+    /// Checks that a key can be attached to `id`, which may be [`NO_LEASE`].
+    pub(crate) fn check(&self, id: LeaseId) -> Result<(), Error> {
+        if id == NO_LEASE { Ok(()) } else { self.get(id).map(|_| ()) }
+    }
+
+    pub(crate) fn grant(&mut self, id: LeaseId, ttl_s: u64, now: Moment) -> Result<Output, Error> {
+        if ttl_s > MAX_TTL_S {
+            return Err(Error::TtlTooLarge);
+        }
+        if self.table.contains_key(&id) {
+            return Err(Error::LeaseExists);
+        }
+        let lease = if id == NO_LEASE { self.unused_id(now.index) } else { id };
+        let ttl_s = ttl_s.max(MIN_TTL_S);
+        self.table.insert(lease, Lease { ttl_s, renewed: now });
+        Ok(Output::Granted { lease, ttl_s })
+    }
+
+    /// A positive id that no lease has. It is derived from the log index, so that ids do not
+    /// repeat, and scattered, so that they avoid the small ids that clients choose.
+    fn unused_id(&self, index: Index) -> LeaseId {
+        /// An odd factor permutes the numbers below 2^63.
+        const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
+        let mut id = (index.0.wrapping_mul(FACTOR) & (u64::MAX >> 1)) as LeaseId;
+        while id == NO_LEASE || self.table.contains_key(&id) {
+            id = id.checked_add(1).unwrap_or(1);
+        }
+        id
+    }
+
+    pub(crate) fn renew(&mut self, id: LeaseId, now: Moment) -> Result<Output, Error> {
+        let lease = self.table.get_mut(&id).ok_or(Error::LeaseNotFound)?;
+        lease.renewed = now;
+        Ok(Output::Renewed { lease: id, ttl_s: lease.ttl_s })
+    }
+
+    pub(crate) fn describe(
+        &self,
+        id: LeaseId,
+        with_keys: bool,
+        clock_ms: u64,
+        budget: &mut Budget,
+    ) -> Result<LeaseInfo, Error> {
+        let &Lease { ttl_s, renewed } = self.get(id)?;
+        let start_ms = renewed.clock_ms.max(self.fence.map_or(0, |fence| fence.clock_ms));
+        // Some time has passed even if the replicated clock has not ticked yet.
+        let elapsed_ms = clock_ms.saturating_sub(start_ms).max(1);
+        let remaining_s = ttl_s.saturating_sub(elapsed_ms.div_ceil(1_000));
+        let keys = self.keys(id).take_while(|_| with_keys);
+        let keys = keys.map(|key| budget.spend(1).map(|()| key.clone()));
+        Ok(LeaseInfo { ttl_s, remaining_s, keys: keys.collect::<Result<_, _>>()? })
+    }
+
+    /// The keys of a lease, in order.
+    fn keys(&self, id: LeaseId) -> impl Iterator<Item = &Bytes> {
+        let attached = self.attached.range((id, Bytes::new())..);
+        attached.take_while(move |(lease, _)| *lease == id).map(|(_, key)| key)
+    }
+
+    /// Whether a store could have these leases.
+    pub(crate) fn are_possible(&self) -> bool {
+        let is_possible = |(id, lease): (&LeaseId, &Lease)| {
+            *id != NO_LEASE && (MIN_TTL_S..=MAX_TTL_S).contains(&lease.ttl_s)
+        };
+        self.table.iter().all(is_possible)
+            && self.attached.iter().all(|(id, _)| self.table.contains_key(id))
+    }
+}
+
+impl Keys {
+    /// Ends a lease, and deletes its keys at one revision. A lease without keys takes no revision.
+    pub(crate) fn revoke(&mut self, id: LeaseId) -> Result<Output, Error> {
+        self.leases.table.remove(&id).ok_or(Error::LeaseNotFound)?;
+        let keys: Vec<_> = self.leases.keys(id).cloned().collect();
+        let revision = self.revision + 1;
+        for key in &keys {
+            self.remove(revision, key);
+        }
+        if !keys.is_empty() {
+            self.complete(revision);
+        }
+        Ok(Output::Revoked { lease: id })
+    }
+
+    pub(crate) fn expire(&mut self, expiry: Expiry, clock_ms: u64) {
+        let fence = self.leases.fence.map(|fence| fence.epoch);
+        match expiry {
+            Expiry::Begin { epoch } if Some(epoch) > fence => {
+                self.leases.fence = Some(Fence { epoch, clock_ms });
+            }
+            Expiry::Expire { epoch, leases } if Some(epoch) == fence => {
+                for (id, renewed) in leases {
+                    if self.leases.get(id).is_ok_and(|lease| lease.renewed.index == renewed) {
+                        self.revoke(id).expect("the lease exists");
+                    }
+                }
+            }
+            Expiry::Begin { .. } | Expiry::Expire { .. } => {}
+        }
+    }
+}

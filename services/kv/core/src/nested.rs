@@ -1,0 +1,145 @@
+//! Evaluates nested transactions in three passes, as etcd does: choose the branches, check their
+//! operations against the state before the transaction, and run them.
+
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+
+use crate::keys::Keys;
+use crate::message::{Record, Relation};
+use crate::mvcc::{Compare, Done, Error, NO_LEASE, Op, Output, Target, Txn};
+use crate::reads::Budget;
+
+/// The chosen branch of a transaction, with the plans of the transactions in it.
+struct Plan<'a> {
+    succeeded: bool,
+    ops: &'a [Op],
+    nested: Vec<Plan<'a>>,
+}
+
+impl Plan<'_> {
+    /// Checks the operations of the chosen branches, in the order in which they run.
+    fn check(&self, check: &impl Fn(&Op) -> Result<(), Error>) -> Result<(), Error> {
+        let mut nested = self.nested.iter();
+        self.ops.iter().try_for_each(|op| match op {
+            Op::Txn(_) => nested.next().expect("each transaction has a plan").check(check),
+            Op::Range(_) | Op::Put(_) | Op::Delete(_) => check(op),
+        })
+    }
+}
+
+impl Keys {
+    pub(crate) fn read_txn(&self, txn: &Txn, budget: &mut Budget) -> Result<Output, Error> {
+        if !txn.is_read_only() {
+            return Err(Error::NotReadOnly);
+        }
+        self.run_reads(&self.checked_plan(txn, budget)?, budget)
+    }
+
+    /// Makes the changes of `txn` at the next revision, which the caller completes or takes back.
+    pub(crate) fn write_txn(&mut self, txn: &Txn) -> Result<Output, Error> {
+        let mut budget = self.full_budget();
+        let plan = self.checked_plan(txn, &mut budget)?;
+        self.run(&plan, &mut budget)
+    }
+
+    fn checked_plan<'a>(&self, txn: &'a Txn, budget: &mut Budget) -> Result<Plan<'a>, Error> {
+        txn.check()?;
+        let plan = self.plan(txn, budget)?;
+        // The order of the checks decides which of several errors is reported.
+        plan.check(&|op| match op {
+            Op::Put(put) => {
+                self.check_kept(put)?;
+                self.leases.check(put.lease.unwrap_or(NO_LEASE))
+            }
+            Op::Range(_) | Op::Delete(_) | Op::Txn(_) => Ok(()),
+        })?;
+        plan.check(&|op| match op {
+            Op::Range(range) => self.check_revision(range.revision),
+            Op::Put(_) | Op::Delete(_) | Op::Txn(_) => Ok(()),
+        })?;
+        Ok(plan)
+    }
+
+    fn plan<'a>(&self, txn: &'a Txn, budget: &mut Budget) -> Result<Plan<'a>, Error> {
+        let mut succeeded = true;
+        for compare in &txn.compares {
+            succeeded = succeeded && self.satisfies(compare, budget)?;
+        }
+        let ops = if succeeded { &txn.success } else { &txn.failure };
+        budget.spend(ops.len())?;
+        let nested = ops.iter().filter_map(|op| match op {
+            Op::Txn(nested) => Some(self.plan(nested, budget)),
+            Op::Range(_) | Op::Put(_) | Op::Delete(_) => None,
+        });
+        Ok(Plan { succeeded, ops, nested: nested.collect::<Result<_, _>>()? })
+    }
+
+    fn satisfies(&self, compare: &Compare, budget: &mut Budget) -> Result<bool, Error> {
+        let mut is_empty = true;
+        for record in self.within(&compare.keys) {
+            budget.spend(1)?;
+            if !compare.holds(record) {
+                return Ok(false);
+            }
+            is_empty = false;
+        }
+        let is_of_value = matches!(compare.target, Target::Value(_));
+        Ok(!is_empty || !is_of_value && compare.holds(&Record::default()))
+    }
+
+    fn run(&mut self, plan: &Plan<'_>, budget: &mut Budget) -> Result<Output, Error> {
+        let (mut nested, mut results) = (plan.nested.iter(), Vec::with_capacity(plan.ops.len()));
+        for op in plan.ops {
+            let output = match op {
+                Op::Range(range) => Output::Range(self.page(range, budget)?),
+                Op::Put(put) => self.put(put.clone())?,
+                Op::Delete(delete) => self.delete_range(delete),
+                Op::Txn(_) => {
+                    self.run(nested.next().expect("each transaction has a plan"), budget)?
+                }
+            };
+            results.push(Done { revision: self.working_revision(), output });
+        }
+        Ok(Output::Txn { succeeded: plan.succeeded, results })
+    }
+
+    fn run_reads(&self, plan: &Plan<'_>, budget: &mut Budget) -> Result<Output, Error> {
+        let (mut nested, mut results) = (plan.nested.iter(), Vec::with_capacity(plan.ops.len()));
+        for op in plan.ops {
+            let output = match op {
+                Op::Range(range) => Output::Range(self.page(range, budget)?),
+                Op::Txn(_) => {
+                    self.run_reads(nested.next().expect("each transaction has a plan"), budget)?
+                }
+                Op::Put(_) | Op::Delete(_) => return Err(Error::NotReadOnly),
+            };
+            results.push(Done { revision: self.revision, output });
+        }
+        Ok(Output::Txn { succeeded: plan.succeeded, results })
+    }
+}
+
+impl Compare {
+    fn holds(&self, Record { entry, lease, .. }: &Record) -> bool {
+        let ordering = match &self.target {
+            Target::Value(value) => entry.value.cmp(value),
+            Target::Version(version) => (entry.version as i64).cmp(version),
+            Target::Created(revision) => (entry.create_revision as i64).cmp(revision),
+            Target::Modified(revision) => (entry.mod_revision as i64).cmp(revision),
+            Target::Lease(id) => lease.cmp(id),
+        };
+        self.relation.accepts(ordering)
+    }
+}
+
+impl Relation {
+    /// Whether a field that compares so with the operand satisfies the relation.
+    pub(crate) fn accepts(self, ordering: Ordering) -> bool {
+        match self {
+            Self::Equal => ordering.is_eq(),
+            Self::NotEqual => ordering.is_ne(),
+            Self::Less => ordering.is_lt(),
+            Self::Greater => ordering.is_gt(),
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! Answers [`Read`]s, at the current revision or an old one.
+//!
+//! The map holds only the current keys. The state of a key at an old revision is what its first
+//! later event replaced, so an old read scans the history since then and overlays the map.
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+use core::iter;
+
+use bytes::Bytes;
+use synod_codec::{Hash, encode};
+
+use crate::key::Key;
+use crate::keys::Keys;
+use crate::limits::SPARE_BUDGET_KEYS;
+use crate::message::{Record, Revision, Span};
+use crate::mvcc::{Error, KeyValue, Output, Page, Range, Read, SortOrder, SortTarget, Stats};
+
+/// Counting this many keys costs as much as examining one.
+const COUNTED_PER_KEY: usize = 32;
+
+/// The number of keys and events that a request may still examine. The charges depend only on
+/// replicated state, so all nodes refuse the same writes.
+#[derive(Debug)]
+pub(crate) struct Budget(pub(crate) usize);
+
+impl Budget {
+    pub(crate) fn spend(&mut self, keys: usize) -> Result<(), Error> {
+        self.0 = self.0.checked_sub(keys).ok_or(Error::TooExpensive)?;
+        Ok(())
+    }
+}
+
+/// The keys that changed after a revision.
+type Overlay<'a> = BTreeMap<&'a Bytes, Changed<'a>>;
+
+struct Changed<'a> {
+    /// The key's record at that revision.
+    old: Option<&'a Arc<Record>>,
+    exists_now: bool,
+}
+
+impl Keys {
+    /// A budget that covers any single range, at any revision.
+    pub(crate) fn full_budget(&self) -> Budget {
+        let stored = self.records.len() + self.leases.table.len() + self.history.max_events();
+        Budget(SPARE_BUDGET_KEYS + 2 * stored)
+    }
+
+    /// The oldest readable revision. `None` if nothing was compacted.
+    pub(crate) fn compact_revision(&self) -> Option<Revision> {
+        self.requested_compaction.max(Some(self.history.compacted()).filter(|last| *last > 0))
+    }
+
+    /// Checks that `revision` can be read. 0 stands for the current one.
+    pub(crate) fn check_revision(&self, revision: Revision) -> Result<(), Error> {
+        match self.compact_revision() {
+            _ if revision > self.revision => Err(Error::FutureRevision),
+            Some(oldest) if (1..oldest).contains(&revision) => Err(Error::Compacted { oldest }),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    pub(crate) fn evaluate(
+        &self,
+        read: &Read,
+        clock_ms: u64,
+        budget: &mut Budget,
+    ) -> Result<Output, Error> {
+        Ok(match read {
+            Read::Range(range) => {
+                range.keys.check()?;
+                self.check_revision(range.revision)?;
+                Output::Range(self.page(range, budget)?)
+            }
+            Read::Txn(txn) => self.read_txn(txn, budget)?,
+            Read::Lease { lease, keys } => {
+                Output::Lease(self.leases.describe(*lease, *keys, clock_ms, budget)?)
+            }
+            Read::Leases => {
+                budget.spend(self.leases.table.len())?;
+                Output::Leases(self.leases.table.keys().copied().collect())
+            }
+            Read::Hash { revision } => self.hash(*revision, budget)?,
+            Read::Settings => Output::Settings(self.settings.clone()),
+            Read::Stats => Output::Stats(Stats {
+                keys: self.records.len() as u64,
+                leases: self.leases.table.len() as u64,
+                key_bytes: self.size_bytes as u64,
+                history_bytes: self.history.size_bytes() as u64,
+                compact_revision: self.compact_revision(),
+            }),
+        })
+    }
+
+    /// Reads a range whose revision has been checked.
+    pub(crate) fn page(&self, range: &Range, budget: &mut Budget) -> Result<Page, Error> {
+        if let (Span::One(key), 0) = (&range.keys, range.revision) {
+            let record = self.records.get(&key.into());
+            let returned = record.filter(|record| !range.count_only && range.admits(record));
+            let keys = Vec::from_iter(returned.map(|record| range.key_value(record)));
+            return Ok(Page { keys, count: record.is_some().into(), more: false });
+        }
+        let overlay = self.overlay(&range.keys, range.revision, budget)?;
+        if range.count_only {
+            let count = self.count(&range.keys, &overlay, budget)?;
+            return Ok(Page { count, ..Page::default() });
+        }
+        let (limit, max_bytes) = (or_unlimited(range.limit), or_unlimited(range.max_bytes));
+        let is_in_key_order = range.sort_by == SortTarget::Key && range.order != SortOrder::Descend;
+        let stops_early = is_in_key_order || range.order == SortOrder::None && !range.has_filters();
+        let (mut found, mut found_bytes, mut seen) = (Vec::new(), 0, 0);
+        let mut records = self.overlaid(&range.keys, &overlay);
+        let count = loop {
+            let is_full = found.len() > limit || found_bytes > max_bytes && found.len() > 1;
+            if stops_early && is_full {
+                break self.count(&range.keys, &overlay, budget)?;
+            }
+            let Some(record) = records.next() else { break seen };
+            budget.spend(1)?;
+            seen += 1;
+            if range.admits(record) {
+                found_bytes += range.size_bytes(record);
+                found.push(record);
+            }
+        };
+        if !is_in_key_order {
+            found.sort_by(|one, other| range.compare(one, other));
+        }
+        let mut returned_bytes = 0;
+        let fitting = found.iter().take(limit).enumerate().take_while(|(position, record)| {
+            returned_bytes += range.size_bytes(record);
+            *position == 0 || returned_bytes <= max_bytes
+        });
+        let keys: Vec<_> = fitting.map(|(_, record)| range.key_value(record)).collect();
+        Ok(Page { more: keys.len() < found.len(), keys, count })
+    }
+
+    fn hash(&self, revision: Revision, budget: &mut Budget) -> Result<Output, Error> {
+        self.check_revision(revision)?;
+        // Hashing reads the values, so it is charged by size too.
+        budget.spend(self.records.len().max(self.size_bytes / 1_024).min(SPARE_BUDGET_KEYS))?;
+        let all = Span::all();
+        let overlay = self.overlay(&all, revision, budget)?;
+        let (mut hash, mut bytes) = (Hash::default(), Vec::new());
+        for record in self.overlaid(&all, &overlay) {
+            bytes.clear();
+            encode(&(&record.key, &record.entry, record.lease), &mut bytes);
+            hash.update(&bytes);
+        }
+        Ok(Output::Hash { hash: hash.finish(), compact_revision: self.compact_revision() })
+    }
+
+    /// Finds the keys of `keys` that changed after `revision`; none if it is 0.
+    fn overlay(
+        &self,
+        keys: &Span,
+        revision: Revision,
+        budget: &mut Budget,
+    ) -> Result<Overlay<'_>, Error> {
+        let mut overlay = Overlay::new();
+        let is_unchanged = |key: &Bytes| {
+            let record = self.records.get(&key.into());
+            record.is_some_and(|record| record.entry.mod_revision <= revision)
+        };
+        if revision == 0 || matches!(keys, Span::One(key) if is_unchanged(key)) {
+            return Ok(overlay);
+        }
+        for event in self.history.after(revision) {
+            budget.spend(1)?;
+            if keys.contains(event.key()) {
+                let first = Changed { old: event.prev_record(), exists_now: false };
+                overlay.entry(event.key()).or_insert(first).exists_now = event.entry().is_some();
+            }
+        }
+        Ok(overlay)
+    }
+
+    /// The records of `keys` in order, with those of `overlay` in place of the current ones.
+    fn overlaid<'a>(
+        &'a self,
+        keys: &'a Span,
+        overlay: &'a Overlay<'a>,
+    ) -> impl Iterator<Item = &'a Arc<Record>> {
+        let (mut current, mut changes) = (self.within(keys).peekable(), overlay.iter().peekable());
+        iter::from_fn(move || {
+            loop {
+                let Some(&(&key, changed)) = changes.peek() else { return current.next() };
+                if let Some(record) = current.next_if(|record| record.key < *key) {
+                    return Some(record);
+                }
+                current.next_if(|record| record.key == *key);
+                changes.next();
+                if changed.old.is_some() {
+                    return changed.old;
+                }
+            }
+        })
+    }
+
+    /// The number of records that [`overlaid`](Self::overlaid) yields.
+    fn count(&self, keys: &Span, overlay: &Overlay<'_>, budget: &mut Budget) -> Result<u64, Error> {
+        let current = match keys {
+            Span::One(key) => usize::from(self.records.get(&key.into()).is_some()),
+            Span::Range { start, end } => {
+                let (end, max) = (end.as_ref().map(Key::from), budget.0 * COUNTED_PER_KEY);
+                self.records.count(&start.into(), end.as_ref(), max).ok_or(Error::TooExpensive)?
+            }
+        };
+        budget.spend(current / COUNTED_PER_KEY)?;
+        let old = overlay.values().filter(|changed| changed.old.is_some()).count();
+        let new = overlay.values().filter(|changed| changed.exists_now).count();
+        Ok((current + old - new) as u64)
+    }
+}
+
+fn or_unlimited(limit: u64) -> usize {
+    usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
+}
+
+impl Range {
+    fn has_filters(&self) -> bool {
+        let Self { min_mod_revision, max_mod_revision, .. } = *self;
+        [min_mod_revision, max_mod_revision, self.min_create_revision, self.max_create_revision]
+            != [0; 4]
+    }
+
+    /// Whether `record` passes the revision filters.
+    fn admits(&self, record: &Record) -> bool {
+        let is_within = |revision: Revision, min: i64, max: i64| {
+            revision as i64 >= min && (max == 0 || revision as i64 <= max)
+        };
+        let entry = &record.entry;
+        is_within(entry.mod_revision, self.min_mod_revision, self.max_mod_revision)
+            && is_within(entry.create_revision, self.min_create_revision, self.max_create_revision)
+    }
+
+    fn compare(&self, one: &Record, other: &Record) -> Ordering {
+        let ordering = match self.sort_by {
+            SortTarget::Key => one.key.cmp(&other.key),
+            SortTarget::Version => one.entry.version.cmp(&other.entry.version),
+            SortTarget::Created => one.entry.create_revision.cmp(&other.entry.create_revision),
+            SortTarget::Modified => one.entry.mod_revision.cmp(&other.entry.mod_revision),
+            SortTarget::Value => one.entry.value.cmp(&other.entry.value),
+        };
+        if self.order == SortOrder::Descend { ordering.reverse() } else { ordering }
+    }
+
+    fn key_value(&self, record: &Arc<Record>) -> KeyValue {
+        KeyValue::of(record).with_value(!self.keys_only)
+    }
+
+    /// The [size](KeyValue::size_bytes) of `record` in the answer.
+    fn size_bytes(&self, record: &Record) -> usize {
+        let value_bytes = if self.keys_only { 0 } else { record.entry.value.len() };
+        KeyValue::OVERHEAD_BYTES + record.key.len() + value_bytes
+    }
+}

@@ -1,0 +1,271 @@
+//! The in-process interface to the store, for front ends such as the etcd API.
+//!
+//! It works on any node. Followers pass writes to the leader over the log's own connections, which
+//! needs the log setting `forward_proposals`. The handle checks no permissions.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_consensus::Refusal;
+use synod_kv::message::{Response, Revision};
+use synod_kv::mvcc::{self, Configure, Done, Read, Reply, Settings, Write};
+use synod_kv::wire::encode_write;
+use synod_lifecycle::ClusterCommand;
+use synod_runtime::{Answer, Call, Handle, Leadership, NodeStatus, Operation, Outcome};
+use tokio::sync::{oneshot, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::cluster;
+use crate::feed::Feed;
+use crate::outbox::ReplyTo;
+use crate::watched::{Answered, Question, Watched};
+
+/// Time for which a call waits for a leader and for its outcome. The same as in etcd.
+const TIMEOUT: Duration = Duration::from_secs(7);
+/// Pause before a refused call is made again.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
+
+/// Time for which a new cluster waits for absent members before it raises its feature level.
+const FOUNDING_DELAY: Duration = Duration::from_secs(2);
+
+/// Makes requests to the store. Clones refer to the same store.
+#[derive(Clone)]
+pub struct StoreHandle {
+    handle: Handle<Watched, ReplyTo>,
+    feed: Arc<Feed>,
+    leadership: watch::Receiver<Leadership>,
+}
+
+/// The state that a read must reflect.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Consistency {
+    /// Every write that was answered, by any node, before the read began.
+    Linearizable,
+    /// The state that this node has applied, which may be stale.
+    Serializable,
+}
+
+/// The reason why a call failed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CallError {
+    /// The store refused the request. Nothing changed.
+    Store(mvcc::Error),
+    /// The log refused the request. Nothing changed. A missing leader or a full queue is reported
+    /// only after seven seconds of retries.
+    Refused(Refusal),
+    /// The leader was lost. The write may or may not take effect.
+    Unknown,
+    /// No outcome arrived within seven seconds. A write may or may not take effect.
+    TimedOut,
+}
+
+impl StoreHandle {
+    /// Creates a handle for the group behind `handle`, whose store publishes to `feed`.
+    #[must_use]
+    pub fn new(handle: Handle<Watched, ReplyTo>, feed: Arc<Feed>) -> Self {
+        Self { leadership: handle.leader_changes(), handle, feed }
+    }
+
+    /// Applies `write` at most once. When the call returns, this node has applied the write too.
+    /// Dropping the future does not withdraw the write.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn write(&self, write: &Write) -> Result<Done, CallError> {
+        let command = Bytes::from(encode_write(write));
+        let answer = self.call(|reply| Call::Propose { command: command.clone(), reply });
+        match answer.await? {
+            Answer::Written(Outcome::Done(Response::Mvcc(reply))) => Ok(reply?),
+            // The command could not be decoded, which only too deep a nesting causes.
+            Answer::Written(Outcome::Done(_)) => Err(mvcc::Error::TooManyOps.into()),
+            Answer::Written(_) | Answer::Read(_) | Answer::Operated(_) => Err(CallError::Unknown),
+        }
+    }
+
+    /// Answers `read`. A read of many keys runs on a frozen copy, in a thread of its own.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn read(&self, read: Read, consistency: Consistency) -> Result<Done, CallError> {
+        let read = Arc::new(read);
+        let answer = self.call(|reply| {
+            let query = Question::Mvcc(read.clone());
+            match consistency {
+                Consistency::Linearizable => Call::Read { query, reply },
+                Consistency::Serializable => Call::Local { query, reply },
+            }
+        });
+        match answer.await? {
+            Answer::Read(Outcome::Done(Answered::Mvcc(_, reply))) => Ok(reply?),
+            Answer::Read(Outcome::Done(Answered::Long(read))) => Ok(self.scan(read).await?.1?),
+            Answer::Written(_) | Answer::Read(_) | Answer::Operated(_) => Err(CallError::Unknown),
+        }
+    }
+
+    /// Changes the members or the leader. Only the leader can.
+    ///
+    /// # Errors
+    /// See [`CallError`]. Refusals are not retried.
+    pub async fn operate(&self, operation: Operation) -> Result<(), CallError> {
+        let (reply, answer) = ReplyTo::caller();
+        self.handle.call(Call::Operate { operation, reply });
+        match answer.await {
+            Ok(Answer::Operated(Outcome::Done(()))) => Ok(()),
+            Ok(Answer::Operated(Outcome::Refused(refusal))) => Err(CallError::Refused(refusal)),
+            Ok(_) | Err(_) => Err(CallError::Unknown),
+        }
+    }
+
+    /// Applies [`Configure::EnableEtcd`] unless this node has seen it. Call it before each request
+    /// of an etcd client; after the first success it only reads a flag.
+    ///
+    /// # Errors
+    /// See [`CallError`]. [`mvcc::Error::NotUpgraded`] is reported only after seven seconds,
+    /// because a new cluster needs a moment to raise its feature level.
+    pub async fn enable_etcd(&self) -> Result<(), CallError> {
+        if self.feed.is_etcd_enabled() {
+            return Ok(());
+        }
+        Box::pin(self.wait_for_etcd()).await
+    }
+
+    async fn wait_for_etcd(&self) -> Result<(), CallError> {
+        let start = Instant::now();
+        while !self.feed.is_etcd_enabled() {
+            let error = if self.feed.is_upgraded() {
+                // Repeating this write is harmless, whatever the outcome of the last one.
+                match self.write(&Write::Configure(Configure::EnableEtcd)).await {
+                    Ok(_) => return Ok(()),
+                    Err(error) => error,
+                }
+            } else if self.leadership().leader.is_none() {
+                CallError::Refused(Refusal::NotLeader { leader: None })
+            } else {
+                // A new etcd cluster serves as soon as a majority has started.
+                if start.elapsed() >= FOUNDING_DELAY
+                    && self.revision() == 0
+                    && cluster::only_absent_nodes_lag(&self.status())
+                {
+                    cluster::propose(&self.handle, &ClusterCommand::RaiseLevel(mvcc::LEVEL)).await;
+                }
+                mvcc::Error::NotUpgraded.into()
+            };
+            if start.elapsed() >= TIMEOUT {
+                return Err(error);
+            }
+            sleep(RETRY_DELAY).await;
+        }
+        Ok(())
+    }
+
+    /// The revision that this node has applied. No reply of this node has a higher one. The
+    /// [feed](Self::feed) follows within moments.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        self.feed.applied_revision()
+    }
+
+    /// The events of this node's store.
+    #[must_use]
+    pub fn feed(&self) -> &Arc<Feed> {
+        &self.feed
+    }
+
+    /// The settings as this node has applied them. For the newest ones, use [`Read::Settings`].
+    #[must_use]
+    pub fn settings(&self) -> Arc<Settings> {
+        self.feed.settings()
+    }
+
+    /// This node's role, leader and epoch. Cheap enough for every request.
+    #[must_use]
+    pub fn leadership(&self) -> Leadership {
+        *self.leadership.borrow()
+    }
+
+    /// Subscribes to leadership changes.
+    #[must_use]
+    pub fn leader_changes(&self) -> watch::Receiver<Leadership> {
+        self.handle.leader_changes()
+    }
+
+    /// The status of the store's log, with its members and indexes.
+    #[must_use]
+    pub fn status(&self) -> NodeStatus {
+        self.handle.status()
+    }
+
+    /// The group's handle, for the addresses of members.
+    #[must_use]
+    pub fn group(&self) -> &Handle<Watched, ReplyTo> {
+        &self.handle
+    }
+
+    /// Evaluates `read` on a frozen copy of this node's state. Returns the copy's revision too.
+    pub(crate) async fn scan(&self, read: Arc<Read>) -> Result<(Revision, Reply), CallError> {
+        // The permit comes first, so that waiting reads hold no copies.
+        let permit = self.feed.scans.clone().acquire_owned().await;
+        let (sender, frozen) = oneshot::channel();
+        // The caller may have given up.
+        let freeze = move |state: &Watched, _| drop(sender.send(state.store().clone()));
+        self.handle.call(Call::Consult { look: Box::new(freeze), reply: ReplyTo::nobody() });
+        let store = frozen.await.map_err(|_| CallError::Refused(Refusal::Busy))?;
+        let scan = spawn_blocking(move || {
+            let _permit = permit;
+            (store.revision(), store.evaluate(&read))
+        });
+        scan.await.map_err(|_| CallError::Refused(Refusal::Busy))
+    }
+
+    /// Makes a call, and makes it again while it is refused for a passing reason. A refused call
+    /// had no effect, so this never applies a write twice.
+    async fn call(
+        &self,
+        call: impl Fn(ReplyTo) -> Call<Watched, ReplyTo>,
+    ) -> Result<Answer<Watched>, CallError> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let (reply, answer) = ReplyTo::caller();
+            self.handle.call(call(reply));
+            let answer = timeout_at(deadline, answer).await.map_err(|_| CallError::TimedOut)?;
+            let refusal = match answer.map_err(|_| CallError::Unknown)? {
+                Answer::Written(Outcome::Refused(refusal))
+                | Answer::Read(Outcome::Refused(refusal)) => refusal,
+                answer => return Ok(answer),
+            };
+            let is_passing = matches!(
+                refusal,
+                Refusal::NotLeader { .. }
+                    | Refusal::Busy
+                    | Refusal::ChangePending
+                    | Refusal::Cancelled
+            );
+            if !is_passing || Instant::now() + 2 * RETRY_DELAY >= deadline {
+                return Err(CallError::Refused(refusal));
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+impl From<mvcc::Error> for CallError {
+    fn from(error: mvcc::Error) -> Self {
+        Self::Store(error)
+    }
+}
+
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Store(error) => error.fmt(f),
+            Self::Refused(refusal) => refusal.fmt(f),
+            Self::Unknown => write!(f, "the leader was lost, and the outcome is unknown"),
+            Self::TimedOut => write!(f, "the request timed out, and the outcome is unknown"),
+        }
+    }
+}
+
+impl std::error::Error for CallError {}

@@ -1,0 +1,211 @@
+//! Serves the requests of [`synod_kv::mvcc`] in the native protocol.
+//!
+//! Most go to the node like any other request. The rest run as a [`Task`]: long reads, expensive
+//! writes, and requests whose permission depends on the keys of a lease.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_auth::{Kind, Names};
+use synod_consensus::Refusal;
+use synod_kv::limits::{MAX_ANSWER_BYTES, MAX_RANGE_BYTES};
+use synod_kv::message::{Command, Revision};
+use synod_kv::mvcc::{Done, Error, LeaseId, NO_LEASE, Op, Output, Read, Reply, Write};
+use synod_node::{Caller, Denial};
+use synod_runtime::{Outcome, Reply as _};
+
+use crate::handle::{CallError, Consistency, StoreHandle};
+use crate::outbox::ReplyTo;
+use crate::permit::KV;
+use crate::queue::Ask;
+use crate::watched::{Answered, Question};
+
+/// The way in which a write reaches the log.
+pub(crate) enum Route {
+    Propose,
+    Queue(Ask),
+    Refuse(&'static str),
+}
+
+/// A request that waits in the connection's queue, and then runs as a task.
+pub(crate) enum Task {
+    /// A read that is too long for the apply thread. The node has the state that it must reflect.
+    Scan { read: Arc<Read>, at_least: Revision },
+    /// Lists the keys of a lease if the caller may read all of them.
+    LeaseKeys { lease: LeaseId, caller: Caller },
+    /// Proposes a command if the caller may write all keys of `leases`.
+    Write { command: Bytes, leases: BTreeSet<LeaseId>, caller: Caller, is_cheap: bool },
+}
+
+/// Routes an encoded [`Command::Apply`] or [`Command::Once`].
+pub(crate) fn route_write(command: &Bytes, caller: &Caller) -> Route {
+    let write = match synod_codec::decode(command) {
+        // Only a session bounds the size of their answers.
+        Ok(Command::Apply(Write::Put(_) | Write::Delete(_) | Write::Txn(_))) => {
+            return Route::Refuse("a put, a deletion or a transaction needs a session");
+        }
+        Ok(Command::Apply(write) | Command::Once { write, .. }) => write,
+        Ok(_) | Err(_) => return Route::Refuse("not a command that this version knows"),
+    };
+    let leases = if caller.is_restricted() { leases_of(&write) } else { BTreeSet::new() };
+    let is_cheap = !matches!(write, Write::Delete(_) | Write::Txn(_));
+    if leases.is_empty() && is_cheap {
+        return Route::Propose;
+    }
+    let (command, caller) = (command.clone(), caller.clone());
+    Route::Queue(Ask::Task(Box::new(Task::Write { command, leases, caller, is_cheap })))
+}
+
+/// The existing leases that `write` uses.
+fn leases_of(write: &Write) -> BTreeSet<LeaseId> {
+    let mut leases = BTreeSet::new();
+    match write {
+        Write::Put(put) => leases.extend(put.lease),
+        Write::KeepAlive { lease } | Write::Revoke { lease } => leases.extend([*lease]),
+        Write::Txn(txn) => {
+            txn.any(&mut |op| {
+                if let Op::Put(put) = op {
+                    leases.extend(put.lease);
+                }
+                false
+            });
+        }
+        _ => {}
+    }
+    leases.remove(&NO_LEASE);
+    leases
+}
+
+/// Routes a read, which is linearizable unless it has `at_least`.
+pub(crate) fn route_read(mut read: Read, at_least: Option<Revision>, caller: &Caller) -> Ask {
+    match &mut read {
+        Read::Lease { lease, keys: true } if caller.is_restricted() => {
+            return Ask::Task(Box::new(Task::LeaseKeys { lease: *lease, caller: caller.clone() }));
+        }
+        Read::Range(range) if !(1..=MAX_RANGE_BYTES as u64).contains(&range.max_bytes) => {
+            range.max_bytes = MAX_RANGE_BYTES as u64;
+        }
+        _ => {}
+    }
+    let query = Question::Mvcc(Arc::new(read));
+    Ask::Read { query, at_least: at_least.unwrap_or(0), is_local: at_least.is_some() }
+}
+
+/// Replaces an answer that is too large for the protocol with an error.
+pub(crate) fn bounded(reply: Reply) -> Reply {
+    match reply {
+        Ok(done) if done.output.size_bytes() > MAX_ANSWER_BYTES => Err(Error::AnswerTooLarge),
+        reply => reply,
+    }
+}
+
+/// The memory that a waiting read takes, roughly.
+pub(crate) fn read_bytes(read: &Read) -> usize {
+    let mut encoded = Vec::new();
+    synod_codec::encode(read, &mut encoded);
+    size_of::<Read>() + encoded.len()
+}
+
+impl Task {
+    /// Whether other requests of the connection may run beside this one.
+    pub(crate) fn is_cheap(&self) -> bool {
+        matches!(self, Self::Write { is_cheap: true, .. })
+    }
+
+    pub(crate) fn size_bytes(&self) -> usize {
+        match self {
+            Self::Scan { read, .. } => read_bytes(read),
+            Self::LeaseKeys { .. } => 0,
+            Self::Write { command, .. } => command.len(),
+        }
+    }
+
+    /// The minimum acceptable revision of the answer.
+    pub(crate) fn at_least(&self) -> Revision {
+        match self {
+            Self::Scan { at_least, .. } => *at_least,
+            Self::LeaseKeys { .. } | Self::Write { .. } => 0,
+        }
+    }
+
+    pub(crate) async fn run(self, store: StoreHandle, reply: ReplyTo) {
+        let answer = |revision, result| Outcome::Done(Answered::Mvcc(revision, result));
+        match self {
+            Self::Scan { read, .. } => match store.scan(read).await {
+                Ok((revision, result)) => reply.read(answer(revision, result)),
+                Err(error) => reply.read(Outcome::Refused(refusal(error))),
+            },
+            Self::LeaseKeys { lease, caller } => {
+                match checked_lease(&store, lease, &caller, Kind::Read).await {
+                    Ok(result) => reply.read(answer(store.revision(), result)),
+                    Err(failure) => failure.report(reply),
+                }
+            }
+            Self::Write { command, leases, caller, .. } => {
+                // The store itself refuses a write whose lease does not exist.
+                for lease in leases {
+                    if let Err(failure) = checked_lease(&store, lease, &caller, Kind::Write).await {
+                        return failure.report(reply);
+                    }
+                }
+                store.group().propose(command, reply);
+            }
+        }
+    }
+}
+
+impl std::fmt::Debug for Task {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Scan { .. } => "Scan",
+            Self::LeaseKeys { .. } => "LeaseKeys",
+            Self::Write { .. } => "Write",
+        })
+    }
+}
+
+/// The reason why the keys of a lease did not pass the check.
+enum Failure {
+    Denied(Denial),
+    Refused(Refusal),
+}
+
+impl Failure {
+    fn report(self, reply: ReplyTo) {
+        match self {
+            Self::Denied(denial) => reply.refuse(denial.to_string()),
+            Self::Refused(refusal) => reply.read(Outcome::Refused(refusal)),
+        }
+    }
+}
+
+/// Reads a lease, and checks that `caller` has the permission `kind` on all its keys.
+async fn checked_lease(
+    store: &StoreHandle,
+    lease: LeaseId,
+    caller: &Caller,
+    kind: Kind,
+) -> Result<Reply, Failure> {
+    let done = match store.read(Read::Lease { lease, keys: true }, Consistency::Linearizable).await
+    {
+        Ok(done) => done,
+        Err(CallError::Store(error)) => return Ok(Err(error)),
+        Err(error) => return Err(Failure::Refused(refusal(error))),
+    };
+    if let Done { output: Output::Lease(info), .. } = &done
+        && !info.keys.iter().all(|key| caller.has(kind.on(KV, Names::One(key))))
+    {
+        // A denial of the key itself would reveal its name.
+        caller.may(kind.on(KV, Names::All)).map_err(Failure::Denied)?;
+    }
+    Ok(Ok(done))
+}
+
+/// The refusal of a read that got no answer.
+fn refusal(error: CallError) -> Refusal {
+    match error {
+        CallError::Refused(refusal) => refusal,
+        CallError::Store(_) | CallError::Unknown | CallError::TimedOut => Refusal::Busy,
+    }
+}
