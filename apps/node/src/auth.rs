@@ -12,18 +12,18 @@ use crate::{Front, SERVICES, Service};
 pub(crate) const SERVICE: Service = Service {
     seed: |base, service| {
         let (empty, group) = (Published::default(), service.group);
-        let rights = empty.shown();
+        let (rights, enforced) = (empty.shown(), empty.enforced());
         base.front(move |node, _| {
             let services: Vec<_> = SERVICES.iter().map(|service| service.name).collect();
             let shown =
-                node.group(group).map(|group| synod_guard::shown_for(group, rights, &services));
-            Ok(Front { shown, stop: None })
+                node.group(group).map(|group| synod_guard::shown_with_accounts(group, rights, enforced, &services));
+            Ok(Front { shown, ..Front::default() })
         });
         Ok(vec![base.seed::<_, Oneshot<_>, ()>(service, empty)])
     },
     backup: StateBackup {
         facts: |frozen| {
-            let Listing { users, roles } = frozen.state::<Rights>()?.read(&());
+            let Listing { users, roles, .. } = frozen.state::<Rights>()?.read(&());
             let counts = [("users", users.len()), ("roles", roles.len())];
             Some(counts.into_iter().map(|(name, count)| (name.to_owned(), count.into())).collect())
         },

@@ -1,9 +1,11 @@
 //! The front of a service: its routes, background tasks and graceful stop in a running node.
 
+use std::net::IpAddr;
 use std::pin::Pin;
 
 use synod_cluster::config::Node;
-use synod_node::Hosted;
+use synod_native::Server;
+use synod_node::{Hosted, HttpServer};
 use synod_runtime::AnyNode;
 
 /// Opens the front of a service, given the running node and its file. It is called within the runtime of
@@ -17,6 +19,24 @@ pub struct Front {
     pub shown: Option<Hosted>,
     /// To be awaited after the node has stopped serving HTTP, and before its groups stop.
     pub stop: Option<Pin<Box<dyn Future<Output = ()>>>>,
+    /// To be called once the node's servers exist, and before they accept connections.
+    pub attach: Option<Attach>,
+}
+
+/// Starts a protocol that shares the node's ports.
+type Attach = Box<dyn FnOnce(&Attachment<'_>)>;
+
+/// The servers of a node.
+pub struct Attachment<'a> {
+    /// The server of the key-value store.
+    pub server: &'a Server,
+    /// The HTTP server, with all services.
+    pub http: &'a HttpServer,
+    /// The addresses at which the node listens for clients.
+    pub client_addresses: &'a [IpAddr],
+    /// The options of the etcd API, if the node's file does not give them.
+    #[cfg(feature = "etcd")]
+    pub etcd: Option<synod_kv_etcd::Options>,
 }
 
 /// The fronts of a node's services, before they are opened.

@@ -40,7 +40,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         let shown = server.shown().streaming(synod_webhdfs::routes(server.client(), id));
         let shown = shown.needs(synod_webhdfs::PREFIX, Needs::User);
         let hosted = Hosted::new(shown).with_lifecycle(server.lifecycle());
-        Ok(Front { shown: Some(hosted), stop: Some(Box::pin(server.stop())) })
+        Ok(Front { shown: Some(hosted), stop: Some(Box::pin(server.stop())), attach: None })
     });
     Ok(vec![base.seed::<_, Oneshot<_>, Maintenance>(service, empty)])
 }

@@ -77,7 +77,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
             ended.await.ok();
         };
         let shown = Hosted::new(shown).with_lifecycle(lifecycle);
-        Ok(Front { shown: Some(shown), stop: Some(Box::pin(stop)) })
+        Ok(Front { shown: Some(shown), stop: Some(Box::pin(stop)), attach: None })
     });
     Ok(vec![seed])
 }

@@ -10,6 +10,8 @@
 #[cfg(feature = "auth")]
 mod auth;
 pub mod backup;
+#[cfg(feature = "etcd")]
+mod etcd;
 mod front;
 #[cfg(feature = "fs")]
 mod fs;
@@ -23,7 +25,7 @@ mod store;
 #[cfg(feature = "tasks")]
 mod tasks;
 
-use synod_cluster::config::Node;
+use synod_cluster::config::{AUTH, ETCD, Node};
 use synod_engine::{GroupId, Sound};
 use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
@@ -39,7 +41,7 @@ use synod_runtime::{
 use tokio::sync::watch;
 
 use backup::StateBackup;
-pub use front::{Front, Fronts};
+pub use front::{Attachment, Front, Fronts};
 use offline::Offline;
 pub use offline::adopt_identity;
 
@@ -73,6 +75,8 @@ pub const SERVICES: &[Service] = &[
     tasks::SERVICE,
     #[cfg(feature = "jobs")]
     jobs::SERVICE,
+    #[cfg(feature = "etcd")]
+    etcd::SERVICE,
 ];
 
 /// A service that a node can host.
@@ -162,6 +166,7 @@ struct Base<'a> {
     engine: EngineName,
     part: Part,
     settings: &'a LogSettings,
+    serves_etcd: bool,
     /// The key-value store before its first command. Other components subscribe to it.
     store: Watched,
     /// The state of the whole cluster, as this node applies it.
@@ -175,7 +180,7 @@ struct Base<'a> {
 
 impl Base<'_> {
     fn host(&mut self, &service: &Service) -> Result<Vec<AnySeed>, StartError> {
-        self.front(move |node, _| Ok(Front { shown: service.shown(node), stop: None }));
+        self.front(move |node, _| Ok(Front { shown: service.shown(node), ..Front::default() }));
         (service.seed)(self, &service).map_err(|why| StartError::Io {
             path: self.node.dir.clone(),
             error: std::io::Error::other(why),
@@ -194,8 +199,13 @@ impl Base<'_> {
         R: Reply<S>,
         D: HostedDuties<S>,
     {
-        let Self { engine, part, settings, .. } = self;
+        let Self { engine, part, .. } = self;
         let (group, cluster) = (service.group, SERVICES[0].group);
+        let settings = &mut self.settings.clone();
+        if self.serves_etcd && (group == cluster || service.name == AUTH) {
+            // Clients of etcd do not look for the leader.
+            settings.forward_proposals.get_or_insert(true);
+        }
         let seed = with_engine!(engine, Log => {
             let engine = Log::config(part.clone(), settings, Sound);
             AnySeed::with_duties::<Log, S, R, D>(Seed { group, engine, empty })
@@ -239,8 +249,10 @@ pub fn start_with_fronts(
     let (mut fronts, mut failure) = (Fronts::default(), None);
     let started = start_mixed(node, endpoints, |identity| {
         let (part, cluster, reserve) = (part(identity), store.cluster(), DiskReserve::of(node));
+        let serves_etcd = services.iter().any(|service| service.name == ETCD);
+        let fronts = &mut fronts;
         let mut base =
-            Base { node, engine, part, settings, store, cluster, reserve, fronts: &mut fronts };
+            Base { node, engine, part, settings, serves_etcd, store, cluster, reserve, fronts };
         let seeds: Result<Vec<_>, _> = services.iter().map(|service| base.host(service)).collect();
         // Without groups, the start ends before the log is touched.
         let seeds = seeds.map_err(|error| failure = Some(error)).unwrap_or_default();

@@ -48,7 +48,7 @@ impl Service {
                 )
             })
         };
-        let services = file.services.names().map(service).collect::<Result<Vec<_>, _>>()?;
+        let services = file.services.hosted().map(service).collect::<Result<Vec<_>, _>>()?;
         for service in &services {
             let is_hosted = |name: &&str| services.iter().any(|other| other.name == *name);
             if let Some(missing) = service.requires().filter(|name| !is_hosted(name)) {

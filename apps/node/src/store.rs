@@ -15,7 +15,7 @@ pub(crate) const SERVICE: Service = Service {
         let mut rings = base.seed::<Ring, Oneshot<Ring>, RingProposer>(service, Ring::default());
         let (engine, store) = synod_store_server::seed(base.node, service.group, ENGINE);
         let store = store.awaiting_cluster_state().with_proposer(&mut rings);
-        base.front(|node, _| Ok(Front { shown: Some(store.open(node)), stop: None }));
+        base.front(|node, _| Ok(Front { shown: Some(store.open(node)), ..Front::default() }));
         Ok(vec![rings, engine])
     },
     offline: Offline::of::<StoreLifecycle>(),

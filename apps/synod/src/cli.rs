@@ -96,6 +96,10 @@ pub(crate) enum Command {
     #[cfg(feature = "tools")]
     #[command(flatten)]
     Tool(crate::tools::Tool),
+    /// Send requests to etcd or synod over gRPC, for `benches/etcd/run`
+    #[cfg(feature = "etcd")]
+    #[command(hide = true)]
+    EtcdLoad(crate::commands::etcd_load::LoadArgs),
     /// Print the version, as `--version` does
     #[command(hide = true)]
     Version,

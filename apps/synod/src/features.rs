@@ -26,6 +26,7 @@ impl Feature {
 
 const FEATURES: &[Feature] = &[
     Feature::service(cfg!(feature = "store"), &["store"], &[("up", "store")]),
+    Feature::service(cfg!(feature = "etcd"), &[], &[("up", "etcd")]),
     Feature::service(cfg!(feature = "fs"), &["fs"], &[("up", "fs")]),
     Feature::service(cfg!(feature = "tasks"), &["tasks"], &[("up", "tasks")]),
     Feature::service(cfg!(feature = "auth"), &["certs", "users", "roles"], &[("up", "--secure")]),

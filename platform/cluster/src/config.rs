@@ -31,7 +31,7 @@ mod settings;
 mod tls;
 
 pub use limits::LimitSettings;
-pub use services::{AUTH, STORE, Services};
+pub use services::{AUTH, ETCD, STORE, Services};
 pub use settings::{Settings, WITHOUT_FILE};
 pub use tls::TlsSettings;
 
@@ -223,6 +223,10 @@ impl Node {
 
     /// Checks the log settings. The error names the invalid one.
     fn check_log(&self) -> std::result::Result<(), String> {
+        let serves_etcd = self.services.names().any(|name| name == ETCD);
+        if serves_etcd && self.log.forward_proposals == Some(false) {
+            return Err("forward_proposals is false, but the service etcd needs it".into());
+        }
         let set = toml::Table::try_from(&self.log).expect("settings are a table");
         with_engine!(self.engine, Log => {
             match Log::LACKS.iter().find(|setting| set.contains_key(**setting)) {

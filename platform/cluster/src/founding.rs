@@ -50,7 +50,7 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
         }
         let Ok(clerk) = Clerk::connect(addresses.clone(), options.clone()).await else { continue };
         for (name, group) in waiting {
-            let is_configured = config.services.names().any(|configured| configured == *name);
+            let is_configured = config.services.hosted().any(|configured| configured == *name);
             let founders = founders(&clerk, &nodes, name, is_configured).await;
             let incarnation = node.identity().incarnation;
             let is_me = |member: &Member| {

@@ -8,6 +8,7 @@
 //! HTTP that is bound to loopback therefore stays private.
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use synod_tls::{Credential, Refused, Stream, send_and_close};
@@ -83,7 +84,11 @@ impl Arrival {
 
 /// The listeners of one node that take connections from its other ports.
 #[derive(Debug, Default)]
-pub struct SharedPorts(Mutex<Vec<Listener>>);
+pub struct SharedPorts {
+    listeners: Mutex<Vec<Listener>>,
+    /// Whether the peer port passes clients on to listeners at any IP address.
+    is_peer_port_open: AtomicBool,
+}
 
 #[derive(Debug)]
 struct Listener {
@@ -104,7 +109,7 @@ impl SharedPorts {
     /// connection is passed on or refused. Waits for the client's first bytes, so apply a timeout.
     pub async fn route(&self, port: Port, mut arrival: Arrival) -> Option<Arrival> {
         let ip = arrival.stream().socket().local_addr().ok()?.ip().to_canonical();
-        if let Some(etcd) = self.listener(Port::Etcd, ip)
+        if let Some(etcd) = self.listener(Port::Etcd, Some(ip))
             && is_for_etcd(port, arrival.stream()).await
         {
             return etcd.send(arrival).await.err().map(|refused| refused.0);
@@ -112,7 +117,8 @@ impl SharedPorts {
         let Some(wanted) = detect(arrival.stream()).await.filter(|wanted| *wanted != port) else {
             return Some(arrival);
         };
-        let mut arrival = match self.listener(wanted, ip) {
+        let is_open = port == Port::Peer && self.is_peer_port_open.load(Ordering::Relaxed);
+        let mut arrival = match self.listener(wanted, (!is_open).then_some(ip)) {
             Some(listener) => listener.send(arrival).await.err()?.0,
             None => arrival,
         };
@@ -123,9 +129,15 @@ impl SharedPorts {
         None
     }
 
-    /// The listener of `port` that may take a connection which arrived at `ip`.
-    fn listener(&self, port: Port, ip: IpAddr) -> Option<mpsc::Sender<Arrival>> {
-        let is_reachable = |bound: IpAddr| bound.is_unspecified() || bound == ip;
+    /// Serves synod's own clients at the peer port, even if their listeners are at other IP addresses.
+    /// For nodes that know only each other's peer addresses.
+    pub fn open_peer_port(&self) {
+        self.is_peer_port_open.store(true, Ordering::Relaxed);
+    }
+
+    /// The listener of `port` that may take a connection which arrived at `ip`, or anywhere.
+    fn listener(&self, port: Port, ip: Option<IpAddr>) -> Option<mpsc::Sender<Arrival>> {
+        let is_reachable = |bound: IpAddr| bound.is_unspecified() || ip.is_none_or(|ip| ip == bound);
         self.listeners()
             .iter()
             .find(|listener| listener.port == port && is_reachable(listener.ip))
@@ -133,7 +145,7 @@ impl SharedPorts {
     }
 
     fn listeners(&self) -> MutexGuard<'_, Vec<Listener>> {
-        let mut listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
         listeners.retain(|listener| !listener.arrivals.is_closed());
         listeners
     }

@@ -1,5 +1,9 @@
 //! One module per subcommand.
 
+#[cfg(feature = "etcd")]
+pub(crate) mod etcd_load;
+#[cfg(feature = "etcd")]
+pub(crate) mod etcd;
 mod kinds;
 pub(crate) mod kv;
 pub(crate) mod log;
@@ -27,6 +31,8 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         Command::Ui(args) => block_on(ui::run(args)),
         Command::Node(args) => node::run(&args, cli.log_format),
         Command::Kv(args) => block_on(kv::run(args)),
+        #[cfg(feature = "etcd")]
+        Command::EtcdLoad(args) => block_on(etcd_load::run(args)),
         Command::Queue(args) => block_on(queue::run(args)),
         #[cfg(feature = "store")]
         Command::Store(args) => block_on(synod_store_cli::run(args)),

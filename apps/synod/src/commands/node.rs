@@ -6,7 +6,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{cannot_start, start_logging};
 use synod_cli::{LogFormat, block_on};
-use synod_cluster::config::{Member, Node, STORE};
+use synod_cluster::config::{ETCD, Member, Node, STORE};
 use synod_cluster::founding::begin_services;
 use synod_cluster::lifecycle::{announce_restart, end_restart, enforce_level};
 use synod_cluster::listening::{Listening, allow_connections, listen};
@@ -16,8 +16,9 @@ use synod_engine::NodeId;
 use synod_native::{ReplyTo, Server, Watched};
 use synod_node::{HttpServer, NodeAddresses};
 use synod_runtime::{AnyNode, DiskReserve, Identity, PeerVersion, Reserved, Resolver, StopReason};
-use synod_serve::{Fronts, Service, backup};
+use synod_serve::{Attachment, Front, Fronts, Service, backup};
 use synod_tls::Connector;
+use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 pub(crate) use args::NodeArgs;
@@ -25,12 +26,32 @@ pub(crate) use args::NodeArgs;
 mod args;
 mod init;
 
-pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
+/// The parts of a node that the `etcd` command line sets up itself.
+#[derive(Default)]
+pub(crate) struct Overrides {
+    pub(crate) listening: Option<Listening>,
+    /// The connector for other nodes.
+    pub(crate) connector: Option<Connector>,
+    /// Sets up TLS and permissions for clients.
+    pub(crate) secure: Option<Secure>,
+    #[cfg(feature = "etcd")]
+    pub(crate) etcd: Option<synod_kv_etcd::Options>,
+}
+
+type Secure = Box<dyn FnOnce(&HttpServer) -> Result<()>>;
+
+/// As process 1, runs this program as a child and exits with it. Otherwise returns at once.
+pub(crate) fn supervise_as_init() -> Result<()> {
     if std::process::id() == 1 {
         let code =
             block_on(async { init::supervise().await.map_err(|error| cannot_start(&error)) })?;
         std::process::exit(code);
     }
+    Ok(())
+}
+
+pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
+    supervise_as_init()?;
     if let Some(parent) = args.parent {
         die_with(parent)?;
     }
@@ -40,7 +61,12 @@ pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
     if args.check {
         return synod_ops_cli::check(args.source(), &config);
     }
-    match block_on(serve(&config)) {
+    run_with(&config, Overrides::default(), log_format)
+}
+
+/// Runs a node. With the format `Json`, a failure is logged instead of returned.
+pub(crate) fn run_with(config: &Node, overrides: Overrides, log_format: LogFormat) -> Result<Exit> {
+    match block_on(serve(config, overrides)) {
         Err(failure) if log_format == LogFormat::Json => {
             tracing::error!(node = config.id, "{}", failure.what);
             Ok(failure.exit)
@@ -50,12 +76,14 @@ pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
 }
 
 /// Sets up the process and checks the configuration. Returns the services to host.
-fn prepare(config: &Node) -> Result<Vec<Service>> {
+fn prepare(config: &Node, connector: Option<Connector>) -> Result<Vec<Service>> {
     synod_runtime::private::restrict_umask();
     let limits = config.limits.native();
     let http_files = 2 * limits.max_http_connections as u32; // Two descriptors per connection.
-    allow_connections(limits.max_connections.saturating_add(http_files));
-    let connector = config.connector()?;
+    // The etcd API has as many connections of its own as the native protocol.
+    let protocols = 1 + u32::from(config.services.names().any(|name| name == ETCD));
+    allow_connections(limits.max_connections.saturating_mul(protocols).saturating_add(http_files));
+    let connector = connector.map_or_else(|| config.connector(), Ok)?;
     for (what, advice) in config.tls_warnings(&connector) {
         tracing::warn!("{what}; {advice}");
     }
@@ -68,11 +96,11 @@ fn prepare(config: &Node) -> Result<Vec<Service>> {
     Ok(services)
 }
 
-async fn serve(config: &Node) -> Result<Exit> {
-    let services = prepare(config)?;
+async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
+    let services = prepare(config, overrides.connector.take())?;
     let stop_request = stop_signal()?;
     let limits = config.limits.native();
-    let Listening { clients, peers, http } = Listening::take(config, &Resolver::default())?;
+    let Listening { clients, peers, http } = overrides.listening.take().map_or_else(|| Listening::take(config, &Resolver::default()), Ok)?;
     let store = Watched::default();
     let (feed, cluster) = (store.feed(), store.cluster());
     let (mut node, fronts, reserve) = start(config, peers, &services, store)?;
@@ -102,12 +130,11 @@ async fn serve(config: &Node) -> Result<Exit> {
         others.fold(http_server.with_console(synod_console::routes()), HttpServer::with);
     let http_server =
         http_server.operated(backup::sources(&node, config.engine, &services).routes());
-    if let Some(tls) = Connector::current().tls() {
-        http_server.secure(tls.clone()).map_err(|error| cannot_start(&error))?;
-    }
+    overrides.secure.take().unwrap_or(Box::new(secure))(&http_server)?;
     http_server.attach(cluster.clone(), reserve, config.dir.clone());
     node.share_peer_port(http_server.security().ports().clone());
     server.report_services_of(http_server.clone());
+    attach(&mut fronts, &server, &http_server, &clients, &overrides);
     let Member { client, peer, .. } = config.me();
     tracing::info!(node = config.id, pid = std::process::id(), client, peer, "serving");
     let serving = Vec::from_iter(clients.into_iter().map(|listener| {
@@ -145,6 +172,23 @@ async fn serve(config: &Node) -> Result<Exit> {
     serving.iter().for_each(JoinHandle::abort);
     observing.iter().for_each(JoinHandle::abort);
     exit(config, reason)
+}
+
+/// Serves clients with the TLS of the node's file, if it has any.
+fn secure(http: &HttpServer) -> Result<()> {
+    let tls = Connector::current().tls().cloned();
+    tls.map_or(Ok(()), |tls| http.secure(tls)).map_err(|error| cannot_start(&error))
+}
+
+/// Starts the protocols that share the node's ports.
+fn attach(fronts: &mut [Front], server: &Server, http: &HttpServer, clients: &[TcpListener], #[allow(unused_variables, reason = "the etcd API is a feature")] overrides: &Overrides) {
+    let addresses = clients.iter().flat_map(TcpListener::local_addr).map(|address| address.ip());
+    let attachment = Attachment { server, http, client_addresses: &Vec::from_iter(addresses),
+#[cfg(feature = "etcd")]
+ etcd: overrides.etcd.clone() };
+    for attach in fronts.iter_mut().filter_map(|front| front.attach.take()) {
+        attach(&attachment);
+    }
 }
 
 /// Runs the node's periodic work. Never returns.

@@ -1,5 +1,7 @@
 //! The limits in a node's file. Each default comes from the crate that enforces it.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use synod_engines::settings::apply_settings;
 use synod_kv::limits::MAX_COMMAND_BYTES;
@@ -21,6 +23,7 @@ pub struct LimitSettings {
     max_output_bytes: Option<usize>,
     stall_timeout_ms: Option<u64>,
     max_http_connections: Option<usize>,
+    etcd_progress_notify_ms: Option<u64>,
 }
 
 impl LimitSettings {
@@ -68,6 +71,12 @@ impl LimitSettings {
         limits
     }
 
+    /// Interval between the progress notifications of an idle etcd watch. The default is etcd's.
+    #[must_use]
+    pub fn etcd_progress_interval(&self) -> Duration {
+        Duration::from_millis(self.etcd_progress_notify_ms.unwrap_or(600_000))
+    }
+
     /// Checks the limits. The error names the invalid setting.
     pub(super) fn check(&self) -> Result<(), String> {
         if let Some(bytes) = self.log_segment_bytes
@@ -106,6 +115,10 @@ impl LimitSettings {
             (
                 self.max_http_connections.is_some_and(|count| !(1..=1 << 20).contains(&count)),
                 "max_http_connections must be above 0 and at most 1048576",
+            ),
+            (
+                self.etcd_progress_notify_ms.is_some_and(|time| !(100..=86_400_000).contains(&time)),
+                "etcd_progress_notify_ms must be at least 100 and at most one day",
             ),
         ];
         match faults.into_iter().find(|(fault, _)| *fault) {

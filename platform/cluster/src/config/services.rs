@@ -9,6 +9,9 @@ pub const STORE: &str = "kv";
 /// Users and roles, which every node with TLS hosts.
 pub const AUTH: &str = "auth";
 
+/// The etcd API, which serves the key-value store.
+pub const ETCD: &str = "etcd";
+
 /// A list of service names.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -28,6 +31,12 @@ impl Services {
     /// All names.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
+    }
+
+    /// The names, and the users if the etcd API needs them. Only a node with TLS may name those.
+    pub fn hosted(&self) -> impl Iterator<Item = &str> {
+        let has = |wanted| self.names().any(|name| name == wanted);
+        self.names().chain((has(ETCD) && !has(AUTH)).then_some(AUTH))
     }
 
     /// Returns the union of these services and `others`.

@@ -66,3 +66,21 @@ async fn http_that_is_bound_to_another_ip_address_stays_private() {
         assert!(answer.await.unwrap().starts_with("HTTP/1.1 421"));
     }
 }
+
+#[tokio::test]
+async fn the_etcd_api_takes_http2_and_its_own_routes() {
+    let (ports, any) = (SharedPorts::default(), [0, 0, 0, 0].into());
+    let (mut http, mut etcd) = (ports.register(Port::Http, any), ports.register(Port::Etcd, any));
+    for (port, start, is_for_etcd) in [
+        (Port::Client, "PRI * HTTP/2.0", true),
+        (Port::Http, "POST /v3beta/kv/put HTTP/1.1", true),
+        (Port::Client, "GET /health HTTP/1.1", true),
+        (Port::Client, "GET /healthz HTTP/1.1", false),
+        (Port::Client, "GET /readyz HTTP/1.1", true),
+        (Port::Http, "GET /readyz HTTP/1.1", false),
+    ] {
+        let kept = ports.route(port, arrive(start.as_bytes()).await.0).await;
+        let stays_http = kept.is_some() || http.try_recv().is_ok();
+        assert_eq!((etcd.try_recv().is_ok(), stays_http), (is_for_etcd, !is_for_etcd), "{start}");
+    }
+}

@@ -1,1 +1,43 @@
-//! The etcd v3 API on the key-value store.
+//! The etcd v3 API on synod's key-value store. Every node answers every call, at its client port.
+//!
+//! ```text
+//!  HTTP/2 ──▶ grpc ────┐                ┌─▶ kv, watch, lease ──▶ the store
+//!                      ├─▶ dispatch ────┤          │
+//!  JSON ────▶ gateway ─┘                └─▶ ...    └─▶ auth: checks every key
+//! ```
+//!
+//! Read `dispatch` first: it lists the methods. A handler takes a `Call` and typed [`messages`], and
+//! does not know the transport. [`Server`] serves connections, and [`client`] calls etcd or synod.
+
+mod auth;
+mod call;
+pub mod client;
+mod cluster;
+mod connection;
+mod dispatch;
+mod election;
+mod gateway;
+mod grpc;
+mod health;
+mod kv;
+mod lease;
+mod limits;
+mod lock;
+mod maintenance;
+pub mod messages;
+mod method;
+mod metrics;
+mod options;
+mod queue;
+mod server;
+mod status;
+mod store;
+mod streams;
+mod watch;
+
+pub use options::{Admission, MemberInfo, Options, Retention};
+pub use server::{Config, Server};
+pub use status::{Code, Status};
+
+/// The release of etcd whose behaviour the API follows. Clients choose features by this number.
+pub const ETCD_VERSION: &str = "3.5.30";

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use synod_cli::outln;
 use synod_cli::program::{program, shell_quote};
-use synod_cluster::config::{AUTH, Cluster, Node, TlsSettings};
+use synod_cluster::config::{AUTH, Cluster, ETCD, Node, TlsSettings};
 use synod_cluster::processes::{Ended, Processes};
 use synod_cluster::{discovery, layout};
 use synod_serve::{SERVICES, Service};
@@ -60,6 +60,13 @@ pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: 
         }
         outln!("");
     }
+    if names.contains(&ETCD) {
+        let urls =
+            Vec::from_iter(cluster.nodes.iter().map(|node| format!("http://{}", node.client)));
+        outln!("etcd endpoints: {strong}{}{strong:#}", secured(cluster, urls.join(",")));
+        let example = secured(cluster, format!("etcdctl --endpoints {} get greeting", urls[0]));
+        outln!("Clients of etcd see the keys of `kv`: {example}\n");
+    }
     outln!("Try it:");
     for hint in services.iter().flat_map(examples).chain(["{synod} status{cluster}".into()]) {
         let hint = secured(cluster, hint.replace("{http}", http.unwrap_or_default()));
@@ -95,15 +102,10 @@ fn secured(cluster: &Cluster, line: String) -> String {
         return line;
     };
     let line = line.replace("http://", "https://").replace("webhdfs://", "swebhdfs://");
-    line.replace(
-        "curl ",
-        &format!(
-            "curl --cacert {} --cert {} --key {} ",
-            shell_quote(&ca),
-            shell_quote(&cert),
-            shell_quote(&key)
-        ),
-    )
+    let [ca, cert, key] = [ca, cert, key].map(|path| shell_quote(&path));
+    let flags = format!("--cacert {ca} --cert {cert} --key {key}");
+    let line = line.replace("curl ", &format!("curl {flags} "));
+    line.replace("etcdctl ", &format!("etcdctl {flags} "))
 }
 
 /// The hosted services, according to the first node's file.

@@ -1,0 +1,120 @@
+//! The context of a handler: the node's state and the caller.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::HeaderMap;
+use hyper::header::{AUTHORIZATION, HeaderValue};
+use synod_native::StoreHandle;
+use synod_node::{HttpServer, Origin};
+use synod_tls::Stream;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::auth::Tokens;
+use crate::grpc::headers::{HAS_LEADER, TOKEN};
+use crate::limits::RESPONSE_BUDGET_KEYS;
+use crate::maintenance::snapshot::Backups;
+use crate::messages::ResponseHeader;
+use crate::metrics::Metrics;
+use crate::options::Options;
+use crate::watch::Hub;
+use crate::{Config, Status};
+
+/// Time without a leader after which streams that require one end. etcd waits as long.
+const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The state that all calls on a node share.
+pub(crate) struct Api {
+    /// The node's HTTP server, which knows its ids, services and security.
+    pub(crate) http: HttpServer,
+    pub(crate) store: StoreHandle,
+    pub(crate) config: Config,
+    pub(crate) metrics: Metrics,
+    pub(crate) hub: Hub,
+    pub(crate) options: Options,
+    pub(crate) tokens: Tokens,
+    pub(crate) backups: Backups,
+    /// Bytes that incomplete request messages may still take.
+    pub(crate) receive_budget: Arc<Semaphore>,
+}
+
+impl Api {
+    /// The header of a response that reflects `revision`.
+    pub(crate) fn header(&self, revision: u64) -> Option<ResponseHeader> {
+        let (cluster, node) = self.http.ids();
+        let (revision, raft_term) = (revision as i64, self.store.leadership().epoch.0);
+        Some(ResponseHeader { cluster_id: cluster.0, member_id: node.0, revision, raft_term })
+    }
+
+    /// The header of a response that does not depend on the keys.
+    pub(crate) fn current_header(&self) -> Option<ResponseHeader> {
+        self.header(self.store.revision())
+    }
+
+    /// Waits until the node has known no leader for some time.
+    async fn leader_lost(&self) {
+        let mut changes = self.store.leader_changes();
+        while changes.wait_for(|now| now.leader.is_none()).await.is_ok() {
+            let regained = changes.wait_for(|now| now.leader.is_some());
+            if !timeout(NO_LEADER_TIMEOUT, regained).await.is_ok_and(|leader| leader.is_ok()) {
+                return;
+            }
+        }
+    }
+}
+
+/// The other side of a connection.
+pub(crate) struct Peer {
+    pub(crate) origin: Origin,
+    /// The common name of the client's certificate.
+    pub(crate) common_name: Option<String>,
+    /// Keys that unsent responses may still hold.
+    pub(crate) response_budget: Arc<Semaphore>,
+}
+
+impl Peer {
+    pub(crate) fn of(stream: &Stream) -> Self {
+        let common_name = stream.certificate().map(|certificate| certificate.name.clone());
+        let response_budget = Arc::new(Semaphore::new(RESPONSE_BUDGET_KEYS));
+        Self { origin: Origin::of(stream), common_name, response_budget }
+    }
+}
+
+/// One call of a method.
+#[derive(Clone)]
+pub(crate) struct Call {
+    pub(crate) api: Arc<Api>,
+    pub(crate) peer: Arc<Peer>,
+    /// The value of the metadata `token`, or else of `authorization`.
+    pub(crate) token: Option<HeaderValue>,
+    /// Whether the client wants the call to fail while the node knows no leader.
+    pub(crate) requires_leader: bool,
+}
+
+impl Call {
+    pub(crate) fn new(api: Arc<Api>, peer: Arc<Peer>, headers: &HeaderMap) -> Self {
+        let token = headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION)).cloned();
+        let requires_leader = headers.get(HAS_LEADER).is_some_and(|value| value == "true");
+        Self { api, peer, token, requires_leader }
+    }
+
+    pub(crate) fn check_leader(&self) -> Result<(), Status> {
+        match self.requires_leader && self.api.store.leadership().leader.is_none() {
+            true => Err(Status::NO_LEADER),
+            false => Ok(()),
+        }
+    }
+
+    /// Runs a streaming handler until it ends, the node stops, or a required leader is lost.
+    pub(crate) async fn run_stream(
+        self,
+        handler: impl Future<Output = Result<(), Status>>,
+    ) -> Result<(), Status> {
+        tokio::select! {
+            outcome = handler => outcome,
+            () = self.api.http.stopping() => Err(Status::STOPPED),
+            () = self.api.leader_lost(), if self.requires_leader => Err(Status::NO_LEADER),
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! gRPC on HTTP/2, as specified in `doc/PROTOCOL-HTTP2.md` of the gRPC project.
+
+pub(crate) mod framing;
+pub(crate) mod headers;
+pub(crate) mod serve;

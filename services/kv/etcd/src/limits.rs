@@ -1,0 +1,32 @@
+//! Bounds on requests and connections.
+
+/// Maximum size of a write, as etcd's default `--max-request-bytes`.
+pub(crate) const MAX_REQUEST_BYTES: usize = 3 << 19;
+
+/// Maximum size of any request message. etcd allows 512 KiB beyond the size of a write.
+pub(crate) const MAX_MESSAGE_BYTES: usize = MAX_REQUEST_BYTES + (512 << 10);
+
+/// Maximum total size of the incomplete request messages on a node.
+pub(crate) const RECEIVE_BUDGET_BYTES: usize = 256 << 20;
+
+/// Maximum number of concurrent calls on a connection. Clients queue further calls.
+pub(crate) const MAX_STREAMS: u32 = 16_384;
+
+/// The HTTP/2 flow-control window of a stream.
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+
+/// The HTTP/2 flow-control window of a connection.
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+
+/// Maximum size of a response message, as in etcd.
+pub(crate) const MAX_RESPONSE_BYTES: usize = i32::MAX as usize;
+
+/// Size at which encoded responses are passed to the transport.
+pub(crate) const CHUNK_BYTES: usize = 32 << 10;
+
+/// Maximum number of keys, 16 bytes each, in the unsent responses to the reads of a connection. One
+/// response alone may have more.
+pub(crate) const RESPONSE_BUDGET_KEYS: usize = 4 << 20;
+
+/// Maximum memory of the watches on a node.
+pub(crate) const WATCH_BUDGET_BYTES: usize = 256 << 20;

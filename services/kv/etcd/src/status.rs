@@ -1,0 +1,117 @@
+//! The outcome of a failed call, and etcd's errors. Clients match the messages, so they are etcd's
+//! to the letter.
+
+use std::borrow::Cow;
+use std::fmt;
+
+/// A gRPC status code other than `OK`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "gRPC defines the codes")]
+pub enum Code {
+    Canceled = 1,
+    Unknown,
+    InvalidArgument,
+    DeadlineExceeded,
+    NotFound,
+    AlreadyExists,
+    PermissionDenied,
+    ResourceExhausted,
+    FailedPrecondition,
+    Aborted,
+    OutOfRange,
+    Unimplemented,
+    Internal,
+    Unavailable,
+    DataLoss,
+    Unauthenticated,
+}
+
+impl Code {
+    /// The code with this number. Other numbers count as `Unknown`.
+    #[must_use]
+    pub fn of(number: u32) -> Self {
+        let codes = [
+            Self::Canceled,
+            Self::InvalidArgument,
+            Self::DeadlineExceeded,
+            Self::NotFound,
+            Self::AlreadyExists,
+            Self::PermissionDenied,
+            Self::ResourceExhausted,
+            Self::FailedPrecondition,
+            Self::Aborted,
+            Self::OutOfRange,
+            Self::Unimplemented,
+            Self::Internal,
+            Self::Unavailable,
+            Self::DataLoss,
+            Self::Unauthenticated,
+        ];
+        codes.into_iter().find(|code| *code as u32 == number).unwrap_or(Self::Unknown)
+    }
+}
+
+/// The error of a call.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Status {
+    /// The gRPC code.
+    pub code: Code,
+    /// The text that the client receives.
+    pub message: Cow<'static, str>,
+}
+
+impl Status {
+    /// Creates an error.
+    pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
+        Self { code, message: message.into() }
+    }
+
+    /// Creates an error with a constant message.
+    #[must_use]
+    pub const fn constant(code: Code, message: &'static str) -> Self {
+        Self { code, message: Cow::Borrowed(message) }
+    }
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "rpc error: code = {:?} desc = {}", self.code, self.message)
+    }
+}
+
+impl std::error::Error for Status {}
+
+macro_rules! errors {
+    ($($name:ident: $code:ident $message:literal,)*) => {
+        impl Status {$(
+            #[doc = concat!("`etcdserver: ", $message, "`")]
+            pub const $name: Self = Self::constant(Code::$code, concat!("etcdserver: ", $message));
+        )*}
+    };
+}
+
+errors! {
+    EMPTY_KEY: InvalidArgument "key is not provided",
+    KEY_NOT_FOUND: InvalidArgument "key not found",
+    VALUE_PROVIDED: InvalidArgument "value is provided",
+    LEASE_PROVIDED: InvalidArgument "lease is provided",
+    TOO_MANY_OPS: InvalidArgument "too many operations in txn request",
+    DUPLICATE_KEY: InvalidArgument "duplicate key given in txn request",
+    COMPACTED: OutOfRange "mvcc: required revision has been compacted",
+    FUTURE_REVISION: OutOfRange "mvcc: required revision is a future revision",
+    NO_SPACE: ResourceExhausted "mvcc: database space exceeded",
+    LEASE_NOT_FOUND: NotFound "requested lease not found",
+    LEASE_EXISTS: FailedPrecondition "lease already exists",
+    LEASE_TTL_TOO_LARGE: OutOfRange "too large lease TTL",
+    REQUEST_TOO_LARGE: InvalidArgument "request is too large",
+    TOO_MANY_REQUESTS: ResourceExhausted "too many requests",
+    PERMISSION_DENIED: PermissionDenied "permission denied",
+    NO_LEADER: Unavailable "no leader",
+    NOT_LEADER: FailedPrecondition "not leader",
+    LEADER_CHANGED: Unavailable "leader changed",
+    NOT_CAPABLE: Unavailable "not capable",
+    STOPPED: Unavailable "server stopped",
+    LEADER_FAILED: Unavailable "request timed out, possibly due to previous leader failure",
+    CORRUPT: DataLoss "corrupt cluster",
+    TIMEOUT: Unavailable "request timed out",
+}

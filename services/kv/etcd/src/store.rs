@@ -1,0 +1,72 @@
+//! Calls of the store, with its errors translated to etcd's.
+
+use synod_consensus::Refusal;
+use synod_kv::mvcc::{Done, Error, Read, Write};
+use synod_native::{CallError, Consistency};
+
+use crate::call::Api;
+use crate::{Code, Status};
+
+impl Api {
+    pub(crate) async fn write(&self, write: &Write) -> Result<Done, Status> {
+        self.prepare().await?;
+        self.store.write(write).await.map_err(|error| self.failed(error))
+    }
+
+    pub(crate) async fn read(&self, read: Read, consistency: Consistency) -> Result<Done, Status> {
+        self.prepare().await?;
+        self.store.read(read, consistency).await.map_err(|error| match self.failed(error) {
+            _ if error == CallError::Unknown => Status::LEADER_CHANGED,
+            status => status,
+        })
+    }
+
+    /// Moves an empty store to revision 1, where etcd starts.
+    pub(crate) async fn prepare(&self) -> Result<(), Status> {
+        self.store.enable_etcd().await.map_err(|error| self.failed(error))
+    }
+
+    fn failed(&self, error: CallError) -> Status {
+        let status = Status::from(error);
+        self.metrics.unavailable.inc_by((status.code == Code::Unavailable).into());
+        status
+    }
+}
+
+impl From<CallError> for Status {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::Store(error) => error.into(),
+            CallError::Refused(Refusal::NotLeader { .. }) => Self::NO_LEADER,
+            CallError::Refused(Refusal::Busy) => Self::TOO_MANY_REQUESTS,
+            CallError::Refused(Refusal::TooLarge { .. }) => Self::REQUEST_TOO_LARGE,
+            CallError::Refused(Refusal::DiskFull { .. }) => Self::NO_SPACE,
+            CallError::Refused(refusal) => {
+                Self::new(Code::Unavailable, format!("etcdserver: {refusal}"))
+            }
+            CallError::Unknown => Self::LEADER_FAILED,
+            CallError::TimedOut => Self::TIMEOUT,
+        }
+    }
+}
+
+impl From<Error> for Status {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::NotUpgraded => Self::NOT_CAPABLE,
+            Error::EmptyKey => Self::EMPTY_KEY,
+            Error::TooLarge => Self::REQUEST_TOO_LARGE,
+            Error::TooManyOps => Self::TOO_MANY_OPS,
+            Error::DuplicateKey => Self::DUPLICATE_KEY,
+            Error::KeyNotFound => Self::KEY_NOT_FOUND,
+            Error::Compacted { .. } => Self::COMPACTED,
+            Error::FutureRevision => Self::FUTURE_REVISION,
+            Error::LeaseNotFound => Self::LEASE_NOT_FOUND,
+            Error::LeaseExists => Self::LEASE_EXISTS,
+            Error::TtlTooLarge => Self::LEASE_TTL_TOO_LARGE,
+            Error::NoSpace => Self::NO_SPACE,
+            Error::Corrupt => Self::CORRUPT,
+            other => Self::new(Code::InvalidArgument, format!("etcdserver: {other}")),
+        }
+    }
+}

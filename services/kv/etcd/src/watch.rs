@@ -1,0 +1,280 @@
+//! The Watch service.
+//!
+//! Events are never queued. One task per node (`hub`) reads the store's feed, and notes for each
+//! watch the first and last revision that it has yet to receive. The task of a stream reads those
+//! revisions from the feed, as fast as its client reads (`delivery`). A stream that falls behind the
+//! history has its watches cancelled as compacted.
+
+mod delivery;
+mod hub;
+mod index;
+
+use std::collections::BTreeMap;
+use std::future::ready;
+
+use bytes::Bytes;
+use futures_util::stream;
+use prost::Message;
+use synod_kv::message::{Revision, Span};
+use synod_native::Compacted;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+
+use crate::auth::{self, OpenCall};
+use crate::call::Call;
+use crate::grpc::framing::{decode, put_frame};
+use crate::kv::convert::span;
+use crate::messages::{FilterType, WatchAction, WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::streams::{Outbound, Requests, Responses};
+use crate::{Code, Status};
+pub(crate) use hub::Hub;
+use hub::Subscription;
+
+/// Identifies a watch within its stream.
+type WatchId = i64;
+
+/// The id in a response that concerns no watch, or all watches.
+const NO_WATCH: WatchId = -1;
+
+struct Watch {
+    keys: Span,
+    /// The first revision to deliver.
+    start: Revision,
+    skips_puts: bool,
+    skips_deletions: bool,
+    wants_previous: bool,
+    allows_fragments: bool,
+    wants_progress: bool,
+    /// Whether no event was sent since the last periodic notification was due.
+    is_quiet: bool,
+    /// A compacted watch delivers nothing, and keeps its id until the client cancels it.
+    is_compacted: bool,
+}
+
+struct Stream {
+    call: Call,
+    responses: Responses<WatchResponse>,
+    /// Framed responses that have not been sent yet.
+    out: Vec<u8>,
+    subscription: Subscription,
+    watches: BTreeMap<WatchId, Watch>,
+    next_id: WatchId,
+    caller: OpenCall,
+    /// The revision that the answer to an open progress request must reach.
+    progress_wanted: Option<Revision>,
+}
+
+/// Serves a stream. Its watches continue after the client has sent its last request.
+pub(crate) async fn watch(
+    call: Call,
+    mut requests: Requests<WatchRequest>,
+    responses: Responses<WatchResponse>,
+) -> Result<(), Status> {
+    call.api.prepare().await?;
+    let period = call.api.config.progress_interval;
+    let mut notifications = interval_at(Instant::now() + period, period);
+    notifications.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut stream = Stream {
+        caller: OpenCall::new(&call)?,
+        subscription: call.api.hub.subscribe(),
+        call,
+        responses,
+        out: Vec::new(),
+        watches: BTreeMap::new(),
+        next_id: 0,
+        progress_wanted: None,
+    };
+    let mut is_open = true;
+    loop {
+        let mut is_notification_due = false;
+        tokio::select! {
+            // A lost permission takes effect before further events are sent.
+            biased;
+            () = stream.caller.changed() => {
+                stream.check_permissions().await;
+            }
+            request = requests.next(), if is_open => match request? {
+                Some(request) => stream.handle(request).await,
+                None => is_open = false,
+            },
+            _ = notifications.tick() => is_notification_due = true,
+            () = stream.subscription.changed() => {}
+        }
+        let through = stream.deliver().await?;
+        stream.report_progress(through, is_notification_due);
+        stream.responses.flush(&mut stream.out).await?;
+    }
+}
+
+/// Waits for the first events of a watch, on behalf of another handler's caller.
+pub(crate) async fn next_events(
+    call: &Call,
+    request: WatchCreateRequest,
+) -> Result<WatchResponse, Status> {
+    let request = WatchRequest { request_union: Some(WatchAction::Create(request)) };
+    let requests = Requests::new(Box::pin(stream::once(ready(Ok(request.encode_to_vec().into())))));
+    let mut responses = Outbound::spawn(|sink| watch(call.clone(), requests, sink)).messages();
+    loop {
+        let response: WatchResponse = decode(responses.next().await?.ok_or(Status::STOPPED)?)?;
+        if response.compact_revision != 0 {
+            return Err(Status::COMPACTED);
+        } else if response.canceled {
+            return Err(Status::new(Code::Aborted, response.cancel_reason));
+        } else if !response.events.is_empty() {
+            return Ok(response);
+        }
+    }
+}
+
+impl Stream {
+    async fn handle(&mut self, request: WatchRequest) {
+        match request.request_union {
+            Some(WatchAction::Create(request)) => {
+                let start = request.start_revision;
+                let (watch_id, revision, cancel_reason) = match self.create(request).await {
+                    Ok((id, revision)) => (id, revision, String::new()),
+                    Err(reason) => (NO_WATCH, self.call.api.store.revision(), reason),
+                };
+                let (created, canceled) = (true, !cancel_reason.is_empty());
+                let notice = self.notice(watch_id, revision);
+                self.queue(&WatchResponse { created, canceled, cancel_reason, ..notice });
+                // The feed briefly keeps compacted events, but only for watches that are open.
+                let compacted = self.call.api.store.feed().compacted();
+                if !canceled && (1..=compacted).contains(&(start as Revision)) {
+                    self.end_as_compacted(watch_id, compacted);
+                }
+            }
+            Some(WatchAction::Cancel(request)) => self.cancel(request.watch_id, String::new()),
+            Some(WatchAction::Progress(_)) => {
+                let revision = self.call.api.store.revision();
+                self.progress_wanted = Some(revision);
+                self.subscription.wake_at(revision);
+            }
+            None => {}
+        }
+    }
+
+    /// Starts a watch. Returns its id and the store's revision, or etcd's reason for refusing it.
+    async fn create(&mut self, request: WatchCreateRequest) -> Result<(WatchId, Revision), String> {
+        let start =
+            Revision::try_from(request.start_revision).map_err(|_| Status::COMPACTED.message)?;
+        // The keys are copied, because the request shares a receive buffer of the connection.
+        let key = Bytes::copy_from_slice(if request.key.is_empty() { &[0] } else { &request.key });
+        let range_end = Bytes::copy_from_slice(&request.range_end);
+        let permissions =
+            auth::permissions(&self.call).await.map_err(|status| status.to_string())?;
+        permissions.check_read(&key, &range_end).map_err(|status| status.to_string())?;
+        let keys = span(&key, &range_end).expect("the key is not empty");
+        if matches!(&keys, Span::Range { start, end: Some(end) } if start >= end) {
+            return Err("mvcc: watcher range is empty".into());
+        }
+        let id = match request.watch_id {
+            0 => self.free_id(),
+            id if id == NO_WATCH || self.watches.contains_key(&id) => {
+                return Err("mvcc: duplicate watch ID provided on the WatchStream".into());
+            }
+            id => id,
+        };
+        let revision = self.call.api.store.revision();
+        let start = if start == 0 { revision + 1 } else { start };
+        self.subscription.add(id, &keys, start).map_err(|status| status.to_string())?;
+        let watch = Watch {
+            keys,
+            start,
+            skips_puts: request.filters.contains(&(FilterType::NoPut as i32)),
+            skips_deletions: request.filters.contains(&(FilterType::NoDelete as i32)),
+            wants_previous: request.prev_kv,
+            allows_fragments: request.fragment,
+            wants_progress: request.progress_notify,
+            is_quiet: true,
+            is_compacted: false,
+        };
+        self.watches.insert(id, watch);
+        Ok((id, revision))
+    }
+
+    fn free_id(&mut self) -> WatchId {
+        while self.watches.contains_key(&self.next_id) {
+            self.next_id += 1;
+        }
+        self.next_id += 1;
+        self.next_id - 1
+    }
+
+    /// Ends a watch. As in etcd, an unknown id gets no response.
+    fn cancel(&mut self, id: WatchId, cancel_reason: String) {
+        if self.watches.remove(&id).is_some() {
+            self.subscription.remove(id);
+            let notice = self.notice(id, self.call.api.store.revision());
+            self.queue(&WatchResponse { canceled: true, cancel_reason, ..notice });
+        }
+    }
+
+    /// Cancels the watches that the caller may no longer read.
+    async fn check_permissions(&mut self) {
+        let permissions = self.caller.permissions().await;
+        let denied = self.watches.iter().filter_map(|(id, Watch { keys, .. })| {
+            let (key, range_end): (_, &[u8]) = match keys {
+                Span::One(key) => (key, &[]),
+                Span::Range { start, end } => (start, end.as_deref().unwrap_or(&[0])),
+            };
+            let permissions = permissions.as_ref().map_err(Status::clone);
+            Some((*id, permissions.and_then(|granted| granted.check_read(key, range_end)).err()?))
+        });
+        for (id, status) in Vec::from_iter(denied) {
+            self.cancel(id, status.to_string());
+        }
+    }
+
+    /// Sends the pending events of all watches. Returns the revision up to which they are complete.
+    async fn deliver(&mut self) -> Result<Revision, Status> {
+        let (through, pending) = self.subscription.take();
+        for (id, revisions) in pending {
+            let Some(watch) = self.watches.get_mut(&id).filter(|watch| !watch.is_compacted) else {
+                continue;
+            };
+            let sink = (&self.responses, &mut self.out);
+            let sent = delivery::send(&self.call.api, id, watch, revisions, sink).await?;
+            if let Err(Compacted(compacted)) = sent {
+                self.end_as_compacted(id, compacted);
+            }
+        }
+        Ok(through)
+    }
+
+    /// Tells the client that the events of a watch up to revision `compacted` are lost.
+    fn end_as_compacted(&mut self, id: WatchId, compacted: Revision) {
+        self.watches.entry(id).and_modify(|watch| watch.is_compacted = true);
+        let compact_revision = compacted as i64 + 1;
+        // etcd's header has no revision here.
+        self.queue(&WatchResponse { canceled: true, compact_revision, ..self.notice(id, 0) });
+    }
+
+    /// Tells the client that its watches have received all events up to `through`.
+    fn report_progress(&mut self, through: Revision, is_notification_due: bool) {
+        // A client resumes after the reported revision, which must not precede a watch's start.
+        let has_started = |watch: &Watch| watch.start <= through + 1;
+        if self.progress_wanted.take_if(|wanted| *wanted <= through).is_some() {
+            let mut live = self.watches.values().filter(|watch| !watch.is_compacted).peekable();
+            if live.peek().is_some() && live.all(has_started) {
+                self.queue(&self.notice(NO_WATCH, through));
+            }
+        }
+        if is_notification_due {
+            let notice = self.notice(NO_WATCH, through);
+            for (id, watch) in &mut self.watches {
+                let was_quiet = std::mem::replace(&mut watch.is_quiet, true);
+                if was_quiet && watch.wants_progress && !watch.is_compacted && has_started(watch) {
+                    put_frame(&WatchResponse { watch_id: *id, ..notice.clone() }, &mut self.out);
+                }
+            }
+        }
+    }
+
+    fn notice(&self, watch_id: WatchId, revision: Revision) -> WatchResponse {
+        WatchResponse { header: self.call.api.header(revision), watch_id, ..Default::default() }
+    }
+
+    fn queue(&mut self, response: &WatchResponse) {
+        put_frame(response, &mut self.out);
+    }
+}

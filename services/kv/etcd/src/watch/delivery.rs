@@ -1,0 +1,124 @@
+//! Reads the events of one watch from the feed, and encodes its responses in chunks.
+
+use prost::Message;
+use synod_kv::message::Event;
+use synod_kv::mvcc::KeyValue;
+use synod_native::Compacted;
+use tokio::task::coop::consume_budget;
+
+use super::hub::Revisions;
+use super::{Watch, WatchId};
+use crate::Status;
+use crate::call::Api;
+use crate::grpc::framing::put_prefix;
+use crate::kv::encoding::{KeyFields, field_bytes, put_field_start, put_number};
+use crate::limits::{MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES};
+use crate::messages::{EventType, WatchResponse};
+use crate::streams::Responses;
+
+/// Room in a message for the fields besides the events.
+const ENVELOPE_BYTES: usize = 128;
+
+/// Sends the events of `watch` within `revisions`. `out` holds the bytes that are not sent yet.
+pub(super) async fn send(
+    api: &Api,
+    watch_id: WatchId,
+    watch: &mut Watch,
+    revisions: Revisions,
+    (responses, out): (&Responses<WatchResponse>, &mut Vec<u8>),
+) -> Result<Result<(), Compacted>, Status> {
+    // Without fragments, a revision is split only if it exceeds the limit of gRPC.
+    let max_bytes = if watch.allows_fragments { MAX_MESSAGE_BYTES } else { MAX_RESPONSE_BYTES };
+    let mut after = revisions.first.max(watch.start) - 1;
+    while after < revisions.last {
+        let batch = match api.store.feed().read(after) {
+            Ok(batch) => batch,
+            Err(compacted) => return Ok(Err(compacted)),
+        };
+        after = batch.through().min(revisions.last);
+        let mut events = batch.events();
+        let mut has_sent = false;
+        while let Some((count, bytes, fragment)) = measure(watch, after, events.clone(), max_bytes)
+        {
+            let header = api.header(after);
+            let envelope = WatchResponse { header, watch_id, fragment, ..Default::default() };
+            put_prefix(envelope.encoded_len() + bytes, out);
+            envelope.encode_raw(out);
+            for _ in 0..count {
+                let event = events.find(|event| watch.selects(event)).expect("it was counted");
+                Change::of(event, watch).put(out);
+                responses.flush_if_full(out).await?;
+            }
+            has_sent = true;
+        }
+        watch.is_quiet &= !has_sent;
+        consume_budget().await;
+    }
+    Ok(Ok(()))
+}
+
+/// The number and the size of the events of the next response, and whether more follow. `None` if
+/// there are none up to revision `last`.
+fn measure<'a>(
+    watch: &Watch,
+    last: u64,
+    events: impl Iterator<Item = &'a Event>,
+    max_bytes: usize,
+) -> Option<(usize, usize, bool)> {
+    let (mut count, mut total) = (0, 0);
+    for event in events.take_while(|event| event.revision() <= last) {
+        if watch.selects(event) {
+            let bytes = field_bytes(Change::of(event, watch).content_bytes());
+            if count > 0 && total + bytes + ENVELOPE_BYTES > max_bytes {
+                return Some((count, total, true));
+            }
+            (count, total) = (count + 1, total + bytes);
+        }
+    }
+    (count > 0).then_some((count, total, false))
+}
+
+impl Watch {
+    fn selects(&self, event: &Event) -> bool {
+        let is_skipped =
+            if event.entry().is_some() { self.skips_puts } else { self.skips_deletions };
+        !is_skipped && self.keys.contains(event.key())
+    }
+}
+
+/// An event as one watch sees it.
+struct Change<'a> {
+    event: &'a Event,
+    /// `None` for a deletion.
+    current: Option<KeyValue>,
+    previous: Option<KeyValue>,
+}
+
+impl<'a> Change<'a> {
+    fn of(event: &'a Event, watch: &Watch) -> Self {
+        let previous = if watch.wants_previous { event.prev_key_value() } else { None };
+        Self { event, current: event.key_value(), previous }
+    }
+
+    fn key(&self) -> KeyFields<'_> {
+        let deleted = || KeyFields::deleted(self.event.key(), self.event.revision());
+        self.current.as_ref().map_or_else(deleted, KeyFields::of)
+    }
+
+    fn content_bytes(&self) -> usize {
+        let kind_bytes = if self.current.is_some() { 0 } else { 2 };
+        let previous = self.previous.as_ref().map(KeyFields::of);
+        kind_bytes + self.key().size_bytes() + previous.map_or(0, |key| key.size_bytes())
+    }
+
+    /// Appends the event as a field of a `WatchResponse`.
+    fn put(&self, out: &mut Vec<u8>) {
+        let kind = if self.current.is_some() { EventType::Put } else { EventType::Delete };
+        put_field_start(11, self.content_bytes(), out);
+        put_number(1, kind as u64, out);
+        self.key().put(2, out);
+        if let Some(previous) = &self.previous {
+            KeyFields::of(previous).put(3, out);
+        }
+    }
+}

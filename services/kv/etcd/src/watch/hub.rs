@@ -1,0 +1,227 @@
+//! Follows the store's feed for all watches of a node, and wakes only the streams that have events.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use prometheus_client::metrics::gauge::Gauge;
+use synod_io::sync::lock;
+use synod_kv::message::{Revision, Span};
+use synod_native::{Compacted, Feed};
+use tokio::sync::Notify;
+use tokio::task::yield_now;
+
+use super::WatchId;
+use super::index::Index;
+use crate::Status;
+use crate::limits::WATCH_BUDGET_BYTES;
+
+/// Number of streams that are woken before other tasks get a turn.
+const WAKE_BATCH: usize = 32;
+
+/// Memory of a watch besides its keys.
+const WATCH_OVERHEAD_BYTES: usize = 512;
+
+type StreamId = u64;
+
+/// An inclusive range of revisions that has events for a watch.
+#[derive(Clone, Copy)]
+pub(super) struct Revisions {
+    pub(super) first: Revision,
+    pub(super) last: Revision,
+}
+
+#[derive(Clone)]
+pub(crate) struct Hub(Arc<Shared>);
+
+struct Shared {
+    feed: Arc<Feed>,
+    watches: Gauge,
+    /// Wakes the hub, which does not follow the feed while there are no streams.
+    subscribed: Notify,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The revision up to which all events have been noted in the inboxes.
+    through: Revision,
+    index: Index<(StreamId, WatchId)>,
+    inboxes: BTreeMap<StreamId, Inbox>,
+    /// The streams that wait for `through` to reach a revision.
+    waiting: BTreeSet<(Revision, StreamId)>,
+    next_id: StreamId,
+    watch_bytes: usize,
+}
+
+#[derive(Default)]
+struct Inbox {
+    watches: BTreeMap<WatchId, Span>,
+    pending: BTreeMap<WatchId, Revisions>,
+    changed: Arc<Notify>,
+}
+
+impl Inbox {
+    /// Notes events of a watch. Adds the stream to `wake` if it had none pending.
+    fn note(&mut self, id: WatchId, revisions: Revisions, wake: &mut Vec<Arc<Notify>>) {
+        if self.pending.is_empty() {
+            wake.push(self.changed.clone());
+        }
+        self.pending.entry(id).or_insert(revisions).last = revisions.last;
+    }
+}
+
+impl Hub {
+    pub(crate) fn new(feed: Arc<Feed>, watches: Gauge) -> Self {
+        Self(Arc::new(Shared { feed, watches, subscribed: Notify::new(), state: Mutex::default() }))
+    }
+
+    pub(super) fn subscribe(&self) -> Subscription {
+        let mut state = lock(&self.0.state);
+        if state.inboxes.is_empty() {
+            state.through = self.0.feed.revision();
+            self.0.subscribed.notify_one();
+        }
+        state.next_id += 1;
+        let id = state.next_id;
+        let changed = state.inboxes.entry(id).or_default().changed.clone();
+        Subscription { hub: self.0.clone(), id, changed, waits_for: 0 }
+    }
+
+    /// Follows the feed. Never returns.
+    pub(crate) async fn run(&self) {
+        let Shared { feed, subscribed, state, .. } = &*self.0;
+        let mut published = feed.follow();
+        loop {
+            let newest = *published.borrow_and_update();
+            let (is_idle, through) = {
+                let state = lock(state);
+                (state.inboxes.is_empty(), state.through)
+            };
+            if is_idle {
+                subscribed.notified().await;
+            } else if newest <= through {
+                published.changed().await.expect("the hub holds the feed");
+            } else {
+                let wake = lock(state).advance(feed);
+                // While this loop runs, new events accumulate and later share responses.
+                for streams in wake.chunks(WAKE_BATCH) {
+                    streams.iter().for_each(|stream| stream.notify_one());
+                    yield_now().await;
+                }
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+    }
+}
+
+impl State {
+    /// Notes the next batch of events. Returns the streams to wake.
+    fn advance(&mut self, feed: &Feed) -> Vec<Arc<Notify>> {
+        let Self { through, index, inboxes, waiting, .. } = self;
+        let mut wake = Vec::new();
+        match feed.read(*through) {
+            Ok(batch) => {
+                index.find(batch.events(), |(stream, id), revisions| {
+                    let inbox = inboxes.get_mut(&stream).expect("indexed watches have a stream");
+                    inbox.note(id, revisions, &mut wake);
+                });
+                *through = batch.through().max(*through);
+            }
+            // Events were lost, as when a snapshot is installed. Each watch finds that out itself.
+            Err(Compacted(compacted)) => {
+                let lost = Revisions { first: *through + 1, last: compacted };
+                for inbox in inboxes.values_mut() {
+                    let ids = Vec::from_iter(inbox.watches.keys().copied());
+                    ids.into_iter().for_each(|id| inbox.note(id, lost, &mut wake));
+                }
+                *through = compacted;
+            }
+        }
+        while let Some((_, stream)) = waiting.first().filter(|(at, _)| at <= through) {
+            wake.push(inboxes[stream].changed.clone());
+            waiting.pop_first();
+        }
+        wake
+    }
+}
+
+fn size_bytes(keys: &Span) -> usize {
+    let key_bytes = match keys {
+        Span::One(key) => key.len(),
+        Span::Range { start, end } => start.len() + end.as_ref().map_or(0, bytes::Bytes::len),
+    };
+    WATCH_OVERHEAD_BYTES + key_bytes
+}
+
+/// The watches of one stream. Dropping it removes them.
+pub(super) struct Subscription {
+    hub: Arc<Shared>,
+    id: StreamId,
+    changed: Arc<Notify>,
+    /// The revision of the latest [`wake_at`](Self::wake_at).
+    waits_for: Revision,
+}
+
+impl Subscription {
+    /// Adds a watch that starts at revision `start`.
+    pub(super) fn add(&self, id: WatchId, keys: &Span, start: Revision) -> Result<(), Status> {
+        let state = &mut *lock(&self.hub.state);
+        if state.watch_bytes + size_bytes(keys) > WATCH_BUDGET_BYTES {
+            return Err(Status::TOO_MANY_REQUESTS);
+        }
+        state.watch_bytes += size_bytes(keys);
+        state.index.insert(keys, (self.id, id));
+        let inbox = state.inboxes.entry(self.id).or_default();
+        inbox.watches.insert(id, keys.clone());
+        if start <= state.through {
+            inbox.pending.insert(id, Revisions { first: start, last: state.through });
+        }
+        self.hub.watches.inc();
+        Ok(())
+    }
+
+    pub(super) fn remove(&self, id: WatchId) {
+        let state = &mut *lock(&self.hub.state);
+        let inbox = state.inboxes.entry(self.id).or_default();
+        inbox.pending.remove(&id);
+        if let Some(keys) = inbox.watches.remove(&id) {
+            state.watch_bytes -= size_bytes(&keys);
+            state.index.remove(&keys, (self.id, id));
+            self.hub.watches.dec();
+        }
+    }
+
+    /// Takes the pending revisions of all watches. They cover all events up to the returned
+    /// revision, and none beyond.
+    pub(super) fn take(&self) -> (Revision, BTreeMap<WatchId, Revisions>) {
+        let mut state = lock(&self.hub.state);
+        (state.through, std::mem::take(&mut state.inboxes.entry(self.id).or_default().pending))
+    }
+
+    /// Makes [`changed`](Self::changed) return once the hub has reached `revision`, if it has not yet.
+    pub(super) fn wake_at(&mut self, revision: Revision) {
+        let mut state = lock(&self.hub.state);
+        state.waiting.remove(&(self.waits_for, self.id));
+        self.waits_for = revision;
+        if state.through < revision {
+            state.waiting.insert((revision, self.id));
+        }
+    }
+
+    /// Waits until a watch has pending revisions. Cancel safe.
+    pub(super) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let state = &mut *lock(&self.hub.state);
+        state.waiting.remove(&(self.waits_for, self.id));
+        for (id, keys) in state.inboxes.remove(&self.id).unwrap_or_default().watches {
+            state.watch_bytes -= size_bytes(&keys);
+            state.index.remove(&keys, (self.id, id));
+            self.hub.watches.dec();
+        }
+    }
+}
