@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::counter::Counter;
@@ -27,6 +28,8 @@ const FULL_BLOCK_EVENTS: usize = 256;
 const FULL_BLOCK_BYTES: usize = 256 << 10;
 /// Time for which readers can still fetch the events that a request has compacted.
 const COMPACTION_GRACE: Duration = Duration::from_secs(1);
+/// Number of compacted events above which a thread of its own frees them, so that writes go on.
+const MAX_INLINE_RELEASE_EVENTS: usize = 10_000;
 /// Maximum number of long reads that run at once, each on a frozen copy of the store.
 const MAX_SCANS: usize = 4;
 
@@ -190,12 +193,10 @@ impl Feed {
             shown.settings = store.settings().clone();
             self.is_etcd_enabled.store(shown.settings.is_etcd_enabled, Ordering::Release);
         }
-        let (is_new, floor) = (revision != shown.revision, shown.floor());
-        while shown.holds.pop_front_if(|(end, _)| *end <= Instant::now()).is_some() {}
-        shown.compacted = store.compacted();
-        if !is_new && shown.floor() == floor {
+        if (revision, store.compacted()) == (shown.revision, shown.compacted) {
             return;
         }
+        shown.compacted = store.compacted();
         let begin = shown.revision.max(store.compacted());
         if begin > shown.revision {
             shown.blocks.clear();
@@ -206,14 +207,13 @@ impl Feed {
             shown.blocks.push_back(Arc::new(Block::of(&mut events)));
         }
         shown.revision = revision;
-        let mut gone = Vec::new();
-        while shown.blocks.front().is_some_and(|block| block.last() <= shown.floor()) {
-            gone.extend(shown.blocks.pop_front());
-        }
-        drop(shown);
-        // Free the blocks outside the lock, so that readers do not wait.
-        drop(gone);
+        release(shown);
         self.newest.send_replace(revision);
+    }
+
+    /// Frees the compacted events whose grace has ended, also while nothing is written.
+    pub(crate) fn release(&self) {
+        release(self.lock());
     }
 
     /// The last published revision.
@@ -251,6 +251,21 @@ impl Feed {
 
     fn lock(&self) -> MutexGuard<'_, Shown> {
         lock(&self.shown)
+    }
+}
+
+/// Drops the blocks that no reader may fetch any more.
+fn release(mut shown: MutexGuard<'_, Shown>) {
+    while shown.holds.pop_front_if(|(end, _)| *end <= Instant::now()).is_some() {}
+    let (floor, mut gone) = (shown.floor(), Vec::new());
+    while let Some(block) = shown.blocks.pop_front_if(|block| block.last() <= floor) {
+        gone.push(block);
+    }
+    // Free the blocks outside the lock, so that readers do not wait.
+    drop(shown);
+    if gone.iter().map(|block| block.events.len()).sum::<usize>() > MAX_INLINE_RELEASE_EVENTS {
+        // If no thread can be started, this one frees them.
+        thread::Builder::new().name("synod-compact".into()).spawn(move || drop(gone)).ok();
     }
 }
 
@@ -396,7 +411,7 @@ mod tests {
         }
         assert_eq!((feed.compacted(), revisions(&feed, 0)), (2, Ok(vec![1, 2, 3])));
         feed.lock().holds[0].0 = Instant::now();
-        watched.settle();
+        feed.release();
         assert_eq!((revisions(&feed, 1), revisions(&feed, 2)), (Err(Compacted(2)), Ok(vec![3])));
     }
 

@@ -202,12 +202,13 @@ impl Server {
         let (_, _) = tokio::join!(http.stop(), timeout(limit, places.all_free()));
     }
 
-    /// Notifies connections of membership changes. Never returns.
+    /// Notifies connections of membership changes, and does other periodic work. Never returns.
     async fn watch_members(&self) {
         let mut beat = tokio::time::interval(MEMBERS_INTERVAL);
         loop {
             beat.tick().await;
             self.shared.update_members();
+            self.shared.feed.release();
             self.shared.metrics.sessions.set(self.shared.feed.sessions() as i64);
             self.shared.hosted.ask_again();
         }
