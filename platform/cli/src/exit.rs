@@ -6,7 +6,8 @@ use std::process::ExitCode;
 
 use serde_json::json;
 use synod_clerk::{
-    ConnectError, NotAllDeleted, NotOperated, ReadError, Reason, Trouble, WatchError, WriteError,
+    ConnectError, NotAllDeleted, NotOperated, ReadError, Reason, RequestError, Trouble, WatchError,
+    WriteError, mvcc,
 };
 use synod_runtime::StartError;
 use synod_runtime::solo::BadPeers;
@@ -184,6 +185,21 @@ impl From<WriteError> for Failure {
         let exit = match &error {
             WriteError::NotDone(reason) => not_done(reason),
             WriteError::Unknown(_) => Exit::Unknown,
+        };
+        Self::new(exit, error)
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
+        use mvcc::Error::{Compacted, FutureRevision, KeyNotFound, LeaseExists, LeaseNotFound};
+        let exit = match &error {
+            RequestError::Store(
+                Compacted { .. } | FutureRevision | KeyNotFound | LeaseExists | LeaseNotFound,
+            ) => Exit::No,
+            RequestError::NotDone(reason) => not_done(reason),
+            RequestError::Unknown(_) => Exit::Unknown,
+            _ => Exit::NotDone,
         };
         Self::new(exit, error)
     }

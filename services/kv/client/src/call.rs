@@ -1,11 +1,12 @@
 //! A pending call, and the functions that end it with an error.
 
 use synod_kv::message::{Answer, Op, Query, Revision, SessionId, Written};
+use synod_kv::mvcc;
 use synod_kv::wire::NodeReport;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
-use crate::error::{ReadError, Reason, WriteError};
+use crate::error::{ReadError, Reason, RequestError, WriteError};
 
 /// A caller's request, with the channel for its result.
 #[derive(Debug)]
@@ -23,6 +24,37 @@ pub(crate) enum Work {
     Status {
         result: oneshot::Sender<Result<NodeReport, ReadError>>,
     },
+    Mvcc {
+        request: Request,
+        result: oneshot::Sender<Result<mvcc::Done, RequestError>>,
+    },
+}
+
+/// A request of the [`mvcc`] model.
+#[derive(Clone, Debug)]
+pub(crate) enum Request {
+    /// A write that the session applies exactly once.
+    Once(mvcc::Write),
+    /// A write that is harmless to repeat. It does not wait for the session's window.
+    Repeatable(mvcc::Write),
+    /// A read. If it may be stale, the revision that the answer must have at least.
+    Read(mvcc::Read, Option<Revision>),
+}
+
+impl Work {
+    /// Whether the request may change the store.
+    pub(crate) fn is_write(&self) -> bool {
+        self.needs_session() || matches!(self, Self::Mvcc { request: Request::Repeatable(_), .. })
+    }
+
+    pub(crate) fn needs_session(&self) -> bool {
+        matches!(self, Self::Write { .. } | Self::Mvcc { request: Request::Once(_), .. })
+    }
+
+    /// Whether the request reads keys, which any node may be able to do.
+    pub(crate) fn is_read(&self) -> bool {
+        matches!(self, Self::Read { .. } | Self::Mvcc { request: Request::Read(..), .. })
+    }
 }
 
 /// A pending call.
@@ -54,6 +86,7 @@ impl Call {
             Work::Write { result, .. } => result.is_closed(),
             Work::Read { result, .. } => result.is_closed(),
             Work::Status { result } => result.is_closed(),
+            Work::Mvcc { result, .. } => result.is_closed(),
         }
     }
 
@@ -73,8 +106,18 @@ impl Call {
         self.end_in_error(reason, false);
     }
 
+    /// Ends an [`mvcc`] call that the cluster is too old for. Unlike other errors of the store, this
+    /// one is not cached, so a copy in doubt may still be applied after an upgrade.
+    pub(crate) fn fail_as_unsupported(self, error: RequestError) {
+        match self.work {
+            Work::Mvcc { result, .. } if !self.in_doubt => drop(result.send(Err(error))),
+            _ => self.fail(Reason::BadRequest(mvcc::Error::NotUpgraded.to_string())),
+        }
+    }
+
     // Sending fails only if the caller has dropped the receiver.
     fn end_in_error(self, reason: Reason, in_doubt: bool) {
+        let in_doubt = in_doubt && self.work.is_write();
         match self.work {
             Work::Write { result, .. } if in_doubt => {
                 result.send(Err(WriteError::Unknown(reason))).ok();
@@ -87,6 +130,12 @@ impl Call {
             }
             Work::Status { result } => {
                 result.send(Err(ReadError(reason))).ok();
+            }
+            Work::Mvcc { result, .. } if in_doubt => {
+                result.send(Err(RequestError::Unknown(reason))).ok();
+            }
+            Work::Mvcc { result, .. } => {
+                result.send(Err(RequestError::NotDone(reason))).ok();
             }
         }
     }

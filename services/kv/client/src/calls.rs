@@ -10,9 +10,9 @@ use synod_kv::message::{Command, Op, Rejected, SessionId};
 use synod_kv::wire;
 use tokio::time::Instant;
 
-use crate::call::{Call, Work};
+use crate::call::{Call, Request, Work};
 use crate::connection::Connection;
-use crate::error::{Reason, Trouble};
+use crate::error::{Reason, RequestError, Trouble};
 use crate::session::Session;
 use crate::table::{Sent, Table};
 
@@ -30,6 +30,7 @@ pub(crate) struct CallState {
     lease_ms: u64,
     /// Waiting to be sent: those with a number first, in the order of their numbers.
     writes: VecDeque<Call>,
+    /// Waiting to be sent: the calls that need no session.
     reads: VecDeque<Call>,
     in_flight: Table<InFlight>,
     session: SessionState,
@@ -85,10 +86,8 @@ impl CallState {
 
     /// Queues a new call.
     pub(crate) fn accept(&mut self, call: Call) {
-        match call.work {
-            Work::Write { .. } => self.writes.push_back(call),
-            Work::Read { .. } | Work::Status { .. } => self.reads.push_back(call),
-        }
+        let queue = if call.work.needs_session() { &mut self.writes } else { &mut self.reads };
+        queue.push_back(call);
     }
 
     /// Writes queued calls to `connection` while it has room.
@@ -113,13 +112,17 @@ impl CallState {
             self.end(call);
             return true;
         }
+        if matches!(call.work, Work::Mvcc { .. }) {
+            self.send_mvcc(connection, call, 0);
+            return true;
+        }
         self.send_call(connection, call, |id, call, out| match &call.work {
             Work::Read { query, stale: None, .. } => wire::write_query(id, query, out),
             Work::Read { query, stale: Some(at_least), .. } => {
                 wire::write_stale(id, query, *at_least, out);
             }
             Work::Status { .. } => wire::write_status(id, out),
-            Work::Write { .. } => unreachable!("writes wait in their own queue"),
+            Work::Write { .. } | Work::Mvcc { .. } => unreachable!("these are sent elsewhere"),
         });
         true
     }
@@ -143,24 +146,57 @@ impl CallState {
         }
         session.last_renewed = now;
         let Some(mut call) = self.writes.pop_front() else { return false };
-        let Work::Write { op, .. } = &call.work else { return true };
-        let op = op.clone();
         let max_bytes = connection.limits().max_request_bytes;
         if call.is_over(now) {
             self.end(call);
-        } else if op.size_bytes() as u64 + COMMAND_OVERHEAD_BYTES > max_bytes {
+        } else if let Work::Write { op, .. } = &call.work
+            && op.size_bytes() as u64 + COMMAND_OVERHEAD_BYTES > max_bytes
+        {
+            let reason = oversized(op, max_bytes);
             self.settle(&call);
-            call.fail(oversized(&op, max_bytes));
+            call.fail(reason);
         } else {
             if is_new {
                 call.number = session.numbers().next().map(|number| (session.id, number));
             }
-            let Some((session_id, number)) = call.number else { return false };
             let answered_below = session.numbers().answered_below();
-            let command = Command::Write { session: session_id, number, answered_below, op };
+            let (Work::Write { op, .. }, Some((session, number))) = (&call.work, call.number)
+            else {
+                self.send_mvcc(connection, call, answered_below);
+                return true;
+            };
+            let command = Command::Write { session, number, answered_below, op: op.clone() };
             self.send_call(connection, call, |id, _, out| wire::write_command(id, &command, out));
         }
         true
+    }
+
+    /// Sends a request of the `mvcc` model, unless the server would close the connection on it.
+    fn send_mvcc(&mut self, connection: &mut Connection, call: Call, answered_below: u64) {
+        if connection.welcome.protocol < wire::MVCC_PROTOCOL {
+            self.settle(&call);
+            return call.fail_as_unsupported(RequestError::OldServer);
+        }
+        let Work::Mvcc { request, .. } = &call.work else { unreachable!("the callers check this") };
+        let (id, mut frame) = (self.in_flight.next_id(), Vec::new());
+        match request {
+            Request::Once(write) => {
+                let (session, number) = call.number.expect("`send_write` has numbered the call");
+                let once = Command::Once { session, number, answered_below, write: write.clone() };
+                wire::write_command(id, &once, &mut frame);
+            }
+            Request::Repeatable(write) => {
+                wire::write_command(id, &Command::Apply(write.clone()), &mut frame);
+            }
+            Request::Read(read, at_least) => wire::write_read(id, read, *at_least, &mut frame),
+        }
+        let max_bytes = connection.limits().max_request_bytes;
+        if frame.len() as u64 > max_bytes {
+            self.settle(&call);
+            return call.fail(Reason::Refused(Refusal::TooLarge { max_bytes }));
+        }
+        let ends_at = connection.write(|out| out.append(&mut frame));
+        self.in_flight.insert(InFlight::Call(call), ends_at);
     }
 
     fn send_call(
@@ -232,8 +268,7 @@ impl CallState {
         for Sent { what, ends_at } in self.in_flight.drain(|_| true) {
             match what {
                 InFlight::Call(mut call) => {
-                    let is_write = matches!(call.work, Work::Write { .. });
-                    call.in_doubt |= is_write && connection.has_sent(ends_at);
+                    call.in_doubt |= call.work.is_write() && connection.has_sent(ends_at);
                     self.requeue(call);
                 }
                 InFlight::Open | InFlight::Close => self.session = SessionState::Absent,
@@ -277,7 +312,7 @@ impl CallState {
     /// Ends a timed-out or abandoned call.
     fn end(&mut self, call: Call) {
         self.settle(&call);
-        let is_write = matches!(call.work, Work::Write { .. });
+        let is_write = call.work.is_write();
         call.fail(match &self.why {
             // Reads are not refused for want of disk space.
             Reason::Refused(_) if !is_write => Reason::Deadline(Trouble::Silence),
@@ -305,12 +340,11 @@ impl CallState {
                 return call.fail(Reason::SessionLost);
             }
         }
-        match call.work {
-            Work::Write { .. } => {
-                let position = self.writes.partition_point(|other| other.order() < call.order());
-                self.writes.insert(position, call);
-            }
-            Work::Read { .. } | Work::Status { .. } => self.reads.push_back(call),
+        if call.work.needs_session() {
+            let position = self.writes.partition_point(|other| other.order() < call.order());
+            self.writes.insert(position, call);
+        } else {
+            self.reads.push_back(call);
         }
     }
 

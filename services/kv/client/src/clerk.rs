@@ -21,6 +21,8 @@ use crate::search::{Search, SearchTarget};
 use crate::watch::{Happened, Waiting, WatchError, WatchOptions, Watcher};
 use crate::watching::NewWatch;
 
+mod requests;
+
 /// A client of a key-value cluster. Clones share its connection and its session.
 #[derive(Clone, Debug)]
 pub struct Clerk {
@@ -171,6 +173,12 @@ impl Clerk {
     pub fn with_deadline(&self, deadline: std::time::Instant) -> Self {
         let limit = Limit { deadline: Some(deadline.into()), ..self.limit };
         Self { limit, ..self.clone() }
+    }
+
+    /// Clones the clerk without the deadline that [`with_deadline`](Self::with_deadline) has set.
+    #[must_use]
+    pub fn without_deadline(&self) -> Self {
+        Self { limit: Limit { deadline: None, ..self.limit }, ..self.clone() }
     }
 
     /// Sets a key to a value.
@@ -367,7 +375,7 @@ impl Clerk {
     /// Waits for an in-flight permit, then passes the call to the driver.
     async fn ask(&self, work: Work) -> Result<(), Reason> {
         let deadline = self.limit.ends_at();
-        let is_read = matches!(work, Work::Read { .. });
+        let is_read = work.is_read();
         let call = Call::new(work, deadline, self.permit(deadline).await?);
         let sent = if is_read && self.reads != Reads::Linearizable {
             self.aside().send(Ask::Call(call))

@@ -4,6 +4,7 @@ use std::fmt;
 
 use synod_consensus::Refusal;
 use synod_kv::message::Rejected;
+use synod_kv::mvcc;
 
 use crate::connection::OpenError;
 
@@ -22,6 +23,24 @@ pub enum WriteError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not read: {0}")]
 pub struct ReadError(pub Reason);
+
+/// A request of the [`mvcc`] model that failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RequestError {
+    /// The store refused the request. Nothing was changed.
+    #[error("{0}; nothing was changed")]
+    Store(mvcc::Error),
+    /// The server runs a release that does not know the request. Nothing was changed.
+    #[error("the server is too old: {}; nothing was changed", mvcc::Error::NotUpgraded)]
+    OldServer,
+    /// The request did not take effect and never will.
+    #[error("not done: {0}; nothing was changed")]
+    NotDone(Reason),
+    /// The write may have taken effect, or still may, at most once. Read before writing again.
+    #[error("unknown: {0}; the write may or may not have taken effect, read to find out")]
+    Unknown(Reason),
+}
 
 /// The reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]

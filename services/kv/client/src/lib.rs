@@ -42,6 +42,11 @@
 //! [`Watcher`] receives every event once and in order. After a failure, the clerk resumes the watch
 //! at another server from the last delivered revision.
 //!
+//! **Leases, locks and old revisions.** A [`Lease`] is renewed in the background, and a [`Lock`] is
+//! built on one. [`Clerk::execute`] and [`Clerk::evaluate`] take any request of the [`mvcc`] model,
+//! such as a nested transaction. These calls fail with a [`RequestError`] until every node of the
+//! cluster is upgraded.
+//!
 //! **TLS and users.** A clerk always uses the [`Connector`](synod_tls::Connector) that was current
 //! at its creation. A call without permission fails with [`Reason::BadRequest`], which names the
 //! missing permission.
@@ -59,6 +64,8 @@ mod delete;
 mod deprecated;
 mod driver;
 mod error;
+mod lease;
+mod lock;
 mod members;
 mod nodes;
 mod operator;
@@ -77,7 +84,9 @@ pub use admin::ask_admin;
 pub use clerk::{Changes, Clerk, Range, Reads, Swap};
 pub use connection::OpenError;
 pub use delete::{Deleted, NotAllDeleted};
-pub use error::{ConnectError, ReadError, Reason, Trouble, WriteError};
+pub use error::{ConnectError, ReadError, Reason, RequestError, Trouble, WriteError};
+pub use lease::{Granted, Lease, Lost};
+pub use lock::{Lock, LockError};
 pub use members::{Joining, NotOperated, Operator};
 pub use nodes::{Node, Nodes, State};
 pub use operator::{Operated, leader_of, look, operate, status_of};
@@ -88,5 +97,6 @@ pub use synod_kv::message::{
     Action, Answer, Compare, Done, Entry, Event, Expect, Query, Relation, Revision, Span, Target,
     Txn, TxnDone,
 };
+pub use synod_kv::mvcc;
 pub use synod_kv::wire::{Filter, NodeReport, Operation, ServiceReport};
 pub use watch::{Happened, WatchError, WatchOptions, Watcher};

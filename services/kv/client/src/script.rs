@@ -13,11 +13,29 @@
 //!
 //! Each line holds one item. Quote a word that contains spaces or begins with `--`: `"two words"`.
 //! Quoted words support `\n`, `\t`, `\"`, `\\` and `\x41`. `#` starts a comment.
+//!
+//! [`parse_nested`] also accepts leases, old revisions and nested transactions:
+//!
+//! ```text
+//! if
+//!   leader lease = 00000000000004d2
+//! then
+//!   put workers/a up --lease 00000000000004d2
+//!   if
+//!     config exists
+//!   then
+//!     get config --revision 7
+//!   end
+//! ```
 
 use std::fmt;
 
 use bytes::Bytes;
 use synod_kv::message::{Action, Compare, Relation, Span, Target, Txn};
+
+mod nested;
+
+pub use nested::{parse_lease, parse_nested};
 
 /// Parses the transaction in `text`.
 ///

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use synod_consensus::Refusal;
 use synod_kv::message::{Rejected, Response};
+use synod_kv::mvcc;
 use synod_kv::wire::{NodeReport, Outcome, Reply};
 use tokio::time::Instant;
 
 use super::{CallState, InFlight, SessionState};
 use crate::call::{Call, Work};
-use crate::error::{Reason, Trouble, is_final};
+use crate::error::{Reason, RequestError, Trouble, is_final};
 use crate::session::Session;
 use crate::table::Sent;
 
@@ -108,6 +109,7 @@ impl CallState {
             Outcome::BadRequest(what) => Reason::BadRequest(what),
             Outcome::Written(_)
             | Outcome::Read(_)
+            | Outcome::Evaluated(_)
             | Outcome::Status(_)
             | Outcome::Services(_)
             | Outcome::Operated
@@ -140,7 +142,15 @@ impl CallState {
                 (self.why, self.low) = (Reason::Deadline(Trouble::Silence), None);
                 Next::GoOn
             }
-            (work @ Work::Write { .. }, Outcome::Written(Response::Rejected(rejected))) => {
+            (
+                work @ Work::Mvcc { .. },
+                Outcome::Written(Response::Mvcc(reply)) | Outcome::Evaluated(reply),
+            ) => {
+                call.work = work;
+                self.on_mvcc_reply(call, reply);
+                Next::GoOn
+            }
+            (work, Outcome::Written(Response::Rejected(rejected))) if work.is_write() => {
                 call.work = work;
                 self.on_rejected(call, rejected)
             }
@@ -153,7 +163,7 @@ impl CallState {
                     }
                     Outcome::Refused { .. } | Outcome::Behind { .. } => self.requeue(call),
                     Outcome::Unknown => {
-                        call.in_doubt |= matches!(call.work, Work::Write { .. });
+                        call.in_doubt |= call.work.is_write();
                         self.requeue(call);
                     }
                     Outcome::BadRequest(what) => {
@@ -162,11 +172,12 @@ impl CallState {
                     }
                     Outcome::Written(_)
                     | Outcome::Read(_)
+                    | Outcome::Evaluated(_)
                     | Outcome::Status(_)
                     | Outcome::Services(_)
                     | Outcome::Operated => {
                         self.settle(&call);
-                        call.in_doubt |= matches!(call.work, Work::Write { .. });
+                        call.in_doubt |= call.work.is_write();
                         call.fail(Reason::BadRequest(
                             "the reply does not match the request".into(),
                         ));
@@ -174,6 +185,18 @@ impl CallState {
                 }
                 self.on_refused(&outcome)
             }
+        }
+    }
+
+    fn on_mvcc_reply(&mut self, call: Call, reply: mvcc::Reply) {
+        self.settle(&call);
+        if call.work.is_write() {
+            (self.why, self.low) = (Reason::Deadline(Trouble::Silence), None);
+        }
+        if let Err(error @ mvcc::Error::NotUpgraded) = reply {
+            call.fail_as_unsupported(RequestError::Store(error));
+        } else if let Work::Mvcc { result, .. } = call.work {
+            result.send(reply.map_err(RequestError::Store)).ok();
         }
     }
 
@@ -236,6 +259,7 @@ impl CallState {
             | Outcome::BadRequest(_)
             | Outcome::Written(_)
             | Outcome::Read(_)
+            | Outcome::Evaluated(_)
             | Outcome::Status(_)
             | Outcome::Services(_)
             | Outcome::Operated => Next::GoOn,

@@ -57,6 +57,11 @@ pub(crate) const NO_LEADER: Act = Act::Refuse(Refusal::NotLeader { leader: None 
 pub(crate) struct World(Arc<Mutex<(Store, u64)>>);
 
 impl World {
+    /// A cluster that has reached the feature level of leases.
+    pub(crate) fn upgraded() -> Self {
+        Self(Arc::new(Mutex::new((Store::upgraded(), 0))))
+    }
+
     pub(crate) fn apply(&self, command: &[u8]) -> Response {
         let (store, index) = &mut *self.0.lock().unwrap();
         *index += 1;
@@ -332,7 +337,7 @@ impl Fake {
         let mut act = Act::Answer;
         if let Ask::Write(command) = ask {
             let command: Command = decode(command).unwrap();
-            if matches!(command, Command::Write { .. }) {
+            if matches!(command, Command::Write { .. } | Command::Once { .. } | Command::Apply(_)) {
                 act = self.next_act();
             } else if let Some(refusal) = self.script.lock().unwrap().no_session {
                 act = Act::Refuse(refusal);
@@ -388,6 +393,9 @@ impl Fake {
             }
             Ask::Read(query) | Ask::Stale { query, .. } => {
                 Outcome::Read(self.world.0.lock().unwrap().0.read(query))
+            }
+            Ask::Evaluate { read, .. } => {
+                Outcome::Evaluated(self.world.0.lock().unwrap().0.evaluate(read))
             }
             Ask::Operate(_) => Outcome::Operated,
             Ask::Watch(_) | Ask::Cancel => unreachable!("watches have their own way"),
