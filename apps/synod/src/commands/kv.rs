@@ -1,16 +1,21 @@
-//! `synod kv`: operations on keys, transactions (in the syntax of [`synod_clerk::script`]), and
-//! watches.
+//! `synod kv`: operations on keys, transactions (in the syntax of [`synod_clerk::script`]),
+//! watches, leases and locks.
+//!
+//! A command uses the requests of [`mvcc`] only if it needs them, so that the other commands also
+//! work before a cluster is upgraded.
 
 use std::io::ErrorKind;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::json;
-use synod_clerk::{Clerk, Deleted, Entry, Expect, Reason, Span, Swap, WriteError};
+use synod_clerk::mvcc::{self, KeyValue, LeaseId, NO_LEASE, Output, Put, Write};
+use synod_clerk::{Clerk, Deleted, Entry, Expect, Reason, RequestError, Span, Swap, WriteError};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::listing::EscapeArgs;
 use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
 use synod_cli::{input, note, outln};
-use synod_kv::limits::{MAX_RANGE_ENTRIES, MAX_VALUE_BYTES};
+use synod_kv::limits::{MAX_KEY_BYTES, MAX_PAIR_BYTES, MAX_RANGE_ENTRIES, MAX_VALUE_BYTES};
 use synod_kv::message::Rejected;
 
 use crate::cli::{KvArgs, StatusArgs};
@@ -19,6 +24,11 @@ pub(crate) use args::Operation;
 use args::{ExpectArgs, Keys};
 
 mod args;
+mod history;
+#[cfg(feature = "etcd")]
+mod import;
+mod lease;
+mod lock;
 mod txn;
 mod watch;
 
@@ -28,6 +38,10 @@ pub(crate) async fn run(args: KvArgs) -> Result<Exit> {
         return super::status::run(StatusArgs { cluster }).await;
     }
     let json = cluster.json;
+    #[cfg(feature = "etcd")]
+    if let Operation::Import(args) = &operation {
+        return import::run(args, &cluster).await.map_err(|failure| failure.in_json(json));
+    }
     let work = async {
         // Input is read first, so that bad input fails before connecting and slow input does not
         // count against the timeout.
@@ -46,30 +60,45 @@ impl Operation {
     /// Reads the input that the command line refers to.
     fn read_input(&mut self) -> Result<()> {
         match self {
-            Self::Put { value, .. } | Self::Append { value, .. } | Self::Cas { value, .. } => {
-                if value == "-" {
-                    *value = read_value()?;
-                }
+            Self::Put { value, .. } => {
+                read_value(value, MAX_PAIR_BYTES, RequestError::Store(mvcc::Error::TooLarge))?;
+            }
+            Self::Append { value, .. } | Self::Cas { value, .. } => {
+                let rejected = Rejected::ValueSize { max_bytes: MAX_VALUE_BYTES as u64 };
+                read_value(
+                    value,
+                    MAX_VALUE_BYTES,
+                    WriteError::NotDone(Reason::Rejected(rejected)),
+                )?;
             }
             Self::Txn { file, txn, .. } => *txn = txn::read(file)?,
             Self::Get { .. }
             | Self::Delete { .. }
             | Self::Range { .. }
             | Self::Watch(_)
+            | Self::Lease(_)
+            | Self::Lock(_)
+            | Self::Compact { .. }
+            | Self::History { .. }
             | Self::Status => {}
+            #[cfg(feature = "etcd")]
+            Self::Import(_) => {}
         }
         Ok(())
     }
 }
 
-/// Reads a value from standard input, up to the maximum size of a value.
-fn read_value() -> Result<Bytes> {
-    match input::stdin(MAX_VALUE_BYTES) {
-        Ok(bytes) => Ok(bytes.into()),
-        Err(error) if error.kind() == ErrorKind::FileTooLarge => {
-            let rejected = Rejected::ValueSize { max_bytes: MAX_VALUE_BYTES as u64 };
-            Err(WriteError::NotDone(Reason::Rejected(rejected)).into())
+/// Replaces the value `-` with standard input, of at most `max_bytes`.
+fn read_value(value: &mut Bytes, max_bytes: usize, too_large: impl Into<Failure>) -> Result<()> {
+    if value != "-" {
+        return Ok(());
+    }
+    match input::stdin(max_bytes) {
+        Ok(bytes) => {
+            *value = bytes.into();
+            Ok(())
         }
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => Err(too_large.into()),
         Err(error) => {
             Err(Failure::usage(format!("cannot read the value: {error}; nothing was changed")))
         }
@@ -85,11 +114,18 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
                 Keys::Prefix(prefix) => {
                     let format = Format { keys_only, escape, json };
                     let limit = limit.unwrap_or(u64::MAX);
-                    let count = show_range(&clerk, bounds(prefix.into()), limit, format).await?;
+                    let bounds = bounds(prefix.into());
+                    let count = show_range(&clerk, bounds, reads.revision, limit, format).await?;
                     return Ok(if count > 0 { Exit::Done } else { Exit::No });
                 }
             };
-            let entry = clerk.get(key.clone()).await?;
+            let entry = match reads.revision {
+                None if key.len() <= MAX_KEY_BYTES => clerk.get(key.clone()).await?,
+                revision => {
+                    let found = clerk.get_at(key.clone(), revision.unwrap_or(0)).await?;
+                    found.as_ref().map(KeyValue::entry)
+                }
+            };
             match &entry {
                 Some(entry) if raw => write_raw(&entry.value),
                 Some(entry) if escape.escape => escape.print(&[&entry.value]),
@@ -97,13 +133,13 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
             }
             Ok(Exit::Done)
         }
-        Operation::Put { key, value } => Ok(show_revision(clerk.put(key, value).await?, json)),
+        Operation::Put { key, value, ttl, lease } => put(clerk, key, value, ttl, lease, json).await,
         Operation::Append { key, value } => {
             Ok(show_revision(clerk.append(key, value).await?, json))
         }
         Operation::Delete { keys, absent } => match keys.keys() {
             Keys::Prefix(prefix) => delete_all(clerk, prefix, absent.if_exists, json).await,
-            Keys::One(key) => match clerk.delete(key.clone()).await? {
+            Keys::One(key) => match delete(clerk, key.clone()).await? {
                 Some(revision) => Ok(show_revision(revision, json)),
                 None if absent.if_exists => absent.apply(Err(not_found(&key)), json),
                 None => Ok(show_entry(&key, None, json)),
@@ -118,17 +154,82 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
         }
         Operation::Txn { txn, escape, .. } => txn::run(clerk, txn, escape, json).await,
         Operation::Watch(args) => watch::run(clerk, args, json).await,
+        Operation::Lease(command) => lease::run(clerk, command, json).await,
+        Operation::Lock(args) => lock::run(clerk, args, json).await,
+        Operation::Compact { revision } => compact(clerk, revision, json).await,
+        Operation::History { limit } => history::run(clerk, limit, json).await,
         Operation::Range { start, end, prefix, limit, keys_only, reads, escape } => {
             let bounds = match prefix.keys(start) {
                 Keys::One(start) => (start.into(), end.map(Bytes::from)),
                 Keys::Prefix(prefix) => bounds(prefix.into()),
             };
             let format = Format { keys_only, escape, json };
-            show_range(&clerk.with_reads(reads.into()), bounds, limit, format).await?;
+            let clerk = clerk.with_reads(reads.into());
+            show_range(&clerk, bounds, reads.revision, limit, format).await?;
             Ok(Exit::Done)
         }
+        #[cfg(feature = "etcd")]
+        Operation::Import(_) => unreachable!("`run` imports with a clerk of its own"),
         Operation::Status => unreachable!("`run` shows the status without a clerk"),
     }
+}
+
+async fn put(
+    clerk: &Clerk,
+    key: String,
+    value: Bytes,
+    ttl: Option<Duration>,
+    lease: Option<LeaseId>,
+    json: bool,
+) -> Result<Exit> {
+    let is_small = key.len() <= MAX_KEY_BYTES && value.len() <= MAX_VALUE_BYTES;
+    let Some(ttl) = ttl else {
+        let revision = match lease {
+            None if is_small => clerk.put(key, value).await?,
+            _ => {
+                let put = Put::new(key, value).with_lease(lease.unwrap_or(NO_LEASE));
+                clerk.execute(Write::Put(put)).await?.revision
+            }
+        };
+        return Ok(show_revision(revision, json));
+    };
+    let granted = clerk.grant(ttl).await?;
+    let revision = match clerk.put_with_lease(key, value, granted.id).await {
+        Ok(revision) => revision,
+        Err(refused @ RequestError::Store(_)) => {
+            // If this fails too, the empty lease expires.
+            clerk.revoke(granted.id).await.ok();
+            return Err(refused.into());
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let (lease, ttl_s) = (lease::format_id(granted.id), granted.ttl.as_secs());
+    if json {
+        print_json(&json!({ "revision": revision, "lease": lease, "ttl_s": ttl_s }));
+    } else {
+        outln!("revision {revision}, lease {lease} for {ttl_s} s");
+    }
+    Ok(Exit::Done)
+}
+
+/// Deletes one key. Returns the revision, or `None` if the key did not exist.
+async fn delete(clerk: &Clerk, key: String) -> Result<Option<u64>> {
+    if key.len() <= MAX_KEY_BYTES {
+        return Ok(clerk.delete(key).await?);
+    }
+    let delete = mvcc::Delete { keys: Span::One(key.into()), prev: false };
+    let done = clerk.execute(Write::Delete(delete)).await?;
+    Ok(matches!(done.output, Output::Delete { deleted: 1, .. }).then_some(done.revision))
+}
+
+async fn compact(clerk: &Clerk, revision: u64, json: bool) -> Result<Exit> {
+    clerk.compact(revision).await?;
+    if json {
+        print_json(&json!({ "compacted": revision }));
+    } else {
+        outln!("compacted; the oldest readable revision is {revision}");
+    }
+    Ok(Exit::Done)
 }
 
 /// The inclusive start and exclusive end of the keys with this prefix.
@@ -179,13 +280,28 @@ impl Format {
 async fn show_range(
     clerk: &Clerk,
     bounds: (Bytes, Option<Bytes>),
+    revision: Option<u64>,
     limit: u64,
     format: Format,
 ) -> Result<u64> {
     let ((mut start, end), mut count) = (bounds, 0);
     loop {
         let page_limit = (limit - count).min(MAX_RANGE_ENTRIES as u64);
-        let page = clerk.range(start, end.clone(), page_limit).await?;
+        let page = match revision {
+            None if start.len() <= MAX_KEY_BYTES => {
+                clerk.range(start, end.clone(), page_limit).await?
+            }
+            _ => {
+                let range = mvcc::Range {
+                    revision: revision.unwrap_or(0),
+                    limit: page_limit,
+                    keys_only: format.keys_only,
+                    ..mvcc::Range::new(Span::Range { start, end: end.clone() })
+                };
+                let (page, revision) = clerk.page(range).await?;
+                synod_clerk::Range { revision, entries: entries(&page.keys), more: page.more }
+            }
+        };
         page.entries.iter().for_each(|(key, entry)| format.print(key, entry));
         count += page.entries.len() as u64;
         let Some((last, _)) = page.entries.last().filter(|_| page.more) else { return Ok(count) };
@@ -195,6 +311,10 @@ async fn show_range(
         }
         start = [last, &b"\0"[..]].concat().into();
     }
+}
+
+fn entries(keys: &[KeyValue]) -> Vec<(Bytes, Entry)> {
+    keys.iter().map(|found| (found.key().clone(), found.entry())).collect()
 }
 
 fn expected(args: ExpectArgs) -> Expect {

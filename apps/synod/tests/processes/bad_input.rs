@@ -117,7 +117,7 @@ fn a_faulty_file_is_refused_by_name() {
 async fn keys_and_values_beyond_the_bounds_are_not_done() {
     let cluster = Cluster::start(1).await;
     let long = "k".repeat(4 << 10 | 1);
-    let ran = cluster.synod_with_long_timeout(&["kv", "put", &long, "v"]);
+    let ran = cluster.synod_with_long_timeout(&["kv", "append", &long, "v"]);
     assert_refused(&ran, 3, &["1 to 4096 bytes", "nothing was changed"]);
     let clerk = cluster.clerk(std::time::Duration::from_secs(10)).await;
     let refused = clerk.put("k", vec![0; (1 << 20) + 1]).await.unwrap_err();

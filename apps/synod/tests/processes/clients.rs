@@ -121,7 +121,7 @@ async fn a_value_from_standard_input_is_bounded_and_never_missing() {
     let ended = endless.wait_with_output().unwrap();
     let said = String::from_utf8(ended.stderr).unwrap();
     assert_eq!(ended.status.code(), Some(3), "{said}");
-    assert!(said.contains("at most 1048576 bytes"), "{said}");
+    assert!(said.contains("a key and its value have at most"), "{said}");
 
     let synod = env!("CARGO_BIN_EXE_synod");
     for arguments in ["kv put k -", "kv append k -", "kv txn"] {

@@ -2,12 +2,19 @@
 
 use std::convert::Infallible;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
-use synod_clerk::{Reads, Span, Txn};
+use synod_clerk::mvcc::LeaseId;
+use synod_clerk::script::parse_lease;
+use synod_clerk::{Reads, Span};
 use synod_cli::absent::AbsentArgs;
 use synod_cli::listing::EscapeArgs;
+
+use super::lease::{LeaseCommand, parse_ttl};
+use super::lock::LockArgs;
+use super::txn::Script;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Operation {
@@ -37,6 +44,12 @@ pub(crate) enum Operation {
         /// The value; `-` reads it from standard input
         #[arg(allow_negative_numbers = true, value_parser = value)]
         value: Bytes,
+        /// Delete the key after this time, such as 30s or 1h; creates a lease
+        #[arg(long, value_name = "DURATION", value_parser = parse_ttl, conflicts_with = "lease")]
+        ttl: Option<Duration>,
+        /// Delete the key when this lease ends
+        #[arg(long, value_name = "ID", value_parser = parse_lease)]
+        lease: Option<LeaseId>,
     },
     /// Add to the end of a key's value
     Append {
@@ -76,7 +89,8 @@ pub(crate) enum Operation {
         end: Option<String>,
         #[command(flatten)]
         prefix: PrefixArgs,
-        /// Maximum number of keys. A long range is read in pages, each at its own revision
+        /// Maximum number of keys. A long range is read in pages, each at its own revision unless
+        /// --revision is given
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
         limit: u64,
         /// Print only the keys, without their values
@@ -96,12 +110,32 @@ pub(crate) enum Operation {
         file: PathBuf,
         /// The parsed contents of `file`.
         #[arg(skip)]
-        txn: Txn,
+        txn: Script,
         #[command(flatten)]
         escape: EscapeArgs,
     },
     /// Print the changes of a key, one line per event; exit code 1 if they were compacted
     Watch(WatchArgs),
+    /// Manage leases, which delete their keys unless they are renewed in time
+    #[command(subcommand)]
+    Lease(LeaseCommand),
+    /// Hold a lock, while a command runs or until Ctrl-C
+    Lock(LockArgs),
+    /// Drop the history before a revision; exit code 1 if it is compacted or in the future
+    Compact {
+        /// The oldest revision that stays readable
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        revision: u64,
+    },
+    /// Show the size of the history, or set the limit beyond which it is compacted
+    History {
+        /// The new limit for all nodes, from 1M to 64G
+        #[arg(long, value_name = "SIZE", value_parser = super::history::parse_limit)]
+        limit: Option<u64>,
+    },
+    /// Copy the keys and leases of an etcd, with their revisions, into an empty store
+    #[cfg(feature = "etcd")]
+    Import(super::import::ImportArgs),
     /// Show the status of the nodes, as `synod status` does
     Status,
 }
@@ -120,7 +154,9 @@ A transaction:
   else
     get locks/a
 
-Comparisons: KEY absent, KEY exists, KEY value|version|created|modified =|!=|<|> OPERAND.";
+Comparisons: KEY absent, KEY exists, KEY value|version|created|modified|lease =|!=|<|> OPERAND.
+`put` also takes --lease ID, and `get` takes --revision N.
+In a branch, `if` starts a nested transaction and `end` ends it.";
 
 /// Arguments that select a key or a prefix.
 #[derive(Args, Debug)]
@@ -186,6 +222,9 @@ pub(crate) struct ReadArgs {
     /// The same as `--reads stale`
     #[arg(long, conflicts_with = "reads")]
     stale: bool,
+    /// Read the keys as they were at this revision; exit code 1 if it is compacted or in the future
+    #[arg(long, alias = "rev", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) revision: Option<u64>,
 }
 
 impl From<ReadArgs> for Reads {
@@ -215,7 +254,7 @@ pub(crate) struct WatchArgs {
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
     /// Start at this revision [default: now]
-    #[arg(long)]
+    #[arg(long, alias = "revision")]
     pub(crate) rev: Option<u64>,
     /// Also print the previous value
     #[arg(long)]
