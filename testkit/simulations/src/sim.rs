@@ -3,7 +3,8 @@
 //! One seed determines a run: the cluster's size and settings, the faults, the client calls and the
 //! membership changes. A run is sound if the log's invariants held after every step, every
 //! duplicate got the original's response, the cluster recovered after the faults, the client
-//! history is linearizable, and watchers received the correct events.
+//! history is linearizable, and watchers received the correct events. Runs of the mix `leases` have
+//! their own clients, which check leases and compaction.
 
 mod callers;
 mod clients;
@@ -12,6 +13,7 @@ mod draw;
 mod history;
 mod injected_bugs;
 mod lanes;
+mod leases;
 mod operation;
 mod operator;
 mod planted;

@@ -8,7 +8,8 @@
 //!
 //! A call is data, so the same call can be generated, recorded and checked for the simulator and
 //! for real servers. Each simulation defines how it executes calls. [`registers`] generates the
-//! calls of key-value stores, and [`queue`] those of the work queue.
+//! calls of key-value stores, and [`queue`] those of the work queue. [`leases`] checks leases and
+//! interrupted watches.
 //!
 //! A service that nodes serve as JSON only needs to supply its name to be `Live` ([`http`]). A
 //! service of many independent objects only needs the model of one object ([`objects`]). With an
@@ -23,6 +24,7 @@ use synod_check::{Model, Operation};
 use synod_sim::Rng;
 
 pub mod http;
+pub mod leases;
 pub mod objects;
 pub mod queue;
 pub mod registers;

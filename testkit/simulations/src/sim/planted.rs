@@ -4,7 +4,7 @@
 use synod_engine::Without;
 use synod_sim::{Plan, Run};
 
-use super::{Subject, cluster, finish};
+use super::{Subject, cluster, finish, leases};
 use crate::engines::{EngineName, with_engine};
 
 /// The safety rule that a simulation disables, if any.
@@ -73,6 +73,10 @@ impl Planted {
     /// Runs `plan` with this fault.
     pub(super) fn run(self, of: Subject, plan: Plan) -> Run {
         match of {
+            Subject::Store(engine) if plan.mix.name == leases::MIX.name => {
+                let (log, store) = self.rules(engine);
+                with_engine!(engine, without Log => finish(&mut leases::cluster::<Log>(plan, log, store)))
+            }
             // Sound runs use the same types, because a second instantiation doubles the build time.
             Subject::Store(engine) => {
                 let (log, store) = self.rules(engine);
@@ -86,12 +90,18 @@ impl Planted {
     /// Runs the store on this log, with a narration in place of the trace.
     pub(super) fn narrate(self, engine: EngineName, plan: Plan) -> Run {
         let (log, store) = self.rules(engine);
-        with_engine!(engine, without Log => {
-            let mut cluster = cluster::<Log, _>(plan, log, store);
-            cluster.narrate();
-            let mut run = finish(&mut cluster);
-            run.trace = cluster.narrative(PAGE);
-            run
+        macro_rules! narrated {
+            ($cluster:expr) => {{
+                let mut cluster = $cluster;
+                cluster.narrate();
+                let mut run = finish(&mut cluster);
+                run.trace = cluster.narrative(PAGE);
+                run
+            }};
+        }
+        with_engine!(engine, without Log => match plan.mix.name == leases::MIX.name {
+            true => narrated!(leases::cluster::<Log>(plan, log, store)),
+            false => narrated!(cluster::<Log, _>(plan, log, store)),
         })
     }
 }

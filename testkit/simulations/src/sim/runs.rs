@@ -2,7 +2,7 @@
 
 use synod_sim::{Mix, Plan, Report, Run, Transport};
 
-use super::{Planted, Subject};
+use super::{Planted, Subject, leases};
 
 /// The settings shared by the runs of a batch.
 #[derive(Clone, Debug)]
@@ -44,7 +44,8 @@ impl Runs {
     pub fn plan(&self, seed: u64) -> Plan {
         let (mixes, transports) = (self.of.mixes(), self.of.transports());
         let turn = (seed % (mixes.len() * transports.len()) as u64) as usize;
-        let in_turn = &mixes[turn / transports.len()];
+        let uses_leases = matches!(self.of, Subject::Store(_)) && leases::is_turn_of(seed);
+        let in_turn = if uses_leases { &leases::MIX } else { &mixes[turn / transports.len()] };
         let mix = self.mix.clone().unwrap_or_else(|| in_turn.clone());
         let transport = self.transport.unwrap_or(transports[turn % transports.len()]);
         Plan { seed, mix, transport, max_events: self.max_events, ..Plan::default() }

@@ -9,7 +9,7 @@ use clap::builder::PossibleValue;
 use synod_sim::{Mix, Transport};
 use synod_trials::Trial;
 
-use super::services;
+use super::{leases, services};
 use crate::engines::EngineName;
 
 /// The system that a run simulates.
@@ -128,7 +128,7 @@ impl Subject {
     #[must_use]
     pub fn points(self) -> Vec<&'static str> {
         match self {
-            Self::Store(engine) => POINTS.iter().chain(engine.points()).copied().collect(),
+            Self::Store(engine) => [POINTS, leases::POINTS, engine.points()].concat(),
             Self::Alone(trial) => trial.points.to_vec(),
         }
     }
@@ -137,7 +137,8 @@ impl Subject {
     #[must_use]
     pub fn mix(self, name: &str) -> Option<Mix> {
         let own = self.mixes().iter().find(|mix| mix.name == name).cloned();
-        own.or_else(|| Mix::named(name))
+        let has_leases = matches!(self, Self::Store(_)) && name == leases::MIX.name;
+        own.or(has_leases.then_some(leases::MIX)).or_else(|| Mix::named(name))
     }
 
     /// The fault mixes that this subject's runs cycle through.

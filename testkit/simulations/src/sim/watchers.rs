@@ -162,7 +162,7 @@ impl Watcher {
     }
 }
 
-fn seen(event: &Change) -> Event {
+pub(super) fn seen(event: &Change) -> Event {
     Event {
         revision: event.revision(),
         key: event.key().clone(),

@@ -5,4 +5,5 @@
 mod conformance;
 mod corpus;
 mod lab_tests;
+mod leases;
 mod simulation;
