@@ -49,6 +49,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("testkit/bench", WORKBENCH),
     ("testkit/simulations", WORKBENCH),
     ("testkit/torture", WORKBENCH),
+    ("testkit/torture", &["services/kv/etcd"]),
     ("testkit/workload", WORKBENCH),
     ("apps/*", LIBRARIES),
     ("apps/ops", &["apps/node"]),

@@ -3,7 +3,7 @@
 //! Clients put, append, delete, swap and read keys. A *pair* is two keys that are only written
 //! together, by transactions, and only read together. It is checked as one register, named by the
 //! common prefix. Two different values in a pair are a violation. Watchers receive all changes of
-//! all keys, and all replicas must be equal at the end.
+//! all keys, and all replicas must be equal at the end. Further clients use [`leases`].
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -21,9 +21,11 @@ use synod_workload::{Calls, CheckedWorkload, History, Live, Outcome, Server, Wor
 use crate::service::{FINAL_CLIENT, Service};
 use crate::verdict::{Checked, Verdict, check_calls};
 
+mod leases;
 mod replicas;
 mod watchers;
 
+use leases::{Etcd, LeaseClients, Native};
 use watchers::{Received, Watchers};
 
 /// Client timeouts. They differ so that some clients give up while others are still served.
@@ -43,6 +45,18 @@ pub(crate) struct Kv {
     received: Mutex<Vec<Received>>,
     /// Description of the first pair whose keys differed.
     torn: Mutex<Option<String>>,
+    lease_plan: LeasePlan,
+    lease_clients: Mutex<Option<LeaseClients>>,
+}
+
+/// The settings of the clients that use leases.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct LeasePlan {
+    /// Whether the clients use the etcd API instead of synod's protocol.
+    pub(crate) uses_etcd: bool,
+    /// Whether the cluster has other users. Its history is then not compacted.
+    pub(crate) is_external: bool,
+    pub(crate) seed: u64,
 }
 
 /// The state of one client.
@@ -58,9 +72,10 @@ pub(crate) struct Client {
 
 impl Kv {
     /// Creates a workload on `keys` keys that start with `prefix`.
-    pub(crate) fn new(prefix: String, keys: u64, options: Options) -> Self {
+    pub(crate) fn new(prefix: String, keys: u64, options: Options, lease_plan: LeasePlan) -> Self {
         let (watchers, received, torn) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self { prefix, keys, options, watchers, received, torn }
+        let lease_clients = Mutex::default();
+        Self { prefix, keys, options, watchers, received, torn, lease_plan, lease_clients }
     }
 
     fn key(&self, key: u64) -> Bytes {
@@ -219,7 +234,20 @@ impl Live for Kv {
 
 impl Service for Kv {
     async fn begin(&self, servers: &[Server]) -> Result<(), String> {
-        let watchers = Watchers::start(&addresses(servers), &self.options, &self.prefix).await?;
+        let (addresses, options, prefix) = (&addresses(servers), &self.options, &self.prefix);
+        let watchers = Watchers::start(addresses, options, prefix).await?;
+        let LeasePlan { uses_etcd, is_external, seed } = self.lease_plan;
+        let compactable = (!is_external).then(|| watchers.progress.clone());
+        let clients = if uses_etcd {
+            LeaseClients::start::<Etcd>(addresses, options, prefix, compactable, seed).await?
+        } else {
+            LeaseClients::start::<Native>(addresses, options, prefix, compactable, seed).await?
+        };
+        match clients {
+            None if uses_etcd || !is_external => return Err("the cluster has no leases".into()),
+            None => tracing::warn!("leases are not checked: the cluster is not upgraded"),
+            clients => *lock(&self.lease_clients) = clients,
+        }
         *lock(&self.watchers) = Some(watchers);
         Ok(())
     }
@@ -230,14 +258,23 @@ impl Service for Kv {
         clerks: &[Arc<Clerk>],
         within: Duration,
     ) -> Result<(), Verdict> {
-        let seen = clerks.iter().map(|clerk| clerk.seen()).max().unwrap_or_default();
+        let lease_clients = lock(&self.lease_clients).take();
+        let observed = match lease_clients {
+            Some(clients) => Some(clients.end(within).await?),
+            None => None,
+        };
+        let seen = clerks.iter().map(|clerk| clerk.seen());
+        let seen =
+            seen.chain(observed.as_ref().map(|observed| observed.through)).max().unwrap_or(0);
         replicas::agree(&addresses(servers), &self.options, &self.prefix, seen).await?;
         let watchers = lock(&self.watchers).take();
         if let Some(watchers) = watchers {
             let received = watchers.end(seen, within).await?;
             *lock(&self.received) = received;
         }
-        Ok(())
+        let history = watchers::reference(&lock(&self.received));
+        let checked = observed.map_or(Ok(()), |observed| observed.check(history.as_deref()));
+        checked.map_err(Verdict::Violation)
     }
 
     fn final_call(&self, client: &mut Client) -> Option<Input> {

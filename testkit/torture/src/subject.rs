@@ -25,11 +25,13 @@ pub enum Subject {
     Job,
     /// The fault-tolerant virtual machine.
     Vm,
+    /// The key-value store, with leases and watches through the etcd API.
+    Etcd,
 }
 
 impl Subject {
     /// All services, with their names and descriptions.
-    pub const ALL: [(Self, &'static str, &'static str); 7] = [
+    pub const ALL: [(Self, &'static str, &'static str); 8] = [
         (Self::Kv, "kv", "The key-value store"),
         (Self::Queue, "queue", "The work queue"),
         (Self::Store, "store", "The tunable store"),
@@ -37,6 +39,7 @@ impl Subject {
         (Self::Tasks, "tasks", "The cluster manager"),
         (Self::Job, "job", "MapReduce jobs"),
         (Self::Vm, "vm", "The virtual machine; needs a build with its engine"),
+        (Self::Etcd, "etcd", "The key-value store, with leases and watches through the etcd API"),
     ];
 
     /// The name of the service, on the command line and in a node's configuration.
@@ -65,7 +68,7 @@ impl Subject {
             Torn,
         };
         match self {
-            Self::Kv | Self::Queue | Self::Store => {
+            Self::Kv | Self::Etcd | Self::Queue | Self::Store => {
                 &[Kill, Stop, Partition, Slow, Torn, Damage, Restart, Churn, Lead, Disk]
             }
             Self::Fs => {
@@ -90,7 +93,13 @@ impl Subject {
         Duration::from_secs(match self {
             // A drain waits for unused leases that name the node. They expire after 60 s.
             Self::Fs => 150,
-            Self::Kv | Self::Queue | Self::Store | Self::Tasks | Self::Job | Self::Vm => 60,
+            Self::Kv
+            | Self::Etcd
+            | Self::Queue
+            | Self::Store
+            | Self::Tasks
+            | Self::Job
+            | Self::Vm => 60,
         })
     }
 
@@ -98,7 +107,7 @@ impl Subject {
     #[must_use]
     pub fn default_clients(self) -> u64 {
         match self {
-            Self::Kv | Self::Queue | Self::Store | Self::Fs => 12,
+            Self::Kv | Self::Etcd | Self::Queue | Self::Store | Self::Fs => 12,
             Self::Tasks | Self::Vm => 4,
             Self::Job => 2,
         }
@@ -108,7 +117,7 @@ impl Subject {
     #[must_use]
     pub fn default_rate(self) -> Option<u64> {
         match self {
-            Self::Kv | Self::Queue | Self::Store | Self::Vm => Some(300),
+            Self::Kv | Self::Etcd | Self::Queue | Self::Store | Self::Vm => Some(300),
             Self::Fs => Some(100),
             Self::Tasks => Some(5),
             Self::Job => None,
@@ -118,7 +127,7 @@ impl Subject {
     /// Whether the clients choose among a configurable number of keys or files.
     #[must_use]
     pub fn has_keys(self) -> bool {
-        matches!(self, Self::Kv | Self::Store | Self::Fs)
+        matches!(self, Self::Kv | Self::Etcd | Self::Store | Self::Fs)
     }
 }
 

@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, cannot_use};
 use crate::error::{Error, Result};
 use crate::fs::Fs;
 use crate::job::Jobs;
-use crate::kv::Kv;
+use crate::kv::{Kv, LeasePlan};
 use crate::load::LoadConfig;
 use crate::nemesis::Kind;
 use crate::program::Program;
@@ -164,8 +164,10 @@ impl Torture {
         let (target, program) = (&self.target, &self.program);
         let new_dir = |name| program.in_new_dir(name).map_err(cannot_use(&program.dir));
         let outcome = match self.report.service {
-            Subject::Kv => {
-                let store = Kv::new(format!("{name}/"), keys, target.options.clone());
+            service @ (Subject::Kv | Subject::Etcd) => {
+                let (uses_etcd, is_external) = (service == Subject::Etcd, target.cluster.is_none());
+                let leases = LeasePlan { uses_etcd, is_external, seed };
+                let store = Kv::new(format!("{name}/"), keys, target.options.clone(), leases);
                 round.run(store, target, stop).await?
             }
             Subject::Store => round.run(Store::new(format!("{name}/"), keys), target, stop).await?,

@@ -158,7 +158,7 @@ mod tests {
     use synod_clerk::Options;
 
     use super::*;
-    use crate::kv::Kv;
+    use crate::kv::{Kv, LeasePlan};
 
     type Recorded = Operation<Input, Output>;
 
@@ -176,7 +176,7 @@ mod tests {
     fn an_acknowledged_write_that_is_lost_is_found_and_its_history_kept() {
         let dir = tempfile::tempdir().unwrap();
         let kept = dir.path().join("violations/round-7.jsonl");
-        let store = Kv::new(String::new(), 1, Options::default());
+        let store = Kv::new(String::new(), 1, Options::default(), LeasePlan::default());
         let sound = vec![put(10, "[1]"), put(20, "[2]"), get(30, "[2]", 20)];
         assert_eq!(check_history(&store, &sound, &kept), Verdict::Ok);
         assert!(!kept.exists());

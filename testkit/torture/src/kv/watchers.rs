@@ -2,6 +2,8 @@
 //! round's keys despite faults.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +25,18 @@ pub(super) struct Watchers {
     watching: JoinSet<Result<Received, WatchError>>,
     /// The revision at which the watchers may stop, once known.
     until: watch::Sender<Option<u64>>,
+    pub(super) progress: Progress,
+}
+
+/// The revision that each watcher has reached.
+#[derive(Clone, Default)]
+pub(super) struct Progress(Vec<Arc<AtomicU64>>);
+
+impl Progress {
+    /// The revision that all watchers have reached.
+    pub(super) fn slowest(&self) -> u64 {
+        self.0.iter().map(|through| through.load(Ordering::Relaxed)).min().unwrap_or(0)
+    }
 }
 
 /// The events that one watcher received.
@@ -41,7 +55,7 @@ impl Watchers {
         prefix: &str,
     ) -> Result<Self, String> {
         let until = watch::channel(None).0;
-        let mut watching = JoinSet::new();
+        let (mut watching, mut progress) = (JoinSet::new(), Progress::default());
         for index in 0..addresses.len() {
             let mut addresses = addresses.to_vec();
             addresses.rotate_left(index);
@@ -51,9 +65,11 @@ impl Watchers {
             let watch = clerk.watch(watch_options).await;
             let (watcher, from) =
                 watch.map_err(|error| format!("a watch could not begin: {error}"))?;
-            watching.spawn(listen(clerk, watcher, from, until.subscribe()));
+            let reached = Arc::new(AtomicU64::new(0));
+            progress.0.push(reached.clone());
+            watching.spawn(listen(clerk, watcher, from, reached, until.subscribe()));
         }
-        Ok(Self { watching, until })
+        Ok(Self { watching, until, progress })
     }
 
     /// Waits until each watcher has reached revision `until`, and returns its events. Omits
@@ -90,11 +106,13 @@ async fn listen(
     _clerk: Clerk,
     mut watcher: Watcher,
     from: u64,
+    reached: Arc<AtomicU64>,
     mut until: watch::Receiver<Option<u64>>,
 ) -> Result<Received, WatchError> {
     let mut batches: Vec<Batch> = Vec::new();
     loop {
         let through = batches.last().map_or(0, |last| last.through);
+        reached.store(through, Ordering::Relaxed);
         if until.borrow().is_some_and(|until| through >= until) {
             return Ok(Received { from, batches });
         }
@@ -111,7 +129,7 @@ async fn listen(
     }
 }
 
-fn to_checker_event(event: &synod_clerk::Event) -> Event {
+pub(super) fn to_checker_event(event: &synod_clerk::Event) -> Event {
     Event {
         revision: event.revision(),
         key: event.key().clone(),
@@ -121,12 +139,15 @@ fn to_checker_event(event: &synod_clerk::Event) -> Event {
     }
 }
 
+/// The events of the first watcher, unless all watchers were compacted.
+pub(super) fn reference(all: &[Received]) -> Option<Vec<Event>> {
+    Some(all.first()?.batches.iter().flat_map(|batch| &batch.events).cloned().collect())
+}
+
 /// Checks that all watchers received the same events, including every completed write of `history`.
 /// The first watcher's events are the reference.
 pub(super) fn check(all: &[Received], history: &[Recorded]) -> Result<(), String> {
-    let Some(first) = all.first() else { return Ok(()) };
-    let reference: Vec<Event> =
-        first.batches.iter().flat_map(|batch| &batch.events).cloned().collect();
+    let Some(reference) = reference(all) else { return Ok(()) };
     for Received { from, batches } in all {
         let watched = Watched { from: *from, wants: &|_| true, prev: true, told: batches.clone() };
         check_watch(&reference, &watched)
