@@ -3,7 +3,7 @@
 use prost::Message;
 use synod_kv::message::Event;
 use synod_kv::mvcc::KeyValue;
-use synod_native::Compacted;
+use synod_native::{Batch, Compacted};
 use tokio::task::coop::consume_budget;
 
 use super::hub::Revisions;
@@ -38,7 +38,8 @@ pub(super) async fn send(
         after = batch.through().min(revisions.last);
         let mut events = batch.events();
         let mut has_sent = false;
-        while let Some((count, bytes, fragment)) = measure(watch, after, events.clone(), max_bytes)
+        while let Some((count, bytes, fragment)) =
+            measure(watch, &batch, after, events.clone(), max_bytes)
         {
             let header = api.header(after);
             let envelope = WatchResponse { header, watch_id, fragment, ..Default::default() };
@@ -46,7 +47,7 @@ pub(super) async fn send(
             envelope.encode_raw(out);
             for _ in 0..count {
                 let event = events.find(|event| watch.selects(event)).expect("it was counted");
-                Change::of(event, watch).put(out);
+                Change::of(event, &batch, watch).put(out);
                 responses.flush_if_full(out).await?;
             }
             has_sent = true;
@@ -61,6 +62,7 @@ pub(super) async fn send(
 /// there are none up to revision `last`.
 fn measure<'a>(
     watch: &Watch,
+    batch: &Batch,
     last: u64,
     events: impl Iterator<Item = &'a Event>,
     max_bytes: usize,
@@ -68,7 +70,7 @@ fn measure<'a>(
     let (mut count, mut total) = (0, 0);
     for event in events.take_while(|event| event.revision() <= last) {
         if watch.selects(event) {
-            let bytes = field_bytes(Change::of(event, watch).content_bytes());
+            let bytes = field_bytes(Change::of(event, batch, watch).content_bytes());
             if count > 0 && total + bytes + ENVELOPE_BYTES > max_bytes {
                 return Some((count, total, true));
             }
@@ -86,6 +88,18 @@ impl Watch {
     }
 }
 
+/// The key of `event` as it was before the event's revision.
+fn before_revision(event: &Event, batch: &Batch) -> Option<KeyValue> {
+    let previous = event.prev_key_value()?;
+    if previous.mod_revision() < event.revision() {
+        return Some(previous);
+    }
+    // One transaction has set the key and then deleted it.
+    let is_same =
+        |other: &&Event| other.revision() == event.revision() && other.key() == event.key();
+    batch.events().find(is_same)?.prev_key_value()
+}
+
 /// An event as one watch sees it.
 struct Change<'a> {
     event: &'a Event,
@@ -95,8 +109,8 @@ struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    fn of(event: &'a Event, watch: &Watch) -> Self {
-        let previous = if watch.wants_previous { event.prev_key_value() } else { None };
+    fn of(event: &'a Event, batch: &Batch, watch: &Watch) -> Self {
+        let previous = if watch.wants_previous { before_revision(event, batch) } else { None };
         Self { event, current: event.key_value(), previous }
     }
 
