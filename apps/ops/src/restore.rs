@@ -14,10 +14,11 @@ use synod_cli::output::print_json;
 use synod_cli::program::{program, shell_quote};
 use synod_cli::{note, outln};
 use synod_cluster::LocalOptions;
-use synod_cluster::config::{Cluster, Node};
+use synod_cluster::config::{AUTH, Cluster, ETCD, Node};
 use synod_cluster::layout::{CLUSTER_FILE, node_file, prepare};
 use synod_engines::EngineName;
 use synod_io::file::sync_dir;
+use synod_node::backup::WITHOUT_TLS;
 use synod_node::backup::format::Manifest;
 use synod_serve::Service;
 use synod_serve::backup::{Loaded, facts, found};
@@ -106,8 +107,14 @@ fn cluster_options(
         .iter()
         .map(|entry| entry.service)
         .chain(empty.filter_map(|entry| Service::named(entry)));
+    // Users that a cluster has only for the etcd API come with that service, and need no TLS.
+    let is_plain = manifest.services.iter().any(|held| held.facts.contains_key(WITHOUT_TLS));
+    let name = |service: Service| match service.name {
+        AUTH if is_plain => ETCD.to_owned(),
+        name => name.to_owned(),
+    };
     Ok(LocalOptions {
-        services: services.map(|service| service.name.to_owned()).collect(),
+        services: services.map(name).collect(),
         nodes: Some(args.nodes.unwrap_or(manifest.voters.clamp(1, MAX_NODES))),
         engine: Some(engine),
         port: args.port,

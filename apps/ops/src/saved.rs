@@ -5,14 +5,14 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use indicatif::HumanBytes;
 use serde_json::{Map, Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{as_text, print_json};
 use synod_cli::{note, outln};
 use synod_io::clock;
-use synod_node::backup::format::{Decoder, Held, LeftOut, Manifest, Missing};
+use synod_node::backup::format::{Decoder, Held, LeftOut, MAGIC, Manifest, Missing};
 use synod_serve::backup::Loaded;
 
 use crate::external::ServiceCopy;
@@ -134,10 +134,29 @@ pub(crate) fn is_incomplete(path: &Path) -> bool {
         .is_ok_and(|mut reader| reader.end().is_ok() && !reader.decoder.missing().is_empty())
 }
 
+/// Skips the database with which a file from `etcdctl snapshot save` starts. Returns whether there
+/// was one. Its first page has bbolt's magic at offset 16, the page size at 24, and the number of
+/// pages at 56.
+fn skip_etcd_database(input: &mut impl BufRead) -> io::Result<bool> {
+    let head = input.fill_buf()?.get(16..64).filter(|head| head.starts_with(b"\xed\xda\x0c\xed"));
+    let Some(head) = head else { return Ok(false) };
+    let size = u64::from((&head[8..]).get_u32_le()).saturating_mul((&head[40..]).get_u64_le());
+    io::copy(&mut input.by_ref().take(size), &mut io::sink())?;
+    match input.fill_buf()?.first() == MAGIC.first() {
+        true => Ok(true),
+        false => Err(io::Error::other(
+            "the file is cut short, or is a snapshot of etcd itself; restore such a snapshot with \
+             etcd, and copy the keys with `synod kv import --etcd ENDPOINT`",
+        )),
+    }
+}
+
 /// The chunks of a backup, one service after the other.
 pub(crate) struct Reader {
     input: BufReader<Box<dyn Read>>,
     decoder: Decoder,
+    /// Whether the file is from `etcdctl snapshot save`, and so has a checksum after the backup.
+    is_snapshot: bool,
     /// The next chunk, with the index of its service.
     ahead: Option<(usize, Bytes)>,
     /// The error that stopped reading, if any.
@@ -153,8 +172,11 @@ impl Reader {
                 Failure::usage(format!("cannot read {path}: {error}; nothing was changed"))
             })?),
         };
-        let input = BufReader::with_capacity(READ_BYTES, input);
-        let mut reader = Self { input, decoder: Decoder::default(), ahead: None, failure: None };
+        let mut input = BufReader::with_capacity(READ_BYTES, input);
+        let is_snapshot = skip_etcd_database(&mut input).map_err(|why| {
+            Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", path.display()))
+        })?;
+        let mut reader = Self { input, decoder: Decoder::default(), is_snapshot, ahead: None, failure: None };
         reader.advance();
         Ok(reader)
     }
@@ -218,7 +240,11 @@ impl Reader {
 
     fn next(&mut self) -> io::Result<Option<(usize, Bytes)>> {
         loop {
-            if let Some(chunk) = self.decoder.chunk().map_err(io::Error::other)? {
+            let chunk = self.decoder.chunk();
+            if self.is_snapshot && self.decoder.end().is_ok() {
+                return Ok(None);
+            }
+            if let Some(chunk) = chunk.map_err(io::Error::other)? {
                 return Ok(Some(chunk));
             }
             let bytes = self.input.fill_buf()?;

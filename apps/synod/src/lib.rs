@@ -44,6 +44,10 @@ fn run() -> ExitCode {
     if std::env::args_os().skip(1).eq(["tasks", "executor"]) {
         return synod_tasks_cli::execute();
     }
+    #[cfg(feature = "etcd")]
+    if commands::etcd::is_called() {
+        return commands::etcd::run().inspect_err(exit::Failure::report).unwrap_or_else(|failure| failure.exit).into();
+    }
     let args = std::env::args_os();
     #[cfg(feature = "job")]
     let args = synod_job_cli::hadoop::translated(args);

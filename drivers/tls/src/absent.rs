@@ -29,6 +29,18 @@ impl Tls {
         Self::client(files)
     }
 
+    pub fn server(files: Files, _: Mode, _: bool) -> io::Result<Self> {
+        Self::client(files)
+    }
+
+    pub fn peer(files: Files) -> io::Result<Self> {
+        Self::client(files)
+    }
+
+    pub fn is_node(&self) -> bool {
+        match self.0 {}
+    }
+
     pub fn mode(&self) -> Mode {
         match self.0 {}
     }

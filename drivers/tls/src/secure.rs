@@ -32,8 +32,20 @@ const RECHECK: Duration = Duration::from_secs(600);
 #[derive(Clone)]
 pub struct Tls(Arc<Shared>);
 
+/// The use of a set of certificates.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Usage {
+    Client,
+    Node,
+    /// Accepts clients, with a certificate of any name.
+    Server { asks_for_certificates: bool },
+    /// Connects nodes, and takes every certificate of the authority for a node's.
+    Peer,
+}
+
 struct Shared {
     files: Files,
+    usage: Usage,
     /// The node's mode; `None` for a client.
     mode: Option<Mode>,
     current: Mutex<Current>,
@@ -55,7 +67,7 @@ impl Tls {
     /// # Errors
     /// If a file cannot be used. The error names it.
     pub fn client(files: Files) -> io::Result<Self> {
-        Self::open(files, None)
+        Self::open(files, Usage::Client, None)
     }
 
     /// Loads the TLS settings of a node. A node accepts connections, and dials only nodes, without
@@ -64,17 +76,41 @@ impl Tls {
     /// # Errors
     /// If a file cannot be used, or other nodes would refuse this certificate.
     pub fn node(files: Files, mode: Mode) -> io::Result<Self> {
-        Self::open(files, Some(mode))
+        Self::open(files, Usage::Node, Some(mode))
     }
 
-    fn open(files: Files, mode: Option<Mode>) -> io::Result<Self> {
+    /// Loads a certificate of any name for accepting clients, such as one that was issued for etcd.
+    /// The authorities are used only if it `asks_for_certificates`.
+    ///
+    /// # Errors
+    /// If a file cannot be used.
+    pub fn server(files: Files, mode: Mode, asks_for_certificates: bool) -> io::Result<Self> {
+        Self::open(files, Usage::Server { asks_for_certificates }, Some(mode))
+    }
+
+    /// Loads certificates for connections between nodes under etcd's rule: every certificate of the
+    /// authority is that of a node, whatever its name.
+    ///
+    /// # Errors
+    /// If a file cannot be used, or other nodes would refuse this certificate.
+    pub fn peer(files: Files) -> io::Result<Self> {
+        Self::open(files, Usage::Peer, Some(Mode::Require))
+    }
+
+    /// Whether these are the settings of a [node](Self::node).
+    #[must_use]
+    pub fn is_node(&self) -> bool {
+        self.0.usage == Usage::Node
+    }
+
+    fn open(files: Files, usage: Usage, mode: Option<Mode>) -> io::Result<Self> {
         let texts = Texts::read(&files).map_err(io::Error::other)?;
-        let configs = Configs::of(&files, &texts, mode.is_some()).map_err(io::Error::other)?;
+        let configs = Configs::of(&files, &texts, usage).map_err(io::Error::other)?;
         let now = Instant::now();
         let current =
             Current { configs: Arc::new(configs), texts: Ok(texts), read_at: now, checked_at: now };
         let (current, generation) = (Mutex::new(current), AtomicU64::new(0));
-        Ok(Self(Arc::new(Shared { files, mode, current, generation })))
+        Ok(Self(Arc::new(Shared { files, usage, mode, current, generation })))
     }
 
     /// The policy for plain connections.
@@ -91,13 +127,13 @@ impl Tls {
     /// use. A node calls this every second, which ends connections whose certificates are no longer
     /// valid.
     pub fn refresh(&self) -> Option<io::Result<()>> {
-        let Shared { files, mode, generation, .. } = &*self.0;
+        let Shared { files, usage, generation, .. } = &*self.0;
         let texts = Texts::read(files);
         let mut current = self.current();
         current.read_at = Instant::now();
         let news = (texts != current.texts).then(|| {
             let configs =
-                texts.clone().and_then(|texts| Configs::of(files, &texts, mode.is_some()));
+                texts.clone().and_then(|texts| Configs::of(files, &texts, *usage));
             current.texts = texts;
             configs.map(|configs| current.configs = Arc::new(configs)).map_err(io::Error::other)
         });

@@ -15,12 +15,13 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use axum::routing::get;
 use axum::{Extension, Router};
 use bytes::Bytes;
 use hyper::body::Frame;
 use serde_json::{Map, Value};
+use synod_auth::AUTH;
 use synod_io::clock;
 use synod_runtime::{Freezer, Frozen};
 use tokio::sync::{Semaphore, mpsc};
@@ -31,11 +32,15 @@ use crate::request::{RequestContext, refuse};
 use format::{Encoder, Held, LeftOut, Manifest};
 
 /// Maximum number of concurrent backups. Each keeps data in memory that is overwritten meanwhile.
-const MAX_CONCURRENT: usize = 2;
+pub const MAX_CONCURRENT: usize = 2;
 /// Maximum number of chunks that are queued for the client.
 const MAX_QUEUED_CHUNKS: usize = 4;
 /// Pause before a freeze is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The fact that marks users which the cluster has only for the etcd API. A cluster that is
+/// restored from them needs no `[tls]`.
+pub const WITHOUT_TLS: &str = "without_tls";
 
 /// The inputs for a backup of this node.
 pub struct Sources {
@@ -54,27 +59,38 @@ impl Sources {
     pub fn routes(self) -> Router {
         let (sources, slots) = (Arc::new(self), Arc::new(Semaphore::new(MAX_CONCURRENT)));
         let backup = async move |Extension(context): Extension<RequestContext>| {
-            let sent = sources.send(&context.server, slots).await;
-            sent.unwrap_or_else(|why| refuse(StatusCode::SERVICE_UNAVAILABLE, why))
+            match sources.stream(&context.server, slots).await {
+                Ok(chunks) => ([(CONTENT_TYPE, "application/octet-stream")], Body::new(ChunkBody(chunks))).into_response(),
+                Err((status, why)) => refuse(status, why),
+            }
         };
         Router::new().route("/backup", get(backup))
     }
 
-    async fn send(&self, server: &HttpServer, slots: Arc<Semaphore>) -> Result<Response, String> {
+    /// Starts a backup, and returns its bytes. The backup holds one of the `slots` until it ends.
+    ///
+    /// # Errors
+    /// The HTTP status and the reason why no backup can be taken now.
+    pub async fn stream(&self, server: &HttpServer, slots: Arc<Semaphore>) -> Result<mpsc::Receiver<Bytes>, (StatusCode, String)> {
+        let unavailable = |why: String| (StatusCode::SERVICE_UNAVAILABLE, why);
         let slot = slots.try_acquire_owned();
         let slot =
-            slot.map_err(|_| format!("{MAX_CONCURRENT} backups are already running; try again"))?;
+            slot.map_err(|_| unavailable(format!("{MAX_CONCURRENT} backups are already running; try again")))?;
         let limit = Duration::from_millis(server.common.limits.leader_timeout_ms);
         let (mut manifest, mut states) = (self.manifest(server), Vec::new());
+        let is_secure_cluster = server.security().has_node_certificate();
         for (name, freezer) in &self.held {
             let frozen = freeze(freezer, limit).await;
-            let Some(frozen) = frozen.map_err(|why| format!("{name}: {why}"))? else { continue };
-            let (index, epoch, facts) = (frozen.index.0, frozen.epoch.0, (self.facts)(&frozen));
+            let Some(frozen) = frozen.map_err(|why| unavailable(format!("{name}: {why}")))? else { continue };
+            let (index, epoch, mut facts) = (frozen.index.0, frozen.epoch.0, (self.facts)(&frozen));
+            if *name == AUTH && !is_secure_cluster {
+                facts.insert(WITHOUT_TLS.into(), true.into());
+            }
             manifest.services.push(Held { name: (*name).to_owned(), index, epoch, facts });
             states.push(frozen);
         }
         if states.is_empty() {
-            return Err("this node has no data: it is an arbiter, or not a member yet".into());
+            return Err(unavailable("this node has no data: it is an arbiter, or not a member yet".into()));
         }
         // The node has caught up by now, so this state is current.
         let unrestored = Vec::from_iter(server.cluster().unrestored).join(" and ");
@@ -83,7 +99,7 @@ impl Sources {
                 "the restore of {unrestored} is unfinished; finish it with `synod restore BACKUP \
                  --into CLUSTER`, or give it up with `synod restore --abandon CLUSTER`"
             );
-            return Ok(refuse(StatusCode::CONFLICT, why));
+            return Err((StatusCode::CONFLICT, why));
         }
         let (queue, body) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let write = move || {
@@ -95,9 +111,8 @@ impl Sources {
             tracing::info!(node = manifest.node, "{outcome}");
         };
         let thread = std::thread::Builder::new().name("synod-backup".into()).spawn(write);
-        thread.map_err(|error| format!("cannot start a thread for the backup: {error}"))?;
-        Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::new(ChunkBody(body)))
-            .into_response())
+        thread.map_err(|error| unavailable(format!("cannot start a thread for the backup: {error}")))?;
+        Ok(body)
     }
 
     /// A manifest without the services that are held.

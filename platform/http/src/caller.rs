@@ -4,8 +4,9 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use synod_auth::{AUTH, Digest, NODE, Need, Permission, Proof, Rights, Standing};
+use synod_auth::{AUTH, Digest, KV, Kind, NODE, Need, Permission, Proof, Rights, Standing};
 use synod_io::clock;
 use synod_tls::DENIED;
 use tokio::sync::watch;
@@ -24,7 +25,11 @@ pub struct Caller {
 #[derive(Clone)]
 enum Identity {
     /// An anonymous caller, on a node that allows them.
-    Anonymous,
+    Anonymous {
+        /// Follows whether the etcd API's authentication is enabled, if the node can have it.
+        enforced: Option<watch::Receiver<bool>>,
+        may_use_keys: bool,
+    },
     /// Root or a node, identified by a certificate. This needs no log, so it works without a majority.
     Superuser(Arc<str>),
     User(User),
@@ -59,8 +64,9 @@ impl Caller {
         }
     }
 
-    pub(crate) fn anonymous(security: &Arc<Security>, origin: &Origin) -> Self {
-        Self::new(security, origin, Identity::Anonymous)
+    pub(crate) fn anonymous(security: &Arc<Security>, origin: &Origin, mut enforced: Option<watch::Receiver<bool>>) -> Self {
+        let may_use_keys = may_use_keys(security, enforced.as_mut());
+        Self::new(security, origin, Identity::Anonymous { enforced, may_use_keys })
     }
 
     pub(crate) fn superuser(security: &Arc<Security>, origin: &Origin, name: &str) -> Self {
@@ -94,7 +100,7 @@ impl Caller {
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         match &self.identity {
-            Identity::Anonymous => None,
+            Identity::Anonymous { .. } => None,
             Identity::Superuser(name) | Identity::User(User { name, .. }) => Some(name),
         }
     }
@@ -121,7 +127,13 @@ impl Caller {
     /// anonymous callers of an open node need none.
     #[must_use]
     pub fn is_restricted(&self) -> bool {
-        matches!(self.identity, Identity::User(_))
+        match self.identity {
+            Identity::Anonymous { may_use_keys, .. } => {
+                !may_use_keys || self.security.is_administration_closed.load(Ordering::Relaxed)
+            }
+            Identity::Superuser(_) => false,
+            Identity::User(_) => true,
+        }
     }
 
     /// Whether the caller's credential is still valid.
@@ -134,7 +146,7 @@ impl Caller {
     #[must_use]
     pub fn permissions(&self) -> Vec<Permission> {
         match &self.identity {
-            Identity::Anonymous | Identity::Superuser(_) => vec![Permission::everything()],
+            Identity::Anonymous { .. } | Identity::Superuser(_) => vec![Permission::everything()],
             Identity::User(user) => {
                 user.standing.iter().flat_map(|standing| standing.permissions.clone()).collect()
             }
@@ -144,6 +156,12 @@ impl Caller {
     /// Reloads the caller's rights and returns whether they may have changed. Call it before each
     /// batch of requests.
     pub fn refresh(&mut self) -> bool {
+        if let Identity::Anonymous { enforced: Some(enforced), may_use_keys: may } = &mut self.identity
+            && enforced.has_changed().unwrap_or(false)
+        {
+            *may = may_use_keys(&self.security, Some(enforced));
+            return true;
+        }
         let Identity::User(user) = &mut self.identity else { return false };
         let Some(standing) = &user.standing else { return false };
         if standing.expires_s.is_some_and(|expires_s| expires_s <= clock::now_s()) {
@@ -170,6 +188,11 @@ impl Caller {
         {
             return rights.mark_changed();
         }
+        if let Identity::Anonymous { enforced: Some(enforced), .. } = &mut self.identity
+            && enforced.changed().await.is_ok()
+        {
+            return enforced.mark_changed();
+        }
         std::future::pending::<()>().await;
     }
 
@@ -178,14 +201,17 @@ impl Caller {
     pub fn has(&self, need: Need<'_>) -> bool {
         match &self.identity {
             // Anonymous callers may not add users, who would remain after anonymous access ends.
-            Identity::Anonymous => need.service != AUTH,
+            Identity::Anonymous { .. } if self.is_closed_administration(need) => false,
+            Identity::Anonymous { may_use_keys, .. } => {
+ need.service != AUTH && (*may_use_keys || ![KV, "*"].contains(&need.service))
+ }
             Identity::Superuser(_) => true,
-            Identity::User(user) => user
-                .standing
-                .iter()
-                .flat_map(|granted| &granted.permissions)
-                .any(|granted| granted.covers(need)),
+            Identity::User(user) => user.standing.as_ref().is_some_and(|standing| standing.allows(need)),
         }
+    }
+
+    fn is_closed_administration(&self, need: Need<'_>) -> bool {
+        need.kind == Kind::Admin && self.security.is_administration_closed.load(Ordering::Relaxed)
     }
 
     /// Checks that the caller has a right.
@@ -197,6 +223,9 @@ impl Caller {
             return Ok(());
         }
         Err(self.deny(match self.name() {
+            None if self.is_closed_administration(need) => format!("{need} needs a certificate"),
+            None if need.service != AUTH => "the etcd API protects the keys, so anonymous callers of other \
+                protocols cannot use them or take backups; use the etcd API, or a user over TLS".into(),
             None => "managing users and roles needs a certificate, a password or a token, over TLS"
                 .into(),
             Some(name) if self.is_valid() => format!("{name} lacks {need}"),
@@ -222,6 +251,12 @@ impl Caller {
             key: user.standing.as_ref()?.key?,
         })
     }
+}
+
+/// Whether anonymous callers have access to keys now.
+fn may_use_keys(security: &Security, enforced: Option<&mut watch::Receiver<bool>>) -> bool {
+    !enforced.is_some_and(|enforced| *enforced.borrow_and_update())
+        && !security.are_keys_closed.load(Ordering::Relaxed)
 }
 
 /// A secret permutation of numbers, one per user. A service with sequential session ids exposes

@@ -30,6 +30,7 @@
 //! route's permissions.
 
 mod accept;
+mod accounts;
 mod admission;
 pub mod backup;
 mod browser;
@@ -59,6 +60,7 @@ mod slots;
 mod tests;
 
 pub use accept::{Protocol, SharedProtocol, accept, accept_passed, accept_shared};
+pub use accounts::{Accounts, Pending};
 pub use admission::Needs;
 pub use caller::{Caller, Denial, IdPermutation};
 pub use calls::{Awaited, Calls};

@@ -7,11 +7,14 @@
 //! | `accept` | may do all but change users | has the rights of that user |
 //! | `require` | is refused | has the rights of that user |
 //!
+//! Anonymous callers lose all access to keys and backups while the etcd API's authentication is
+//! enabled, so that no other protocol bypasses it.
+//!
 //! Next: [`Caller`], which checks each request.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
@@ -26,9 +29,9 @@ use synod_net::{Arrival, Port, SharedPorts};
 use synod_tls::{Credential, DENIED, Mode, Refused, Stream, Tls, send_and_close};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 
-use crate::Caller;
+use crate::{Accounts, Caller};
 
 /// Interval between reloads of the TLS files.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -53,6 +56,11 @@ pub trait Gate: Send + Sync + 'static {
 
     /// A keyed hash: unpredictable without the key, and equal on every node.
     fn keyed_hash(&self, key: &Digest, bytes: &[u8]) -> u32;
+
+    /// Access to the users for protocols that have their own login.
+    fn accounts(&self) -> Option<Arc<dyn Accounts>> {
+        None
+    }
 }
 
 /// The authentication state shared by a node's protocols.
@@ -60,6 +68,12 @@ pub trait Gate: Send + Sync + 'static {
 pub struct Security {
     tls: OnceLock<Tls>,
     pub(crate) gate: OnceLock<Arc<dyn Gate>>,
+    /// The time at which the first anonymous caller arrived.
+    first_anonymous: OnceLock<Instant>,
+    /// Whether anonymous callers never have access to keys.
+    pub(crate) are_keys_closed: AtomicBool,
+    /// Whether anonymous callers may administer nothing.
+    pub(crate) is_administration_closed: AtomicBool,
     ports: Arc<SharedPorts>,
     denied: Counter,
     plain: Counter,
@@ -79,6 +93,18 @@ pub struct Origin {
 }
 
 impl Origin {
+    /// The caller's IP address.
+    #[must_use]
+    pub fn address(&self) -> IpAddr {
+        self.address
+    }
+
+    /// Whether the connection uses TLS.
+    #[must_use]
+    pub fn is_secure(&self) -> bool {
+        self.is_secure
+    }
+
     /// Reads the origin of a stream.
     #[must_use]
     pub fn of(stream: &Stream) -> Self {
@@ -139,6 +165,47 @@ impl Security {
             .name("synod-tls".into())
             .spawn(move || reload_files(&security, &tls))
             .map(drop)
+    }
+
+    /// The service that knows the users, if the node hosts it.
+    #[must_use]
+    pub fn gate(&self) -> Option<&Arc<dyn Gate>> {
+        self.gate.get()
+    }
+
+    /// The policy for plain connections; `None` if the node has no TLS.
+    #[must_use]
+    pub fn tls_mode(&self) -> Option<Mode> {
+        self.tls.get().map(Tls::mode)
+    }
+
+    /// Whether the node's TLS is that of a secure cluster, in which users always count.
+    #[must_use]
+    pub fn has_node_certificate(&self) -> bool {
+        self.tls.get().is_some_and(Tls::is_node)
+    }
+
+    /// Denies anonymous callers all access to keys and backups. Call it before the node serves.
+    pub fn close_keys(&self) {
+        self.are_keys_closed.store(true, Ordering::Relaxed);
+    }
+
+    /// Denies anonymous callers all administration. The nodes must have certificates, because they
+    /// administer each other. Call it before the node serves.
+    pub fn close_administration(&self) {
+        self.is_administration_closed.store(true, Ordering::Relaxed);
+    }
+
+    /// Admits an anonymous caller. A node that has just started first gets time to learn whether
+    /// authentication is enabled.
+    async fn anonymous(self: &Arc<Self>, origin: &Origin) -> Caller {
+        let Some((gate, accounts)) = self.gate().and_then(|gate| Some((gate, gate.accounts()?)))
+        else {
+            return Caller::anonymous(self, origin, None);
+        };
+        let deadline = *self.first_anonymous.get_or_init(Instant::now) + WAIT_TIMEOUT;
+        timeout_at(deadline.into(), gate.rights().wait_for(Option::is_some)).await.ok();
+        Caller::anonymous(self, origin, Some(accounts.enforced()))
     }
 
     /// Sends `message` to a client that gets no slot, over TLS if the client uses it.
@@ -217,7 +284,7 @@ impl Security {
         let is_open = self.tls.get().is_none_or(|tls| tls.mode() == Mode::Accept);
         let credential = match (authorization.filter(|_| origin.is_secure), origin.name.as_deref())
         {
-            (None, None) if is_open => return Ok(Caller::anonymous(self, origin)),
+            (None, None) if is_open => return Ok(self.anonymous(origin).await),
             (None, None) => {
                 return Err(deny("", "no certificate, password or token was presented"));
             }
@@ -259,7 +326,7 @@ impl Security {
     }
 
     /// Writes a denial to the audit log.
-    pub(crate) fn audit(&self, user: &str, address: IpAddr, why: &str) {
+    pub fn audit(&self, user: &str, address: IpAddr, why: &str) {
         self.denied.inc();
         if self.logged.fetch_add(1, Ordering::Relaxed) < MAX_DENIALS_LOGGED {
             tracing::warn!(target: "audit", user, %address, "denied: {why}");

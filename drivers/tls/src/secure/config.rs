@@ -21,7 +21,7 @@ use rustls::{
     ServerConfig, SignatureScheme,
 };
 
-use super::{der, explain};
+use super::{Usage, der, explain};
 use crate::{Certificate, Files, NODE};
 
 /// Maximum size of a file. A revocation list of this size names 100,000 certificates.
@@ -100,7 +100,7 @@ pub(super) struct Configs {
 }
 
 impl Configs {
-    pub(super) fn of(files: &Files, texts: &Texts, is_node: bool) -> Result<Self, String> {
+    pub(super) fn of(files: &Files, texts: &Texts, usage: Usage) -> Result<Self, String> {
         let mut certificates = Vec::new();
         let mut roots = RootCertStore::empty();
         for root in all::<CertificateDer<'_>>(&files.ca, &texts.ca, "certificate")? {
@@ -114,7 +114,7 @@ impl Configs {
         };
         let revoked = lists.iter().filter_map(|list| der::revoked(list)).flatten().count();
         let (servers, clients) = trust
-            .verifiers(lists)
+            .verifiers(lists, usage)
             .map_err(|error| about(files.revoked.as_ref().unwrap_or(&files.ca), error))?;
         let (mut own, mut leaf) = (None, None);
         if let Some((path, key_path)) = &files.own {
@@ -127,8 +127,8 @@ impl Configs {
             }
             leaf = Some(chain[0].clone());
             check_unencrypted(key_path, &texts.key)?;
-            if is_node {
-                trust.check_node(&chain).map_err(|why| about(path, why))?;
+            if matches!(usage, Usage::Node | Usage::Peer) {
+                trust.check_node(&chain, usage).map_err(|why| about(path, why))?;
             }
             let key: PrivateKeyDer<'_> =
                 all(key_path, &texts.key, "unencrypted private key")?.remove(0);
@@ -147,12 +147,19 @@ impl Configs {
             })?;
             own = Some(Arc::new(SingleCertAndKey::from(both)));
         }
-        let server = match (is_node, &own) {
-            (true, Some(own)) => Some((trust.server(clients.clone(), own.clone()), clients)),
-            (true, None) => return Err("a node needs a certificate and a key".into()),
-            (false, _) => None,
+        let clients = match usage {
+            Usage::Server { asks_for_certificates: false } => WebPkiClientVerifier::no_client_auth(),
+            _ => clients,
         };
-        let client = trust.client(if is_node { Arc::new(AnyNode(servers)) } else { servers }, own);
+        let server = match (usage, &own) {
+            (Usage::Client, _) => None,
+            (_, Some(own)) => Some((trust.server(clients.clone(), own.clone()), clients)),
+            (_, None) => return Err("a node needs a certificate and a key".into()),
+        };
+        let client = match usage {
+            Usage::Client | Usage::Server { .. } => trust.client(servers, own),
+            Usage::Node | Usage::Peer => trust.client(Arc::new(AnyNode::new(servers, usage)), own),
+        };
         let first_to_expire =
             certificates.into_iter().min_by_key(|certificate| certificate.expires);
         Ok(Self {
@@ -194,6 +201,7 @@ impl Trust {
     fn verifiers(
         &self,
         lists: Vec<CertificateRevocationListDer<'static>>,
+        usage: Usage,
     ) -> Result<Verifiers, String> {
         let servers =
             WebPkiServerVerifier::builder_with_provider(self.roots.clone(), self.provider.clone());
@@ -203,22 +211,22 @@ impl Trust {
         // Without hints a client shows the certificate that it has, and learns what is wrong with it.
         let clients =
             clients.with_crls(lists).allow_unknown_revocation_status().clear_root_hint_subjects();
-        let clients = clients.allow_unauthenticated().build();
+        let clients = if usage == Usage::Peer { clients } else { clients.allow_unauthenticated() }.build();
         servers.and_then(|servers| Ok((servers, clients?))).map_err(|error| error.to_string())
     }
 
     /// Checks that other nodes would accept this chain, both as client and as server.
-    fn check_node(&self, chain: &[CertificateDer<'_>]) -> Result<(), String> {
+    fn check_node(&self, chain: &[CertificateDer<'_>], usage: Usage) -> Result<(), String> {
         let name =
             der::certificate(&chain[0]).map(|certificate| certificate.name).unwrap_or_default();
-        if name != NODE {
+        if name != NODE && usage == Usage::Node {
             return Err(format!(
                 "its common name is {name:?}, and that of a node must be {NODE:?}"
             ));
         }
-        let ((servers, clients), now) = (self.verifiers(Vec::new())?, UnixTime::now());
+        let ((servers, clients), now) = (self.verifiers(Vec::new(), usage)?, UnixTime::now());
         let any = ServerName::try_from(NODE).expect("it is a name");
-        let as_server = AnyNode(servers).verify_server_cert(&chain[0], &chain[1..], &any, &[], now);
+        let as_server = AnyNode::new(servers, usage).verify_server_cert(&chain[0], &chain[1..], &any, &[], now);
         let as_both =
             as_server.and_then(|_| clients.verify_client_cert(&chain[0], &chain[1..], now));
         as_both.map(drop).map_err(|error| explain::words(&error))
@@ -262,7 +270,16 @@ impl Trust {
 /// Accepts any node's certificate regardless of host name, because nodes move and learn addresses
 /// from each other.
 #[derive(Debug)]
-struct AnyNode(Arc<WebPkiServerVerifier>);
+struct AnyNode {
+    verifier: Arc<WebPkiServerVerifier>,
+    accepts_any_name: bool,
+}
+
+impl AnyNode {
+    fn new(verifier: Arc<WebPkiServerVerifier>, usage: Usage) -> Self {
+        Self { verifier, accepts_any_name: usage == Usage::Peer }
+    }
+}
 
 impl ServerCertVerifier for AnyNode {
     fn verify_server_cert(
@@ -274,14 +291,14 @@ impl ServerCertVerifier for AnyNode {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         // rustls checks the host name last, after the chain, the validity period and revocation.
-        match self.0.verify_server_cert(own, above, host, ocsp, now) {
+        match self.verifier.verify_server_cert(own, above, host, ocsp, now) {
             Ok(_)
             | Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) => {}
             Err(error) => return Err(error),
         }
-        match der::certificate(own).is_some_and(|certificate| certificate.is_node()) {
+        match self.accepts_any_name || der::certificate(own).is_some_and(|certificate| certificate.is_node()) {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(CertificateError::ApplicationVerificationFailure.into()),
         }
@@ -293,7 +310,7 @@ impl ServerCertVerifier for AnyNode {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, certificate, signature)
+        self.verifier.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -302,10 +319,10 @@ impl ServerCertVerifier for AnyNode {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, certificate, signature)
+        self.verifier.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
+        self.verifier.supported_verify_schemes()
     }
 }

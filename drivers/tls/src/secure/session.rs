@@ -12,9 +12,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::config::HTTP2;
-use super::{Tls, der, explain};
+use super::{Tls, Usage, der, explain};
 use crate::stream::Duplex;
-use crate::{Certificate, Refused, send_and_close};
+use crate::{Certificate, NODE, Refused, send_and_close};
 
 /// Bytes read from the socket at a time. By itself rustls reads 4 KiB.
 const READ_BYTES: usize = 64 << 10;
@@ -82,7 +82,10 @@ impl Tls {
 
     fn session(&self, stream: TlsStream<BufReader<TcpStream>>, checked: u64) -> Session {
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let certificate = shown.and_then(|shown| der::certificate(shown));
+        let mut certificate = shown.and_then(|shown| der::certificate(shown));
+        if let Some(certificate) = certificate.as_mut().filter(|_| self.0.usage == Usage::Peer) {
+            certificate.name = NODE.into();
+        }
         Session { stream, certificate, tls: self.clone(), checked, is_accepted: false }
     }
 }

@@ -84,15 +84,21 @@ pub(crate) async fn run(RolesArgs { at, action }: RolesArgs) -> Result<()> {
     nodes.change_and_print(&command).await
 }
 
-fn list(Listing { roles, .. }: &Listing, json: bool) {
+fn list(Listing { roles, key_grants, .. }: &Listing, json: bool) {
+    let grants = |role| key_grants.get(role).into_iter().flatten().map(ToString::to_string);
     if json {
-        return roles
-            .iter()
-            .for_each(|(role, all)| print_json(&json!({ "role": role, "permissions": all })));
+        for (role, all) in roles {
+            let mut line = json!({ "role": role, "permissions": all });
+            if key_grants.contains_key(role) {
+                line["key_ranges"] = grants(role).collect();
+            }
+            print_json(&line);
+        }
+        return;
     }
     let mut table = table(&["role", "may"]);
     for (role, permissions) in roles {
-        let lines: Vec<_> = permissions.iter().map(Permission::to_string).collect();
+        let lines: Vec<_> = permissions.iter().map(Permission::to_string).chain(grants(role)).collect();
         table.add_row([role, &lines.join("\n")]);
     }
     outln!("{table}");

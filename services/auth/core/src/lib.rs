@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `permission` | permissions, the needs of requests, and how they are matched |
 //! | [`Command`], [`Listing`] | the requests and responses for administrators |
+//! | [`Batch`], [`KeyGrant`] | the changes of the etcd API, and its rights to ranges of keys |
 //! | [`Rights`] | the state machine. Cloning is cheap, so nodes check requests against a clone |
 //!
 //! Guarantees:
@@ -20,12 +21,16 @@
 
 extern crate alloc;
 
+mod batch;
+mod keys;
 mod message;
 mod permission;
 mod state;
 #[cfg(test)]
 mod tests;
 
+pub use batch::{Batch, Change};
+pub use keys::{KeyGrant, KeyRange, KeySet};
 pub use message::{Command, Digest, ListedToken, ListedUser, Listing, Password, Response, Token};
 pub use permission::{Kind, Names, Need, Permission};
 pub use state::{Proof, Rights, Standing};
@@ -38,6 +43,9 @@ pub const NODE: &str = "node";
 
 /// The name of this service. Its administrators can grant any right to any user.
 pub const AUTH: &str = "auth";
+
+/// The name of the key-value store, the only service with rights to ranges.
+pub const KV: &str = "kv";
 
 /// The cluster itself, as a service: its members, its metrics, its machines.
 pub const CLUSTER: &str = "cluster";

@@ -7,7 +7,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Permission;
+use crate::{KeyGrant, Permission};
 
 /// A hash, or a key.
 pub type Digest = [u8; 32];
@@ -82,6 +82,9 @@ pub struct Listing {
     pub users: BTreeMap<String, ListedUser>,
     /// The permissions of each role, by role name.
     pub roles: BTreeMap<String, Vec<Permission>>,
+    /// The rights that were granted through the etcd API, by role name.
+    #[serde(default)]
+    pub key_grants: BTreeMap<String, Vec<KeyGrant>>,
 }
 
 /// A user, without secrets.

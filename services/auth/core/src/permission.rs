@@ -151,7 +151,7 @@ impl fmt::Display for Need<'_> {
 }
 
 /// Untrusted bytes, quoted and truncated for one log line.
-struct Quoted<'a>(&'a [u8]);
+pub(crate) struct Quoted<'a>(pub(crate) &'a [u8]);
 
 impl fmt::Display for Quoted<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -11,9 +11,12 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::{Index, RestoreError, StateMachine};
 
 use crate::{
-    Command, Digest, ListedToken, ListedUser, Listing, NODE, Password, Permission, ROOT, Response,
-    Token,
+    Command, Digest, KV, KeyGrant, KeySet, Kind, ListedToken, ListedUser, Listing, NODE, Need, Password, Permission, ROOT, Response,
+    Token, batch,
 };
+use etcd::EtcdState;
+
+mod etcd;
 
 const MAX_USERS: usize = 10_000;
 const MAX_ROLES: usize = 1_000;
@@ -30,6 +33,9 @@ pub struct Rights {
     roles: OrdMap<String, BTreeSet<Permission>>,
     /// The owner of each token, by hash.
     bearers: OrdMap<Digest, String>,
+    /// The rights to key ranges, by role.
+    key_grants: OrdMap<String, Vec<KeyGrant>>,
+    etcd: EtcdState,
 }
 
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -61,6 +67,27 @@ pub struct Standing {
     pub expires_s: Option<u64>,
     /// The key that separates the user's sessions from those of others. Root needs none.
     pub key: Option<Digest>,
+    /// The keys that the user may read, by permissions and by rights to ranges.
+    pub readable: KeySet,
+    /// The keys that the user may write.
+    pub writable: KeySet,
+    /// The keys that the user may watch.
+    pub watchable: KeySet,
+}
+
+impl Standing {
+    /// Whether the user may make a request that requires `need`.
+    #[must_use]
+    pub fn allows(&self, need: Need<'_>) -> bool {
+        self.permissions.iter().any(|permission| permission.covers(need))
+            || need.service == KV
+                && match need.kind {
+                    Kind::Read => self.readable.contains(need.names),
+                    Kind::Write => self.writable.contains(need.names),
+                    Kind::Watch => self.watchable.contains(need.names),
+                    Kind::Admin => false,
+                }
+    }
 }
 
 impl Default for Rights {
@@ -69,6 +96,8 @@ impl Default for Rights {
             users: OrdMap::unit(ROOT.into(), User::default()),
             roles: OrdMap::new(),
             bearers: OrdMap::new(),
+            key_grants: OrdMap::new(),
+            etcd: EtcdState::default(),
         }
     }
 }
@@ -99,7 +128,12 @@ impl Rights {
         };
         let granted = user.roles.iter().filter_map(|role| self.roles.get(role)).flatten().cloned();
         let permissions = (name == ROOT).then(Permission::everything).into_iter().chain(granted);
-        Some(Standing { permissions: permissions.collect(), expires_s, key: user.key })
+        let permissions: Vec<_> = permissions.collect();
+        let grants = user.roles.iter().filter_map(|role| self.key_grants.get(role));
+        let grants: Vec<_> = grants.flatten().cloned().collect();
+        let [readable, writable, watchable] = [Kind::Read, Kind::Write, Kind::Watch]
+            .map(|kind| KeySet::allowed(kind, &permissions, &grants));
+        Some(Standing { permissions, expires_s, key: user.key, readable, writable, watchable })
     }
 
     /// May leave a change half made: call it on a copy.
@@ -175,6 +209,7 @@ impl Rights {
             Command::RemoveRole(role) => {
                 self.role(&role)?;
                 self.roles.remove(&role);
+                self.key_grants.remove(&role);
                 let holders =
                     self.users.clone().into_iter().filter(|(_, user)| user.roles.contains(&role));
                 holders
@@ -217,6 +252,9 @@ fn check_permission(Permission { service, prefix, .. }: &Permission) -> Response
 enum Row {
     User(String, User),
     Role(String, BTreeSet<Permission>),
+    /// Written only after a batch, so that earlier releases can read all other snapshots.
+    Etcd(EtcdState),
+    KeyGrants(String, Vec<KeyGrant>),
 }
 
 impl StateMachine for Rights {
@@ -227,7 +265,12 @@ impl StateMachine for Rights {
 
     fn apply(&mut self, _: Index, command: &[u8]) -> Response {
         let mut changed = self.clone();
-        changed.change(synod_codec::decode(command).map_err(|error| error.to_string())?)?;
+        if let Some((&batch::MARK, batch)) = command.split_first() {
+            changed.apply_batch(synod_codec::decode(batch).map_err(|error| error.to_string())?)?;
+        } else {
+            changed.change(synod_codec::decode(command).map_err(|error| error.to_string())?)?;
+            changed.etcd.revision += u64::from(changed.etcd.revision > 0);
+        }
         *self = changed;
         Ok(())
     }
@@ -247,6 +290,7 @@ impl StateMachine for Rights {
                 .iter()
                 .map(|(name, rights)| (name.clone(), rights.iter().cloned().collect()))
                 .collect(),
+            key_grants: self.key_grants.clone().into_iter().collect(),
         }
     }
 
@@ -257,7 +301,10 @@ impl StateMachine for Rights {
     fn chunks(frozen: &Self) -> impl Iterator<Item = Bytes> {
         let users = frozen.users.clone().into_iter().map(|(name, user)| Row::User(name, user));
         let roles = frozen.roles.clone().into_iter().map(|(name, role)| Row::Role(name, role));
-        users.chain(roles).map(|row| {
+        let etcd = (frozen.etcd.revision > 0).then_some(Row::Etcd(frozen.etcd));
+        let grants = frozen.key_grants.clone().into_iter();
+        let grants = grants.map(|(role, grants)| Row::KeyGrants(role, grants));
+        users.chain(roles).chain(etcd).chain(grants).map(|row| {
             let mut bytes = Vec::new();
             synod_codec::encode(&row, &mut bytes);
             bytes.into()
@@ -275,6 +322,8 @@ impl StateMachine for Rights {
                     rights.users.insert(name, user);
                 }
                 Row::Role(name, permissions) => drop(rights.roles.insert(name, permissions)),
+                Row::Etcd(etcd) => rights.etcd = etcd,
+                Row::KeyGrants(role, grants) => drop(rights.key_grants.insert(role, grants)),
             }
         }
         Ok(rights)

@@ -136,3 +136,27 @@ fn a_snapshot_has_everything() {
     let rights = with_ann();
     assert_eq!(Rights::default().restore(Rights::chunks(&rights.freeze())), Ok(rights));
 }
+
+#[test]
+fn a_batch_applies_only_at_its_revision_and_survives_a_snapshot() {
+    use crate::{Batch, Change, KeyGrant, KeyRange};
+
+    let mut rights = with_ann();
+    assert_eq!((rights.revision(), Rights::chunks(&rights).count()), (0, 3), "the released rows");
+    let range = KeyRange { key: b"a0".into(), range_end: b"c".into() };
+    let grant = Change::GrantKeys("readers".into(), KeyGrant { range, reads: true, writes: false });
+    let batch = Batch { revision: 0, changes: vec![grant, Change::Enforce(true)] }.encode();
+    assert_eq!(rights.apply(Index(1), &batch), Ok(()));
+    assert!(rights.apply(Index(2), &batch).is_err());
+    let restored = Rights::default().restore(Rights::chunks(&rights)).unwrap();
+    assert_eq!((&restored, restored.enforced_since()), (&rights, Some(1)));
+
+    // The range spans the prefix and the grant.
+    let need = Kind::Read.on("kv", Names::Range(b"a/x", Some(b"b")));
+    let allows = |rights: &Rights| rights.standing("ann", &Proof::Certificate).unwrap().allows(need);
+    assert!(allows(&rights));
+    apply(&mut rights, &Command::RemoveRole("readers".into())).unwrap();
+    apply(&mut rights, &Command::Grant("readers".into(), vec![reads("a/")])).unwrap();
+    apply(&mut rights, &Command::GrantRole("ann".into(), "readers".into())).unwrap();
+    assert_eq!((allows(&rights), rights.revision()), (false, 4));
+}

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use ring::hmac::{self, HMAC_SHA256, Key, Tag};
 use synod_auth::{Digest, Password, Proof, Rights};
 use synod_io::sync::lock;
-use synod_node::{Gate, Verified};
+use synod_node::{Accounts, Gate, Verified};
 use synod_tls::Credential;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
@@ -27,6 +27,7 @@ pub(crate) struct Guard {
     rights: watch::Receiver<Option<Rights>>,
     cache: Arc<VerdictCache>,
     permit: Arc<Semaphore>,
+    pub(crate) accounts: Option<Arc<dyn Accounts>>,
 }
 
 /// The verdicts of earlier checks.
@@ -94,7 +95,7 @@ impl Guard {
     pub(crate) fn new(rights: watch::Receiver<Option<Rights>>) -> Self {
         let key = Key::new(HMAC_SHA256, &random::<32>());
         let cache = VerdictCache { key, tags: Mutex::default(), wrong: Mutex::default() };
-        Self { rights, cache: Arc::new(cache), permit: Arc::new(Semaphore::new(1)) }
+        Self { rights, cache: Arc::new(cache), permit: Arc::new(Semaphore::new(1)), accounts: None }
     }
 
     async fn password(&self, user: String, password: String) -> Option<(String, Proof)> {
@@ -133,6 +134,10 @@ impl Gate for Guard {
                 Credential::Token(token) => self.token(&token),
             }
         })
+    }
+
+    fn accounts(&self) -> Option<Arc<dyn Accounts>> {
+        self.accounts.clone()
     }
 
     fn keyed_hash(&self, key: &Digest, bytes: &[u8]) -> u32 {

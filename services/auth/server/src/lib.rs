@@ -12,6 +12,7 @@
 //!
 //! Next: `gate`, which checks passwords and tokens; [`secrets`], which makes them.
 
+mod accounts;
 mod gate;
 mod grants;
 mod published;
@@ -19,4 +20,4 @@ mod routes;
 pub mod secrets;
 
 pub use published::Published;
-pub use routes::{shown, shown_for};
+pub use routes::{shown, shown_for, shown_with_accounts};

@@ -12,6 +12,8 @@ pub struct Published {
     rights: Rights,
     /// The published rights; `None` until [opened](Self::open).
     shown: watch::Sender<Option<Rights>>,
+    /// Whether access to keys needs a user. Published also before the node has caught up.
+    enforced: watch::Sender<bool>,
 }
 
 impl Published {
@@ -19,6 +21,12 @@ impl Published {
     #[must_use]
     pub fn shown(&self) -> watch::Receiver<Option<Rights>> {
         self.shown.subscribe()
+    }
+
+    /// Subscribes to whether access to keys needs a user.
+    #[must_use]
+    pub fn enforced(&self) -> watch::Receiver<bool> {
+        self.enforced.subscribe()
     }
 
     /// Starts publishing. Must not be called while the node replays its log, when the rights are
@@ -30,6 +38,8 @@ impl Published {
     }
 
     fn publish(&self) {
+        let is_enforced = self.rights.enforced_since().is_some();
+        self.enforced.send_if_modified(|old| std::mem::replace(old, is_enforced) != is_enforced);
         if self.shown.borrow().is_some() {
             self.shown.send_replace(Some(self.rights.clone()));
         }
@@ -60,7 +70,8 @@ impl StateMachine for Published {
     }
 
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
-        let restored = Self { rights: self.rights.restore(chunks)?, shown: self.shown.clone() };
+        let (shown, enforced) = (self.shown.clone(), self.enforced.clone());
+        let restored = Self { rights: self.rights.restore(chunks)?, shown, enforced };
         restored.publish();
         Ok(restored)
     }

@@ -19,6 +19,7 @@ use synod_tls::Credential;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::accounts::GroupAccounts;
 use crate::gate::Guard;
 use crate::{Published, grants};
 
@@ -30,13 +31,13 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The names of the program's services, if they are known.
 type Services = Option<Arc<[&'static str]>>;
-type Group = Handle<Published, Oneshot<Published>>;
+pub(crate) type Group = Handle<Published, Oneshot<Published>>;
 
 /// The HTTP routes of the group whose rights are [published](Published::shown) through `rights`.
 /// Call this within a runtime.
 #[must_use]
 pub fn shown(group: Group, rights: watch::Receiver<Option<Rights>>) -> Hosted {
-    routes(group, rights, None)
+    routes(group, Guard::new(rights), None)
 }
 
 /// As [`shown`], for a program that has only these services. Grants on any other are refused.
@@ -46,10 +47,24 @@ pub fn shown_for(
     rights: watch::Receiver<Option<Rights>>,
     services: &[&'static str],
 ) -> Hosted {
-    routes(group, rights, Some(services.into()))
+    routes(group, Guard::new(rights), Some(services.into()))
 }
 
-fn routes(group: Group, rights: watch::Receiver<Option<Rights>>, services: Services) -> Hosted {
+/// As [`shown_for`], and also offers [`Accounts`](synod_node::Accounts). `enforced` comes from
+/// [`Published::enforced`]. The group's followers must forward proposals.
+#[must_use]
+pub fn shown_with_accounts(
+    group: Group,
+    rights: watch::Receiver<Option<Rights>>,
+    enforced: watch::Receiver<bool>,
+    services: &[&'static str],
+) -> Hosted {
+    let mut guard = Guard::new(rights);
+    guard.accounts = Some(Arc::new(GroupAccounts::new(group.clone(), enforced)));
+    routes(group, guard, Some(services.into()))
+}
+
+fn routes(group: Group, guard: Guard, services: Services) -> Hosted {
     tokio::spawn(open(group.clone()));
     let calls = Calls::new(group.clone());
     let service = JsonService::new(AUTH, group.clone(), ())
@@ -62,11 +77,11 @@ fn routes(group: Group, rights: watch::Receiver<Option<Rights>>, services: Servi
         .needs("/auth/change", Needs::User)
         .needs("/auth/list", Needs::Right(Kind::Read))
         .needs("/auth/me", Needs::User);
-    Hosted::new(service.gate(Arc::new(Guard::new(rights))))
+    Hosted::new(service.gate(Arc::new(guard)))
 }
 
 /// Whether this node has now applied all that was committed before. Its rights are open from then on.
-async fn catch_up(group: &Group) -> bool {
+pub(crate) async fn catch_up(group: &Group) -> bool {
     matches!(timeout(CATCH_UP_TIMEOUT, group.query(())).await, Ok(Outcome::Done(_)))
         && group.look(Published::open).await.is_some()
 }

@@ -5,6 +5,7 @@
 //! therefore runs the node as a child, forwards signals to it, and exits as it does.
 
 use std::io;
+use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
@@ -17,7 +18,9 @@ pub(super) async fn supervise() -> io::Result<i32> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let node = Command::new(std::env::current_exe()?).args(std::env::args_os().skip(1)).spawn()?;
+    // The name under which the program was called selects its command line.
+    let mut args = std::env::args_os();
+    let node = Command::new(std::env::current_exe()?).arg0(args.next().unwrap_or_default()).args(args).spawn()?;
     let node = Pid::from_child(&node);
     loop {
         while let Some((pid, status)) = wait(WaitOptions::NOHANG)? {

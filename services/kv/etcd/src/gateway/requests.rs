@@ -1,0 +1,122 @@
+//! Splits the body of a gateway request into JSON objects, and encodes each as a message.
+
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use futures_util::{Stream, stream};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::json;
+use crate::limits::MAX_MESSAGE_BYTES;
+use crate::messages::Schema;
+use crate::{Code, Status};
+
+/// Maximum size of one object. Base64 makes it a third larger than its message.
+const MAX_OBJECT_BYTES: usize = 2 * MAX_MESSAGE_BYTES;
+
+/// The messages in a body. An empty body counts as one empty message.
+pub(super) fn messages(
+    body: Incoming,
+    schema: &'static Schema,
+    budget: Arc<Semaphore>,
+) -> impl Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static {
+    let objects = Objects { body, chunk: Bytes::new(), budget };
+    Box::pin(stream::try_unfold((objects, true), move |(mut objects, is_first)| async move {
+        let message = match objects.next().await? {
+            Some(object) => encode(schema, &object)?,
+            None if is_first => Bytes::new(),
+            None => return Ok(None),
+        };
+        Ok(Some((message, (objects, false))))
+    }))
+}
+
+fn encode(schema: &Schema, object: &[u8]) -> Result<Bytes, Status> {
+    let value = serde_json::from_slice(object).map_err(|error| invalid(error.to_string()))?;
+    let message = json::to_message(schema, &value).map_err(invalid)?;
+    if message.len() > MAX_MESSAGE_BYTES { Err(too_large()) } else { Ok(message.into()) }
+}
+
+fn invalid(why: String) -> Status {
+    Status::new(Code::InvalidArgument, why)
+}
+
+fn too_large() -> Status {
+    let why = format!("grpc: received message larger than max ({MAX_MESSAGE_BYTES})");
+    Status::new(Code::ResourceExhausted, why)
+}
+
+struct Objects {
+    body: Incoming,
+    /// Bytes that were received and not scanned yet.
+    chunk: Bytes,
+    /// The node's budget for incomplete requests.
+    budget: Arc<Semaphore>,
+}
+
+impl Objects {
+    /// The text of the next object; `None` at the end of the body.
+    async fn next(&mut self) -> Result<Option<Vec<u8>>, Status> {
+        let (mut object, mut scanner) = (Vec::new(), Scanner::default());
+        let mut _reserved: Option<OwnedSemaphorePermit> = None;
+        loop {
+            if object.is_empty() {
+                self.chunk.advance(self.chunk.len() - self.chunk.trim_ascii_start().len());
+            }
+            let end = self.chunk.iter().position(|byte| scanner.ends_object(*byte));
+            object.extend_from_slice(&self.chunk.split_to(end.map_or(self.chunk.len(), |end| end + 1)));
+            if object.len() > MAX_OBJECT_BYTES {
+                return Err(too_large());
+            }
+            if end.is_some() {
+                return Ok(Some(object));
+            }
+            _reserved = None;
+            let permit = self.budget.clone().try_acquire_many_owned(object.len() as u32);
+            _reserved = Some(permit.map_err(|_| Status::TOO_MANY_REQUESTS)?);
+            match self.body.frame().await {
+                Some(Ok(frame)) => self.chunk = frame.into_data().unwrap_or_default(),
+                Some(Err(error)) => return Err(Status::new(Code::Canceled, error.to_string())),
+                None if object.is_empty() => return Ok(None),
+                None => return Err(invalid("unexpected EOF".into())),
+            }
+        }
+    }
+}
+
+/// Finds the end of a JSON object in one pass, however the text is cut into chunks.
+#[derive(Default)]
+struct Scanner {
+    depth: usize,
+    is_in_string: bool,
+    is_escaped: bool,
+}
+
+impl Scanner {
+    /// Also returns `true` for a first byte that starts no object, which then fails to parse.
+    fn ends_object(&mut self, byte: u8) -> bool {
+        match (self.is_in_string, byte) {
+            (true, _) if self.is_escaped => self.is_escaped = false,
+            (true, b'\\') => self.is_escaped = true,
+            (_, b'"') => self.is_in_string = !self.is_in_string,
+            (false, b'{') => self.depth += 1,
+            (false, b'}') => self.depth = self.depth.saturating_sub(1),
+            _ => {}
+        }
+        self.depth == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn braces_and_quotes_within_strings_do_not_end_an_object() {
+        let (object, mut scanner) = (r#"{"a":{"b":"}\"}\\"}}"#, Scanner::default());
+        let end = format!("{object}{{}}").bytes().position(|byte| scanner.ends_object(byte));
+        assert_eq!(end, Some(object.len() - 1));
+    }
+}

@@ -1,0 +1,125 @@
+//! The routes `/version`, `/health`, `/livez` and `/readyz`. They need no user.
+
+use std::fmt::Write;
+
+use axum::response::{IntoResponse, Response};
+use hyper::header::{ALLOW, CONTENT_TYPE};
+use hyper::{Method, StatusCode, Uri};
+use serde_json::Value;
+use synod_kv::mvcc::{Alarm, Read};
+use synod_native::Consistency;
+
+use crate::call::Api;
+use crate::maintenance::alarm_name;
+use crate::{ETCD_VERSION, Status, cluster};
+
+const LIVENESS: [&str; 1] = ["serializable_read"];
+const READINESS: [&str; 4] =
+    ["data_corruption", "serializable_read", "linearizable_read", "non_learner"];
+
+/// Answers a request, if it is for one of these routes.
+pub(crate) async fn serve(api: &Api, method: &Method, uri: &Uri) -> Option<Response> {
+    let path = uri.path().strip_prefix('/')?;
+    let (route, only) = path.split_once('/').map_or((path, None), |(route, only)| (route, Some(only)));
+    let checks: &[&str] = match (route, only) {
+        ("version" | "health", None) => &[],
+        ("livez", _) => &LIVENESS,
+        ("readyz", _) => &READINESS,
+        _ => return None,
+    };
+    if only.is_some_and(|only| !checks.contains(&only)) {
+        return None;
+    }
+    if method != Method::GET {
+        let refusal = (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")], "Method Not Allowed\n");
+        return Some(refusal.into_response());
+    }
+    let query = Query(uri.query().unwrap_or_default());
+    let json = [(CONTENT_TYPE, "application/json")];
+    Some(match route {
+        "version" => {
+            let version = format!(r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"3.5.0"}}"#);
+            (json, version).into_response()
+        }
+        "health" => {
+            let reason = health(api, query).await.err();
+            let status = if reason.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+            let (is_healthy, reason) = (reason.is_none(), Value::from(reason.unwrap_or_default()));
+            (status, json, format!(r#"{{"health":"{is_healthy}","reason":{reason}}}"#)).into_response()
+        }
+        _ => {
+            let is_wanted = |name: &str| only.map_or(!query.excludes(name), |only| only == name);
+            let wanted: Vec<_> = checks.iter().copied().filter(|name| is_wanted(name)).collect();
+            report(api, &wanted, query).await
+        }
+    })
+}
+
+/// The query of a URL. The names and values that count need no escapes.
+#[derive(Clone, Copy)]
+struct Query<'a>(&'a str);
+
+impl Query<'_> {
+    fn values(&self, name: &str) -> impl Iterator<Item = &str> {
+        let pairs = self.0.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        pairs.filter(move |(key, _)| *key == name).map(|(_, value)| value)
+    }
+
+    fn excludes(&self, name: &str) -> bool {
+        self.values("exclude").any(|value| value == name)
+    }
+}
+
+/// The error is the reason that `/health` gives.
+async fn health(api: &Api, query: Query<'_>) -> Result<(), String> {
+    let settings = api.store.settings();
+    let mut alarms = settings.alarms.iter().map(|(_, alarm)| alarm_name(*alarm));
+    if let Some(alarm) = alarms.find(|alarm| !query.excludes(alarm)) {
+        return Err(format!("ALARM {alarm}"));
+    }
+    let consistency = match query.values("serializable").any(|value| value == "true") {
+        true => Consistency::Serializable,
+        false if api.store.leadership().leader.is_none() => return Err("RAFT NO LEADER".into()),
+        false => Consistency::Linearizable,
+    };
+    read(api, consistency).await.map_err(|why| format!("RANGE ERROR:{why}"))
+}
+
+async fn report(api: &Api, checks: &[&str], query: Query<'_>) -> Response {
+    let (mut lines, mut has_failed) = (String::new(), false);
+    for name in checks {
+        let outcome = check(api, name).await;
+        has_failed |= outcome.is_err();
+        match outcome {
+            Ok(()) => writeln!(lines, "[+]{name} ok"),
+            Err(why) => writeln!(lines, "[-]{name} failed: {why}"),
+        }
+        .expect("a string takes any text");
+    }
+    match (has_failed, query.values("verbose").next()) {
+        (true, _) => (StatusCode::SERVICE_UNAVAILABLE, lines + "\n").into_response(),
+        (false, Some(_)) => (lines + "ok\n").into_response(),
+        (false, None) => "ok\n".into_response(),
+    }
+}
+
+async fn check(api: &Api, name: &str) -> Result<(), String> {
+    let is_corrupt = || api.store.settings().alarms.iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
+    match name {
+        "serializable_read" => read(api, Consistency::Serializable).await,
+        "linearizable_read" => read(api, Consistency::Linearizable).await,
+        "data_corruption" if is_corrupt() => Err("alarm activated: CORRUPT".into()),
+        "non_learner" if cluster::is_learner(api) => Err("not supported for learner".into()),
+        _ => Ok(()),
+    }
+}
+
+async fn read(api: &Api, consistency: Consistency) -> Result<(), String> {
+    let read = async {
+        if consistency == Consistency::Linearizable {
+            api.store.enable_etcd().await?;
+        }
+        api.store.read(Read::Settings, consistency).await
+    };
+    read.await.map(drop).map_err(|error| Status::from(error).message.into_owned())
+}

@@ -1,0 +1,157 @@
+//! The Maintenance service.
+
+use synod_auth::{CLUSTER, KV};
+use synod_consensus::MemberRole;
+use synod_engine::NodeId;
+use synod_kv::mvcc::{Alarm, Configure, Output, Read, Stats, Write};
+use synod_native::Consistency;
+use synod_runtime::Operation;
+
+use crate::call::{Api, Call};
+use crate::messages::{
+    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest,
+    DefragmentResponse, DowngradeRequest, DowngradeResponse, HashKVRequest, HashKVResponse,
+    HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse, StatusRequest,
+    StatusResponse,
+};
+use crate::{Code, ETCD_VERSION, Status, auth, cluster};
+
+mod bolt;
+pub(crate) mod housekeeping;
+pub(crate) mod snapshot;
+
+const BAD_TRANSFEREE: Status =
+    Status::constant(Code::FailedPrecondition, "etcdserver: bad leader transferee");
+const UNEXPECTED: Status = Status::constant(Code::Internal, "synod: unexpected answer of the store");
+
+pub(crate) async fn status(call: Call, _: StatusRequest) -> Result<StatusResponse, Status> {
+    auth::permissions(&call).await?;
+    let api = &call.api;
+    let (size, log) = (size_bytes(api).await? as i64, api.store.status().log);
+    let no_leader = log.leader.is_none().then(|| Status::NO_LEADER.message.into_owned());
+    let describe = |(member, alarm): &(u64, Alarm)| match member {
+        0 => format!("alarm:{} ", alarm_name(*alarm)),
+        _ => format!("memberID:{member} alarm:{} ", alarm_name(*alarm)),
+    };
+    Ok(StatusResponse {
+        header: api.current_header(),
+        version: ETCD_VERSION.into(),
+        db_size: size,
+        db_size_in_use: size,
+        leader: log.leader.map_or(0, |leader| leader.0),
+        raft_index: log.commit.0,
+        raft_term: api.current_header().map_or(0, |header| header.raft_term),
+        raft_applied_index: log.applied.0,
+        errors: no_leader.into_iter().chain(api.store.settings().alarms.iter().map(describe)).collect(),
+        is_learner: cluster::is_learner(api),
+    })
+}
+
+/// The bytes of this node's keys, values and history.
+async fn size_bytes(api: &Api) -> Result<u64, Status> {
+    match api.read(Read::Stats, Consistency::Serializable).await?.output {
+        Output::Stats(Stats { key_bytes, history_bytes, .. }) => Ok(key_bytes + history_bytes),
+        _ => Err(UNEXPECTED),
+    }
+}
+
+pub(crate) fn alarm_name(alarm: Alarm) -> &'static str {
+    match alarm {
+        Alarm::NoSpace => "NOSPACE",
+        Alarm::Corrupt => "CORRUPT",
+    }
+}
+
+pub(crate) async fn alarm(call: Call, request: AlarmRequest) -> Result<AlarmResponse, Status> {
+    let (api, permissions) = (&call.api, auth::permissions(&call).await?);
+    let unknown = Status::constant(Code::InvalidArgument, "synod: unknown alarm or action");
+    let (action, kind) =
+        AlarmAction::of(request.action).zip(AlarmType::of(request.alarm)).ok_or(unknown)?;
+    if action != AlarmAction::Get {
+        permissions.check_admin(KV)?;
+    }
+    let Output::Settings(settings) =
+        api.read(Read::Settings, Consistency::Linearizable).await?.output
+    else {
+        return Err(UNEXPECTED);
+    };
+    let wanted = match kind {
+        AlarmType::None => None,
+        AlarmType::NoSpace => Some(Alarm::NoSpace),
+        AlarmType::Corrupt => Some(Alarm::Corrupt),
+    };
+    let (member, raised) = (request.member_id, settings.alarms.iter().copied());
+    let alarms: Vec<_> = match (action, wanted) {
+        (AlarmAction::Get, _) => {
+            raised.filter(|(_, alarm)| wanted.is_none_or(|wanted| wanted == *alarm)).collect()
+        }
+        (AlarmAction::Activate, Some(alarm)) => {
+            api.write(&Write::Configure(Configure::RaiseAlarm(member, alarm))).await?;
+            vec![(member, alarm)]
+        }
+        (AlarmAction::Deactivate, Some(alarm)) if settings.alarms.contains(&(member, alarm)) => {
+            api.write(&Write::Configure(Configure::ClearAlarm(member, alarm))).await?;
+            vec![(member, alarm)]
+        }
+        (AlarmAction::Activate | AlarmAction::Deactivate, _) => Vec::new(),
+    };
+    let message = |(member_id, alarm)| match alarm {
+        Alarm::NoSpace => AlarmMember { member_id, alarm: AlarmType::NoSpace as i32 },
+        Alarm::Corrupt => AlarmMember { member_id, alarm: AlarmType::Corrupt as i32 },
+    };
+    Ok(AlarmResponse { header: api.current_header(), alarms: alarms.into_iter().map(message).collect() })
+}
+
+/// Succeeds at once: compaction has freed the space already, so the size equals the size in use.
+pub(crate) async fn defragment(
+    call: Call,
+    _: DefragmentRequest,
+) -> Result<DefragmentResponse, Status> {
+    auth::permissions(&call).await?.check_admin(KV)?;
+    Ok(DefragmentResponse { header: None })
+}
+
+pub(crate) async fn hash(call: Call, _: HashRequest) -> Result<HashResponse, Status> {
+    let HashKVResponse { header, hash, .. } = hash_kv(call, HashKVRequest { revision: 0 }).await?;
+    Ok(HashResponse { header, hash })
+}
+
+/// Hashes this node's own keys, so that members can be compared.
+pub(crate) async fn hash_kv(call: Call, request: HashKVRequest) -> Result<HashKVResponse, Status> {
+    auth::permissions(&call).await?.check_admin(KV)?;
+    let revision = u64::try_from(request.revision).map_err(|_| Status::COMPACTED)?;
+    let done = call.api.read(Read::Hash { revision }, Consistency::Serializable).await?;
+    let Output::Hash { hash, compact_revision } = done.output else { return Err(UNEXPECTED) };
+    Ok(HashKVResponse {
+        header: call.api.header(done.revision),
+        hash: hash as u32,
+        compact_revision: compact_revision.map_or(-1, |revision| revision as i64),
+    })
+}
+
+pub(crate) async fn move_leader(
+    call: Call,
+    MoveLeaderRequest { target_id }: MoveLeaderRequest,
+) -> Result<MoveLeaderResponse, Status> {
+    auth::permissions(&call).await?.check_admin(CLUSTER)?;
+    let (api, target) = (&call.api, NodeId(target_id));
+    let own = api.http.ids().1;
+    if api.store.leadership().leader != Some(own) {
+        return Err(Status::NOT_LEADER);
+    }
+    if cluster::role_of(api, target_id) != Ok(MemberRole::Voter) {
+        return Err(BAD_TRANSFEREE);
+    }
+    if target != own {
+        api.store.operate(Operation::Transfer(Some(target))).await?;
+    }
+    Ok(MoveLeaderResponse { header: None })
+}
+
+pub(crate) async fn downgrade(
+    call: Call,
+    _: DowngradeRequest,
+) -> Result<DowngradeResponse, Status> {
+    auth::permissions(&call).await?.check_admin(CLUSTER)?;
+    Err(Status::constant(Code::Unimplemented, "synod: Downgrade is not supported"))
+}
