@@ -45,5 +45,5 @@ pub use members::{
     BadChange, Change, Contact, DEFAULT_PRIORITY, MAX_ADDRESS_BYTES, MAX_MEMBERS, Member,
     MemberRole, Membership,
 };
-pub use scripted::{Options, Scripted};
+pub use scripted::{Details, Options, Scripted};
 pub use state_machine::{RestoreError, StateMachine};

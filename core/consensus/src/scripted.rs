@@ -6,10 +6,24 @@ use alloc::vec::Vec;
 
 use synod_engine::{Engine, Invariants, Narrate, NodeId};
 
-use crate::{Batch, Epoch, ReplicatedLog};
+use crate::{Batch, Epoch, Index, ReplicatedLog};
 
 /// The settings of a scenario's nodes, by name.
 pub type Options = BTreeMap<String, u64>;
+
+/// The state of elections and replication that a log's [`Status`](crate::Status) omits.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Details {
+    /// The protocol's name for the node's phase, if the role does not imply it.
+    pub phase: Option<&'static str>,
+    /// The node that this node voted for, or promised to follow, in its epoch.
+    pub vote: Option<NodeId>,
+    /// The nodes that support this candidate so far.
+    pub votes: Vec<NodeId>,
+    /// The next entry that this leader sends to each follower.
+    pub next: BTreeMap<NodeId, Index>,
+}
 
 /// A replicated log that scenarios can set up and inspect, and that can describe its steps.
 pub trait Scripted: ReplicatedLog<Rules: Copy> + Narrate {
@@ -41,6 +55,11 @@ pub trait Scripted: ReplicatedLog<Rules: Copy> + Narrate {
 
     /// The entries that the log retains, in order.
     fn entries(&self) -> Vec<Batch>;
+
+    /// The node's votes and replication state.
+    fn details(&self) -> Details {
+        Details::default()
+    }
 
     /// Formats an epoch in this protocol's notation.
     fn spell(epoch: Epoch) -> String {

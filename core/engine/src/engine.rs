@@ -7,7 +7,7 @@ use core::hash::Hasher;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Blob, Context, Input, Instant};
+use crate::{Blob, Context, Input, Instant, Narrative, Scene};
 
 /// A protocol as a pure state machine: see the [crate] page for the laws.
 ///
@@ -55,6 +55,16 @@ pub trait Engine: Clone + Sized {
 
     /// Returns a view of the current state.
     fn view(&self) -> Self::View;
+
+    /// Adds the notable outcomes of a step to `narrative`, for `--narrate` and the lab. By default,
+    /// these are the events that the step reported to the local user.
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        for effect in scene.effects {
+            if let crate::Effect::Emit { event, .. } = effect {
+                narrative.action(scene.node, format_args!("reported: {event}"));
+            }
+        }
+    }
 }
 
 /// The properties of a peer message that a driver needs.

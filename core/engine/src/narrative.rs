@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use core::fmt::{self, Display};
 use core::time::Duration;
 
-use crate::{Effect, Engine, Input, NodeId};
+use crate::{Effect, Engine, Input, NodeId, To};
 
 /// An engine that can describe what it did and why.
 pub trait Narrate: Engine {
@@ -33,6 +33,33 @@ pub struct Scene<'a, E: Engine> {
     pub effects: &'a [Effect<E>],
     /// The engine after the step.
     pub after: &'a E,
+}
+
+impl<E: Engine> Scene<'_, E> {
+    /// The messages that the step sent, with their recipients.
+    pub fn sent(&self) -> impl Iterator<Item = (To, &E::Message)> {
+        self.effects.iter().filter_map(|effect| match effect {
+            Effect::Send { to, message, .. } => Some((*to, message)),
+            _ => None,
+        })
+    }
+
+    /// The single nodes to which the step sent a message for which `is_wanted` holds.
+    pub fn recipients(&self, is_wanted: impl Fn(&E::Message) -> bool) -> Vec<NodeId> {
+        let recipient = |(to, message)| match to {
+            To::Node(node) if is_wanted(message) => Some(node),
+            To::Node(_) | To::Others => None,
+        };
+        self.sent().filter_map(recipient).collect()
+    }
+
+    /// The events that the step reported to the local user.
+    pub fn events(&self) -> impl Iterator<Item = &E::Event> {
+        self.effects.iter().filter_map(|effect| match effect {
+            Effect::Emit { event, .. } => Some(event),
+            _ => None,
+        })
+    }
 }
 
 /// The narrative of a run so far, as a list of sentences.
@@ -144,6 +171,12 @@ impl Narrative {
         }
     }
 
+    /// Whether anything other than heartbeats has been recorded.
+    #[must_use]
+    pub fn has_news(&self) -> bool {
+        self.sentences.iter().any(|sentence| !matches!(sentence.what, Kind::Heartbeats(_)))
+    }
+
     /// Removes and returns the recorded sentences, one line each.
     pub fn take(&mut self) -> Vec<String> {
         self.open = 0;
@@ -210,17 +243,19 @@ impl Display for Sentence {
                 write!(f, "{did} {first}{why}.")
             }
             Kind::Repeated { did, first, last, why } => write!(f, "{did} {first} to {last}{why}."),
-            Kind::Heartbeats(1) => write!(f, "… a heartbeat, and nothing new."),
-            Kind::Heartbeats(count) => write!(f, "… and nothing new for {count} heartbeats."),
+            Kind::Heartbeats(1) => write!(f, "The leader sent a heartbeat."),
+            Kind::Heartbeats(count) => {
+                write!(f, "{count} heartbeats followed, with no other activity.")
+            }
         }
     }
 }
 
-/// Formats nodes for a sentence: "n1, n2 and n3", or "nobody" for an empty list.
+/// Formats nodes for a sentence: "n1, n2 and n3", or "no node" for an empty list.
 pub fn all(nodes: impl IntoIterator<Item = NodeId>) -> String {
     let mut names: Vec<String> = nodes.into_iter().map(|node| node.to_string()).collect();
     match (names.pop(), names.is_empty()) {
-        (None, _) => "nobody".into(),
+        (None, _) => "no node".into(),
         (Some(only), true) => only,
         (Some(last), false) => format!("{} and {last}", names.join(", ")),
     }
@@ -269,7 +304,7 @@ mod tests {
         (0..12).for_each(|_| narrative.heartbeat());
         assert_eq!(
             narrative.take(),
-            ["the network healed.", "… and nothing new for 12 heartbeats."]
+            ["the network healed.", "12 heartbeats followed, with no other activity."]
         );
         narrative.heartbeat();
         narrative.repeated(N1, "stored", one("1@1"), "");

@@ -136,6 +136,14 @@ impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
         blob
     }
 
+    /// Writes a blob that is durable at once. [`App::written`] is not called.
+    pub fn store_blob(&mut self, pieces: impl IntoIterator<Item = Bytes>) -> Blob {
+        let pieces: Pieces = pieces.into_iter().collect();
+        let blob = blobs::handle(self.world.rng.disk.bits(), &pieces);
+        self.body.blobs.insert(blob, pieces);
+        blob
+    }
+
     /// The bytes of a durable blob of this node.
     #[must_use]
     pub fn blob(&self, blob: Blob) -> Option<&Pieces> {
@@ -160,6 +168,11 @@ impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
     #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.body.disk.is_full(self.world.now)
+    }
+
+    /// Adds an action of this node to the narrative, if the run is narrated: "took over".
+    pub fn narrate(&mut self, what: std::fmt::Arguments<'_>) {
+        self.world.trace.narrate(self.world.now, Some(self.body.id), what);
     }
 
     /// Counts a coverage point.

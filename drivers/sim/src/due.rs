@@ -3,6 +3,7 @@
 use synod_engine::{Engine, Input, Invariants, LinkState, Message as _};
 
 use crate::app::{App, AppContext, Caller};
+use crate::journal::Entry;
 use crate::links::Route;
 use crate::queue::Due;
 use crate::sim::Sim;
@@ -25,8 +26,8 @@ where
     pub(crate) fn see_to(&mut self, due: Due) {
         match due {
             Due::Deliver(slot) => {
-                let flight = self.world.flights.take(slot);
-                self.deliver(flight);
+                let (id, flight) = self.world.flights.take(slot);
+                self.deliver(id, flight);
             }
             Due::Wake(node) => self.wake(node),
             Due::Synced { node, sync } => self.synced(node, sync),
@@ -50,7 +51,7 @@ where
         }
     }
 
-    fn deliver(&mut self, flight: Flight<E>) {
+    fn deliver(&mut self, id: u64, flight: Flight<E>) {
         let Flight { from, to, route, generation, message, attachment } = flight;
         let node = &mut self.nodes[to as usize];
         let arrives = match route {
@@ -61,7 +62,16 @@ where
         let is_refused = self.world.network.refuses(to, from);
         let is_strange = message.counts() && !self.world.network.knows(to, from);
         let is_late = self.world.network.generation(from, to) != generation;
-        if !arrives || is_full || is_refused || is_strange || is_late {
+        let is_lost = !arrives || is_full || is_refused || is_strange || is_late;
+        let ids = &self.world.ids;
+        self.world.journal.add(|| {
+            let (from, to, message) = (ids[from as usize], ids[to as usize], message.clone());
+            match is_lost || node.body.inbox.len() >= MAX_INBOX {
+                true => Entry::Lost { id, from, to, message },
+                false => Entry::Delivered { id, from, to, message },
+            }
+        });
+        if is_lost {
             self.world.counts.lost += 1;
             if is_refused {
                 self.world.sometimes.reached("emptied founder refused");
@@ -159,7 +169,9 @@ where
         let it = &mut self.nodes[node as usize];
         let Some(app) = &mut it.app else { return };
         if it.body.busy_until > self.world.now {
-            let rest = it.body.busy_until - self.world.now;
+            // Under manual control, the tasks of a paused node wait without a deadline.
+            let is_manual = self.world.manual.is_some();
+            let rest = if is_manual { 0 } else { it.body.busy_until - self.world.now };
             return self.world.later(rest, later);
         }
         if matches!(later, Later::Written { .. }) && !it.body.disk.works(self.world.now) {
@@ -253,7 +265,7 @@ where
     }
 
     /// Performs the held effects whose records are now durable.
-    fn release(&mut self, node: u32) {
+    pub(crate) fn release(&mut self, node: u32) {
         self.nodes[node as usize].body.durable_news = false;
         while let Some(held) = {
             let body = &mut self.nodes[node as usize].body;

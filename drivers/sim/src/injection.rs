@@ -97,11 +97,7 @@ where
     /// protocol's liveness guarantees must hold from now on.
     pub fn calm(&mut self) {
         self.world.faults.stop();
-        self.world.trace.narrate(
-            self.world.now,
-            None,
-            format_args!("From here on nothing went wrong"),
-        );
+        self.world.trace.narrate(self.world.now, None, format_args!("All faults stopped"));
         self.heal();
         for node in 0..self.nodes.len() as u32 {
             let body = &mut self.nodes[node as usize].body;
@@ -157,11 +153,7 @@ where
             format_args!("pause for {:?}", Duration::from_nanos(length)),
         );
         let length = in_millis(length);
-        self.world.trace.narrate(
-            self.world.now,
-            Some(id),
-            format_args!("stood still for {length:?}"),
-        );
+        self.world.trace.narrate(self.world.now, Some(id), format_args!("paused for {length:?}"));
         self.arm(node);
     }
 
@@ -176,7 +168,7 @@ where
             Some(body.id),
             format_args!("disk stalls for {:?}", Duration::from_nanos(length)),
         );
-        let what = format_args!("had a disk that stalled for {:?}", in_millis(length));
+        let what = format_args!("could not write to disk for {:?}", in_millis(length));
         self.world.trace.narrate(self.world.now, Some(body.id), what);
     }
 

@@ -79,6 +79,9 @@
 //! [`Sim::stall_disk`] and similar methods. [`Sim::calm`] stops all faults, after which the cluster
 //! must recover.
 //!
+//! After [`Sim::control_manually`], the caller chooses every delivery, timeout and fault. Scripts
+//! and the lab use this mode. [`narrated`] and [`recorded`] observe a seeded run.
+//!
 //! # The model
 //!
 //! - **Time** is virtual, in nanoseconds. Each node has its own clock, which begins at a random
@@ -120,12 +123,15 @@ mod due;
 mod faults;
 mod incarnations;
 mod injection;
+mod journal;
 mod links;
+mod manual;
 mod mixes;
 mod network;
 mod node;
 mod plan;
 mod queue;
+mod recording;
 pub mod replicated;
 mod report;
 mod restart;
@@ -149,13 +155,16 @@ pub use decisions::{Decisions, DecisionsError};
 #[allow(deprecated, reason = "exports the former names")]
 pub use deprecated::{Desk, Dice};
 pub use faults::{Mix, Odds, Often, Recurring, Span};
+pub use journal::{Entry, EntryKind, TextEntry, timer_name};
+pub use manual::{InFlight, PendingTask, PendingTimer};
 pub use plan::{Chance, Plan, Transport};
+pub use recording::{Frame, NodeFrame, Recording, narrated, recorded};
 pub use report::{Counts, Kind, Report, Verdict};
 pub use restart::Wipe;
 pub use rng::Rng;
 pub use run::Run;
 pub use shrink::{Attempt, shrink};
-pub use sim::{Marks, Newborn, Sim};
+pub use sim::{Marks, Narrator, Newborn, Sim};
 pub use swarm::{Summary, Swarm};
 pub use tally::{Spread, Tally};
 pub use trace::{Step, parting};

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use synod_engine::NodeId;
+
 use crate::Rng;
 use crate::faults::Faults;
 use crate::incarnations::Incarnations;
@@ -96,6 +98,15 @@ impl Network {
     /// Whether nothing gets through from `from` to `to`.
     pub(crate) fn blocks(&self, from: u32, to: u32) -> bool {
         self.partition.as_ref().is_some_and(|cut| cut.blocks(from, to))
+    }
+
+    /// The blocked links, by sender and receiver, where nodes are numbered as in `ids`.
+    pub(crate) fn blocked(&self, ids: &[NodeId]) -> Vec<(NodeId, NodeId)> {
+        let Some(cut) = &self.partition else { return Vec::new() };
+        let nodes = || (0..).zip(ids.iter().copied());
+        let pairs = nodes().flat_map(|from| nodes().map(move |to| (from, to)));
+        let blocked = pairs.filter(|(from, to)| from != to && cut.blocks(from.0, to.0));
+        blocked.map(|(from, to)| (from.1, to.1)).collect()
     }
 
     /// The incarnations that each node expects of its peers.

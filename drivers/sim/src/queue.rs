@@ -72,6 +72,22 @@ impl Queue {
         self.heap.pop().map(|entry| ((entry.key >> 64) as u64, entry.due))
     }
 
+    /// The time, the number and the event of each entry, in no particular order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, u64, Due)> {
+        self.heap.iter().map(|entry| ((entry.key >> 64) as u64, entry.key as u64, entry.due))
+    }
+
+    /// Removes the entry with this number.
+    pub(crate) fn remove(&mut self, number: u64) -> Option<Due> {
+        let (.., due) = self.iter().find(|(_, other, _)| *other == number)?;
+        self.heap.retain(|entry| entry.key as u64 != number);
+        Some(due)
+    }
+
+    pub(crate) fn retain(&mut self, mut keeps: impl FnMut(Due) -> bool) {
+        self.heap.retain(|entry| keeps(entry.due));
+    }
+
     pub(crate) fn next_at(&self) -> Option<u64> {
         self.heap.peek().map(|entry| (entry.key >> 64) as u64)
     }

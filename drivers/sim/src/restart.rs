@@ -1,9 +1,10 @@
 //! Node starts, crashes and wipes.
 
-use synod_engine::{Engine, Input, Invariants, Random};
+use synod_engine::{Engine, Input, Invariants, Random, Violation};
 
 use crate::app::{App, AppContext};
 use crate::clock::Clock;
+use crate::journal::Entry;
 use crate::queue::Due;
 use crate::report::Verdict;
 use crate::rng::mix;
@@ -28,8 +29,14 @@ where
     I: Invariants<E>,
     W: Workload<E, A>,
 {
-    /// A node that is down rebuilds its engine from its disk and starts.
+    /// Starts a node that is down.
     pub(crate) fn start(&mut self, node: u32) {
+        self.boot(node);
+        self.relink();
+    }
+
+    /// Rebuilds the engine of a node that is down from its disk, and gives it its first input.
+    pub(crate) fn boot(&mut self, node: u32) {
         if self.nodes[node as usize].engine.is_some() || self.nodes[node as usize].body.is_gone {
             return;
         }
@@ -41,11 +48,20 @@ where
         body.random = Random::new(mix(mix(self.seed, 1 + body.id.0), start_count));
         let offset = world.rng.process.below(1 << 40);
         body.clock = Clock { born: world.now, offset, drift_ppm };
+        if world.manual.is_some() {
+            // The expected output of script files depends on these draws, with the seed 0.
+            body.random = Random::new(mix(self.seed, 0) ^ (body.id.0 << 32 | start_count));
+            body.clock = Clock::default();
+        }
         let mut engine = E::new(it.config.clone());
         body.disk.count();
         for record in body.disk.records() {
             if let Err(corrupt) = engine.replay(record.clone()) {
-                self.verdict = Verdict::Corrupt(body.id, corrupt);
+                let detail = format!("{} cannot start: {corrupt}", body.id);
+                match world.manual {
+                    Some(_) => world.violated(Violation { invariant: "Records Replay", detail }),
+                    None => self.verdict = Verdict::Corrupt(body.id, corrupt),
+                }
                 return;
             }
         }
@@ -59,10 +75,14 @@ where
             Some(body.id),
             format_args!("life {start_count} begins with {} records", body.disk.records().len()),
         );
-        if let Err(violation) = self.invariants.recovered(body.id, &engine) {
-            self.verdict = Verdict::Violated(violation);
+        world.journal.add(|| Entry::Started { node: body.id });
+        if let Err(violation) = self.invariants.recovered(body.id, &engine)
+            && self.ends_with(violation)
+        {
             return;
         }
+        let it = &mut self.nodes[node as usize];
+        let (body, world) = (&mut it.body, &mut self.world);
         it.engine = Some(engine);
         it.app = Some(A::start(&self.app, &mut AppContext { index: node, body, world }));
         it.body.inbox.push_front(Input::Start);
@@ -70,16 +90,22 @@ where
     }
 
     pub(crate) fn crash_now(&mut self, node: u32, why: &str) {
+        self.crash_with(node, why, self.world.manual.as_ref().map(|_| 0));
+    }
+
+    /// Crashes a node. Of its records that are not durable, `survivors` or a random number remain.
+    pub(crate) fn crash_with(&mut self, node: u32, why: &str, survivors: Option<u64>) {
+        self.node_changed(node);
         let it = &mut self.nodes[node as usize];
         let Some(engine) = it.engine.take() else { return };
         let mark = self.marks.as_ref().map(|marks| (marks.of)(&engine));
         let leads = it.app.take().is_some_and(|app| app.leads());
         it.body.forget();
         let at_risk = it.body.disk.at_risk();
-        let survivors = match self.world.rng.disk.chance(500_000) {
+        let survivors = survivors.unwrap_or_else(|| match self.world.rng.disk.chance(500_000) {
             true => self.world.rng.disk.below(at_risk + 1),
             false => 0,
-        };
+        });
         self.made_durable(node, Some(survivors));
         let (body, world) = (&mut self.nodes[node as usize].body, &mut self.world);
         let loss = body.disk.crash(survivors);
@@ -102,9 +128,15 @@ where
         }
         world.event(node, loss.lost);
         let kept = body.disk.records().len();
-        let what =
-            format_args!("died ({why}), and lost {} records that were not synced", loss.lost);
-        world.trace.narrate(world.now, Some(body.id), what);
+        world.journal.add(|| Entry::Crashed { node: body.id, lost: loss.lost });
+        world.trace.with_narrative(world.now, &mut |narrative| match loss.lost {
+            0 => narrative.action(body.id, "crashed"),
+            1 => narrative.action(body.id, "crashed and lost 1 record that was not yet on disk"),
+            lost => narrative.action(
+                body.id,
+                format!("crashed and lost {lost} records that were not yet on disk"),
+            ),
+        });
         world.trace.log(
             world.now,
             Some(body.id),
@@ -116,6 +148,9 @@ where
                 let link = world.links.number(node, peer);
                 world.end_session(link);
             }
+        }
+        if world.manual.is_some() {
+            self.went_down(node);
         }
     }
 
@@ -132,7 +167,7 @@ where
         world.sometimes.reached("node wiped");
         world.event(node, world.counts.wipes);
         world.trace.log(world.now, Some(it.body.id), format_args!("lost all that it had"));
-        world.trace.narrate(world.now, Some(it.body.id), format_args!("lost all that it had"));
+        world.trace.narrate(world.now, Some(it.body.id), format_args!("lost all data"));
     }
 
     /// Wipes a node at the workload's request, and schedules its restart.

@@ -60,6 +60,7 @@ where
     /// Ends partitions and clogs.
     pub fn heal(&mut self) {
         self.world.network.heal_all();
+        self.heal_manual_faults();
     }
 
     fn part_sides(&mut self, nodes: &[NodeId], one_way: bool) {
@@ -80,7 +81,9 @@ where
         }
         self.trace_cut(&cut);
         self.world.event(u32::MAX, u64::from(self.world.counts.partitions as u32));
-        self.world.network.part(cut)
+        let number = self.world.network.part(cut);
+        self.relink();
+        number
     }
 
     fn trace_cut(&mut self, cut: &Cut) {
@@ -98,9 +101,9 @@ where
                 let text = format!("partition {arrow} others: {from:?}");
                 let (from, others) = (all(from), all(others));
                 let narrative = if *one_way {
-                    format!("What {from} sent no longer reached {others}")
+                    format!("Messages from {from} stopped reaching {others}")
                 } else {
-                    format!("The network parted {from} from {others}")
+                    format!("A partition separated {from} from {others}")
                 };
                 (text, narrative)
             }
@@ -108,20 +111,26 @@ where
                 let alone = ids.iter().zip(cut).filter(|(_, cut)| **cut).map(|(id, _)| *id);
                 let alone: Vec<NodeId> = alone.collect();
                 let text = format!("each alone: {alone:?}");
-                (text, format!("The network cut off {}, each alone", all(alone)))
+                (text, format!("A partition isolated {}", all(alone)))
             }
             Cut::Chain { place } => {
                 let mut row: Vec<_> = place.iter().zip(ids).collect();
                 row.sort();
                 let row: Vec<NodeId> = row.into_iter().map(|(_, id)| *id).collect();
                 let text = format!("partition: chain {row:?}");
-                (text, format!("Each heard only its neighbours in the row of {}", all(row)))
+                (
+                    text,
+                    format!(
+                        "A partition left only the links between neighbours in the chain {}",
+                        all(row)
+                    ),
+                )
             }
             Cut::Star { hub } => {
                 let hub = ids[*hub as usize];
                 (
                     format!("partition: star around {hub}"),
-                    format!("All heard {hub}, and nobody else"),
+                    format!("A partition left only the links to and from {hub}"),
                 )
             }
         };

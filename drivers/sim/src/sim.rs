@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use synod_engine::{
     Effect, Engine, Incarnation, Input, Invariants, Narrate, Narrative, NodeId, Scene, Token,
+    Violation,
 };
 
 use crate::app::App;
@@ -32,7 +33,7 @@ pub struct Marks<E> {
 }
 
 /// Adds the outcome of a step to a narrative.
-pub(crate) type Narrator<E> = fn(&Scene<'_, E>, &mut Narrative);
+pub type Narrator<E> = fn(&Scene<'_, E>, &mut Narrative);
 
 /// A cluster of engines in virtual time.
 ///
@@ -54,6 +55,10 @@ pub struct Sim<E: Engine, A: App<E>, I, W> {
     pub(crate) marks: Option<Marks<E>>,
     /// Describes a step, if the run is narrated.
     pub(crate) narrator: Option<Narrator<E>>,
+    /// Describes an engine for a recording.
+    pub(crate) details: Option<fn(&E) -> String>,
+    /// The nodes that changed since the last frame, if the run is recorded.
+    pub(crate) changed_nodes: Option<Vec<u32>>,
     next_checkpoint: u64,
     /// The number of queue entries processed.
     turns: u64,
@@ -103,10 +108,13 @@ where
             newborn: None,
             marks: None,
             narrator: None,
+            details: None,
+            changed_nodes: None,
             next_checkpoint: plan.checkpoint_every,
             turns: 0,
             plan,
         };
+        sim.attach_observer();
         sim.begin();
         sim
     }
@@ -131,8 +139,18 @@ where
     where
         E: Narrate,
     {
-        self.narrator = Some(E::tell);
-        self.world.trace.start_narrative();
+        self.narrate_with(Some(E::tell));
+    }
+
+    /// Narrates further steps with this function. `None` ends the narrative.
+    pub fn narrate_with(&mut self, narrator: Option<Narrator<E>>) {
+        self.narrator = narrator;
+        self.world.trace.keep_narrative(narrator.is_some());
+    }
+
+    /// The sentences that have not been taken yet, if the run is narrated.
+    pub fn narrative_mut(&mut self) -> Option<&mut Narrative> {
+        self.world.trace.narrative()
     }
 
     fn begin(&mut self) {
@@ -200,6 +218,18 @@ where
     pub fn stuck(&mut self, missing: String) {
         self.world.trace.log(self.world.now, None, format_args!("missing: {missing}"));
         self.verdict = Verdict::Stuck(missing);
+    }
+
+    /// Ends a seeded run with a violation. Returns false under manual control, where the run
+    /// continues.
+    pub(crate) fn ends_with(&mut self, violation: Violation) -> bool {
+        let is_seeded = self.world.manual.is_none();
+        if is_seeded {
+            self.verdict = Verdict::Violated(violation);
+        } else {
+            self.world.violated(violation);
+        }
+        is_seeded
     }
 
     /// Counts a coverage point.
@@ -278,7 +308,7 @@ where
     /// Returns the narrative since the last call, one sentence per line, if the run is
     /// [narrated](Self::narrate). Omits details if it would be longer than `lines`.
     pub fn narrative(&mut self, lines: usize) -> Option<String> {
-        Some(self.world.trace.narrative(self.world.now)?.outline(lines).join("\n"))
+        Some(self.narrative_mut()?.outline(lines).join("\n"))
     }
 
     /// Every step so far, if the plan asked to keep them.
@@ -397,6 +427,24 @@ where
     /// Processes the next queue entry if it is due by `end`. Returns false if none is, or if the
     /// run is over.
     fn step_before(&mut self, end: u64) -> bool {
+        if self.world.manual.is_some() {
+            return self.step_due(Duration::from_nanos(end));
+        }
+        if self.changed_nodes.is_none() {
+            return self.process_entry(end);
+        }
+        // The first frame holds the faults and requests that the caller made between two steps.
+        if self.verdict.is_sound() {
+            self.record_frame();
+        }
+        let has_processed = self.process_entry(end);
+        if has_processed {
+            self.record_frame();
+        }
+        has_processed
+    }
+
+    fn process_entry(&mut self, end: u64) -> bool {
         if !self.verdict.is_sound() || self.world.queue.next_at().is_none_or(|at| at > end) {
             return false;
         }
@@ -425,6 +473,6 @@ where
     }
 }
 
-fn up<E: Engine, A: App<E>>(nodes: &[Node<E, A>]) -> impl Iterator<Item = (NodeId, &E)> {
+pub(crate) fn up<E: Engine, A: App<E>>(nodes: &[Node<E, A>]) -> impl Iterator<Item = (NodeId, &E)> {
     nodes.iter().filter_map(|node| Some((node.body.id, node.engine.as_ref()?)))
 }

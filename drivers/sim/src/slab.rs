@@ -23,6 +23,10 @@ impl<T> Slab<T> {
         }
     }
 
+    pub(crate) fn get(&self, slot: u32) -> &T {
+        self.slots[slot as usize].as_ref().expect("the slot has not been taken")
+    }
+
     pub(crate) fn take(&mut self, slot: u32) -> T {
         self.free.push(slot);
         self.slots[slot as usize].take().expect("a slot is taken once")

@@ -5,14 +5,14 @@ use synod_engine::{
 };
 
 use crate::app::{App, AppContext};
+use crate::journal::Entry;
 use crate::node::Held;
 use crate::queue::Due;
-use crate::report::Verdict;
 use crate::sim::Sim;
 use crate::workload::Workload;
 
 /// More batches than any engine needs at one moment of virtual time.
-const ENDLESS: u32 = 100_000;
+pub(crate) const ENDLESS: u32 = 100_000;
 
 impl<E, A, I, W> Sim<E, A, I, W>
 where
@@ -23,11 +23,19 @@ where
 {
     /// Processes a node's pending inputs in batches, until the node is busy or has none left.
     pub(crate) fn pump(&mut self, node: u32) {
+        if self.world.manual.is_some() {
+            return self.pump_manually(node);
+        }
         for _ in 0..ENDLESS {
             if !self.batch(node) {
                 return self.arm(node);
             }
         }
+        self.spins(node);
+    }
+
+    /// Reports a node that never runs out of inputs.
+    pub(crate) fn spins(&mut self, node: u32) {
         let detail = format!(
             "{} handles inputs endlessly without time passing",
             self.world.ids[node as usize]
@@ -78,7 +86,7 @@ where
     /// Makes sure that the node is woken when it has something to do.
     pub(crate) fn arm(&mut self, node: u32) {
         let it = &mut self.nodes[node as usize];
-        if it.engine.is_none() {
+        if it.engine.is_none() || self.world.manual.is_some() {
             return;
         }
         let at = it.body.wants_wake();
@@ -88,7 +96,8 @@ where
         }
     }
 
-    fn step(&mut self, node: u32, input: Input<E>) {
+    pub(crate) fn step(&mut self, node: u32, input: Input<E>) {
+        self.node_changed(node);
         let it = &mut self.nodes[node as usize];
         let Some(engine) = &mut it.engine else { return };
         let id = it.body.id;
@@ -96,11 +105,16 @@ where
         if world.trace.has_text() && !matches!(input, Input::Flush) {
             world.trace.log(world.now, Some(id), format_args!("{input}"));
         }
+        if let Input::Timer(timer) = input {
+            world.journal.add(|| Entry::Fired { node: id, timer });
+        }
         let kind = kind(&input);
         let now = it.body.clock.shows(world.now);
         let mut effects = std::mem::take(&mut self.effects);
         let narration = self.narrator.map(|narrate| (narrate, engine.clone(), input.clone()));
-        engine.step(&mut Context::new(now, &mut it.body.random, &mut effects), input);
+        let shared = world.manual.as_mut().and_then(|manual| manual.shared_random.as_mut());
+        let random = shared.unwrap_or(&mut it.body.random);
+        engine.step(&mut Context::new(now, random, &mut effects), input);
         if kind == FLUSH {
             world.trace.event(world.now, node, kind | (effects.len() as u64) << 8);
         } else {
@@ -111,17 +125,13 @@ where
                 world.trace.log(world.now, Some(id), format_args!("    {effect}"));
             }
         }
-        if let (Some((narrate, before, input)), Some(narrative)) =
-            (&narration, world.trace.narrative(world.now))
-        {
-            narrate(
-                &Scene { node: id, before, input, effects: &effects, after: engine },
-                narrative,
-            );
+        if let Some((narrate, before, input)) = &narration {
+            let scene = Scene { node: id, before, input, effects: &effects, after: engine };
+            world.trace.with_narrative(world.now, &mut |narrative| narrate(&scene, narrative));
         }
         let stepped = Stepped { node: id, now, effects: &effects, after: engine };
         if let Err(violation) = self.invariants.stepped(&stepped, &mut world.sometimes) {
-            self.verdict = Verdict::Violated(violation);
+            self.ends_with(violation);
         }
         for effect in effects.drain(..) {
             self.perform(node, effect);
@@ -134,7 +144,10 @@ where
         let it = &mut self.nodes[node as usize];
         let body = &mut it.body;
         match effect {
-            Effect::Persist(record) => body.disk.write(record),
+            Effect::Persist(record) => {
+                self.world.journal.add(|| Entry::Wrote { node: body.id, record: record.clone() });
+                body.disk.write(record);
+            }
             Effect::Send { to: To::Node(to), message, .. } if to == body.id => {
                 self.hold(node, When::Held, Held::SendSelf(message));
             }
@@ -150,6 +163,9 @@ where
             }
             Effect::SetTimer { timer, after } => {
                 body.timers.set(timer, body.clock.after(self.world.now, after));
+                if let Some(manual) = &mut self.world.manual {
+                    manual.timers_set.insert((body.id, timer), self.world.now);
+                }
             }
             Effect::CancelTimer(timer) => body.timers.cancel(timer),
             Effect::StartTask { id, task, when } => {
@@ -176,7 +192,7 @@ where
     /// Performs an effect now, or once the records before it are durable.
     fn hold(&mut self, node: u32, when: When, effect: Held<E>) {
         let body = &mut self.nodes[node as usize].body;
-        if when == When::Held && body.must_hold() {
+        if when == When::Held && (body.must_hold() || self.world.manual.is_some()) {
             body.held.hold(body.disk.written(), effect);
         } else {
             self.perform_held(node, effect);
@@ -195,11 +211,13 @@ where
                 body.inbox.push_back(Input::Message { from: body.id, message });
             }
             Held::StartTask { id, task } => {
+                world.journal.add(|| Entry::TaskStarted { node: body.id, task: task.clone() });
                 if let Some(app) = &mut it.app {
                     app.task(&mut AppContext { index: node, body, world }, id, task);
                 }
             }
             Held::Emit(event) => {
+                world.journal.add(|| Entry::Emitted { node: id, event: event.clone() });
                 if let Some(app) = &mut it.app {
                     app.event(&mut AppContext { index: node, body, world }, event);
                 }

@@ -30,6 +30,11 @@ impl<T: Copy + Ord> Timers<T> {
         }
     }
 
+    /// The deadline and the name of each timer.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, T)> {
+        self.set.iter().copied()
+    }
+
     pub(crate) fn clear(&mut self) {
         self.set.clear();
         self.soonest = u64::MAX;

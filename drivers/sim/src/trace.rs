@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use synod_engine::{Narrative, NodeId};
 
+use crate::recording::with_shared_narrative;
 use crate::rng::mix;
 
 /// The trace of a run.
@@ -14,6 +15,10 @@ pub(crate) struct Trace {
     steps: Option<Vec<(u64, u32, u64)>>,
     /// The narrative of the run, if enabled.
     narrative: Option<Narrative>,
+    /// Whether sentences go to the observer of `recording.rs` instead.
+    is_narrative_shared: bool,
+    /// Whether sentences begin with their time.
+    has_times: bool,
 }
 
 /// An event of a run, reduced to the fields that enter the trace hash.
@@ -47,7 +52,7 @@ pub fn parting(one: &[Step], two: &[Step]) -> Option<String> {
 impl Trace {
     pub(crate) fn new(with_text: bool, with_steps: bool) -> Self {
         let (text, steps) = (with_text.then(String::new), with_steps.then(Vec::new));
-        Self { hash: 0, text, steps, narrative: None }
+        Self { hash: 0, text, steps, narrative: None, is_narrative_shared: false, has_times: true }
     }
 
     /// Adds an event to the hash.
@@ -69,7 +74,11 @@ impl Trace {
 
     /// Whether a text trace or a narrative is being recorded.
     pub(crate) fn is_read(&self) -> bool {
-        self.has_text() || self.narrative.is_some()
+        self.has_text() || self.is_narrated()
+    }
+
+    pub(crate) fn is_narrated(&self) -> bool {
+        self.narrative.is_some() || self.is_narrative_shared
     }
 
     pub(crate) fn text(&self) -> Option<&str> {
@@ -85,25 +94,42 @@ impl Trace {
         self.steps.iter().flatten().map(step).collect()
     }
 
-    /// Enables the narrative from now on.
-    pub(crate) fn start_narrative(&mut self) {
-        self.narrative.get_or_insert_default();
+    /// Enables the narrative from now on, or discards it.
+    pub(crate) fn keep_narrative(&mut self, is_kept: bool) {
+        self.narrative = is_kept.then(|| self.narrative.take().unwrap_or_default());
     }
 
-    /// The narrative, if enabled, with its time set to `now`.
-    pub(crate) fn narrative(&mut self, now: u64) -> Option<&mut Narrative> {
-        let narrative = self.narrative.as_mut()?;
-        narrative.at(Duration::from_nanos(now));
-        Some(narrative)
+    pub(crate) fn share_narrative(&mut self) {
+        self.is_narrative_shared = true;
+    }
+
+    pub(crate) fn omit_times(&mut self) {
+        self.has_times = false;
+    }
+
+    pub(crate) fn narrative(&mut self) -> Option<&mut Narrative> {
+        self.narrative.as_mut()
+    }
+
+    /// Calls `add` with the narrative, if it is enabled.
+    pub(crate) fn with_narrative(&mut self, now: u64, add: &mut dyn FnMut(&mut Narrative)) {
+        let now = Duration::from_nanos(now);
+        if let Some(narrative) = &mut self.narrative {
+            if self.has_times {
+                narrative.at(now);
+            }
+            add(narrative);
+        } else if self.is_narrative_shared {
+            with_shared_narrative(now, add);
+        }
     }
 
     /// Adds an event of one node, or of the whole cluster, to the narrative if it is enabled.
     pub(crate) fn narrate(&mut self, now: u64, node: Option<NodeId>, what: fmt::Arguments<'_>) {
-        match (self.narrative(now), node) {
-            (None, _) => {}
-            (Some(narrative), Some(node)) => narrative.action(node, what),
-            (Some(narrative), None) => narrative.happened(what),
-        }
+        self.with_narrative(now, &mut |narrative| match node {
+            Some(node) => narrative.action(node, what),
+            None => narrative.happened(what),
+        });
     }
 
     /// Adds a line to the text, if there is one.

@@ -88,6 +88,17 @@ impl<E: Engine, A: App<E>> Outside<'_, E, A> {
         Some(self.world.network.incarnations().incarnation(node))
     }
 
+    /// Adds a sentence without its full stop to the narrative, if the run is narrated.
+    pub fn narrate(&mut self, what: std::fmt::Arguments<'_>) {
+        self.world.trace.narrate(self.world.now, None, what);
+    }
+
+    /// Whether the run is narrated or traced as text.
+    #[must_use]
+    pub fn is_narrated(&self) -> bool {
+        self.world.trace.is_read()
+    }
+
     /// Counts a coverage point.
     pub fn reached(&mut self, point: &'static str) {
         self.world.sometimes.reached(point);

@@ -8,7 +8,9 @@ use crate::app::{App, Caller};
 use crate::blobs::{Blobs, Pieces};
 use crate::disk::Disk;
 use crate::faults::Faults;
+use crate::journal::{Entry, Journal};
 use crate::links::{Links, Route};
+use crate::manual::Manual;
 use crate::network::Network;
 use crate::plan::Transport;
 use crate::queue::{Due, Queue};
@@ -32,12 +34,16 @@ pub(crate) struct World<E: Engine, A: App<E>> {
     pub(crate) rng: Streams,
     pub(crate) network: Network,
     pub(crate) links: Links,
-    pub(crate) flights: Slab<Flight<E>>,
+    /// The messages in flight of a seeded run, each with its id in the journal.
+    pub(crate) flights: Slab<(u64, Flight<E>)>,
     pub(crate) laters: Slab<Later<E, A>>,
     pub(crate) trace: Trace,
     pub(crate) sometimes: Sometimes,
     pub(crate) counts: Counts,
     pub(crate) violation: Option<Violation>,
+    pub(crate) journal: Journal<E>,
+    /// Present under manual control.
+    pub(crate) manual: Option<Box<Manual<E>>>,
     calls: u64,
 }
 
@@ -59,6 +65,18 @@ pub(crate) enum Later<E: Engine, A: App<E>> {
     Written { node: u32, start_count: u32, blob: Blob, pieces: Pieces },
     Call { node: u32, caller: Caller, call: A::Call },
     Answer { caller: Caller, answer: A::Answer },
+}
+
+impl<E: Engine, A: App<E>> Later<E, A> {
+    /// Whether a crash of the node `crashed` cancels this action.
+    pub(crate) fn dies_with(&self, crashed: u32) -> bool {
+        match self {
+            Self::Input { node, .. } | Self::Alarm { node, .. } | Self::Written { node, .. } => {
+                *node == crashed
+            }
+            Self::Call { .. } | Self::Answer { .. } => false,
+        }
+    }
 }
 
 impl<E: Engine, A: App<E>> World<E, A> {
@@ -89,6 +107,8 @@ impl<E: Engine, A: App<E>> World<E, A> {
             sometimes: Sometimes::default(),
             counts: Counts::default(),
             violation: None,
+            journal: Journal::disabled(),
+            manual: None,
             calls: 0,
         }
     }
@@ -100,7 +120,11 @@ impl<E: Engine, A: App<E>> World<E, A> {
     }
 
     pub(crate) fn violated(&mut self, violation: Violation) {
-        self.violation.get_or_insert(violation);
+        if self.manual.is_some() {
+            self.journal.add(|| Entry::Violated(violation));
+        } else {
+            self.violation.get_or_insert(violation);
+        }
     }
 
     /// Schedules an action `after` nanoseconds from now.
@@ -120,13 +144,16 @@ impl<E: Engine, A: App<E>> World<E, A> {
         if self.ids.get(guess as usize) == Some(&id) {
             return Some(guess as u32);
         }
-        self.ids.binary_search(&id).ok().map(|index| index as u32)
+        // Nodes that are added under manual control may be out of order.
+        let added = || self.manual.as_ref().and_then(|_| self.ids.iter().position(|it| *it == id));
+        self.ids.binary_search(&id).ok().or_else(added).map(|index| index as u32)
     }
 
     /// The route of a message that is sent or held now. `None` for an ordered message without an
     /// open session.
     pub(crate) fn route(&self, from: u32, to: u32, message: &E::Message) -> Option<Route> {
         match (self.transport, message.class()) {
+            _ if self.manual.is_some() => Some(Route::Datagram),
             (Transport::Sessions, Class::Ordered { lane }) => {
                 self.links.session(from, to).map(|session| Route::Ordered { lane, session })
             }
@@ -145,6 +172,9 @@ impl<E: Engine, A: App<E>> World<E, A> {
         message: E::Message,
         blobs: &Blobs,
     ) {
+        if self.manual.is_some() {
+            return self.send_manually(from, to, message, blobs);
+        }
         let attachment = match message.attachment() {
             None => None,
             Some(blob) => match blobs.get(blob) {
@@ -199,13 +229,22 @@ impl<E: Engine, A: App<E>> World<E, A> {
     }
 
     fn fly(&mut self, at: u64, flight: Flight<E>) {
-        let slot = self.flights.insert(flight);
+        let (from, to) = (self.ids[flight.from as usize], self.ids[flight.to as usize]);
+        let id = self.journal.sent(from, to, &flight.message);
+        let slot = self.flights.insert((id, flight));
         self.queue.push(at, Due::Deliver(slot));
     }
 
     fn lose(&mut self, from: u32, to: u32, route: Route, message: &E::Message) {
         self.counts.lost += 1;
         let (sender, receiver) = (self.ids[from as usize], self.ids[to as usize]);
+        let id = self.journal.sent(sender, receiver, message);
+        self.journal.add(|| Entry::Lost {
+            id,
+            from: sender,
+            to: receiver,
+            message: message.clone(),
+        });
         self.trace.log(
             self.now,
             Some(sender),

@@ -1,0 +1,155 @@
+//! The timers and tasks that wait under manual control, and the choice of the next one.
+
+use std::time::Duration;
+
+use synod_engine::{Engine, Input, Invariants, NodeId};
+
+use crate::app::App;
+use crate::queue::Due;
+use crate::sim::Sim;
+use crate::workload::Workload;
+use crate::world::Later;
+
+/// A timer that is set.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct PendingTimer<T> {
+    /// The engine's name for the timer.
+    pub timer: T,
+    /// The virtual time at which it was set. Zero unless under manual control.
+    pub set: Duration,
+    /// The virtual time at which it fires.
+    pub due: Duration,
+}
+
+/// Deferred work of a local user or a client.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct PendingTask {
+    /// A number that is unique in the run.
+    pub id: u64,
+    /// The node that does the work. `None` for a client.
+    pub node: Option<NodeId>,
+    /// The kind of work, as a noun phrase.
+    pub kind: &'static str,
+    /// The virtual time at which the work is done.
+    pub due: Duration,
+}
+
+/// Something that is due. At equal times, the order of the variants decides.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Item<T> {
+    Message { position: usize, id: u64 },
+    Resume(NodeId),
+    Task(u64),
+    Timer(NodeId, T),
+}
+
+impl<E, A, I, W> Sim<E, A, I, W>
+where
+    E: Engine,
+    A: App<E>,
+    I: Invariants<E>,
+    W: Workload<E, A>,
+{
+    /// The timers that a node has set, in the order of their names.
+    #[must_use]
+    pub fn timers(&self, node: NodeId) -> Vec<PendingTimer<E::Timer>> {
+        let Some(index) = self.world.index(node) else { return Vec::new() };
+        let set = |timer| self.world.manual.as_ref()?.timers_set.get(&(node, timer)).copied();
+        let timers = self.nodes[index as usize].body.timers.iter().map(|(due, timer)| {
+            let [set, due] = [set(timer).unwrap_or(0), due].map(Duration::from_nanos);
+            PendingTimer { timer, set, due }
+        });
+        let mut timers: Vec<_> = timers.collect();
+        timers.sort_by_key(|pending| pending.timer);
+        timers
+    }
+
+    /// Fires a timer now, whatever its deadline.
+    pub fn fire(&mut self, node: NodeId, timer: E::Timer) {
+        if let Some(node) = self.world.index(node) {
+            self.nodes[node as usize].body.timers.cancel(timer);
+            self.give(node, Input::Timer(timer));
+        }
+    }
+
+    /// The waiting tasks, except those of paused nodes, in the order in which they are due.
+    #[must_use]
+    pub fn tasks(&self) -> Vec<PendingTask> {
+        let mut tasks: Vec<_> = self.runnable_tasks().collect();
+        tasks.sort_by_key(|task| (task.due, task.id));
+        tasks
+    }
+
+    /// Does the work of a task now. Does nothing if there is no such task.
+    pub fn finish_task(&mut self, id: u64) {
+        if let Some(due) = self.world.queue.remove(id) {
+            self.see_to(due);
+        }
+    }
+
+    /// The time at which the next message, task or timer is due. It may be in the past.
+    ///
+    /// # Panics
+    /// Unless under manual control.
+    #[must_use]
+    pub fn next_due(&self) -> Option<Duration> {
+        self.next_item().map(|(at, _)| Duration::from_nanos(at))
+    }
+
+    /// Processes the next message, task or timer if it is due by `end`. Returns whether one was.
+    ///
+    /// # Panics
+    /// Unless under manual control.
+    pub fn step_due(&mut self, end: Duration) -> bool {
+        let next = self.next_item().filter(|(at, _)| Duration::from_nanos(*at) <= end);
+        let Some((at, item)) = next else { return false };
+        self.world.now = self.world.now.max(at);
+        match item {
+            Item::Message { id, .. } => self.deliver_message(id),
+            Item::Resume(node) => self.resume(node),
+            Item::Task(id) => self.finish_task(id),
+            Item::Timer(node, timer) => self.fire(node, timer),
+        }
+        true
+    }
+
+    fn next_item(&self) -> Option<(u64, Item<E::Timer>)> {
+        let messages = self.in_flight().iter().enumerate().map(|(position, flight)| {
+            (flight.due.as_nanos() as u64, Item::Message { position, id: flight.id })
+        });
+        let tasks = self.runnable_tasks();
+        let tasks = tasks.map(|task| (task.due.as_nanos() as u64, Item::Task(task.id)));
+        let nodes = self.nodes.iter().filter_map(|node| match node.body.busy_until {
+            0 => node.body.timers.iter().min().map(|(at, t)| (at, Item::Timer(node.body.id, t))),
+            until => Some((until, Item::Resume(node.body.id))),
+        });
+        messages.chain(tasks).chain(nodes).min().filter(|(at, _)| *at != u64::MAX)
+    }
+
+    fn runnable_tasks(&self) -> impl Iterator<Item = PendingTask> {
+        self.world.queue.iter().filter_map(|(at, id, due)| {
+            let (node, kind) = match due {
+                Due::Later(slot) => match self.world.laters.get(slot) {
+                    Later::Input { node, .. } => (Some(*node), "the end of a task"),
+                    Later::Alarm { node, .. } => (Some(*node), "background work"),
+                    Later::Written { node, .. } => (Some(*node), "the end of a disk write"),
+                    Later::Call { node, .. } => (Some(*node), "a client's request"),
+                    Later::Answer { .. } => (None, "an answer to a client"),
+                },
+                Due::Client(_) => (None, "a client's next action"),
+                Due::Start(node) => (Some(node), "a restart"),
+                _ => (None, "a scheduled fault"),
+            };
+            let body = node.map(|node| &self.nodes[node as usize].body);
+            let (node, due) = (body.map(|body| body.id), Duration::from_nanos(at));
+            body.is_none_or(|body| body.busy_until == 0).then_some(PendingTask {
+                id,
+                node,
+                kind,
+                due,
+            })
+        })
+    }
+}
