@@ -58,7 +58,7 @@ pub fn narrate<E: Scripted>(
                 let holders = holders(&status, stored, status.commit);
                 let is_known = status.members.quorum().is_quorum(|node| holders.contains(&node));
                 let why = if is_known {
-                    format!(", {} by {}, a majority", words.held, all(holders))
+                    format!(" because a majority ({}) had {} it", all(holders), words.held)
                 } else {
                     String::new()
                 };
@@ -74,7 +74,7 @@ pub fn narrate<E: Scripted>(
         }
     }
     if let Input::TaskDone { output: Output::Snapshot { index, .. }, .. } = scene.input {
-        narrative.action(node, format!("wrote a snapshot, in place of the entries up to {index}"));
+        narrative.action(node, format!("replaced the entries up to {index} with a snapshot"));
     }
 }
 
@@ -127,7 +127,7 @@ pub fn cut<'a, E: Scripted>(
         gone.extend(old.iter().filter(is_gone).map(spell));
     }
     if let (Some(first), Some(last)) = (gone.first(), gone.last()) {
-        narrative.repeated(scene.node, "threw away", (first.clone(), last.clone()), words.never);
+        narrative.repeated(scene.node, "discarded", (first.clone(), last.clone()), words.never);
     }
 }
 
@@ -135,19 +135,18 @@ fn narrate_event(node: NodeId, event: &Event, narrative: &mut Narrative) {
     match event {
         Event::Install(snapshot) => {
             let index = snapshot.index;
-            narrative
-                .action(node, format!("took a snapshot in place of the entries up to {index}"));
+            narrative.action(node, format!("installed a snapshot of the entries up to {index}"));
         }
         Event::ReadReady { index, tokens } => {
             if let (Some(first), Some(last)) = (tokens.first(), tokens.last()) {
-                let why = format!(", with everything up to {index}");
+                let why = format!(" after applying entry {index}");
                 narrative.detail(node, "answered read", (first.to_string(), last.to_string()), why);
             }
         }
         Event::Refused { token, refusal: Refusal::NotLeader { leader } } => {
             let why = match leader {
-                Some(leader) => format!(": {leader} leads"),
-                None => ": it knows no leader".into(),
+                Some(leader) => format!(" because {leader} is the leader"),
+                None => " because no leader is known".into(),
             };
             narrative.detail(node, "refused request", (token.to_string(), token.to_string()), why);
         }
@@ -157,12 +156,12 @@ fn narrate_event(node: NodeId, event: &Event, narrative: &mut Narrative) {
         }
         Event::Unknown { token } => {
             let span = (token.to_string(), token.to_string());
-            let why = ": it may still take effect, or never";
-            narrative.detail(node, "could not promise request", span, why);
+            let why = ": it may or may not take effect";
+            narrative.detail(node, "reported an unknown outcome for request", span, why);
         }
         Event::Members(members) => {
             let span = (members.to_string(), members.to_string());
-            narrative.detail(node, "counted as the members", span, " from here on");
+            narrative.detail(node, "switched to the membership", span, "");
         }
         Event::Committed { .. } | Event::Transferred { .. } | Event::Leadership { .. } => {}
     }

@@ -18,9 +18,9 @@ const WORDS: Words = Words {
     appended: "appended",
     stored: "stored",
     committed: "committed",
-    held: "held",
-    learned: "learned of the commit of",
-    never: ", which was never committed",
+    held: "stored",
+    learned: "applied",
+    never: ", which conflicted with a newer log",
     stands_alone: false,
 };
 
@@ -52,7 +52,10 @@ fn started<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative) {
     if !state.has_no_record() {
         let (hard, last) = (state.hard, state.log.last());
         let vote = hard.vote.map_or_else(String::new, |vote| format!(", a vote for {vote}"));
-        let what = format!("started with term {}{vote} and a log to {last}", hard.term);
+        let what = format!(
+            "restarted from disk with term {}{vote} and a log that ends with {last}",
+            hard.term
+        );
         narrative.action(scene.node, what);
     }
 }
@@ -74,8 +77,8 @@ fn received<R: Rules>(
             let is_granted =
                 matches!(answers.next(), Some(Message::PreVoteReply { granted: true, .. }));
             let why = refusal(after, from, *term, after.state.term() >= *term, *last);
-            let yes = format!("would vote for {from}");
-            let no = format!("would not vote for {from}, {why}");
+            let yes = format!("agreed to vote for {from} if asked");
+            let no = format!("refused {from} a pre-vote because {why}");
             narrative.action(*node, if is_granted { yes } else { no });
         }
         Message::Vote { term, last, .. } => {
@@ -83,7 +86,7 @@ fn received<R: Rules>(
                 matches!(answers.next(), Some(Message::VoteReply { granted: true, .. }));
             let why = refusal(after, from, *term, after.state.term() > *term, *last);
             let yes = format!("voted for {from} in term {term}");
-            let no = format!("refused {from} a vote in term {term}, {why}");
+            let no = format!("refused {from} a vote in term {term} because {why}");
             narrative.action(*node, if is_granted { yes } else { no });
         }
         Message::Append { previous, .. } => {
@@ -92,11 +95,11 @@ fn received<R: Rules>(
             {
                 let log = &after.state.log;
                 let why = match log.epoch_at(previous.index) {
-                    Some(epoch) => format!(": {}@{epoch} is in its place", previous.index),
-                    None => format!(": the log ends with {}", log.last()),
+                    Some(epoch) => format!(" because the log has {}@{epoch} there", previous.index),
+                    None => format!(" because the log ends with {}", log.last()),
                 };
                 let span = (previous.to_string(), previous.to_string());
-                narrative.detail(*node, "refused what follows", span, why);
+                narrative.detail(*node, "rejected the entries after", span, why);
             }
         }
         Message::AppendReply { .. } => {
@@ -127,16 +130,18 @@ fn refusal<R: Rules>(
 ) -> String {
     let (hard, own) = (voter.state.hard, voter.state.log.last());
     match (&voter.role, hard.vote) {
-        _ if is_late => format!("being in term {} already", hard.term),
-        (Role::Leader(_), _) => "leading itself".into(),
-        _ if own > last => format!("having a newer log, which ends with {own} and not {last}"),
+        _ if is_late => format!("term {} has already begun", hard.term),
+        (Role::Leader(_), _) => "it is the leader itself".into(),
+        _ if own > last => {
+            format!("the log of {candidate} is older: it ends with {last}, not {own}")
+        }
         (_, Some(vote)) if vote != candidate && hard.term == term => {
-            format!("having voted for {vote}")
+            format!("{vote} already got that vote")
         }
         (Role::Follower(Follower { leader: Some(leader), .. }), _) => {
-            format!("hearing {leader}, who leads")
+            format!("the leader {leader} is still in contact")
         }
-        _ => "having promised its leader to vote for nobody for a while".into(),
+        _ => "a lease promised to the last leader has not expired".into(),
     }
 }
 
@@ -155,8 +160,8 @@ fn waits_for_own_term<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narr
     {
         let holders = all(synod_log::holders(&scene.after.status(), stored(scene.after), index));
         let what = format!(
-            "knew {index}@{epoch} on {holders}, a majority, and did not commit it: it is of an earlier \
-             term, so a later leader may still replace it"
+            "did not commit {index}@{epoch} although a majority ({holders}) had stored it: the entry \
+             is from an earlier term, so a later leader may still replace it"
         );
         narrative.action(scene.node, what);
     }
@@ -169,26 +174,28 @@ fn role_changed<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative)
     match (&before.role, &after.role) {
         (Role::Leader(_), Role::Follower(_) | Role::Candidate(_)) => {
             let why = match (from, input) {
-                (Some(from), _) if is > was => format!("heard of term {is} from {from}"),
-                (_, Input::Timer(_)) => "heard no majority for an election timeout".into(),
-                _ => "handed over".into(),
+                (Some(from), _) if is > was => format!("{from} reported term {is}"),
+                (_, Input::Timer(_)) => "no majority answered within an election timeout".into(),
+                _ => "it handed over its leadership".into(),
             };
-            narrative.action(*node, format!("{why}, and led term {was} no more"));
+            narrative.action(*node, format!("stepped down as leader of term {was} because {why}"));
         }
         (Role::Candidate(candidate), Role::Leader(_)) => {
             let votes: Vec<NodeId> = candidate.granted(from).collect();
-            let what = format!("had the votes of {}, a majority, and led term {is}", all(votes));
+            let what = format!("became leader of term {is} with the votes of {}", all(votes));
             narrative.action(*node, what);
         }
         (Role::Candidate(_), Role::Follower(follower)) => match follower.leader {
             Some(leader) => {
-                narrative
-                    .action(*node, format!("heard that {leader} leads term {is}, and followed it"));
+                narrative.action(
+                    *node,
+                    format!("became a follower of {leader}, the leader of term {is}"),
+                );
             }
             None if is > was => {
-                narrative.action(*node, format!("heard of term {is}, and entered it"));
+                narrative.action(*node, format!("learned of term {is} and became a follower"));
             }
-            None => narrative.action(*node, "gave up, refused by too many"),
+            None => narrative.action(*node, "lost the election and became a follower"),
         },
         _ => {}
     }
@@ -212,20 +219,19 @@ fn campaigned<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative) {
     let again = matches!(scene.before.role, Role::Candidate(_));
     let what = match what {
         Some(Message::PreVote { term, .. }) if again => {
-            format!("had not won in time, and asked {asked} again whether it would win term {term}")
+            format!("timed out again and asked {asked} for pre-votes for term {term}")
         }
         Some(Message::PreVote { term, .. }) => {
-            format!("heard no leader, and asked {asked} whether it would win term {term}")
+            format!("timed out without a leader and asked {asked} for pre-votes for term {term}")
         }
         Some(Message::Vote { term, last, transfer }) => {
-            let why = if *transfer { "was called to lead" } else { "would win" };
+            let why = if *transfer { "was asked to take over" } else { "won the pre-vote" };
             let log = match last.index {
                 Index::ZERO => "is empty".into(),
                 _ => format!("ends with {last}"),
             };
             format!(
-                "{why}: it entered term {term}, voted for itself, and asked {asked} for votes; its log \
-                 {log}"
+                "{why}, started term {term}, voted for itself and asked {asked} for votes; its log {log}"
             )
         }
         _ => return,
@@ -240,10 +246,12 @@ fn helped<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative) {
         let what = match message {
             Message::Install { snapshot, .. } => {
                 let index = snapshot.index;
-                format!("sent {to} its snapshot, since it keeps no entries up to {index} any more")
+                format!("sent {to} a snapshot because the entries up to {index} are compacted")
             }
-            Message::TimeoutNow { .. } => format!("called {to} to lead in its place"),
-            Message::Pull { .. } => format!("asked {to}, whose log is newer, for what it lacks"),
+            Message::TimeoutNow { .. } => format!("asked {to} to take over as leader"),
+            Message::Pull { .. } => {
+                format!("asked {to}, whose log is newer, for the missing entries")
+            }
             _ => continue,
         };
         narrative.action(scene.node, what);

@@ -5,9 +5,10 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use synod_consensus::{Batch, Epoch, Membership, Options, Scripted};
+use synod_consensus::{Batch, Details, Epoch, Membership, Options, Scripted};
 use synod_engine::NodeId;
 
+use crate::role::{Phase, Role};
 use crate::{Checkpoint, Config, HardState, Invariants, Raft, Record, Rules};
 
 impl<R: Rules> Scripted for Raft<R> {
@@ -40,6 +41,24 @@ impl<R: Rules> Scripted for Raft<R> {
             keeps: 0,
         });
         core::iter::once(born).chain(entries.into_iter().map(Record::Entries)).collect()
+    }
+
+    fn details(&self) -> Details {
+        let mut details = Details::default();
+        details.vote = self.state.hard.vote;
+        match &self.role {
+            Role::Follower(_) => {}
+            Role::Candidate(candidate) => {
+                details.phase = (candidate.phase == Phase::PreVotes).then_some("pre-vote");
+                details.votes = candidate.granted(None).collect();
+            }
+            Role::Leader(leader) => {
+                let members = self.state.members.current().iter().map(|member| member.node);
+                let next = members.filter_map(|node| Some((node, leader.next_for(node)?)));
+                details.next = next.collect();
+            }
+        }
+        details
     }
 
     fn entries(&self) -> Vec<Batch> {

@@ -20,8 +20,8 @@ const WORDS: Words = Words {
     stored: "logged",
     committed: "committed",
     held: "acknowledged",
-    learned: "learned of the commit of",
-    never: ", which was never committed",
+    learned: "applied",
+    never: ", which was not in the leader's history",
     stands_alone: false,
 };
 
@@ -55,7 +55,7 @@ fn started<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) {
     if !state.has_no_record() {
         let (epochs, last) = (state.epochs, state.log.last());
         let what = format!(
-            "started with epoch {} accepted, and a history of epoch {} to {last}",
+            "restarted from disk with accepted epoch {}, current epoch {} and a history that ends with {last}",
             epochs.accepted, epochs.current
         );
         narrative.action(scene.node, what);
@@ -68,34 +68,37 @@ fn role_changed<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) 
     match (&before.role, &after.role) {
         (Role::Leader(_), Role::Looking(_) | Role::Discovery(_) | Role::Follower(_)) => {
             let why = match input {
-                Input::Timer(_) => "heard no quorum in time".into(),
-                Input::Message { from, .. } => format!("heard of a later epoch from {from}"),
-                _ => "handed over".into(),
+                Input::Timer(_) => "no quorum answered in time".into(),
+                Input::Message { from, .. } => format!("{from} reported a later epoch"),
+                _ => "it handed over its leadership".into(),
             };
-            narrative.action(*node, format!("{why}, and led epoch {epoch} no more"));
+            narrative
+                .action(*node, format!("stepped down as leader of epoch {epoch} because {why}"));
         }
         (Role::Follower(follower), Role::Looking(_)) => {
-            narrative.action(*node, format!("lost its leader {}", follower.leader));
+            narrative.action(*node, format!("lost contact with the leader {}", follower.leader));
         }
         (Role::Looking(_), Role::Discovery(_)) => {
-            narrative.action(*node, "was elected, and waited for a quorum of followers");
+            narrative.action(*node, "was elected and waited for a quorum of followers");
         }
         (Role::Looking(_), Role::Follower(follower)) => {
-            narrative.action(*node, format!("followed {}", follower.leader));
+            narrative.action(*node, format!("became a follower of {}", follower.leader));
         }
         (Role::Discovery(discovery), Role::Leader(_)) => {
             let from = if let Input::Message { from, .. } = input { Some(*from) } else { None };
             let accepted: Vec<NodeId> = discovery.accepted_by(from);
             let epoch = after.state.epoch();
             let what = format!(
-                "led epoch {epoch}, which {} accepted, a quorum, none with a newer history",
+                "became leader of epoch {epoch}, which a quorum ({}) had accepted",
                 all(accepted)
             );
             narrative.action(*node, what);
         }
         (Role::Discovery(_), Role::Looking(_)) => {
-            narrative
-                .action(*node, "gave up: no quorum accepted its epoch, or one had a newer history");
+            narrative.action(
+                *node,
+                "gave up because no quorum accepted its epoch, or a follower had a newer history",
+            );
         }
         _ => {}
     }
@@ -109,15 +112,18 @@ fn voted<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) {
     match before.vote().filter(|_| looked) {
         Some(old) if old == vote => {}
         Some(old) if old.standing() < vote.standing() => {
-            let what = format!("voted for {vote} instead, whose history is newer");
+            let what = format!("switched to voting for {}, whose history is newer", vote.leader);
             narrative.action(scene.node, what);
         }
         Some(_) => {
-            let what =
-                format!("voted for {vote} instead, whose history is as new and whose id is higher");
+            let what = format!(
+                "switched to voting for {}, which has an equal history and a higher id",
+                vote.leader
+            );
             narrative.action(scene.node, what);
         }
-        None => narrative.action(scene.node, format!("looked for a leader, and voted for {vote}")),
+        None => narrative
+            .action(scene.node, format!("started an election and voted for {}", vote.leader)),
     }
 }
 
@@ -130,14 +136,18 @@ fn discovered<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) {
     }
     match &after.role {
         Role::Discovery(_) | Role::Leader(_) => {
-            let what = format!("proposed epoch {epoch}, later than all that a quorum had accepted");
+            let what = format!(
+                "proposed epoch {epoch}, which is later than any that its quorum had accepted"
+            );
             narrative.action(*node, what);
         }
         Role::Follower(follower) => {
             let leader = follower.leader;
             narrative.action(
                 *node,
-                format!("accepted epoch {epoch} of {leader}, and no earlier one from then on"),
+                format!(
+                    "accepted epoch {epoch} from {leader} and promised to reject earlier epochs"
+                ),
             );
         }
         Role::Looking(_) => {}
@@ -157,20 +167,20 @@ fn synchronised<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) 
                         let span = (after.to_string(), after.to_string());
                         narrative.detail(
                             *node,
-                            "sent what follows",
+                            "sent the entries after",
                             span,
                             format!(" to {to} (DIFF)"),
                         );
                         continue;
                     }
                     Message::Trunc { to: end, .. } => {
-                        format!("had {to} cut its history behind {end} (TRUNC), and sent the rest")
+                        format!("told {to} to discard the entries after {end} (TRUNC)")
                     }
                     Message::Snap { snapshot, .. } => {
                         format!("sent {to} a snapshot up to {} (SNAP)", snapshot.index)
                     }
                     Message::HandOver { successor, .. } if *successor == *to => {
-                        format!("called {successor} to lead in its place")
+                        format!("asked {successor} to take over as leader")
                     }
                     _ => continue,
                 };
@@ -179,8 +189,10 @@ fn synchronised<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) 
             Effect::Persist(Record::Epochs(epochs))
                 if epochs.current > before.state.epochs.current && leads(after).is_none() =>
             {
-                let what =
-                    format!("had the whole history of the leader of epoch {}", epochs.current);
+                let what = format!(
+                    "finished copying the history of the leader of epoch {}",
+                    epochs.current
+                );
                 narrative.action(*node, what);
             }
             _ => {}
@@ -195,7 +207,7 @@ fn synchronised<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) 
         let quorum = all(holders(&status, leader.stored, leader.began));
         let epoch = after.state.epoch();
         let what = format!(
-            "knew its history with {quorum}, a quorum, and began to broadcast in epoch {epoch}"
+            "began to accept writes in epoch {epoch} because a quorum ({quorum}) had its history"
         );
         narrative.action(*node, what);
     }

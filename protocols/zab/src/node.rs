@@ -10,7 +10,9 @@ use synod_consensus::{
     Task,
 };
 use synod_election::fle;
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, LinkState, NodeId, Sound};
+use synod_engine::{
+    Context, Corrupt, Engine, Input, Instant, LinkState, Narrate, Narrative, NodeId, Scene, Sound,
+};
 use synod_log::{Cause, Log};
 
 use crate::role::{Becomes, Discovery, Follower, Leader, Looking, Role};
@@ -115,6 +117,10 @@ impl<R: Rules> Engine for Zab<R> {
         self.role.hash(hasher);
         self.election.fingerprint(now, hasher);
         self.announced.hash(hasher);
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        Self::tell(scene, narrative);
     }
 
     fn view(&self) -> View {

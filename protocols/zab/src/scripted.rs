@@ -5,10 +5,11 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use synod_consensus::{Batch, Epoch, Index, Membership, Options, Scripted};
-use synod_engine::NodeId;
+use synod_consensus::{Batch, Details, Epoch, Index, Membership, Options, Scripted};
+use synod_engine::{Engine, NodeId};
 
-use crate::{Checkpoint, Config, Epochs, Invariants, Record, Rules, Zab};
+use crate::role::Role;
+use crate::{Checkpoint, Config, Epochs, Invariants, Phase, Record, Rules, Zab};
 
 impl<R: Rules> Scripted for Zab<R> {
     const NAME: &'static str = "zab";
@@ -49,6 +50,23 @@ impl<R: Rules> Scripted for Zab<R> {
         let epochs = Epochs { accepted: epoch, leader: None, current: epoch, began };
         let entries = entries.into_iter().map(Record::Entries);
         core::iter::once(born).chain(entries).chain([Record::Epochs(epochs)]).collect()
+    }
+
+    fn details(&self) -> Details {
+        let mut details = Details::default();
+        details.phase = Some(match self.view().phase {
+            Phase::Election => "election",
+            Phase::Discovery => "discovery",
+            Phase::Synchronisation => "synchronisation",
+            Phase::Broadcast => "broadcast",
+        });
+        details.vote = self.election.vote().map(|vote| vote.leader);
+        match &self.role {
+            Role::Looking(_) | Role::Follower(_) => {}
+            Role::Discovery(discovery) => details.votes = discovery.accepted_by(None),
+            Role::Leader(leader) => details.next = leader.next_indexes(),
+        }
+        details
     }
 
     fn entries(&self) -> Vec<Batch> {

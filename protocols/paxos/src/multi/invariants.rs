@@ -135,8 +135,8 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
         let state = &engine.state;
         let node = self.nodes.entry(id).or_default();
         (node.delivered, node.leads) = (state.commit, None);
-        if node.promised.is_some_and(|promised| state.promised < promised) {
-            let detail = format!("{id} forgot that it promised {:?}", node.promised);
+        if let Some(promised) = node.promised.filter(|promised| state.promised < *promised) {
+            let detail = format!("{id} forgot that it promised ballot {promised}");
             return Err(violation("Promises are kept", detail));
         }
         let last = state.slots.contiguous(state.commit, None);
@@ -253,11 +253,11 @@ impl Invariants {
                 Some((_, chosen)) if chosen == value(payload) => {}
                 Some(_) => {
                     let detail =
-                        format!("{id} delivered {index} of {batch}, but another value is chosen");
+                        format!("{id} applied a value in slot {index}, but another one is chosen");
                     return Err(violation("Agreement", detail));
                 }
                 None => {
-                    let detail = format!("{id} delivered {index} of {batch}");
+                    let detail = format!("{id} applied a value in slot {index} that is not chosen");
                     return Err(violation("Only what is chosen is told", detail));
                 }
             }

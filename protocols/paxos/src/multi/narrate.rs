@@ -18,10 +18,10 @@ use crate::multi::{Message, MultiPaxos, Rules, Timer};
 const WORDS: Words = Words {
     appended: "proposed",
     stored: "accepted",
-    committed: "found chosen",
+    committed: "decided",
     held: "accepted",
-    learned: "learned of the choice of",
-    never: ", which was never chosen",
+    learned: "applied",
+    never: " in favour of another value",
     stands_alone: true,
 };
 
@@ -40,7 +40,7 @@ impl<R: Rules> Narrate for MultiPaxos<R> {
             Role::Follower(_) | Role::Candidate(_) => Index::ZERO,
         };
         let adopts = !leads(scene.before) && leads(scene.after);
-        let appended = if adopts { "proposed again" } else { WORDS.appended };
+        let appended = if adopts { "re-proposed" } else { WORDS.appended };
         synod_log::narrate(scene, narrative, &Words { appended, ..WORDS }, stored);
         helped(scene, narrative);
     }
@@ -54,7 +54,9 @@ fn started<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, narrative: &mut Narrative
     let state = &scene.before.state;
     if !state.has_no_record() {
         let (promised, last) = (state.promised, state.slots.last());
-        let what = format!("started with a promise of ballot {promised} and values up to {last}");
+        let what = format!(
+            "restarted from disk with a promise for ballot {promised} and values up to slot {last}"
+        );
         narrative.action(scene.node, what);
     }
 }
@@ -79,7 +81,7 @@ fn received<R: Rules>(
             {
                 let reported = match (accepted.first(), accepted.last()) {
                     (Some(first), Some(last)) => {
-                        format!(", and told of {} that it had accepted", span::<R>(first, last))
+                        format!(" and reported having accepted {}", span::<R>(first, last))
                     }
                     _ => String::new(),
                 };
@@ -87,11 +89,13 @@ fn received<R: Rules>(
                     .action(scene.node, format!("promised ballot {ballot} to {from}{reported}"));
             }
             Message::Refused { promised, .. } if *promised > ballot => {
-                let what = format!("refused ballot {ballot} of {from}, having promised {promised}");
+                let what =
+                    format!("refused ballot {ballot} because of a promise for ballot {promised}");
                 narrative.action(scene.node, what);
             }
             Message::Refused { .. } => {
-                let what = format!("refused ballot {ballot} of {from}, hearing another leader");
+                let what =
+                    format!("refused ballot {ballot} because another leader is still in contact");
                 narrative.action(scene.node, what);
             }
             _ => {}
@@ -112,29 +116,30 @@ fn role_changed<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, narrative: &mut Narr
         (Role::Leader(_), Role::Follower(_) | Role::Candidate(_)) => {
             let why = match input {
                 Input::Message { from, message: Message::Refused { promised, .. } } => {
-                    format!("was refused by {from}, which had promised {promised}")
+                    format!("{from} had promised ballot {promised}")
                 }
                 Input::Message { from, .. } if is > was => {
-                    format!("heard of ballot {is} from {from}")
+                    format!("{from} reported ballot {is}")
                 }
-                Input::Timer(_) => "heard no majority for an election timeout".into(),
-                _ => "handed over".into(),
+                Input::Timer(_) => "no majority answered within an election timeout".into(),
+                _ => "it handed over its leadership".into(),
             };
-            narrative.action(*node, format!("{why}, and led ballot {was} no more"));
+            narrative
+                .action(*node, format!("stepped down as leader of ballot {was} because {why}"));
         }
         (Role::Candidate(candidate), Role::Leader(_)) => {
             let from = if let Input::Message { from, .. } = input { Some(*from) } else { None };
             let promised: Vec<NodeId> = candidate.promised_by(from);
             let what =
-                format!("had promises of {}, a majority, and led ballot {is}", all(promised));
+                format!("became leader of ballot {is} with the promises of {}", all(promised));
             narrative.action(*node, what);
         }
         (Role::Candidate(candidate), Role::Follower(follower)) => {
             let own = candidate.ballot;
             let what = match follower.leader {
-                Some(leader) => format!("heard that {leader} leads, and gave up ballot {own}"),
-                None if is > own => format!("gave up ballot {own} for {is}"),
-                None => format!("gave up ballot {own}, refused by too many"),
+                Some(leader) => format!("gave up ballot {own} and became a follower of {leader}"),
+                None if is > own => format!("gave up ballot {own} because ballot {is} is higher"),
+                None => format!("gave up ballot {own} because too many nodes refused it"),
             };
             narrative.action(*node, what);
         }
@@ -156,7 +161,7 @@ fn prepared<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, narrative: &mut Narrativ
         _ => None,
     });
     let why = match scene.input {
-        Input::Timer(_) => "heard no leader, and asked",
+        Input::Timer(_) => "timed out without a leader and asked",
         _ => "asked",
     };
     narrative.action(scene.node, format!("{why} {} to promise ballot {ballot}", all(asked)));
@@ -167,19 +172,19 @@ fn helped<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, narrative: &mut Narrative)
     for effect in scene.effects {
         match effect {
             Effect::Send { to: To::Node(to), message: Message::Learn { .. }, .. } => {
-                narrative.action(scene.node, format!("asked {to} what was chosen meanwhile"));
+                narrative.action(scene.node, format!("asked {to} for the missing chosen values"));
             }
             Effect::Send {
                 to: To::Node(to), message: Message::Install { snapshot, .. }, ..
             } => {
                 let index = snapshot.index;
                 let what = format!(
-                    "sent {to} its snapshot, since it keeps no values up to {index} any more"
+                    "sent {to} a snapshot because the values up to slot {index} are compacted"
                 );
                 narrative.action(scene.node, what);
             }
             Effect::Send { to: To::Node(to), message: Message::TakeOver { .. }, .. } => {
-                narrative.action(scene.node, format!("called {to} to lead in its place"));
+                narrative.action(scene.node, format!("asked {to} to take over as leader"));
             }
             _ => {}
         }

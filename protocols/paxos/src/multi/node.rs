@@ -9,7 +9,8 @@ use synod_consensus::{
     Task,
 };
 use synod_engine::{
-    Context, Corrupt, Engine, Input, Instant, LinkState, NodeId, Sound, TaskId, Token,
+    Context, Corrupt, Engine, Input, Instant, LinkState, Narrate, Narrative, NodeId, Scene, Sound,
+    TaskId, Token,
 };
 use synod_log::{Cause, ReadId, ReadResult, Transfer};
 
@@ -115,6 +116,10 @@ impl<R: Rules> Engine for MultiPaxos<R> {
             Role::Leader(leader) => leader.promises.hash_ages(now, hasher),
         }
         self.announced.hash(hasher);
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        Self::tell(scene, narrative);
     }
 
     fn view(&self) -> View {

@@ -5,10 +5,11 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use synod_consensus::{Batch, Epoch, Index, Membership, Options, Scripted};
+use synod_consensus::{Batch, Details, Epoch, Index, Membership, Options, Scripted};
 use synod_engine::NodeId;
 
 use crate::Ballot;
+use crate::multi::role::Role;
 use crate::multi::{Checkpoint, Config, Invariants, MultiPaxos, Record, Rules};
 
 impl<R: Rules> Scripted for MultiPaxos<R> {
@@ -46,6 +47,20 @@ impl<R: Rules> Scripted for MultiPaxos<R> {
         let accept = |batch| Record::Accept { batch, chosen: Index::ZERO };
         let promise = Record::Promise(Ballot::of(epoch));
         core::iter::once(born).chain(entries.into_iter().map(accept)).chain([promise]).collect()
+    }
+
+    fn details(&self) -> Details {
+        let (mut details, promised) = (Details::default(), self.state.promised);
+        details.vote = (promised != Ballot::LOWEST).then_some(promised.proposer);
+        match &self.role {
+            Role::Follower(_) => {}
+            Role::Candidate(candidate) => {
+                details.phase = Some("prepare");
+                details.votes = candidate.promised_by(None);
+            }
+            Role::Leader(leader) => details.next = leader.next_indexes(),
+        }
+        details
     }
 
     fn entries(&self) -> Vec<Batch> {

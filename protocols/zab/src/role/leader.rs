@@ -55,6 +55,11 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
+    /// The next index to send to each follower.
+    pub(crate) fn next_indexes(&self) -> BTreeMap<NodeId, Index> {
+        self.followers.iter().map(|(node, progress)| (*node, progress.next)).collect()
+    }
+
     /// Becomes leader once a quorum has accepted the epoch. `answers` are the history summaries of
     /// the nodes that accepted. All followers will adopt this node's history.
     pub(crate) fn new<R: Rules>(

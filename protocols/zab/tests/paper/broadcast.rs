@@ -53,7 +53,7 @@ fn l_3_2_a_proposal_is_committed_once_a_quorum_has_acknowledged_it_and_all_befor
     let mut node = established();
     (0..3).for_each(|token| node.propose(token, "x"));
     node.sent.clear();
-    assert_eq!(node.committed(), []);
+    assert_eq!(node.committed(), [0; 0]);
     assert_eq!(node.answer(2, ack(1, 2)), [commit(1, 2)]);
     assert_eq!(node.committed(), [1, 2]);
     assert_eq!(node.answer(2, ack(1, 3)), [commit(1, 3)]);
@@ -66,7 +66,7 @@ fn l_3_2_the_leaders_own_acknowledgement_is_that_of_its_disk() {
     node.disk = Disk::Manual;
     node.propose(1, "a");
     node.receive(2, ack(1, 1));
-    assert_eq!(node.committed(), []);
+    assert_eq!(node.committed(), [0; 0]);
     node.sync();
     assert_eq!(node.committed(), [1]);
 }
@@ -80,7 +80,7 @@ fn l_3_2_acknowledgements_of_another_epoch_or_a_non_member_do_not_count() {
     node.receive(9, ack(1, 1));
     assert_eq!(
         node.committed(),
-        [],
+        [0; 0],
         "of an old epoch, an unsynchronised follower and a non-member"
     );
     node.receive(2, ack(1, 9));
@@ -166,13 +166,13 @@ fn f_3_3_a_commit_delivers_all_before_it_in_order_and_nothing_that_is_not_there(
     let mut node = serving();
     node.receive(2, propose(2, entry(0, 0), &[2, 2], 0));
     node.receive(2, propose(2, entry(2, 2), &[2], 0));
-    assert_eq!(node.committed(), []);
+    assert_eq!(node.committed(), [0; 0]);
     node.receive(2, commit(2, 2));
     assert_eq!(node.committed(), [1, 2]);
     node.receive(2, commit(2, 9));
     assert_eq!(node.committed(), [3]);
     node.receive(2, commit(2, 2));
-    assert_eq!(node.committed(), [], "each once");
+    assert_eq!(node.committed(), [0; 0], "each once");
 }
 
 /// Section III: a new primary's first proposal follows all delivered proposals of earlier

@@ -150,7 +150,7 @@ fn f_2_2_nothing_is_delivered_before_a_quorum_has_the_history_then_all_of_it_in_
     node.receive(2, diff(2, entry(0, 0)));
     node.receive(2, propose(2, entry(0, 0), &[1, 1], 0));
     node.receive(2, new_leader(2, entry(2, 1)));
-    assert_eq!(node.committed(), []);
+    assert_eq!(node.committed(), [0; 0]);
     assert_eq!(node.view().phase, Phase::Synchronisation);
     node.receive(2, up_to_date(2, 2));
     assert_eq!(node.committed(), [1, 2]);
@@ -162,7 +162,7 @@ fn l_2_2_the_history_is_committed_once_a_quorum_has_acknowledged_newleader() {
     let mut node = leading(&took_part(&[1, 1]), &[1, 1]);
     node.sent.clear();
     node.receive(2, ack(2, 2));
-    assert_eq!(node.committed(), [], "of proposals, not of NEWLEADER");
+    assert_eq!(node.committed(), [0; 0], "of proposals, not of NEWLEADER");
     node.receive(2, ack_new_leader(2, 2));
     assert_eq!(node.committed(), [1, 2]);
     assert_eq!(node.sent_to(2), [up_to_date(2, 2)]);

@@ -66,6 +66,11 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
+    /// The next index to send to each follower.
+    pub(crate) fn next_indexes(&self) -> BTreeMap<NodeId, Index> {
+        self.followers.iter().map(|(node, progress)| (*node, progress.next)).collect()
+    }
+
     /// Becomes leader, and proposes the values that phase 1 `gathered` again in its own ballot.
     pub(crate) fn new<R: Rules>(
         state: &mut State<R>,
