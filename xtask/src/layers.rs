@@ -45,8 +45,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("services/fs/sim", &["protocols/raft", "services/fs/chunks", "services/fs/namespace"]),
     ("services/mapreduce/sim", &["protocols/raft"]),
     ("testkit/*", &["core/*", "protocols/*", "drivers/sim", "drivers/explore", "testkit/*"]),
-    // Exceptions to "testkit names no service": these four hold the tables of services by name.
+    // Exceptions to "testkit names no service": these hold the tables of services by name.
     ("testkit/bench", WORKBENCH),
+    ("testkit/lab-systems", &["services/*/sim"]),
     ("testkit/simulations", WORKBENCH),
     ("testkit/torture", WORKBENCH),
     ("testkit/torture", &["services/kv/etcd"]),

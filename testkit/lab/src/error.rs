@@ -1,0 +1,54 @@
+//! The error of a command.
+
+use std::fmt;
+
+/// A command that was refused, or an expectation that does not hold.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Error {
+    /// The category.
+    pub kind: ErrorKind,
+    /// A description for the user.
+    pub message: String,
+}
+
+/// The category of an [`Error`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// The command is invalid, or impossible in this state.
+    Command,
+    /// The run did not behave as the command expects.
+    Expectation,
+    /// No system is open.
+    Closed,
+}
+
+impl Error {
+    /// An error of the kind [`ErrorKind::Expectation`].
+    #[must_use]
+    pub fn unexpected(message: String) -> Self {
+        Self { kind: ErrorKind::Expectation, message }
+    }
+}
+
+impl From<String> for Error {
+    fn from(message: String) -> Self {
+        Self { kind: ErrorKind::Command, message }
+    }
+}
+
+impl From<&str> for Error {
+    fn from(message: &str) -> Self {
+        message.to_owned().into()
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Error {}

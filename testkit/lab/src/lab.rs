@@ -1,0 +1,109 @@
+//! The entry point: requests as text, and answers as JSON.
+
+use serde_json::{Value, json};
+
+use crate::command::{Command, split};
+use crate::error::{Error, ErrorKind};
+use crate::session::{MAX_WORK, Session};
+use crate::spec::Spec;
+
+/// Limit on the size of a request.
+pub const MAX_REQUEST_BYTES: usize = 4 << 20;
+/// Limit on the words of one command.
+const MAX_WORDS: usize = 200;
+/// Limit on the length of one word.
+const MAX_WORD_BYTES: usize = 200;
+
+/// A table of systems, of which one may be open.
+pub struct Lab {
+    specs: Vec<Spec>,
+    pub(crate) session: Option<Session>,
+}
+
+impl Lab {
+    /// A lab in which no system is open.
+    #[must_use]
+    pub fn new(specs: Vec<Spec>) -> Self {
+        Self { specs, session: None }
+    }
+
+    /// Like [`execute`](Self::execute), with the error as JSON too.
+    pub fn answer(&mut self, request: &str) -> Value {
+        let failed =
+            |Error { kind, message }| json!({ "error": { "kind": kind, "message": message } });
+        self.execute(request).unwrap_or_else(failed)
+    }
+
+    /// Runs commands, separated by line breaks or semicolons, and returns the state after them.
+    /// The request `systems` returns the catalogue instead.
+    ///
+    /// # Errors
+    /// The error of the first command that fails. The state is then as before the request.
+    pub fn execute(&mut self, request: &str) -> Result<Value, Error> {
+        if request.trim() == "systems" {
+            let listed = self.specs.iter().filter(|spec| spec.origin.is_none());
+            return Ok(json!({ "systems": listed.map(|spec| spec.to_json()).collect::<Value>() }));
+        }
+        if request.len() > MAX_REQUEST_BYTES {
+            return Err(format!("a request has at most {MAX_REQUEST_BYTES} bytes").into());
+        }
+        self.session.iter_mut().for_each(|session| session.work_left = MAX_WORK);
+        let before = self.session.as_ref().map(|session| (session.link(), session.version()));
+        let mut has_opened = false;
+        if let Err(error) = self.run(request, &mut has_opened) {
+            let (link, version) = before.unzip();
+            if has_opened || self.session.as_ref().map(Session::version) != version {
+                self.session = None;
+                self.run(&link.unwrap_or_default(), &mut has_opened)?;
+            }
+            return Err(error);
+        }
+        Ok(self.open_session()?.state())
+    }
+
+    fn run(&mut self, request: &str, has_opened: &mut bool) -> Result<(), Error> {
+        for (name, words) in split(request) {
+            let mut lengths = words.iter().map(|word| word.len()).chain([name.len()]);
+            if words.len() > MAX_WORDS || lengths.any(|length| length > MAX_WORD_BYTES) {
+                let limits = format!("{MAX_WORDS} words of {MAX_WORD_BYTES} bytes");
+                return Err(format!("a command has at most {limits}").into());
+            }
+            if name == "open" {
+                self.session = Some(self.open(&words)?);
+                *has_opened = true;
+            } else {
+                let command = Command::parse(name, &words)?;
+                self.open_session()?.run(&command)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn open(&self, words: &[&str]) -> Result<Session, Error> {
+        // Building a system costs about as much as this number of steps.
+        const OPENING_WORK: usize = MAX_WORK / 20;
+        let (name, words) = words.split_first().ok_or("open takes a system, as in open raft")?;
+        let origin = words.iter().find_map(|word| word.strip_prefix("from="));
+        let candidates = || self.specs.iter().filter(|spec| spec.origin == origin);
+        let Some(spec) = candidates().find(|spec| spec.name == *name) else {
+            let names: Vec<&str> = candidates().map(|spec| spec.name).collect();
+            return Err(match origin {
+                Some(origin) if names.is_empty() => {
+                    format!("this lab cannot open runs of {origin}").into()
+                }
+                _ => format!("there is no system {name:?}; there are {}", names.join(", ")).into(),
+            });
+        };
+        let work_left = self.session.as_ref().map_or(MAX_WORK, |session| session.work_left);
+        let work_left =
+            work_left.checked_sub(OPENING_WORK).ok_or("a request opens too many systems")?;
+        let words: Vec<&str> =
+            words.iter().copied().filter(|word| !word.starts_with("from=")).collect();
+        Session::open(*spec, &words, work_left)
+    }
+
+    fn open_session(&mut self) -> Result<&mut Session, Error> {
+        let message = "no system is open; begin with a command such as open raft".into();
+        self.session.as_mut().ok_or(Error { kind: ErrorKind::Closed, message })
+    }
+}
