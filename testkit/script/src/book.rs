@@ -47,7 +47,7 @@ pub fn check<L: Scripted<Rules: Default>>(path: impl AsRef<Path>) -> Result<(), 
 pub fn compare<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(), ScriptError> {
     let path = path.as_ref();
     let text = read(path)?;
-    let played = run::<L>(path, &text, rules, false);
+    let played = run(path, &text, Run::<L>::new(rules, false), false);
     played.ended?;
     if played.text == text {
         return Ok(());
@@ -63,7 +63,7 @@ pub fn compare<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(
 pub fn rewrite<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(), ScriptError> {
     let path = path.as_ref();
     let text = read(path)?;
-    let played = run::<L>(path, &text, rules, false);
+    let played = run(path, &text, Run::<L>::new(rules, false), false);
     played.ended?;
     if played.text == text {
         return Ok(());
@@ -82,7 +82,26 @@ pub fn play<L: Scripted>(
     narrates: bool,
 ) -> Result<Played, ScriptError> {
     let path = path.as_ref();
-    Ok(run::<L>(path, &read(path)?, rules, narrates))
+    Ok(run(path, &read(path)?, Run::<L>::new(rules, narrates), false))
+}
+
+/// Like [`play`], but continues after an expectation that does not hold, so that a run without a
+/// safety rule reaches the violation. If there is none, the first such expectation is the failure.
+///
+/// # Errors
+/// [`ScriptError::File`]. Other failures are reported in the returned value.
+pub fn play_on<L: Scripted>(
+    path: impl AsRef<Path>,
+    rules: L::Rules,
+    narrates: bool,
+) -> Result<Played, ScriptError> {
+    let path = path.as_ref();
+    let text = read(path)?;
+    let played = run(path, &text, Run::<L>::new(rules, narrates), true);
+    Ok(match played.ended {
+        Err(ScriptError::Broken { .. }) => played,
+        _ => run(path, &text, Run::<L>::new(rules, narrates), false),
+    })
 }
 
 /// Returns the name in the script's `engine` command, if it starts with one.
@@ -111,15 +130,12 @@ fn read(path: &Path) -> Result<String, ScriptError> {
     read().map_err(|source| ScriptError::File { path: path.to_owned(), source })
 }
 
-fn run<L: Scripted>(path: &Path, text: &str, rules: L::Rules, narrates: bool) -> Played {
-    let mut run = Run::<L>::new(rules);
-    if narrates {
-        run.narrate();
-    }
+/// Runs all blocks. With `plays_on`, an expectation that does not hold is only printed.
+fn run<L: Scripted>(path: &Path, text: &str, mut run: Run<L>, plays_on: bool) -> Played {
     let mut played = Vec::new();
     let mut ended = Ok(());
     for block in blocks(text) {
-        let (lines, end) = perform(&mut run, &block);
+        let (lines, end) = perform(&mut run, &block, plays_on);
         played.push(lines.join("\n"));
         if let Err((line, failure)) = end {
             ended = Err(failure.at(path.to_owned(), line));
@@ -138,6 +154,7 @@ fn run<L: Scripted>(path: &Path, text: &str, rules: L::Rules, narrates: bool) ->
 fn perform<L: Scripted>(
     run: &mut Run<L>,
     block: &[(usize, &str)],
+    plays_on: bool,
 ) -> (Vec<String>, Result<(), (usize, Failure)>) {
     let mut lines: Vec<String> = block.iter().map(|(_, line)| (*line).to_owned()).collect();
     let commands: Vec<_> = block.iter().filter(|(_, line)| !line.starts_with('#')).collect();
@@ -149,6 +166,10 @@ fn perform<L: Scripted>(
     for (number, line) in commands {
         match run.line(line) {
             Ok(more) => output.extend(more),
+            Err(Failure::Unexpected(what)) if plays_on => {
+                output.extend(run.narration());
+                output.push(format!("Without the rule, the script goes differently: {what}."));
+            }
             Err(failure) => {
                 ended = Err((*number, failure));
                 break;

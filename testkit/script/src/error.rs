@@ -54,8 +54,19 @@ pub enum ScriptError {
 pub(crate) enum Failure {
     /// The command is invalid at this point.
     Senseless(String),
-    /// An expectation or an invariant does not hold.
+    /// An invariant does not hold, or the run does not end.
     Broken(String),
+    /// An expectation does not hold.
+    Unexpected(String),
+}
+
+impl From<synod_lab::Error> for Failure {
+    fn from(error: synod_lab::Error) -> Self {
+        match error.kind {
+            synod_lab::ErrorKind::Expectation => Self::Broken(error.message),
+            _ => Self::Senseless(error.message),
+        }
+    }
 }
 
 impl From<Violation> for Failure {
@@ -65,10 +76,18 @@ impl From<Violation> for Failure {
 }
 
 impl Failure {
-    /// Appends the earlier output of the block to a `Broken` failure.
+    /// Marks the failure of an `expect` command.
+    pub(crate) fn of_expectation(self) -> Self {
+        match self {
+            Self::Broken(what) => Self::Unexpected(what),
+            failure => failure,
+        }
+    }
+
+    /// Appends the earlier output of the block, unless the command is invalid.
     pub(crate) fn after(self, output: &[String]) -> Self {
         match self {
-            Self::Broken(what) if !output.is_empty() => {
+            Self::Broken(what) | Self::Unexpected(what) if !output.is_empty() => {
                 Self::Broken(format!("{what}\nbefore that:\n{}", output.join("\n")))
             }
             failure => failure,
@@ -78,7 +97,7 @@ impl Failure {
     pub(crate) fn at(self, path: PathBuf, line: usize) -> ScriptError {
         match self {
             Self::Senseless(what) => ScriptError::Command { path, line, what },
-            Self::Broken(what) => ScriptError::Broken { path, line, what },
+            Self::Broken(what) | Self::Unexpected(what) => ScriptError::Broken { path, line, what },
         }
     }
 }

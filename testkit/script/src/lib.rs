@@ -27,6 +27,9 @@
 //!
 //! # Vocabulary
 //!
+//! The commands are those of the [lab](synod_lab), and run on the same simulator. Scripts cannot go
+//! back, and their messages take no time. These are the most useful commands.
+//!
 //! Nodes are `n1`, `n2`, …; a link is `n1->n2`, with `*` for any node. `#k` selects the k-th
 //! message in flight on each link. Without it, a command applies to all messages that were in
 //! flight before it.
@@ -81,13 +84,13 @@
 //! tick n1 election
 //! settle
 //! ----
-//! n1 heard no leader, and asked n2 and n3 whether it would win term 1.
+//! n1 timed out without a leader and asked n2 and n3 for pre-votes for term 1.
 //! …
 //! ```
 //!
 //! Scripts can run any log that implements [`Scripted`](synod_consensus::Scripted).
 //!
-//! Read on: [`check`], [`play`], `command.rs`, `cluster.rs`, `node.rs`.
+//! Read on: [`check`], [`play`], `command.rs`, `run.rs`.
 
 /// Defines one test of this log for each script `tests/scripts/NAME.txt`.
 #[macro_export]
@@ -108,14 +111,11 @@ macro_rules! scripts {
 }
 
 mod book;
-mod cluster;
 mod command;
 mod error;
-mod expect;
-mod node;
+mod output;
 mod run;
-mod user;
 
-pub use book::{Played, check, compare, engine, play, rewrite};
+pub use book::{Played, check, compare, engine, play, play_on, rewrite};
 pub use command::understand;
 pub use error::ScriptError;

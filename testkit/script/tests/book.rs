@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use synod_engine::Without;
 use synod_raft::{RULES, Raft};
-use synod_script::{Played, ScriptError, compare, engine, play, rewrite};
+use synod_script::{Played, ScriptError, compare, engine, play, play_on, rewrite};
 use tempfile::TempDir;
 
 /// Raft, from which tests take out rules.
@@ -252,7 +252,7 @@ fn narration_is_printed_at_the_end_of_its_block() {
     assert_eq!(engine(&path).unwrap().as_deref(), Some("raft"));
     let Played { text, ended } = play::<Log>(&path, ALL(), false).unwrap();
     ended.unwrap();
-    let narration = "n1 committed 2@1 (a), held by n1, a majority.\n";
+    let narration = "n1 committed 2@1 (a) because a majority (n1) had stored it.\n";
     assert!(text.ends_with(narration), "{text}");
     let plain = GOOD.replace("show\n", "");
     let (_folder, path) = file(&plain);
@@ -266,4 +266,27 @@ fn output_before_a_failure_is_kept() {
     let Played { text, ended } = play::<Log>(&path, ALL(), false).unwrap();
     assert!(matches!(ended, Err(ScriptError::Broken { line: 5, .. })), "{ended:?}");
     assert!(text.contains("committed 2@1: a") && !text.contains("propose n1 b"), "{text}");
+}
+
+#[test]
+fn without_a_rule_a_script_plays_on_to_the_violation() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/scenarios/figure_8.txt");
+    let rules = Without::named(RULES, &["own_term_commit"]).unwrap();
+    let stopped = play::<Log>(path, rules, false).unwrap().ended.unwrap_err().to_string();
+    assert!(stopped.contains("expected commit=0"), "{stopped}");
+    let Played { text, ended } = play_on::<Log>(path, rules, false).unwrap();
+    assert!(text.contains("goes differently: n1: expected commit=0"), "{text}");
+    assert!(ended.unwrap_err().to_string().contains("Leader Completeness is violated"));
+    // An expectation that fails without a later violation is still the failure.
+    let (_folder, path) = file("nodes 1\nexpect n1 down\n");
+    let ended = play_on::<Log>(&path, rules, false).unwrap().ended;
+    assert!(matches!(ended, Err(ScriptError::Broken { line: 2, .. })), "{ended:?}");
+}
+
+#[test]
+fn a_script_has_the_commands_of_the_lab() {
+    let commands = "quiet crash n1\nquiet run until any leader\nquiet step 3\nquiet run 1s";
+    assert_ne!(output(&format!("{commands}\nexpect all epoch>=2 commit=2")), "");
+    let vote = output("quiet crash n1\nquiet fire n2 election\ndeliver *->* prevote");
+    assert!(vote.ends_with("n3 -> n2 PreVoteReply t2 yes\n"), "{vote}");
 }
