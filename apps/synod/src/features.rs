@@ -41,7 +41,7 @@ const FEATURES: &[Feature] = &[
     Feature::tool(cfg!(feature = "vm-commands"), &["vm"]),
     Feature::tool(
         cfg!(feature = "tools"),
-        &["bench", "check", "elect", "explore", "paxos", "sim", "swarm", "torture"],
+        &["bench", "check", "elect", "explore", "lab", "paxos", "sim", "swarm", "torture"],
     ),
 ];
 

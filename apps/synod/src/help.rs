@@ -36,7 +36,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
         ],
     ),
     ("Tools that need no cluster", &["elect", "gossip", "cast", "chat", "vm"]),
-    (TEST_TOOLS, &["sim", "swarm", "explore", "torture", "check", "bench", "paxos"]),
+    (TEST_TOOLS, &["lab", "sim", "swarm", "explore", "torture", "check", "bench", "paxos"]),
 ];
 
 const MORE: &str = "`synod COMMAND --help` describes a command.";

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use synod_engine::{Engine, NodeId, Without};
-use synod_explore::{Ask, Budget, Exploration, Goal, Scope};
+use synod_explore::{Ask, Budget, Goal, Scope};
 use synod_paxos::basic::{Config, Paxos, RULES, Request, Safety, Value};
 use synod_quorum::Voters;
 
+use crate::lab::Built;
 use crate::{Model, Size};
 
 pub(crate) const MODEL: Model = Model {
@@ -19,7 +20,7 @@ pub(crate) const MODEL: Model = Model {
     scope,
 };
 
-fn scope(size: Size, rules: Without) -> Exploration {
+fn scope(size: Size, rules: Without) -> Built {
     let nodes = (1..=u64::from(size.nodes)).map(NodeId);
     let voters: Voters = nodes.clone().collect();
     // Each request at another node.
@@ -35,7 +36,7 @@ fn scope(size: Size, rules: Without) -> Exploration {
         let config = Config::with_rules(id, nodes.clone(), rules);
         (id, Config { learners: learners.into(), ..config })
     };
-    Exploration::from(Scope {
+    Built::from(Scope {
         nodes: nodes.clone().map(config).collect(),
         invariants: Safety::new(voters),
         asks: asks.collect(),

@@ -2,8 +2,9 @@
 
 use synod_election::{Elects, bully, failover, maximum, ring};
 use synod_engine::{NodeId, Without};
-use synod_explore::{Ask, Budget, Exploration, Explored, Folds, Goal, Scope};
+use synod_explore::{Ask, Budget, Explored, Folds, Goal, Scope};
 
+use crate::lab::Built;
 use crate::{Model, Size};
 
 pub(crate) const BULLY: Model = Model {
@@ -50,19 +51,19 @@ fn nodes(size: Size) -> impl Iterator<Item = NodeId> + Clone {
     (1..=u64::from(size.nodes)).map(NodeId)
 }
 
-fn bully(size: Size, rules: Without) -> Exploration {
+fn bully(size: Size, rules: Without) -> Built {
     let config = |id| (id, bully::Config::with_rules(id, nodes(size), rules));
     let nodes = nodes(size).map(config);
     scope::<bully::Bully<Without>, _>(size, nodes, bully::Safety::default()).into()
 }
 
-fn ring(size: Size, rules: Without) -> Exploration {
+fn ring(size: Size, rules: Without) -> Built {
     let config = |id| (id, ring::Config::with_rules(id, nodes(size), rules));
     let nodes = nodes(size).map(config);
     scope::<ring::Ring<Without>, _>(size, nodes, ring::Safety::default()).into()
 }
 
-fn maximum(size: Size, rules: Without) -> Exploration {
+fn maximum(size: Size, rules: Without) -> Built {
     let config = |id| (id, maximum::Config::with_rules(id, nodes(size), rules));
     let nodes = nodes(size).map(config);
     scope::<maximum::Maximum<Without>, _>(size, nodes, maximum::Safety::default()).into()
@@ -70,7 +71,7 @@ fn maximum(size: Size, rules: Without) -> Exploration {
 
 /// The last three nodes are one shard, a primary and two replicas. Each other node is its own
 /// shard. Operators request forced failovers to the replicas.
-fn failover(size: Size, rules: Without) -> Exploration {
+fn failover(size: Size, rules: Without) -> Built {
     type Failover = failover::Failover<Without>;
     let ids: Vec<_> = nodes(size).collect();
     let (alone, shard) = by_shard(&ids);
@@ -92,7 +93,7 @@ fn failover(size: Size, rules: Without) -> Exploration {
     };
     let goal = Some(Goal { is_reached, of: 64 });
     let scope = scope(size, ids.iter().map(config), safety);
-    Exploration::from(Scope { asks: asks.collect(), goal, ..scope })
+    Built::from(Scope { asks: asks.collect(), goal, ..scope })
 }
 
 fn by_shard<T>(nodes: &[T]) -> (&[T], &[T]) {

@@ -2,9 +2,10 @@
 
 use synod_election::fle::{Config, Fle, RULES, Request, Safety, Zxid};
 use synod_engine::{NodeId, Without};
-use synod_explore::{Ask, Budget, Exploration, Scope};
+use synod_explore::{Ask, Budget, Scope};
 use synod_quorum::{Quorum, Voters};
 
+use crate::lab::Built;
 use crate::{Model, Size};
 
 pub(crate) const MODEL: Model = Model {
@@ -17,7 +18,7 @@ pub(crate) const MODEL: Model = Model {
     scope,
 };
 
-fn scope(size: Size, rules: Without) -> Exploration {
+fn scope(size: Size, rules: Without) -> Built {
     let nodes = (1..=u64::from(size.nodes)).map(NodeId);
     let voters = Quorum::from(nodes.clone().collect::<Voters>());
     let asks = (0..u64::from(size.requests)).map(|number| Ask::<Fle<Without>> {
@@ -26,7 +27,7 @@ fn scope(size: Size, rules: Without) -> Exploration {
         node: Some(NodeId(1 + number % u64::from(size.nodes))),
         is_for: |_| true,
     });
-    Exploration::from(Scope {
+    Built::from(Scope {
         nodes: nodes.map(|id| (id, Config::with_rules(id, voters.clone(), rules))).collect(),
         invariants: Safety::default(),
         asks: asks.collect(),

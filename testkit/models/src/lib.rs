@@ -8,6 +8,7 @@ mod basic_paxos;
 mod elections;
 mod fle;
 mod history;
+mod lab;
 mod logs;
 mod model;
 mod outcome;

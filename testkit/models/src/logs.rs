@@ -4,11 +4,12 @@
 use bytes::Bytes;
 use synod_consensus::{Options, Request, Role, Scripted};
 use synod_engine::{NodeId, Without};
-use synod_explore::{Ask, Budget, Exploration, Explored, Folds, Goal, Scope};
+use synod_explore::{Ask, Budget, Explored, Folds, Goal, Scope};
 use synod_paxos::multi::MultiPaxos;
 use synod_raft::Raft;
 use synod_zab::Zab;
 
+use crate::lab::Built;
 use crate::{Model, Size};
 
 pub(crate) const RAFT: Model = Model {
@@ -58,7 +59,7 @@ pub(crate) const ZAB: Model = Model {
     scope: scope::<Zab<Without>>,
 };
 
-fn scope<L>(size: Size, rules: Without) -> Exploration
+fn scope<L>(size: Size, rules: Without) -> Built
 where
     L: Scripted<Rules = Without, Invariants: Folds<L>> + Explored,
 {
@@ -73,7 +74,7 @@ where
         node: None,
         is_for: |log: &L| log.status().role == Role::Leader,
     });
-    Exploration::from(Scope::<L, L::Invariants> {
+    let scope = Scope::<L, L::Invariants> {
         nodes: nodes.iter().map(config).collect(),
         invariants: L::Invariants::default(),
         asks: asks.collect(),
@@ -83,7 +84,8 @@ where
         is_timed: true,
         applied: |event| event.reaches().map(|index| index.0),
         goal: Some(Goal { is_reached, of: 64 }),
-    })
+    };
+    Built::with_view(scope, |log| synod_lab::log::view(log, usize::MAX))
 }
 
 fn is_reached<L: Scripted>(nodes: &[(NodeId, &L)]) -> bool {

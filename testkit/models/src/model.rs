@@ -3,6 +3,7 @@
 use synod_engine::Without;
 use synod_explore::{Budget, Exploration, Network};
 
+use crate::lab::Built;
 use crate::{basic_paxos, elections, fle, logs};
 
 /// A protocol to be explored.
@@ -14,7 +15,7 @@ pub struct Model {
     pub rules: &'static [&'static str],
     /// Sizes that are explored in half a minute each, at most.
     pub sizes: &'static [Size],
-    pub(crate) scope: fn(Size, Without) -> Exploration,
+    pub(crate) scope: fn(Size, Without) -> Built,
 }
 
 /// The size of a cluster, and its limits on requests and faults.
@@ -77,6 +78,6 @@ impl Model {
     /// A cluster of this size; with [`Without::default`] one that keeps all rules.
     #[must_use]
     pub fn cluster(&self, size: Size, rules: Without) -> Exploration {
-        (self.scope)(size, rules)
+        (self.scope)(size, rules).exploration
     }
 }

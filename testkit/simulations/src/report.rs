@@ -30,6 +30,12 @@ pub struct Program {
 }
 
 impl Program {
+    /// The command that starts the lab at `link`, which contains no quotation mark.
+    #[must_use]
+    pub fn lab_command(self, link: &str) -> String {
+        format!("{} lab --link '{link}'", self.program)
+    }
+
     fn typed(self, command: &str) -> String {
         command.replacen("synod", self.program, 1)
     }
@@ -192,6 +198,8 @@ impl Batch<'_> {
             let command = program.typed(&runs.command(report.seed));
             writeln!(text, "{}: {report}", report.verdict.kind().name()).expect(ANY_TEXT);
             writeln!(text, "  run it again, with {}: {command}", program.version).expect(ANY_TEXT);
+            let lab = program.lab_command(&runs.link(report.seed));
+            writeln!(text, "  open it in the lab: {lab}").expect(ANY_TEXT);
             if let Some(small) = small.next().and_then(Option::as_ref) {
                 writeln!(text, "{}", small.as_text(program)).expect(ANY_TEXT);
             }
@@ -221,13 +229,18 @@ impl Batch<'_> {
             });
             (*mix, fields)
         });
+        let failures = summary.failures.iter().map(|report| {
+            let mut failure = as_json(report);
+            failure["lab"] = program.lab_command(&self.runs.link(report.seed)).into();
+            failure
+        });
         json!({
             "version": program.version,
             "runs": summary.runs,
             "events": summary.events,
             "seconds": self.seconds,
             "verdict": summary.worst().name(),
-            "failures": summary.failures.iter().map(as_json).collect::<Vec<_>>(),
+            "failures": failures.collect::<Vec<_>>(),
             "shrunk": self.small.iter().flatten().map(|it| it.as_json(program)).collect::<Vec<_>>(),
             "points": summary.sometimes.iter().collect::<BTreeMap<_, _>>(),
             "missed": self.missed(),

@@ -12,6 +12,7 @@ mod core;
 mod draw;
 mod history;
 mod injected_bugs;
+mod lab;
 mod lanes;
 mod leases;
 mod operation;
@@ -43,13 +44,17 @@ pub use clients::Clients;
 use draw::{ClientSettings, Drawn};
 pub(crate) use history::History;
 pub use injected_bugs::{Found, InjectedBug};
+pub use lab::lab_specs;
 pub(crate) use lanes::write;
 pub(crate) use operation::op;
 pub use planted::Planted;
-pub use runs::Runs;
+pub use runs::{Runs, narrated};
 use served::{ClientSet, Served};
 pub use shrink::{Budget, Shrunk, shrink, shrink_while};
 pub use subject::Subject;
+
+/// The number of entries that a recording for the lab keeps of each log, at each step.
+const RECORDED_ENTRIES: usize = 12;
 
 /// The former name of [`InjectedBug`].
 #[deprecated(note = "renamed to `InjectedBug`")]
@@ -93,7 +98,8 @@ where
         (node, L::config(Part { node, initial_voters, incarnation: None }, &options, rules))
     });
     let sim = Sim::new(plan, engines, app, L::Invariants::default(), clients(settings));
-    sim.with_wipes(newborn::<L>)
+    let details = |log: &L| synod_lab::log::view(log, RECORDED_ENTRIES).to_string();
+    sim.with_wipes(newborn::<L>).with_details(details)
 }
 
 /// The configuration of a node that comes back as this incarnation, after its disk was wiped.

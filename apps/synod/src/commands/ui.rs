@@ -79,7 +79,7 @@ async fn find_console(target: &Target) -> Result<String> {
 }
 
 /// Starts a browser, without waiting for it.
-fn open(url: &str) -> std::result::Result<(), String> {
+pub(crate) fn open(url: &str) -> std::result::Result<(), String> {
     let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
     let opener: OsString = match variable("BROWSER") {
         Some(browser) => browser,

@@ -17,8 +17,8 @@ use synod_engine::Without;
 use synod_explore::{Budget, End, Exploration, Findings, Limits, Network, Trail};
 use synod_models::{MODELS, Model, Outcome, Size};
 
+use super::sim::this_program;
 use crate::VERSION;
-use crate::engines::EngineName;
 
 mod follow;
 
@@ -169,6 +169,9 @@ fn explore_or_follow(args: &ExploreArgs) -> Result<Exit> {
             if args.json {
                 let mut object = outcome.as_json();
                 object["version"] = json!(VERSION);
+                if let Some(trail) = &found.broken {
+                    object["broken"]["lab"] = lab_command(args, model, *size, trail).into();
+                }
                 print_json(&object);
             } else {
                 outln!("{outcome}");
@@ -245,8 +248,9 @@ fn worse(a: Exit, b: Exit) -> Exit {
 /// Describes a failing history and how to replay it.
 fn describe_trail(args: &ExploreArgs, model: &Model, size: Size, trail: &Trail) -> Result<String> {
     let script = model.scenario(size, trail);
+    let lab = format!("open it in the lab: {}", lab_command(args, model, size, trail));
     let Some(file) = &args.script else {
-        return Ok(format!("{script}# {}", trail.end));
+        return Ok(format!("{script}# {}\n# {lab}", trail.end));
     };
     std::fs::write(file, &script)
         .map_err(|error| Failure::new(Exit::Untold, format!("{}: {error}", file.display())))?;
@@ -254,10 +258,14 @@ fn describe_trail(args: &ExploreArgs, model: &Model, size: Size, trail: &Trail) 
     let without =
         args.without.as_ref().map(|rule| format!(" --without {rule}")).unwrap_or_default();
     // A scenario does not show what happens after its last command.
-    let replay = match (EngineName::named(name), &trail.end) {
-        (Some(_), End::Broken(_)) => format!("{} sim script {file}{without}", program()),
+    let replay = match &trail.end {
+        End::Broken(_) => format!("{} sim script {file}{without}", program()),
         _ => format!("{} explore {name}{without} --follow {file}", program()),
     };
     let steps = trail.commands.len();
-    Ok(format!("{}\nafter {steps} commands; to replay it: {replay}", trail.end))
+    Ok(format!("{}\n{lab}\nafter {steps} commands; to replay it: {replay}", trail.end))
+}
+
+fn lab_command(args: &ExploreArgs, model: &Model, size: Size, trail: &Trail) -> String {
+    this_program().lab_command(&model.link(size, args.without.as_deref(), &trail.commands))
 }

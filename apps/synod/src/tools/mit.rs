@@ -16,6 +16,7 @@ use super::runs::{exit, planted, rows};
 use crate::engines::EngineName;
 use crate::lab_tests::report::{self, Batch, failures};
 use crate::lab_tests::{SCENARIOS, Scenario, Setting};
+use crate::sim::narrated;
 
 #[derive(Args, Debug)]
 pub(crate) struct MitArgs {
@@ -43,6 +44,9 @@ pub(crate) struct MitArgs {
     /// Make one run, and print everything that happens; needs one scenario and --engine
     #[arg(long, requires_all = ["names", "engine"], conflicts_with = "seeds")]
     trace: bool,
+    /// Make one run, and describe it in sentences; needs one scenario and --engine
+    #[arg(long, requires_all = ["names", "engine"], conflicts_with_all = ["seeds", "trace", "json"])]
+    narrate: bool,
     /// Print JSON, for programs
     #[arg(long)]
     json: bool,
@@ -69,7 +73,7 @@ pub(crate) fn run(args: &MitArgs) -> Result<Exit> {
         Some(engine) => std::slice::from_ref(engine),
         None => EngineName::value_variants(),
     };
-    if args.trace {
+    if args.trace || args.narrate {
         return trace(args, &scenarios, engines[0]);
     }
     // A panic is reported as the verdict of its run.
@@ -97,9 +101,16 @@ fn setting(args: &MitArgs, engine: EngineName, seed: u64) -> Result<Setting> {
 
 fn trace(args: &MitArgs, scenarios: &[&Scenario], engine: EngineName) -> Result<Exit> {
     let [scenario] = scenarios else {
-        return Err(Failure::usage("--trace needs exactly one scenario; nothing was run"));
+        let flag = if args.narrate { "--narrate" } else { "--trace" };
+        return Err(Failure::usage(format!("{flag} needs exactly one scenario; nothing was run")));
     };
-    let (report, trace) = scenario.run(setting(args, engine, args.seed)?);
+    let setting = setting(args, engine, args.seed)?;
+    let (report, trace) = if args.narrate {
+        let ((report, _), narration) = narrated(|| scenario.run(setting));
+        (report, Some(narration))
+    } else {
+        scenario.run(setting)
+    };
     write_bytes(trace.unwrap_or_default().as_bytes());
     if args.json {
         print_json(&as_json(&report));

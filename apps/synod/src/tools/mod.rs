@@ -11,6 +11,7 @@ mod elections;
 mod epidemics;
 mod explore;
 mod injected_bugs;
+mod lab;
 mod mit;
 mod paxos;
 mod runs;
@@ -22,8 +23,8 @@ mod torture;
 
 use clap::Subcommand;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use synod_cli::LogFormat;
 use synod_cli::exit::{Exit, Result};
+use synod_cli::{LogFormat, block_on};
 use synod_cluster::config::Member;
 use synod_workload::Server;
 
@@ -34,6 +35,7 @@ use elect::{ElectArgs, WatchdogArgs};
 use elections::ElectionsArgs;
 use explore::ExploreArgs;
 use injected_bugs::CanariesArgs;
+use lab::LabArgs;
 use mit::MitArgs;
 use paxos::Paxos;
 use script::ScriptArgs;
@@ -57,6 +59,8 @@ pub(crate) enum Tool {
     Swarm(Box<SwarmArgs>),
     /// Model-check a protocol: try every order of events in a small cluster
     Explore(Box<ExploreArgs>),
+    /// Watch the protocols run in a browser, and break them by hand
+    Lab(LabArgs),
     /// Elect a leader among copies of any program, so that only one is active
     Elect(Box<ElectArgs>),
     /// Run a command until its node no longer leads: `elect` starts this one
@@ -137,6 +141,7 @@ pub(crate) fn run(tool: Tool, log_format: LogFormat) -> Result<Exit> {
         },
         Tool::Swarm(args) => swarm::run(&args),
         Tool::Explore(args) => explore::run(&args),
+        Tool::Lab(args) => block_on(lab::run(args)),
         Tool::Elect(args) => elect::run(&args, log_format),
         Tool::Watchdog(args) => elect::watch(&args),
         Tool::Paxos { what } => paxos::run(what, log_format),

@@ -7,13 +7,16 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, write_raw};
 use synod_engine::Without;
+use synod_models::Model;
 use synod_script::{Played, ScriptError};
 
 use crate::engines::{EngineName, with_engine};
 
+mod history;
+
 #[derive(Args, Debug)]
 pub(crate) struct ScriptArgs {
-    /// The scenario file
+    /// The scenario file, or a history that `synod explore --script` wrote
     file: PathBuf,
     /// The replicated log to run the scenario on [default: the one that the file names, else raft]
     #[arg(long, value_enum)]
@@ -36,7 +39,12 @@ pub(crate) struct ScriptArgs {
 }
 
 pub(crate) fn run(args: &ScriptArgs) -> Result<Exit> {
-    let engine = engine(args)?;
+    let named = synod_script::engine(&args.file).map_err(failure)?;
+    let is_no_log = |name: &&str| args.engine.is_none() && EngineName::named(name).is_none();
+    if let Some(model) = named.as_deref().filter(is_no_log).and_then(Model::named) {
+        return history::run(args, &model).map_err(|failure| failure.in_json(args.json));
+    }
+    let engine = engine(args, named)?;
     let rules = rules(engine, args.without.as_deref())?;
     let file = &args.file;
     let ended = with_engine!(engine, without Log => {
@@ -45,7 +53,11 @@ pub(crate) fn run(args: &ScriptArgs) -> Result<Exit> {
         } else if args.rewrite {
             synod_script::rewrite::<Log>(file, rules)
         } else {
-            synod_script::play::<Log>(file, rules, args.narrate).and_then(|Played { text, ended }| {
+            let play = match args.without {
+                Some(_) => synod_script::play_on::<Log>,
+                None => synod_script::play::<Log>,
+            };
+            play(file, rules, args.narrate).and_then(|Played { text, ended }| {
                 if args.json {
                     print_json(&json!({ "engine": engine.name(), "played": text }));
                 } else {
@@ -59,8 +71,7 @@ pub(crate) fn run(args: &ScriptArgs) -> Result<Exit> {
 }
 
 /// The engine from `--engine`, else the one that the file names, else the default.
-fn engine(args: &ScriptArgs) -> Result<EngineName> {
-    let named = synod_script::engine(&args.file).map_err(failure)?;
+fn engine(args: &ScriptArgs, named: Option<String>) -> Result<EngineName> {
     match (args.engine, named) {
         (Some(engine), _) => Ok(engine),
         (None, None) => Ok(EngineName::default()),

@@ -93,7 +93,7 @@ fn one(args: &SimArgs, runs: &Runs) -> Result<Exit> {
     if args.record.is_some() || args.shrink {
         plan.chance = Chance::Recorded;
     }
-    let run = play(args, runs, plan)?;
+    let run = play(args, runs, plan);
     if let (Some(file), Some(decisions)) = (&args.record, &run.decisions) {
         write(file, decisions).map_err(|error| write_failure(file, &error))?;
     }
@@ -102,14 +102,11 @@ fn one(args: &SimArgs, runs: &Runs) -> Result<Exit> {
     print_run(args, &run, &file)
 }
 
-fn play(args: &SimArgs, runs: &Runs, plan: Plan) -> Result<Run> {
+fn play(args: &SimArgs, runs: &Runs, plan: Plan) -> Run {
     if !args.narrate {
-        return Ok(runs.make(plan));
+        return runs.make(plan);
     }
-    runs.narrate(plan).ok_or_else(|| {
-        let of = runs.of;
-        Failure::usage(format!("{of} cannot be narrated; use --trace; nothing was run"))
-    })
+    runs.narrate(plan).expect("every subject can be narrated")
 }
 
 fn replay(args: &SimArgs, file: &Path) -> Result<Exit> {
@@ -123,7 +120,7 @@ fn replay(args: &SimArgs, file: &Path) -> Result<Exit> {
     let mut plan = runs.plan(seed);
     plan.trace = args.trace;
     let (ended, plan) = (decisions.ended.clone(), plan.replaying(decisions));
-    let run = play(args, &runs, plan)?;
+    let run = play(args, &runs, plan);
     let now = run.report.verdict.name();
     if now != ended && !args.json {
         outln!("The recorded run, perhaps of another version, had a different verdict: {ended}.");

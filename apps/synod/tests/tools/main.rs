@@ -6,5 +6,6 @@
 mod comparison;
 mod elections;
 mod explore;
+mod lab;
 mod scenarios;
 mod swarm;

@@ -41,7 +41,7 @@ fn a_scenario_with_other_output_shows_the_difference() {
     let folder = tempfile::tempdir().expect("a folder for tests");
     let file = folder.path().join("other.txt");
     let text = fs::read_to_string(scenarios().join("lost_write.txt")).unwrap();
-    fs::write(&file, text.replace("n1 threw away 3@1", "n1 kept 3@1")).unwrap();
+    fs::write(&file, text.replace("n1 discarded 3@1", "n1 kept 3@1")).unwrap();
     let output = script(&file, &["--check"]);
     let stderr = text_of(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{stderr}");
@@ -49,7 +49,7 @@ fn a_scenario_with_other_output_shows_the_difference() {
         stderr.contains("other.txt:") && stderr.contains("\n- n1 kept 3@1 (coffee)"),
         "{stderr}"
     );
-    assert!(stderr.contains("\n+ n1 threw away 3@1 (coffee)"), "{stderr}");
+    assert!(stderr.contains("\n+ n1 discarded 3@1 (coffee)"), "{stderr}");
 }
 
 /// Shows the violation that the rule of figure 8 prevents.
@@ -59,7 +59,10 @@ fn a_scenario_without_its_rule_reports_the_violation() {
     let (narrative, why) = (text_of(&output.stdout), text_of(&output.stderr));
     assert_eq!(output.status.code(), Some(9), "{why}");
     assert!(narrative.contains("n1 committed"), "{narrative}");
-    assert!(why.contains("figure_8.txt:") && why.contains("expected commit=0"), "{why}");
+    assert!(
+        why.contains("figure_8.txt:") && why.contains("Leader Completeness is violated"),
+        "{why}"
+    );
 }
 
 #[test]
@@ -91,12 +94,9 @@ fn a_simulated_run_is_narrated() {
         let (narrative, report) = narrative.split_at(narrative.find("seed 7:").expect("a report"));
         assert_eq!(report, plain);
         assert!(
-            narrative.lines().count() > 10 && narrative.contains(", a majority, and led ")
+            narrative.lines().count() > 10 && narrative.contains("became leader of ")
                 || engine == "zab"
         );
-        assert!(
-            engine != "zab" || narrative.contains("a quorum, and began to broadcast"),
-            "{narrative}"
-        );
+        assert!(engine != "zab" || narrative.contains("began to accept writes"), "{narrative}");
     }
 }

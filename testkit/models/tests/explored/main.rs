@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use synod_engine::Without;
 use synod_explore::{Budget, End, Findings, Limits};
+use synod_lab::Lab;
 use synod_models::{MODELS, Model, Size};
 
 /// A rule, where it is missed soon, and what breaks without it.
@@ -72,6 +73,11 @@ fn a_disabled_rule_is_detected_only_where_expected() {
         let again = Size { budget: much, is_settled: false, ..size };
         let again = model.cluster(again, rules).follow(&broken.commands).expect("it happened");
         assert_eq!(again.end, Some(broken.end), "{}", model.name);
+
+        let link = model.link(size, Some(rule), &broken.commands);
+        let state = Lab::new(vec![model.spec()]).execute(&link).expect(&link);
+        assert_eq!(state["invariants"][0]["name"], *invariant, "{link}");
+        assert_eq!(state["invariants"][0]["broken"]["step"], state["step"], "{link}");
     });
 }
 

@@ -5,7 +5,7 @@ use synod_engine::Without;
 use synod_sim::{Plan, Run};
 
 use super::{Subject, cluster, finish, leases};
-use crate::engines::{EngineName, with_engine};
+use crate::engines::with_engine;
 
 /// The safety rule that a simulation disables, if any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,24 +86,6 @@ impl Planted {
             Subject::Alone(trial) => trial.run_without(self.rules(of).0, plan),
         }
     }
-
-    /// Runs the store on this log, with a narration in place of the trace.
-    pub(super) fn narrate(self, engine: EngineName, plan: Plan) -> Run {
-        let (log, store) = self.rules(engine);
-        macro_rules! narrated {
-            ($cluster:expr) => {{
-                let mut cluster = $cluster;
-                cluster.narrate();
-                let mut run = finish(&mut cluster);
-                run.trace = cluster.narrative(PAGE);
-                run
-            }};
-        }
-        with_engine!(engine, without Log => match plan.mix.name == leases::MIX.name {
-            true => narrated!(leases::cluster::<Log>(plan, log, store)),
-            false => narrated!(cluster::<Log, _>(plan, log, store)),
-        })
-    }
 }
 
 /// All of these rules but the one of this number.
@@ -112,6 +94,3 @@ fn without(rules: &[&str], number: usize) -> Without {
 }
 
 const NOTHING: &str = "nothing";
-
-/// Maximum lines of a detailed narration. Longer ones omit the details.
-const PAGE: usize = 100;

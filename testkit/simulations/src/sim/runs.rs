@@ -62,12 +62,11 @@ impl Runs {
         run
     }
 
-    /// Like `make`, with a narration in place of the trace. `None` if the subject cannot be
-    /// narrated.
+    /// Like `make`, with a narration in place of the trace. Never `None`.
     #[must_use]
     pub fn narrate(&self, plan: Plan) -> Option<Run> {
-        let Subject::Store(engine) = self.of else { return None };
-        Some(self.planted.narrate(engine, plan))
+        let (run, narration) = narrated(|| self.make(plan));
+        Some(Run { trace: Some(narration), ..run })
     }
 
     /// The run of one seed.
@@ -97,6 +96,17 @@ impl Runs {
         command
     }
 
+    /// The lab's command that opens the run of `seed`.
+    #[must_use]
+    pub fn link(&self, seed: u64) -> String {
+        let Plan { mix, transport, max_events, .. } = self.plan(seed);
+        let (of, mix, transport, bug) =
+            (self.of, mix.name, name_of(transport), self.planted.name(self.of));
+        format!(
+            "open {of} from=swarm seed={seed} mix={mix} transport={transport} events={max_events} bug={bug}"
+        )
+    }
+
     /// The run of `seed` in one line, which [`from_words`](Self::from_words) understands.
     #[must_use]
     pub fn words(&self, seed: u64) -> String {
@@ -121,6 +131,13 @@ impl Runs {
         };
         Some((runs, seed.parse().ok()?))
     }
+}
+
+/// Calls `run`, and returns the narration of its simulation. A long one omits the details.
+pub fn narrated<T>(run: impl FnOnce() -> T) -> (T, String) {
+    const MAX_DETAILED_LINES: usize = 100;
+    let (result, mut narrative) = synod_sim::narrated(run);
+    (result, narrative.outline(MAX_DETAILED_LINES).join("\n"))
 }
 
 fn name_of(transport: Transport) -> &'static str {

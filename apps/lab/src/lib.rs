@@ -1,0 +1,73 @@
+//! Serves the lab's page on loopback, and runs its commands.
+//!
+//! | route | purpose |
+//! |---|---|
+//! | `GET /`, `GET /PATH` | the page and its files |
+//! | `POST /api/lab?session=ID` | runs the commands in the body, and answers with JSON |
+//!
+//! Commands reach only simulations in memory. Requests for another host name, or from another
+//! origin, are refused, so that a web site cannot use the server through the user's browser.
+
+mod routes;
+mod sessions;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use synod_lab::Spec;
+use tokio::net::TcpListener;
+
+const MAX_CONNECTIONS: usize = 64;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The path and the contents of each file below `web/`.
+pub const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
+
+/// Returns the contents of a file, given its path without the leading slash.
+pub type Files = fn(&str) -> Option<Cow<'static, [u8]>>;
+
+/// The contents of an embedded file.
+#[must_use]
+pub fn file(path: &str) -> Option<&'static [u8]> {
+    FILES.iter().find(|(name, _)| *name == path).map(|(_, contents)| *contents)
+}
+
+/// A server that listens, and does not answer yet.
+#[derive(Debug)]
+pub struct Server {
+    listener: TcpListener,
+    address: SocketAddr,
+}
+
+impl Server {
+    /// Listens on this port of 127.0.0.1. Port 0 selects a free one.
+    ///
+    /// # Errors
+    /// The port is in use, or not allowed.
+    pub async fn bind(port: u16) -> io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
+        Ok(Self { address: listener.local_addr()?, listener })
+    }
+
+    /// The address of the page, with `commands` as its fragment.
+    #[must_use]
+    pub fn url(&self, commands: &str) -> String {
+        let fragment = commands.bytes().map(|byte| match byte {
+            b' ' => "+".into(),
+            _ if byte.is_ascii_alphanumeric() || b"-_.=".contains(&byte) => char::from(byte).into(),
+            _ => format!("%{byte:02X}"),
+        });
+        let mark = if commands.is_empty() { "" } else { "#" };
+        format!("http://{}/{mark}{}", self.address, fragment.collect::<String>())
+    }
+
+    /// Answers requests. Never returns.
+    pub async fn serve(self, systems: Vec<Spec>, files: Files) {
+        let routes = routes::routes(sessions::Sessions::start(systems), files);
+        synod_net::http::serve(self.listener, MAX_CONNECTIONS, Some(IDLE_TIMEOUT), routes).await;
+    }
+}

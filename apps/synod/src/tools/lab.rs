@@ -1,0 +1,74 @@
+//! `synod lab`: serves the lab's page on loopback.
+
+use std::io::ErrorKind;
+
+use clap::Args;
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::{note, outln};
+use synod_lab::{Lab, Spec};
+use synod_lab_server::Server;
+use synod_models::MODELS;
+
+use crate::commands::ui::open;
+
+/// The port that is tried first, so that bookmarks keep working.
+const USUAL_PORT: u16 = 7600;
+
+#[derive(Args, Debug)]
+pub(crate) struct LabArgs {
+    /// The system to open, such as raft, gossip or quorums [default: the menu of all systems]
+    system: Option<String>,
+    /// Open the moment that these commands of the lab lead to; a failing `swarm` or `explore` prints them
+    #[arg(long, value_name = "COMMANDS", conflicts_with = "system")]
+    link: Option<String>,
+    /// The port on 127.0.0.1; 0 selects a free one [default: 7600, or a free one if that is taken]
+    #[arg(long, value_name = "P")]
+    port: Option<u16>,
+    /// Only print the address. Otherwise it is opened with $BROWSER or the default browser
+    #[arg(long)]
+    no_open: bool,
+}
+
+pub(crate) async fn run(args: LabArgs) -> Result<Exit> {
+    let systems = systems();
+    let commands = args.link.or(args.system.map(|system| format!("open {system}")));
+    if let Some(commands) = &commands {
+        let checked = Lab::new(systems.clone()).execute(commands);
+        checked.map_err(|error| Failure::usage(format!("{error}; the lab was not started")))?;
+    }
+    let port = args.port.unwrap_or(USUAL_PORT);
+    let server = match Server::bind(port).await {
+        Err(error) if args.port.is_none() && error.kind() == ErrorKind::AddrInUse => {
+            Server::bind(0).await
+        }
+        bound => bound,
+    };
+    let server = server.map_err(|error| {
+        Failure::usage(format!("cannot listen on port {port}: {error}; choose another with --port"))
+    })?;
+    let url = server.url(&commands.unwrap_or_default());
+    outln!("{url}");
+    if !args.no_open
+        && let Err(why) = open(&url)
+    {
+        note!("no browser was opened: {why}");
+    }
+    note!("The lab runs until you press Ctrl-C.");
+    server.serve(systems, |path| synod_lab_server::file(path).map(Into::into)).await;
+    Ok(Exit::Done)
+}
+
+/// The lab's systems, followed by the entries that open runs of `swarm` and `explore`.
+fn systems() -> Vec<Spec> {
+    let listed = synod_lab_systems::all();
+    let runs =
+        synod_simulations::sim::lab_specs().into_iter().chain(MODELS.map(|model| model.spec()));
+    // The logs have the same invariants in all three tools.
+    let described = runs.map(|run| match listed.iter().find(|spec| spec.name == run.name) {
+        Some(log) if run.picture == "log" => {
+            Spec { title: log.title, invariants: log.invariants, ..run }
+        }
+        _ => run,
+    });
+    listed.iter().copied().chain(described).collect()
+}

@@ -1,0 +1,95 @@
+//! `synod lab`, and the commands that lead to it or narrate a run.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use serde_json::Value;
+use synod_net::http::{Client, Request, Timeouts};
+use synod_tls::Connector;
+
+/// Returns the exit code and all output.
+fn synod(arguments: &str) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let ran = command.args(arguments.split(' ')).current_dir(root).output().unwrap();
+    (ran.status.code(), String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap())
+}
+
+struct RunningLab(Child);
+
+impl Drop for RunningLab {
+    fn drop(&mut self) {
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
+}
+
+/// Runs the `synod lab` command in `text`, and returns the state that its page would show.
+fn open_printed_command(text: &str) -> Value {
+    let link = text.split_once(" lab --link '").unwrap().1.split_once('\'').unwrap().0;
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    command.args(["lab", "--link", link, "--port", "0", "--no-open"]);
+    let mut lab = RunningLab(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
+    let url = BufReader::new(lab.0.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+    let (address, fragment) = url.strip_prefix("http://").unwrap().split_once("/#").unwrap();
+    assert!(address.starts_with("127.0.0.1:") && fragment.starts_with("open+"), "{url}");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let body = runtime.block_on(async {
+        let timeout = std::time::Duration::from_secs(60);
+        let client = Client::new(Connector::current(), Timeouts::new(timeout, timeout));
+        let request = Request::post("/api/lab?session=1", link.to_owned());
+        client.send(address, &request).await.unwrap().bytes(1 << 24).await.unwrap()
+    });
+    serde_json::from_slice(&body).unwrap()
+}
+
+fn broken(state: &Value) -> Vec<&str> {
+    let invariants = state["invariants"].as_array().unwrap().iter();
+    let broken = invariants.filter(|invariant| !invariant["broken"].is_null());
+    broken.map(|invariant| invariant["name"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn a_failing_swarm_opens_in_the_lab_with_the_same_trace() {
+    let swarm = "swarm raft --seeds 1 --without one_vote_per_term --shrink-seconds 0";
+    let (code, text) = synod(swarm);
+    assert_eq!(code, Some(9), "{text}");
+    let state = open_printed_command(&text);
+    assert!(text.contains(&format!("trace {})", state["hash"].as_str().unwrap())), "{text}");
+    assert!(text.contains(&format!("{} is violated", broken(&state)[0])), "{text}");
+    assert_eq!((&state["recorded"], &state["picture"]), (&true.into(), &"log".into()));
+    assert!(state["nodes"][0]["view"]["entries"].is_array());
+}
+
+#[test]
+fn a_counterexample_of_the_explorer_opens_in_the_lab_with_the_same_violation() {
+    let (code, text) = synod("explore basic-paxos --without promises_are_kept");
+    assert_eq!(code, Some(9), "{text}");
+    let state = open_printed_command(&text);
+    assert!(text.contains(&format!("{} is violated", broken(&state)[0])), "{text}");
+}
+
+#[test]
+fn an_unknown_system_is_refused_before_the_lab_starts() {
+    let (code, text) = synod("lab chess --no-open --port 0");
+    assert_eq!(code, Some(2), "{text}");
+    assert!(text.contains("there is no system \"chess\"; there are raft, "), "{text}");
+}
+
+#[test]
+fn a_history_of_an_election_is_played_as_a_script() {
+    let (code, text) = synod("sim script examples/histories/two_bullies.txt");
+    assert_eq!(code, Some(0), "{text}");
+    assert!(text.contains("drop n2->n3 #2\n    The "), "{text}");
+}
+
+#[test]
+fn a_protocol_and_a_lab_test_are_narrated_without_changing_their_runs() {
+    for run in ["sim run bully --seed 3", "sim mit ReElection --engine raft"] {
+        let (_, narrated) = synod(&format!("{run} --narrate"));
+        let (narration, report) = narrated.split_at(narrated.find("seed ").unwrap());
+        assert!(narration.lines().count() > 3 && narration.contains("leader"), "{narration}");
+        assert!(synod(&format!("{run} --trace")).1.ends_with(report), "{report}");
+    }
+}
