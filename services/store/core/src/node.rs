@@ -7,6 +7,7 @@
 mod calls;
 mod cluster;
 mod handoff;
+mod narrate;
 mod poll;
 mod queue;
 mod read;
@@ -19,7 +20,8 @@ use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
 use synod_engine::{
-    Context, Corrupt, Engine, Input, Instant, LinkState, NoRecord, NodeId, Sound, Token,
+    Context, Corrupt, Engine, Input, Instant, LinkState, Narrative, NoRecord, NodeId, Scene, Sound,
+    Token,
 };
 
 use crate::{
@@ -101,6 +103,10 @@ impl<R: Rules> Engine for Store<R> {
 
     fn view(&self) -> View {
         self.cluster.view()
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        narrate::narrate(scene, narrative);
     }
 }
 

@@ -156,6 +156,11 @@ impl Row {
         self.versions.retain(|version| version.stamp_us >= cutoff_us);
     }
 
+    /// The values of all concurrent versions, oldest first.
+    pub fn siblings(&self) -> impl Iterator<Item = &Bytes> {
+        self.values(Conflicts::Siblings)
+    }
+
     /// The values visible to a reader, oldest first.
     pub(crate) fn values(&self, conflicts: Conflicts) -> impl Iterator<Item = &Bytes> {
         let losers = match conflicts {

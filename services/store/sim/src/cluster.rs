@@ -1,8 +1,6 @@
 //! A simulated cluster, its clients, and what an operator does to it.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::time::Duration;
 
 use synod_check::regular::{Recorded, check};
@@ -49,12 +47,7 @@ impl Cluster {
         holders: u64,
         clients: Vec<Client>,
     ) -> Self {
-        let [holders, others] =
-            [1..=holders, holders + 1..=nodes].map(|ids| ids.map(NodeId).collect());
-        let (members, sync) = (Some(Members { holders, others }), Duration::from_millis(1));
-        let (disks, ring, clocks_ahead) = Default::default();
-        let world = World { config, disks, ring, members, clocks_ahead, sync, failing_ppm: 0 };
-        let world = Rc::new(RefCell::new(world));
+        let world = World::shared(config, nodes, holders);
         let engines = (1..=nodes).map(NodeId).map(|node| (node, Config { node, ..config }));
         let clients = Clients { all: clients, ..Clients::default() };
         Self { sim: Sim::new(plan, engines, world.clone(), Unchecked, clients), world }

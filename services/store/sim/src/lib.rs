@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`run`] | the run of one seed: clients, faults, and nodes that join, leave and lose their disks |
 //! | [`staleness`] | how often a read misses the last write, for each N, W and R |
+//! | [`LAB`] | the system `quorums` of the lab |
 //! | [`Client`] | the client workload, also used by torture tests |
 //! | `machine`, `cluster` | a simulated node; a cluster for scripted tests |
 //!
@@ -13,6 +14,7 @@
 mod client;
 mod cluster;
 mod deletions;
+mod lab;
 mod machine;
 pub mod staleness;
 #[cfg(test)]
@@ -20,5 +22,6 @@ mod tests;
 mod trial;
 
 pub use client::{Asked, Client, shown};
+pub use lab::LAB;
 pub use synod_store::{MEANINGS, RULES};
 pub use trial::{MIXES, POINTS, TRANSPORTS, run};

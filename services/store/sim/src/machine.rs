@@ -25,13 +25,33 @@ pub(crate) struct World {
     /// `None` while the log has no majority.
     pub(crate) members: Option<Members>,
     pub(crate) clocks_ahead: BTreeMap<NodeId, Duration>,
-    /// The longest that a batch waits for its disk, and then for the sync.
+    /// The longest that a batch waits for its disk, and then for the sync. With zero, a batch
+    /// changes the disk in the step that starts it.
     pub(crate) sync: Duration,
     /// Probability that a sync fails, in parts per million.
     pub(crate) failing_ppm: u32,
 }
 
 pub(crate) type Shared = Rc<RefCell<World>>;
+
+impl World {
+    /// The world of `nodes` nodes. The first `holders` are the store's founding members.
+    pub(crate) fn shared(config: Config<Without>, nodes: u64, holders: u64) -> Shared {
+        let [holders, others] =
+            [1..=holders, holders + 1..=nodes].map(|ids| ids.map(NodeId).collect());
+        let (members, sync) = (Some(Members { holders, others }), Duration::from_millis(1));
+        let (disks, ring, clocks_ahead) = Default::default();
+        let world = Self { config, disks, ring, members, clocks_ahead, sync, failing_ppm: 0 };
+        Rc::new(RefCell::new(world))
+    }
+
+    /// Opens a copy of a node's disk.
+    pub(crate) fn inspect(&self, node: NodeId) -> Replica<Memory, Without> {
+        let copy = self.disks.get(&node).map(Memory::backup).unwrap_or_default();
+        Replica::open(Config { node, ..self.config }, copy, DiskIncarnation(node.0))
+            .expect("the disk is its own")
+    }
+}
 
 /// A disk. Clones are the same one.
 #[derive(Clone, Default, Debug)]
@@ -57,7 +77,6 @@ impl DiskState {
 }
 
 impl Memory {
-    #[cfg(test)]
     pub(crate) fn backup(&self) -> Self {
         Self(Rc::new((*self.0).clone()))
     }
@@ -206,6 +225,9 @@ impl App<Node> for Machine {
 
     fn task(&mut self, context: &mut Context<'_>, id: TaskId, batch: Batch) {
         assert!(self.batch.replace((id, batch)).is_none(), "one batch at a time");
+        if self.world.borrow().sync.is_zero() {
+            return self.work(context);
+        }
         let wait = context.rng().duration(Duration::from_micros(1), self.world.borrow().sync);
         context.alarm(wait, WORK);
     }

@@ -1,5 +1,6 @@
 //! Random runs, injected bugs, and scripted cluster scenarios.
 
+mod lab;
 mod operations;
 
 use std::collections::BTreeSet;

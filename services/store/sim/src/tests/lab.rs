@@ -1,0 +1,65 @@
+//! The store in the lab: its scenarios, its actions and its narration.
+
+use serde_json::Value;
+use synod_engine::Without;
+use synod_lab::Lab;
+use synod_sim::Plan;
+
+use crate::{LAB, MIXES, run};
+
+fn play(commands: &str) -> Value {
+    Lab::new(vec![LAB]).execute(commands).unwrap_or_else(|error| panic!("{commands}: {error}"))
+}
+
+fn broken(state: &Value) -> Vec<&str> {
+    let all = state["invariants"].as_array().unwrap().iter();
+    all.filter(|one| !one["broken"].is_null()).map(|one| one["name"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn each_scenario_ends_as_its_text_says() {
+    synod_lab::verify(&LAB);
+}
+
+#[test]
+fn a_seeded_run_is_narrated_and_stays_the_same() {
+    let plan = || Plan { seed: 1, mix: MIXES[0].clone(), max_events: 3_000, ..Plan::default() };
+    let (narrated, mut narrative) = synod_sim::narrated(|| run(plan(), Without::default()));
+    assert_eq!(narrated.report, run(plan(), Without::default()).report);
+    let story = narrative.take().join("\n");
+    assert!(story.contains("acknowledged the request"), "{story}");
+}
+
+/// The write reaches only the first W nodes, and the read only the last R.
+#[test]
+fn a_read_can_be_stale_exactly_if_w_plus_r_is_at_most_n() {
+    for (n, w, r) in
+        (2..=4).flat_map(|n| (1..=n).flat_map(move |w| (1..=n).map(move |r| (n, w, r))))
+    {
+        let split = |at: u32| {
+            let side = |ids: std::ops::RangeInclusive<u32>| {
+                ids.map(|id| format!("n{id} ")).collect::<String>()
+            };
+            match (1..n).contains(&at) {
+                true => format!("partition {}| {}", side(1..=at), side(at + 1..=n)),
+                false => "heal".into(),
+            }
+        };
+        let state = play(&format!(
+            "open quorums n={n} w={w} r=1; {}; write n1; run until last.outcome=acknowledged
+             set r {r}; {}; settle; read n{n}; run until last.outcome!=pending",
+            split(w),
+            split(n - r)
+        ));
+        let is_stale = w + r <= n;
+        let outcome = if is_stale { "stale" } else { "current" };
+        assert_eq!(state["overview"]["last"]["outcome"], outcome, "N = {n}, W = {w}, R = {r}");
+        assert_eq!(broken(&state).len(), usize::from(is_stale));
+    }
+}
+
+#[test]
+fn quorums_above_n_are_refused() {
+    let error = Lab::new(vec![LAB]).execute("open quorums n=3; set w 4; write n1").unwrap_err();
+    assert!(error.to_string().contains("at most N"), "{error}");
+}
