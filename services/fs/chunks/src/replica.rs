@@ -142,6 +142,12 @@ impl<M: Medium, R: Rules> Replica<M, R> {
         self.headers.iter().any(|header| header.stamp == stamp)
     }
 
+    /// The stamps of the replica's two states, the older first.
+    #[must_use]
+    pub fn stamps(&self) -> [Stamp; 2] {
+        self.by_age().map(|header| header.stamp)
+    }
+
     /// Whether the replica may be deleted, given that the master had no use for it when `horizon` was the newest
     /// version. A lease granted since may have brought it back.
     #[must_use]

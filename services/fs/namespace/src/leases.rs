@@ -78,6 +78,11 @@ impl<R: Rules> Namespace<R> {
         Ok(Done::Leased(index, self.grant(handle, chain, Some(slot), verify)))
     }
 
+    /// The leases that are in force.
+    pub fn leases(&self) -> impl Iterator<Item = Lease> {
+        self.grants.keys().map(|handle| *self.describe(*handle))
+    }
+
     /// Whether this chunk is one of the file's.
     #[must_use]
     pub fn has_chunk(&self, file: InodeId, handle: Handle) -> bool {

@@ -50,6 +50,11 @@ pub(crate) fn cell(value: u32) -> Bytes {
     vec![a, b, c, d, a ^ b ^ c ^ d].into()
 }
 
+/// The value of the first cell in `bytes`.
+pub(crate) fn value_of(bytes: &[u8]) -> u32 {
+    u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]])
+}
+
 impl Checker {
     pub(crate) fn add(&mut self, file: InodeId, kind: Kind, floor: Floor) {
         self.files.insert(file, (kind, floor));
@@ -97,7 +102,7 @@ impl Checker {
     pub(crate) fn read(&mut self, file: InodeId, index: u32, bytes: &[u8], floor: &Floor) {
         let offsets = (index * CHUNK_BYTES..).step_by(CELL_BYTES as usize);
         for (offset, bytes) in offsets.zip(bytes.chunks_exact(CELL_BYTES as usize)) {
-            let value = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
+            let value = value_of(bytes);
             let detail = || format!("{value} at {offset} of {file:?}");
             self.require(cell(value) == bytes, "No Damaged Byte Is Served", detail);
             let is_current = floor.get(&offset).is_none_or(|least| value >= *least)

@@ -19,9 +19,10 @@ use synod_fs_core::{Error, Sizes};
 use synod_namespace::{Answer, Command, Entry, InodeId, Query, Response};
 
 use crate::disk::{CHUNK_BYTES, SIZES};
+use crate::lab::MASTER;
 use crate::master::{Found, Lookup, MASTERS};
 use crate::network::{MasterReply, MasterRequest};
-use crate::server::push;
+use crate::server::{ChunkServer, push};
 use crate::world::World;
 
 /// Timeout for one node's answer to a master request, before another node is tried.
@@ -40,8 +41,9 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(world: &Rc<World>, near: Option<NodeId>, timeout: Duration) -> Self {
-        let mut masters = Masters::new(MASTERS.into());
-        masters.connected(&MASTERS[0], None);
+        let addresses: &[NodeId] = if world.stage.is_some() { &[MASTER] } else { &MASTERS };
+        let mut masters = Masters::new(addresses.into());
+        masters.connected(&addresses[0], None);
         let (masters, peers) = (RefCell::new(masters), RefCell::new(Peers::new(near)));
         Self { world: world.clone(), timeout, masters, peers }
     }
@@ -108,10 +110,15 @@ impl Client {
             input = match step {
                 holders::Step::Read(id, part) => {
                     world.cover(part.start > range.start, "chunk read block by block");
-                    let reply = world.call_server(id, READ_TIMEOUT, move |server| async move {
-                        server.read(handle, stamp, part)
+                    let label = world.label("read", handle);
+                    let reply =
+                        world.call_server(id, label, READ_TIMEOUT, move |server| async move {
+                            server.serve_read(handle, stamp, part)
+                        });
+                    let reply = reply.await.inspect_err(|_| {
+                        world.narrate(format_args!("A read got no answer from server {}", id.0));
                     });
-                    holders::Input::Read(id, reply.await.flatten())
+                    holders::Input::Read(id, reply.flatten())
                 }
                 holders::Step::Done(result) => return result,
             };
@@ -174,8 +181,9 @@ impl Client {
                 write::Step::Submit(lease, write) => {
                     let timeout = SUBMIT_TIMEOUT.min(deadline - world.now());
                     let primary = lease.chain[0];
-                    let reply =
-                        world.call_server(primary, timeout, |server| server.write(lease, write));
+                    let label = world.label("write", lease.handle);
+                    let serve = |server: Rc<ChunkServer>| server.write(lease, write);
+                    let reply = world.call_server(primary, label, timeout, serve);
                     let reply = reply.await.map_err(|fault| WriteError::Server(primary, fault));
                     world.cover(reply == Ok(Err(WriteError::NoRoom)), "chunk padded");
                     write::Input::Submitted(reply.flatten())

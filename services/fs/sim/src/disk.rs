@@ -6,7 +6,7 @@ use std::ops::{DerefMut, Range};
 use std::rc::Rc;
 
 use bytes::Bytes;
-use synod_chunks::{Chunk, Fault, Handle, Medium, Replica};
+use synod_chunks::{Chunk, Fault, Handle, Medium, Replica, Stamp};
 use synod_engine::Without;
 use synod_fs_core::Sizes;
 use synod_fs_core::server::Inventory;
@@ -59,6 +59,22 @@ impl Disk {
     /// Reads a whole chunk without marking damage.
     pub(crate) fn inspect(&self, chunk: &Chunk, rules: Without) -> Result<Bytes, Fault> {
         Replica::open(self.open(chunk.handle)?, rules)?.read(chunk.stamp, 0..CHUNK_BYTES)
+    }
+
+    /// The stamps of the two states of a chunk, the older first. `None` without a copy of it.
+    pub(crate) fn stamps(&self, handle: Handle) -> Option<[Stamp; 2]> {
+        Some(Replica::open(self.open(handle).ok()?, Without::default()).ok()?.stamps())
+    }
+
+    /// Changes the first byte of each chunk, in both of its states.
+    pub(crate) fn damage(&self) {
+        for file in self.files.values() {
+            let Contents { cached, durable } = &mut *file.borrow_mut();
+            for bytes in [cached, durable] {
+                let places = bytes.iter_mut().skip(HEADERS_BYTES).step_by(CHUNK_BYTES as usize);
+                places.for_each(|byte| *byte = byte.wrapping_add(1));
+            }
+        }
     }
 
     /// An independent copy, as a backup tool would make it.
@@ -185,6 +201,8 @@ impl Directory for ChunkServer {
 
     fn remove(&self, handle: Handle) {
         self.world.log(format_args!("s{} deletes chunk {}", self.id.0, handle.0));
+        let chunk = self.world.chunk_name(handle);
+        self.narrate(format_args!("deleted its copy of {chunk}, which the master does not list"));
         self.world.cover(true, "garbage collected");
         self.disk().files.remove(&handle);
     }
@@ -200,6 +218,8 @@ impl Directory for ChunkServer {
 
     fn found_damage(&self, handle: Handle, fault: &Fault) {
         self.world.log(format_args!("s{} cannot serve chunk {}: {fault}", self.id.0, handle.0));
+        let chunk = self.world.chunk_name(handle);
+        self.narrate(format_args!("marked {chunk} for repair because {fault}"));
         self.world.cover(*fault == Fault::Stale, "stale replica refused");
         self.world.cover(*fault == Fault::Damaged, "damaged replica refused");
     }

@@ -77,12 +77,18 @@ impl World {
         is_cut
     }
 
-    /// Crashes a server, and starts it again after a random time.
-    pub(crate) fn crash(self: &Rc<Self>, id: NodeId) {
-        self.log(format_args!("s{} crashes", id.0));
+    /// Ends a server's tasks, and loses its memory and its unsynced writes.
+    pub(crate) fn stop_server(&self, id: NodeId) {
         self.tasks.kill(id);
         self.running.borrow_mut().remove(&id);
         self.disk(id).crash(&mut self.rng.borrow_mut());
+    }
+
+    /// Crashes a server, and starts it again after a random time.
+    pub(crate) fn crash(self: &Rc<Self>, id: NodeId) {
+        self.log(format_args!("s{} crashes", id.0));
+        self.narrate(format_args!("Server {} crashed", id.0));
+        self.stop_server(id);
         let (world, down_ms) = (self.clone(), [1, 300, 4_000][self.below(3) as usize]);
         self.tasks.spawn(None, async move {
             world.sleep_ms(down_ms).await;

@@ -12,11 +12,13 @@
 //! | `client`, `server`, `disk` | drivers for the state machines of clients and chunk servers |
 //! | `workload`, `operator`, `faults` | reads and writes; drains and upgrades; crashes and bad disks |
 //! | `checker` | the invariants |
+//! | `lab` | [`LAB`]: the same servers and client under the control of the lab |
 
 mod checker;
 mod client;
 mod disk;
 mod faults;
+mod lab;
 mod master;
 mod network;
 mod operator;
@@ -28,5 +30,6 @@ mod trial;
 mod workload;
 mod world;
 
+pub use lab::LAB;
 pub use synod_chunks::{MEANINGS, RULES};
 pub use trial::{MIXES, POINTS, TRANSPORTS, run};

@@ -1,11 +1,12 @@
 //! Requests to masters, which the simulator carries, and requests to chunk servers, which are
-//! delayed and lost at the rates of the mix.
+//! delayed and lost at the rates of the mix. In the lab, both travel between its nodes instead.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_chunks::Fault;
+use synod_chunks::{Fault, Handle};
 use synod_engine::NodeId;
 use synod_namespace::Response;
 use synod_sim::replicated::{Answer, Call};
@@ -18,6 +19,20 @@ use crate::world::World;
 
 pub(crate) type MasterRequest = Call<Lookup>;
 pub(crate) type MasterReply = Answer<Response, Found>;
+
+/// The description of a request or reply in the lab.
+#[derive(Clone)]
+pub(crate) struct Label {
+    pub(crate) kind: &'static str,
+    /// The text that follows the kind.
+    pub(crate) detail: String,
+}
+
+impl Label {
+    pub(crate) fn new(kind: &'static str) -> Self {
+        Self { kind, detail: String::new() }
+    }
+}
 
 #[derive(Default)]
 pub(crate) struct Network {
@@ -46,13 +61,22 @@ impl World {
         (network.late_ppm, network.loss_ppm) = (draw(self.mix.late), draw(self.mix.session_loss));
     }
 
+    /// The label of a request about a chunk.
+    pub(crate) fn label(&self, kind: &'static str, handle: Handle) -> Label {
+        let detail = self.stage.as_ref().map(|_| format!(" {}", self.chunk_name(handle)));
+        Label { kind, detail: detail.unwrap_or_default() }
+    }
+
     /// Sends a request to one master; `None` after the timeout.
     pub(crate) async fn call_master(
-        &self,
+        self: &Rc<Self>,
         node: NodeId,
         request: MasterRequest,
         timeout: Duration,
     ) -> Option<MasterReply> {
+        if self.stage.is_some() {
+            return self.call_lone_master(request, timeout).await;
+        }
         let (id, slot) = (ClientId(self.next_number()), self.tasks.slot());
         self.network.borrow_mut().unsent.push((id, node, request));
         self.network.borrow_mut().waiting.insert(id, slot.clone());
@@ -62,13 +86,29 @@ impl World {
     }
 
     /// Has a chunk server `serve` a request. The server may do so even after the timeout.
-    pub(crate) async fn call_server<T: 'static, F: Future<Output = T> + 'static>(
+    pub(crate) async fn call_server<T: 'static, E: Display + 'static, F>(
         self: &Rc<Self>,
         id: NodeId,
+        label: Label,
         timeout: Duration,
         serve: impl FnOnce(Rc<ChunkServer>) -> F + 'static,
-    ) -> Result<T, Fault> {
-        let world = self.clone();
+    ) -> Result<Result<T, E>, Fault>
+    where
+        F: Future<Output = Result<T, E>> + 'static,
+    {
+        let (world, no_answer) = (self.clone(), || Fault::Io("no answer".into()));
+        if self.stage.is_some() {
+            let served = async move {
+                let server = world.running.borrow()[&id].clone();
+                let reply = serve(server).await;
+                let label = match &reply {
+                    Ok(_) => Label::new("ok"),
+                    Err(error) => Label { kind: "refused", detail: format!(" ({error})") },
+                };
+                (label, reply)
+            };
+            return self.exchange((id, label), timeout, served).await.ok_or_else(no_answer);
+        }
         let exchange = self.tasks.spawn(None, async move {
             world.transmit().await?;
             let server = world.running.borrow().get(&id).cloned()?;
@@ -77,7 +117,7 @@ impl World {
             world.transmit().await.map(|()| reply)
         });
         let reply = self.tasks.wait(&exchange, timeout).await;
-        reply.flatten().ok_or_else(|| Fault::Io("no answer".into()))
+        reply.flatten().ok_or_else(no_answer)
     }
 
     /// Waits for the delay of one message; `None` if its connection breaks.

@@ -23,12 +23,14 @@ pub(crate) struct Scheduler {
     ready: ReadyQueue,
     timers: RefCell<BTreeSet<(Duration, TaskId)>>,
     running: Cell<TaskId>,
+    /// The owner of the running task.
+    owner: Cell<Option<NodeId>>,
     /// The time at which the running task wants to be polled again.
     requested: Cell<Duration>,
 }
 
 struct Task {
-    /// The chunk server whose crash ends the task.
+    /// The node whose crash ends the task.
     owner: Option<NodeId>,
     future: Pin<Box<dyn Future<Output = ()>>>,
     wake_at: Duration,
@@ -52,6 +54,11 @@ impl Scheduler {
     /// Virtual time since the run began.
     pub(crate) fn now(&self) -> Duration {
         self.now.get()
+    }
+
+    /// The node whose crash would end the running task.
+    pub(crate) fn owner(&self) -> Option<NodeId> {
+        self.owner.get()
     }
 
     pub(crate) fn slot<T>(&self) -> Rc<Slot<T>> {
@@ -101,26 +108,32 @@ impl Scheduler {
     }
 
     /// Runs tasks until all of them wait. Returns the time at which the next timer is due.
-    pub(crate) fn run(&self, now: Duration) -> Option<Duration> {
+    /// With a `node`, the timers of all other tasks are ignored.
+    pub(crate) fn run(&self, now: Duration, node: Option<NodeId>) -> Option<Duration> {
         self.now.set(now);
-        while let Some(id) = self.next_task() {
+        while let Some(id) = self.next_task(node) {
             let Some(mut task) = self.tasks.borrow_mut().remove(&id) else { continue };
             self.timers.borrow_mut().remove(&(task.wake_at, id));
             self.running.set(id);
+            self.owner.set(task.owner);
             if task.future.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
                 task.wake_at = self.requested.get();
                 self.timers.borrow_mut().insert((task.wake_at, id));
                 self.tasks.borrow_mut().insert(id, task);
             }
         }
-        self.timers.borrow().first().map(|(at, _)| *at).filter(|at| *at < Duration::MAX)
+        self.first_timer(node).map(|(at, _)| at).filter(|at| *at < Duration::MAX)
     }
 
-    fn next_task(&self) -> Option<TaskId> {
+    fn first_timer(&self, node: Option<NodeId>) -> Option<(Duration, TaskId)> {
+        let is_own = |id| self.tasks.borrow().get(&id).is_some_and(|task| task.owner == node);
+        self.timers.borrow().iter().copied().find(|(_, id)| node.is_none() || is_own(*id))
+    }
+
+    fn next_task(&self, node: Option<NodeId>) -> Option<TaskId> {
         self.ready.borrow_mut().pop_front().or_else(|| {
-            let mut timers = self.timers.borrow_mut();
-            timers.first().filter(|(at, _)| *at <= self.now())?;
-            timers.pop_first().map(|(_, id)| id)
+            let timer = self.first_timer(node).filter(|(at, _)| *at <= self.now())?;
+            self.timers.borrow_mut().take(&timer).map(|(_, id)| id)
         })
     }
 }

@@ -1,6 +1,7 @@
 //! Drives a chunk server's state machines over the simulated network and disk.
 
 use std::cell::RefCell;
+use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,12 +18,21 @@ use synod_namespace::{Answer, Command, Done, Holdings, Query, Server};
 
 use crate::client::Client;
 use crate::disk::SIZES;
+use crate::network::Label;
 use crate::scheduler::Slot;
-use crate::world::World;
+use crate::world::{World, servers};
 
-const HEARTBEAT_MS: u64 = 500;
-const AUDIT_PAUSE_MS: u64 = 1_000;
-const SCRUB: Pace = Pace { bytes_per_s: 500, pause: Duration::from_secs(2) };
+/// The pauses of a server's background work.
+struct Pauses {
+    heartbeat_ms: u64,
+    audit_ms: u64,
+    scrub_ms: u64,
+}
+
+const SEEDED_PAUSES: Pauses = Pauses { heartbeat_ms: 500, audit_ms: 1_000, scrub_ms: 2_000 };
+/// Background work is rare in the lab, so that the messages of a request stand out.
+const LAB_PAUSES: Pauses = Pauses { heartbeat_ms: 1_500, audit_ms: 10_000, scrub_ms: 15_000 };
+const SCRUB_BYTES_PER_S: u64 = 500;
 /// Timeout of a request to the master, including its retries.
 const MASTER_TIMEOUT: Duration = Duration::from_secs(5);
 const PREPARE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -51,7 +61,7 @@ pub(crate) async fn push(
 ) -> Result<(), WriteError> {
     let timeout = PUSH_TIMEOUT * (1 + onward.len() as u32);
     let serve = move |server: Rc<ChunkServer>| server.receive_push(onward, buffer, bytes);
-    let reply = world.call_server(first, timeout, serve).await;
+    let reply = world.call_server(first, Label::new("push"), timeout, serve).await;
     reply.map_err(|fault| WriteError::Server(first, fault))?
 }
 
@@ -76,12 +86,31 @@ impl ChunkServer {
         world.running.borrow_mut().insert(id, server);
     }
 
-    pub(crate) fn read(
+    fn pauses(&self) -> &'static Pauses {
+        if self.world.stage.is_some() { &LAB_PAUSES } else { &SEEDED_PAUSES }
+    }
+
+    /// Adds an action of this server to the narration.
+    pub(crate) fn narrate(&self, action: fmt::Arguments<'_>) {
+        self.world.narrate(format_args!("Server {} {action}", self.id.0));
+    }
+
+    /// Answers the read of a client or of another server.
+    pub(crate) fn serve_read(
         &self,
         handle: Handle,
         stamp: Stamp,
         range: Range<u32>,
     ) -> Result<Bytes, Fault> {
+        let (result, chunk) = (self.read(handle, stamp, range), self.world.chunk_name(handle));
+        match &result {
+            Ok(_) => self.narrate(format_args!("sent its copy of {chunk}")),
+            Err(fault) => self.narrate(format_args!("refused a read of {chunk} because {fault}")),
+        }
+        result
+    }
+
+    fn read(&self, handle: Handle, stamp: Stamp, range: Range<u32>) -> Result<Bytes, Fault> {
         replicas::read(self, handle, stamp, range)
     }
 
@@ -97,6 +126,7 @@ impl ChunkServer {
             Box::pin(push(&self.world, next, rest.to_vec(), buffer, bytes.clone())).await?;
             self.world.cover(true, "bytes forwarded along a chain");
         }
+        self.narrate(format_args!("kept the bytes of a write in its memory"));
         self.buffers.borrow_mut().insert(buffer, bytes, self.world.now());
         Ok(())
     }
@@ -125,6 +155,9 @@ impl ChunkServer {
         let world = &self.world;
         let input = match step {
             primaries::Step::Prepare(mutation) => {
+                let (chain, chunk) = (servers(&lease.chain), world.chunk_name(lease.handle));
+                let change = if mutation.edits.is_empty() { "repair of" } else { "write to" };
+                self.narrate(format_args!("began a {change} {chunk} on {chain}"));
                 let start = |&id| {
                     (
                         id,
@@ -138,11 +171,17 @@ impl ChunkServer {
                     let reply = world.tasks.wait(&task, Duration::MAX).await;
                     replies.push((id, reply.expect("the wait has no timeout")));
                 }
+                if let Some((id, Err(fault))) = replies.iter().find(|(_, reply)| reply.is_err()) {
+                    self.narrate(format_args!("gave up because of server {} ({fault})", id.0));
+                }
                 primaries::Input::Prepared(replies)
             }
             primaries::Step::Commit(commit) => {
                 let (stamp, chain) = (commit.stamp, &lease.chain);
                 world.cover(commit.writes.len() > 1, "writes share a round");
+                self.narrate(format_args!(
+                    "asked the master to commit, since all copies are ready"
+                ));
                 let response = self.client.command(Command::Commit(commit)).await;
                 world.log(format_args!(
                     "s{} commits {stamp:?} on {chain:?}: {response:?}",
@@ -162,7 +201,10 @@ impl ChunkServer {
         if id == self.id {
             return self.prepare(mutation).await;
         }
-        self.world.call_server(id, PREPARE_TIMEOUT, |server| server.prepare(mutation)).await?
+        let label = self.world.label("prepare", mutation.handle);
+        self.world
+            .call_server(id, label, PREPARE_TIMEOUT, |server| server.prepare(mutation))
+            .await?
     }
 
     async fn prepare(self: Rc<Self>, mutation: Mutation) -> Result<(), Fault> {
@@ -199,6 +241,20 @@ impl ChunkServer {
         let result = replicas::prepare(self, mutation, edits, fetched);
         let how = if is_copy { "copies and prepares" } else { "prepares" };
         world.log(format_args!("s{} {how} {stamp:?} of chunk {}: {result:?}", self.id.0, handle.0));
+        let (chunk, version) = (world.chunk_name(*handle), stamp.serial);
+        match &result {
+            Ok(()) if !edits.is_empty() => {
+                self.narrate(format_args!(
+                    "stored version {version} of {chunk} beside the old one"
+                ));
+            }
+            Ok(()) if is_copy => self.narrate(format_args!("stored a new copy of {chunk}")),
+            Ok(()) => self.narrate(format_args!("checked its copy of {chunk}")),
+            Err(fault) if fault.needs_copy() && !is_copy => {
+                self.narrate(format_args!("had no usable copy of {chunk}, and began to fetch one"));
+            }
+            Err(fault) => self.narrate(format_args!("could not prepare {chunk} because {fault}")),
+        }
         world.cover(is_copy && result.is_ok(), copy);
         world.cover(result == Err(Fault::Fenced), "mutation fenced");
         if loses_power {
@@ -218,7 +274,7 @@ impl ChunkServer {
             if let Ok(Answer::Repairs(leases)) = answer {
                 leases.into_iter().for_each(|lease| self.drive(lease, primaries::Input::Repair));
             }
-            self.world.sleep_ms(HEARTBEAT_MS).await;
+            self.world.sleep_ms(self.pauses().heartbeat_ms).await;
         }
     }
 
@@ -267,7 +323,7 @@ impl ChunkServer {
                     if is_accepted { Input::Offered } else { Input::Failed }
                 }
                 Step::Pause => {
-                    self.world.sleep_ms(AUDIT_PAUSE_MS).await;
+                    self.world.sleep_ms(self.pauses().audit_ms).await;
                     Input::Ready
                 }
             };
@@ -276,7 +332,9 @@ impl ChunkServer {
 
     async fn scrub(self: Rc<Self>) {
         use scrub::{Input, Step};
-        let mut scrub = Scrub::new(SCRUB, SIZES, &self.inventory.borrow(), self.world.below(100));
+        let pause = Duration::from_millis(self.pauses().scrub_ms);
+        let pace = Pace { bytes_per_s: SCRUB_BYTES_PER_S, pause };
+        let mut scrub = Scrub::new(pace, SIZES, &self.inventory.borrow(), self.world.below(100));
         let mut input = Input::Start;
         loop {
             let step = scrub.step(input, &self.inventory.borrow());

@@ -1,5 +1,7 @@
 //! Soundness, determinism, and the injected bugs. `synod swarm fs` runs more seeds.
 
+mod lab;
+
 use synod_chunks::{Chunk, Version};
 use synod_engine::{NodeId, Without};
 use synod_fs_core::server::Inventory;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use synod_chunks::Position;
 use synod_engine::NodeId;
 use synod_fs_core::client::Sessions;
@@ -13,14 +14,14 @@ use synod_namespace::{
     Access, Answer, Change, Command, Done, InodeId, Layout, Path, Query, Target,
 };
 
-use crate::checker::{CELL_BYTES, CELLS, Floor, Kind, cell};
+use crate::checker::{CELL_BYTES, CELLS, Floor, Kind, cell, value_of};
 use crate::client::Client;
 use crate::disk::{CHUNK_BYTES, SIZES};
 use crate::world::World;
 
 const USERS: u32 = 4;
 
-struct User {
+pub(crate) struct User {
     number: u32,
     world: Rc<World>,
     client: Client,
@@ -31,13 +32,9 @@ struct User {
 impl World {
     pub(crate) async fn start_workload(self: Rc<Self>) {
         self.checker.borrow_mut().busy_users = USERS;
-        let layout = Layout { copies: 3, chunk_bytes: CHUNK_BYTES };
-        let create = Change::Create { access: Access::new("", 0), layout, replace: false };
         let mut creator = User::new(&self, 0);
-        let table = creator.change("/table", create.clone()).await;
-        let log = creator.change("/log", create).await;
-        self.checker.borrow_mut().add(table, Kind::Table, Floor::new());
-        self.checker.borrow_mut().add(log, Kind::Log, Floor::new());
+        let table = creator.create("/table", Kind::Table).await;
+        let log = creator.create("/log", Kind::Log).await;
         for number in 0..USERS {
             self.tasks.spawn(None, User::new(&self, number).work(table, log));
         }
@@ -50,9 +47,12 @@ fn path(text: &str) -> Path {
 
 impl User {
     fn new(world: &Rc<World>, number: u32) -> Self {
+        Self::with_timeout(world, number, Duration::from_secs([30, 2][world.below(2) as usize]))
+    }
+
+    pub(crate) fn with_timeout(world: &Rc<World>, number: u32, timeout: Duration) -> Self {
         // Users prefer different servers, so that every replica is read.
         let near = (number > 0).then_some(NodeId(number.into()));
-        let timeout = Duration::from_secs([30, 2][world.below(2) as usize]);
         let (client, sessions) = (Client::new(world, near, timeout), Sessions::default());
         Self { number, world: world.clone(), client, sessions, leases: BTreeMap::new() }
     }
@@ -75,6 +75,14 @@ impl User {
             }
         }
         world.checker.borrow_mut().busy_users -= 1;
+    }
+
+    pub(crate) async fn create(&mut self, at: &str, kind: Kind) -> InodeId {
+        let layout = Layout { copies: 3, chunk_bytes: CHUNK_BYTES };
+        let create = Change::Create { access: Access::new("", 0), layout, replace: false };
+        let file = self.change(at, create).await;
+        self.world.checker.borrow_mut().add(file, kind, Floor::new());
+        file
     }
 
     /// Repeats a change of the tree until the master has answered.
@@ -109,18 +117,26 @@ impl User {
         let world = &self.world;
         let files: Vec<InodeId> = world.checker.borrow().files().chain([table; 2]).collect();
         let file = files[world.below(files.len() as u64) as usize];
-        let floor = world.checker.borrow().floor(file);
-        let Ok(Answer::Chunks((_, mut chunks))) = self.client.query(Query::Chunks(file, 0)).await
+        let choose = |chunks: usize| world.below(chunks.max(2) as u64) as u32;
+        let is_read = self.read_chosen(file, choose).await.is_ok();
+        world.cover(is_read && file > log, "snapshot read");
+    }
+
+    /// Reads and checks a whole chunk. `choose` gets the number of chunks, and returns an index.
+    pub(crate) async fn read_chosen(
+        &self,
+        file: InodeId,
+        choose: impl FnOnce(usize) -> u32,
+    ) -> Result<Bytes, Error> {
+        let (world, floor) = (&self.world, self.world.checker.borrow().floor(file));
+        let Answer::Chunks((_, mut chunks)) = self.client.query(Query::Chunks(file, 0)).await?
         else {
-            return;
+            unreachable!("a query has the answer of its name")
         };
-        let index = world.below(chunks.len().max(2) as u64) as u32;
+        let index = choose(chunks.len());
         let read = self.client.read(file, index, chunks.remove(&index).unwrap_or_default()).await;
         world.log(format_args!("u{} reads index {index} of {file:?}: {read:?}", self.number));
-        if let Ok(bytes) = read {
-            world.cover(file > log, "snapshot read");
-            world.checker.borrow_mut().read(file, index, &bytes, &floor);
-        }
+        read.inspect(|bytes| world.checker.borrow_mut().read(file, index, bytes, &floor))
     }
 
     async fn write(&mut self, file: InodeId, target: Target, position: Position) {
@@ -128,15 +144,37 @@ impl User {
         let (id, value) = (self.sessions.begin(|| world.next_number().into()), world.next_number());
         let piece =
             Piece { id, file, chunk_bytes: CHUNK_BYTES, target, position, bytes: cell(value) };
-        let is_pushed = world.below(4) == 3;
+        // The checker has recorded the outcome.
+        drop(self.submit(piece, self.world.below(4) == 3).await);
+    }
+
+    /// Writes `value` to the first cell of a chunk.
+    pub(crate) async fn overwrite(
+        &mut self,
+        file: InodeId,
+        index: u32,
+        value: u32,
+        is_pushed: bool,
+    ) -> Result<(), Error> {
+        let id = self.sessions.begin(|| self.world.next_number().into());
+        let (target, position, bytes) = (Target::Index(index), Position::At(0), cell(value));
+        self.submit(
+            Piece { id, file, chunk_bytes: CHUNK_BYTES, target, position, bytes },
+            is_pushed,
+        )
+        .await
+    }
+
+    async fn submit(&mut self, piece: Piece, is_pushed: bool) -> Result<(), Error> {
+        let (world, id, file, value) = (&self.world, piece.id, piece.file, value_of(&piece.bytes));
         let sizes = if is_pushed { Sizes { inline_bytes: 0, ..SIZES } } else { SIZES };
         let result = self.client.write(piece, sizes, self.leases.entry(file).or_default()).await;
         world.log(format_args!("u{} writes {value} to {file:?}: {result:?}", self.number));
         let mut checker = world.checker.borrow_mut();
-        let point = match result {
+        let point = match &result {
             Ok(offset) => {
                 self.sessions.end(id);
-                checker.observed(file, offset as u32, value);
+                checker.observed(file, *offset as u32, value);
                 "write acknowledged"
             }
             Err(Error::Unknown(_)) => {
@@ -149,5 +187,6 @@ impl User {
             }
         };
         world.cover(true, point);
+        result.map(drop)
     }
 }

@@ -6,6 +6,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use synod_chunks::Handle;
 use synod_engine::{Instant, NodeId, Without};
 use synod_namespace::Roster;
 use synod_raft::Raft;
@@ -13,6 +14,7 @@ use synod_sim::{ClientId, Mix, Outside, Plan, Rng, Workload};
 
 use crate::checker::Checker;
 use crate::disk::Disk;
+use crate::lab::Stage;
 use crate::master::MasterNode;
 use crate::network::{MasterReply, Network};
 use crate::scheduler::Scheduler;
@@ -35,6 +37,11 @@ pub(crate) struct World {
     pub(crate) checker: RefCell<Checker>,
     /// The simulator's random stream for clients, which is moved here while tasks run.
     pub(crate) rng: RefCell<Rng>,
+    /// The master, the client and the network, if the world is in the lab.
+    pub(crate) stage: Option<Stage>,
+    pub(crate) is_narrated: Cell<bool>,
+    /// The narration that the simulator or the lab has not taken yet.
+    pub(crate) sentences: RefCell<Vec<String>>,
     last_number: Cell<u32>,
     points: RefCell<Vec<&'static str>>,
     trace: Option<RefCell<Vec<String>>>,
@@ -42,7 +49,39 @@ pub(crate) struct World {
     wakeups: RefCell<BTreeSet<Duration>>,
 }
 
+/// Names chunk servers for a sentence: "servers 1, 2 and 4".
+pub(crate) fn servers(ids: &[NodeId]) -> String {
+    let ids: BTreeSet<NodeId> = ids.iter().copied().collect();
+    let mut numbers: Vec<String> = ids.iter().map(|id| id.0.to_string()).collect();
+    match numbers.pop() {
+        Some(last) if !numbers.is_empty() => format!("servers {} and {last}", numbers.join(", ")),
+        last => format!("server {}", last.unwrap_or_default()),
+    }
+}
+
 impl World {
+    pub(crate) fn new(plan: &Plan, rules: Without, stage: Option<Stage>) -> Rc<Self> {
+        Rc::new(Self {
+            rules,
+            mix: plan.mix.clone(),
+            is_calm: Cell::new(false),
+            tasks: Scheduler::default(),
+            network: RefCell::default(),
+            disks: RefCell::default(),
+            running: RefCell::default(),
+            roster: RefCell::default(),
+            checker: RefCell::default(),
+            rng: RefCell::new(Rng::new(0)),
+            stage,
+            is_narrated: Cell::new(false),
+            sentences: RefCell::default(),
+            last_number: Cell::new(0),
+            points: RefCell::default(),
+            trace: plan.trace.then(RefCell::default),
+            wakeups: RefCell::default(),
+        })
+    }
+
     pub(crate) fn now(&self) -> Instant {
         Instant::START + self.tasks.now()
     }
@@ -78,7 +117,20 @@ impl World {
 
     /// Counts a coverage point if `is_reached`.
     pub(crate) fn cover(&self, is_reached: bool, point: &'static str) {
-        self.points.borrow_mut().extend(is_reached.then_some(point));
+        self.points.borrow_mut().extend((is_reached && self.stage.is_none()).then_some(point));
+    }
+
+    /// Adds a sentence without its full stop to the narration, if the run is narrated.
+    pub(crate) fn narrate(&self, sentence: fmt::Arguments<'_>) {
+        self.sentences.borrow_mut().extend(self.is_narrated.get().then(|| sentence.to_string()));
+    }
+
+    /// Names a chunk for a sentence: by its letter in the lab, and otherwise by its handle.
+    pub(crate) fn chunk_name(&self, handle: Handle) -> String {
+        match self.stage.as_ref().and_then(|stage| stage.chunk_letter(handle)) {
+            Some(letter) => format!("chunk {letter}"),
+            None => format!("chunk {}", handle.0),
+        }
     }
 
     /// Adds a line to the trace, if the plan asks for one.
@@ -118,30 +170,16 @@ pub(crate) struct Environment(pub(crate) Rc<World>);
 
 impl Environment {
     pub(crate) fn new(plan: &Plan, rules: Without) -> Self {
-        Self(Rc::new(World {
-            rules,
-            mix: plan.mix.clone(),
-            is_calm: Cell::new(false),
-            tasks: Scheduler::default(),
-            network: RefCell::default(),
-            disks: RefCell::default(),
-            running: RefCell::default(),
-            roster: RefCell::default(),
-            checker: RefCell::default(),
-            rng: RefCell::new(Rng::new(0)),
-            last_number: Cell::new(0),
-            points: RefCell::default(),
-            trace: plan.trace.then(RefCell::default),
-            wakeups: RefCell::default(),
-        }))
+        Self(World::new(plan, rules, None))
     }
 
     /// Runs the tasks that are ready, and passes their effects to the simulator.
     fn run_tasks(&self, outside: &mut Outside<'_, Raft, MasterNode>) {
         let (world, now) = (&self.0, outside.now());
+        world.is_narrated.set(outside.is_narrated());
         let next_timer = {
             let _loan = RngLoan::new(outside.rng(), &world.rng);
-            world.tasks.run(now)
+            world.tasks.run(now, None)
         };
         let mut wakeups = world.wakeups.borrow_mut();
         wakeups.retain(|at| *at > now);
@@ -151,6 +189,9 @@ impl Environment {
         }
         for (request, node, call) in world.network.borrow_mut().unsent.drain(..) {
             outside.call(request, node, call);
+        }
+        for sentence in world.sentences.take() {
+            outside.narrate(format_args!("{sentence}"));
         }
         world.points.take().into_iter().for_each(|point| outside.reached(point));
         if let Some(violation) = world.checker.borrow_mut().violation.take() {
