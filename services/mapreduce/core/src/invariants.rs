@@ -61,8 +61,9 @@ impl<R: Rules> Invariants<Node<R>> for Safety {
         match effect {
             Effect::Persist(Fact::Done { attempt, .. }) => {
                 let earlier = self.results.insert(attempt.task, *attempt);
-                ensure(earlier.is_none(), "A task has at most one result at a time", || {
-                    format!("{attempt} after {earlier:?}")
+                earlier.map_or(Ok(()), |earlier| {
+                    let detail = format!("the result of {attempt} replaced that of {earlier}");
+                    Err(Violation { invariant: "A task has at most one result at a time", detail })
                 })
             }
             Effect::Persist(Fact::Lost(attempt)) => {

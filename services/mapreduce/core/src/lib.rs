@@ -51,6 +51,7 @@ mod config;
 mod coordinator;
 pub mod invariants;
 mod message;
+mod narrate;
 mod node;
 pub mod rules;
 mod scheduler;

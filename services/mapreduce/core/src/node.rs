@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, NodeId, Sound};
+use synod_engine::{Context, Corrupt, Engine, Input, Instant, Narrative, NodeId, Scene, Sound};
 
 use crate::coordinator::Coordinator;
 use crate::rules::Rules;
@@ -127,6 +127,10 @@ impl<R: Rules> Engine for Node<R> {
             Role::Coordinator(coordinator) => View::of(coordinator),
             Role::Worker(worker) => View::Worker(worker.doing.clone()),
         }
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        crate::narrate::narrate(scene, narrative);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The check of a finished job's output and counters.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use synod_engine::{Violation, Without};
@@ -19,7 +20,7 @@ pub(crate) struct Checker {
 }
 
 impl Checker {
-    fn check(&self, tasks: &Tasks) -> Result<(), Violation> {
+    pub(crate) fn check(&self, tasks: &Tasks) -> Result<(), Violation> {
         let job = self.job.borrow();
         let results = tasks.results(Phase::Reduce);
         let outputs = results.flat_map(|(source, _)| &job.reduce_outputs[&source.attempt]);
@@ -29,7 +30,15 @@ impl Checker {
         let input: Vec<_> =
             maps.flat_map(|map| (0..RECORDS_PER_MAP).map(move |index| (map, index))).collect();
         if output != input {
-            let detail = format!("{} records of {}: {output:?}", output.len(), input.len());
+            let count = |record| output.iter().filter(|other| *other == record).count();
+            let wrong = input.iter().filter(|record| count(*record) != 1);
+            let maps = BTreeSet::from_iter(wrong.map(|(map, _)| format!("map-{map}")));
+            let detail = format!(
+                "the output has {} records instead of {}, with those of {} missing or repeated",
+                output.len(),
+                input.len(),
+                Vec::from_iter(maps).join(", ")
+            );
             return Err(Violation { invariant: "Each record is in the output once", detail });
         }
         // Each record is counted by one map and one reduce.

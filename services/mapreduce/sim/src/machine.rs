@@ -1,7 +1,7 @@
 //! A simulated node, which runs the tasks that its engine starts.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,9 +26,25 @@ pub(crate) struct Job {
     pub(crate) fail_ppm: u32,
     /// Share of attempts that take 50 times as long, in parts per million.
     pub(crate) slow_ppm: u32,
+    /// Replaces the random times of attempts, in the lab.
+    pub(crate) script: Option<Script>,
     /// The node that made each map output, and the output's partitions.
     pub(crate) map_outputs: BTreeMap<Attempt, (NodeId, Vec<Vec<Record>>)>,
     pub(crate) reduce_outputs: BTreeMap<Attempt, Vec<Record>>,
+}
+
+/// The faults that the user of the lab has chosen.
+#[derive(Default)]
+pub(crate) struct Script {
+    /// The workers whose new attempts are slow.
+    pub(crate) slow: BTreeSet<NodeId>,
+    /// The workers whose next attempt to end fails.
+    pub(crate) failing: BTreeSet<NodeId>,
+}
+
+impl Script {
+    const ATTEMPT_TIME: Duration = Duration::from_secs(2);
+    pub(crate) const SLOWDOWN: u32 = 10;
 }
 
 /// A simulated node. Its map outputs are lost when it crashes, unless storage is shared.
@@ -49,6 +65,33 @@ impl Drop for Machine {
 }
 
 impl Job {
+    /// A job whose attempts neither fail nor are slow.
+    pub(crate) fn new(reduces: u32, storage: Storage) -> Self {
+        let (fail_ppm, slow_ppm, script, map_outputs, reduce_outputs) = Default::default();
+        Self { reduces, storage, fail_ppm, slow_ppm, script, map_outputs, reduce_outputs }
+    }
+
+    /// The running time of a new attempt, and whether it reports its progress.
+    fn pace(&self, context: &mut Context<'_>) -> (Duration, bool) {
+        if let Some(script) = &self.script {
+            let is_slow = script.slow.contains(&context.node());
+            return (Script::ATTEMPT_TIME * if is_slow { Script::SLOWDOWN } else { 1 }, true);
+        }
+        let random = context.rng();
+        let usual_ms = random.between(1, 2_000);
+        let is_slow = random.chance(self.slow_ppm);
+        let duration = Duration::from_millis(if is_slow { usual_ms * 50 } else { usual_ms });
+        (duration, random.chance(500_000))
+    }
+
+    /// Whether the attempt that ends now fails.
+    fn fails(&mut self, context: &mut Context<'_>) -> bool {
+        match &mut self.script {
+            Some(script) => script.failing.remove(&context.node()),
+            None => context.rng().chance(self.fail_ppm),
+        }
+    }
+
     fn map(&mut self, context: &mut Context<'_>, attempt: Attempt) -> Output {
         // With shared storage, maps need not be deterministic: each attempt partitions differently.
         let is_deterministic = self.storage == Storage::Own;
@@ -94,11 +137,7 @@ impl App<Node<Without>> for Machine {
     fn event(&mut self, _: &mut Context<'_>, _: Event) {}
 
     fn task(&mut self, context: &mut Context<'_>, id: TaskId, work: Work) {
-        let random = context.rng();
-        let usual_ms = random.between(1, 2_000);
-        let is_slow = random.chance(self.job.borrow().slow_ppm);
-        let duration = Duration::from_millis(if is_slow { usual_ms * 50 } else { usual_ms });
-        let reports_progress = random.chance(500_000);
+        let (duration, reports_progress) = self.job.borrow().pace(context);
         if reports_progress {
             for tenths in 1..10 {
                 let request = Request::Progress(tenths * 100_000);
@@ -118,8 +157,9 @@ impl App<Node<Without>> for Machine {
     fn alarm(&mut self, context: &mut Context<'_>, id: u64) {
         let Some(work) = self.running.remove(&id) else { return };
         let mut job = self.job.borrow_mut();
+        let fails = job.fails(context);
         let output = match work.attempt.task.phase {
-            _ if context.rng().chance(job.fail_ppm) => Err(Failure::Task("injected".into())),
+            _ if fails => Err(Failure::Task("injected".into())),
             Phase::Map => Ok(job.map(context, work.attempt)),
             Phase::Reduce => job.reduce(&work),
         };

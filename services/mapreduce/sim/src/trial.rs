@@ -2,7 +2,6 @@
 //! faults stop, and the job must finish with each input record in its output once.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -40,7 +39,7 @@ pub const POINTS: &[&str] = &[
     "partition",
 ];
 
-const COORDINATOR: NodeId = NodeId(1);
+pub(crate) const COORDINATOR: NodeId = NodeId(1);
 /// A job has up to 12 maps and 40 s of faults for each this many events of the plan.
 const EVENTS_PER_UNIT: u64 = 20_000;
 /// Maximum number of such units. Every reduce reads every map, so larger jobs only cost time.
@@ -60,13 +59,12 @@ pub fn run(mut plan: Plan, rules: Without) -> Run {
     let units = (plan.max_events / EVENTS_PER_UNIT).clamp(1, MAX_UNITS);
     let fault_time = random.duration(Duration::ZERO, Duration::from_secs(40 * units));
     plan.max_time = plan.max_time.min(fault_time);
+    let reduces = random.between(1, 5) as u32;
+    let storage = [Storage::Shared, Storage::Own][random.below(2) as usize];
     let job = Job {
-        reduces: random.between(1, 5) as u32,
-        storage: [Storage::Shared, Storage::Own][random.below(2) as usize],
         fail_ppm: random.between(0, 100_000) as u32,
         slow_ppm: random.between(0, 200_000) as u32,
-        map_outputs: BTreeMap::new(),
-        reduce_outputs: BTreeMap::new(),
+        ..Job::new(reduces, storage)
     };
     let maps = random.between(0, 12 * units);
     let sizes = (0..maps).map(|_| random.between(1, 1_000));

@@ -2,6 +2,7 @@
 //! processes and the links between machines are modelled.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::time::Duration;
 
 use synod_consensus::Outcome;
@@ -183,6 +184,7 @@ impl Machines {
                     2 => machine.full_until = until,
                     _ if machine.worker.take().is_some() => {
                         outside.reached("a worker died");
+                        outside.narrate(format_args!("Worker {index} died, and lost its disk"));
                         self.schedule(outside, [1, 15_000], Event::Restart(index));
                     }
                     _ => {}
@@ -242,6 +244,8 @@ impl Machines {
                     && let Some((_, assignment)) = running.remove(&work)
                 {
                     let result = self.execute(outside, index, &assignment);
+                    let verb = if result.is_ok() { "finished" } else { "failed at" };
+                    narrate(outside, index, verb, &assignment);
                     self.worker(index).on_end(work, result, Vec::new());
                 }
             }
@@ -336,12 +340,15 @@ impl Machines {
                         outside.violated(violation);
                     }
                     let event = Event::At(index, id, WorkerEvent::Ended(assignment.id, self.count));
+                    narrate(outside, index, "started", &assignment);
                     machine.running.insert(assignment.id, (self.count, assignment));
                     let is_slow = outside.rng().chance(self.slow_ppm);
                     self.schedule(outside, [1, if is_slow { 10_000 } else { 1_000 }], event);
                 }
                 Effect::Kill(work) => {
-                    machine.running.remove(&work);
+                    if let Some((_, assignment)) = machine.running.remove(&work) {
+                        narrate(outside, index, "stopped", &assignment);
+                    }
                     outside.reached("an attempt was stopped");
                 }
                 Effect::Fetch(fetch, address) => {
@@ -360,6 +367,15 @@ impl Machines {
             self.report(outside, index);
         }
     }
+}
+
+fn narrate(outside: &mut Outside<'_>, worker: usize, verb: &str, assignment: &Assignment) {
+    let step: &dyn Display = match &assignment.step {
+        Step::Task(work) => &work.attempt.task,
+        Step::Commit { .. } => &"the publication",
+        Step::Clean => &"the cleanup",
+    };
+    outside.narrate(format_args!("Worker {worker} {verb} {step} of job {}", assignment.id.0));
 }
 
 fn is_map_of(assignment: &Assignment, job: JobId) -> bool {

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod lab;
+
 use synod_engine::Without;
 use synod_mapreduce_sim::{MIXES, POINTS, RULES, TRANSPORTS, cluster, run};
 use synod_sim::{Chance, Decisions, Kind, Mix, Plan, Run, Swarm};
