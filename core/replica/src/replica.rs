@@ -146,6 +146,11 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
         self.runner.run()
     }
 
+    /// The duties, if they are running.
+    pub fn duties(&self) -> Option<&D> {
+        self.runner.duties()
+    }
+
     /// Ends `run` and starts the duties again. Does nothing if that run has already ended.
     pub fn restart_duties(&mut self, run: Run) {
         if self.run() == Some(run) {

@@ -63,6 +63,11 @@ impl<S: StateMachine, D: Duties<S>> DutyRunner<S, D> {
         Some(Run { epoch: orders.epoch(), number: self.runs })
     }
 
+    pub(crate) fn duties(&self) -> Option<&D> {
+        let Phase::On { duties, .. } = &self.phase else { return None };
+        Some(duties)
+    }
+
     /// The duties and their orders, if they are running.
     pub(crate) fn running(&mut self) -> Option<(&mut D, &mut Orders<D::Timer>)> {
         let Phase::On { duties, orders } = &mut self.phase else { return None };

@@ -23,7 +23,7 @@ use synod_replica::{Duties, InteractiveDuties, Orders};
 use crate::deprecated::{TurnAnswer, TurnQuery};
 use crate::master::{Input, Master, Output, TICK_MS};
 use crate::registry::Change;
-use crate::{App, Link, Registry, Rules};
+use crate::{App, Cluster, Link, Registry, Rules};
 
 const CHUNK_BYTES: usize = 256 << 10;
 const TICK: Duration = Duration::from_millis(TICK_MS);
@@ -178,6 +178,15 @@ pub struct Duty<R = Sound> {
     started: Option<(Instant, u64)>,
     /// The inputs of the current batch.
     inputs: Vec<Input>,
+}
+
+impl<R: Rules> Duty<R> {
+    /// The master's view, for simulations. Unlike the answer to [`Input::Look`], it may show
+    /// changes that are not committed, and it may be that of a deposed leader.
+    #[must_use]
+    pub fn cluster(&self) -> Option<&Cluster> {
+        self.master.as_ref().map(Master::cluster)
+    }
 }
 
 impl<R: Rules> Duties<Replicated<R>> for Duty<R> {

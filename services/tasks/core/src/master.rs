@@ -201,6 +201,10 @@ impl<R: Rules> Master<R> {
         Some(outputs)
     }
 
+    pub(crate) fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
     /// Whether a proposal is not applied yet.
     pub(crate) fn has_proposals(&self) -> bool {
         !self.proposals.is_empty()

@@ -12,7 +12,7 @@ use synod_tasks::{
 
 use crate::Machine;
 
-const RESOURCES_USED_ONCE: &str = "no resource is allocated twice";
+pub(crate) const RESOURCES_USED_ONCE: &str = "no resource is allocated twice";
 const DROPPED_NEVER_RAN: &str = "a task that is reported dropped never runs";
 const UPDATES_IN_ORDER: &str = "updates arrive in order";
 

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `trial` | [`run`]: the run of one seed |
 //! | `simulation` | [`Simulation`]: a cluster that a test controls step by step |
+//! | `lab`, `narrate` | [`LAB`]: a cluster under the control of the lab; its narration |
 //! | `node` | the engine of each node: the agent, or only a network endpoint |
 //! | `world` | the state around the engines, and the dispatch of their events |
 //! | `master` | the master's duties on a replica, and the log |
@@ -16,14 +17,17 @@
 //! their own simulations.
 
 mod checker;
+mod lab;
 mod machine;
 mod master;
+mod narrate;
 mod node;
 mod scheduler;
 mod simulation;
 mod trial;
 mod world;
 
+pub use lab::LAB;
 pub use machine::Machine;
 pub use node::Connection;
 pub use scheduler::{Framework, Scheduler, executor, task};

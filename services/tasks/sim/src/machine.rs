@@ -272,6 +272,7 @@ impl Host<'_, '_> {
         executor.running.insert(task.key.1.clone(), task.clone());
         let result = checker.task_started(&task.key, agent, machine, machines);
         self.check(result);
+        self.context.narrate(format_args!("started {}", task.key.1));
         // Some tasks do not report at once that they run.
         if !self.chance(30) {
             self.change_task(machine, task, State::Running);

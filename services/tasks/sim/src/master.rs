@@ -9,7 +9,7 @@ use synod_consensus::{Batch, Epoch, Event, Index, Payload, StateMachine};
 use synod_engine::{Instant, NodeId, Without};
 use synod_replica::{Callers, Effect, Outbox, Replica, Round, Run};
 use synod_tasks::master::{Input, Output};
-use synod_tasks::{Duty, DutyInput, Link, Nodes, Order, Replicated};
+use synod_tasks::{Cluster, Duty, DutyInput, Link, Nodes, Order, Replicated};
 
 use crate::app;
 use crate::node::Packet;
@@ -73,6 +73,11 @@ impl MasterNode {
         }
     }
 
+    /// The view of the node's master, if it runs one.
+    pub(crate) fn cluster(&self) -> Option<&Cluster> {
+        self.replica.duties()?.cluster()
+    }
+
     /// Replaces the replica with one that is restored from a snapshot of it.
     fn restore_snapshot(&mut self) {
         let (state, applied) = (self.replica.state(), self.replica.applied());
@@ -87,6 +92,10 @@ impl MasterNode {
 }
 
 impl World {
+    pub(crate) fn master(&self, node: NodeId) -> &MasterNode {
+        &self.masters[(node.0 - FIRST_MASTER) as usize]
+    }
+
     /// Makes exactly these nodes drain.
     pub(crate) fn set_draining(&mut self, nodes: &[u64]) {
         self.checker.drained.extend(nodes.iter().map(|node| *node as usize - 1));
@@ -125,6 +134,8 @@ impl Host<'_, '_> {
         let log = &mut self.world.log;
         (log.leader, log.epoch, log.heartbeat_ms) = (leader, Epoch(log.epoch.0 + 1), now_ms);
         let epoch = log.epoch;
+        self.context
+            .narrate(format_args!("became the leader, and loaded the registry from the log"));
         self.close_links();
         // Requests of the previous epoch stay in flight.
         let requests = std::mem::take(&mut self.master().requests);

@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_engine::{
-    Class, Context, Corrupt, Engine, Input, Instant, LinkState, Message, NodeId, Without,
+    Class, Context, Corrupt, Engine, Input, Instant, LinkState, Message, Narrative, NodeId, Scene,
+    Without,
 };
 use synod_tasks::agent::{self, Agent, Effect};
 use synod_tasks::{AgentId, AgentInfo, Link, master};
@@ -177,9 +178,18 @@ impl Engine for Node {
     fn view(&self) -> String {
         self.agent.as_ref().map(|agent| agent.id().to_string()).unwrap_or_default()
     }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        crate::narrate::narrate(scene, narrative);
+    }
 }
 
 impl Node {
+    /// The master to which the node's agent has a connection.
+    pub(crate) fn master(&self) -> Option<NodeId> {
+        self.connection.map(|connection| connection.master)
+    }
+
     fn request(&mut self, context: &mut Context<'_, Self>, request: Request) {
         match request {
             Request::Send(to, packet) if self.peers.contains(&to) => context.send(to, packet),
@@ -194,7 +204,7 @@ impl Node {
             }
             Request::Agent(input) => self.step_agent(context, input),
             Request::Reconnect => {
-                let master = self.connection.map(|connection| connection.master);
+                let master = self.master();
                 self.close(context);
                 master.into_iter().for_each(|master| self.open(context, master));
             }

@@ -62,7 +62,7 @@ pub fn app(name: &str, instances: u32) -> AppSpec {
 /// The public methods are for tests. They panic if an invariant is violated or no master answers.
 pub struct Simulation {
     pub(crate) sim: Sim<Node, Process, Unchecked, ()>,
-    world: Rc<RefCell<World>>,
+    pub(crate) world: Rc<RefCell<World>>,
 }
 
 impl Simulation {

@@ -58,13 +58,13 @@ impl World {
 }
 
 #[derive(Clone, Copy)]
-enum Role {
+pub(crate) enum Role {
     Machine(usize),
     Master,
     Schedulers,
 }
 
-fn role(node: NodeId) -> Role {
+pub(crate) fn role(node: NodeId) -> Role {
     match node {
         SCHEDULERS => Role::Schedulers,
         NodeId(FIRST_MASTER..) => Role::Master,

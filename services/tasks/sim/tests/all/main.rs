@@ -5,6 +5,7 @@
 
 mod allocation;
 mod duties;
+mod lab;
 mod lifecycle;
 mod partitions;
 mod recovery;

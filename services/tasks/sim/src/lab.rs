@@ -1,0 +1,339 @@
+//! The cluster manager in the lab: two masters, some agents, and either one scheduler that the user
+//! operates or two that compete for resources.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use synod_engine::{NodeId, Token, Unchecked, Violation};
+use synod_lab::{Action, Setting, Setup, SimOf, Spec, System};
+use synod_sim::Transport;
+use synod_tasks::{AgentId, Cluster, Operation, Policy, Standing, State, TaskId};
+
+use crate::checker::RESOURCES_USED_ONCE;
+use crate::narrate::{cpus, state_name};
+use crate::node::{Node, Packet, Request};
+use crate::world::{FIRST_MASTER, Host, Process, Role, SCHEDULERS, role};
+use crate::{Machine, Simulation, World, resources, task};
+
+/// The system `tasks`.
+pub const LAB: Spec = Spec {
+    title: "Cluster manager",
+    group: "Services",
+    about: "A master offers the free resources of agents to schedulers, which launch tasks on them.",
+    picture: "tasks",
+    settings: &[
+        Setting::number("agents", "Agents", 1, 4, 2),
+        Setting::choice("schedulers", "Schedulers", &["manual", "competing"]),
+    ],
+    rules: synod_tasks::RULES,
+    meanings: synod_tasks::MEANINGS,
+    invariants: &[
+        (RESOURCES_USED_ONCE, "No CPU or memory is in two offers or tasks at once."),
+        ("a task is launched at most once", "A task is launched at most once."),
+        (
+            "a task that is reported dropped never runs",
+            "A task that is reported dropped never runs.",
+        ),
+        ("updates arrive in order", "The updates of a task reach its scheduler in order."),
+        (
+            "a subscribed framework is in the registry",
+            "A framework learns its id only after the replicated log has it.",
+        ),
+        ("a replaced scheduler changes nothing", "Calls on a replaced connection change nothing."),
+    ],
+    actions: &[
+        Action::on_node("launch", "Accept this agent's offer").with("cpus", "2"),
+        Action::on_node("decline", "Decline this agent's offer"),
+        Action::on_node("complete", "Let a task finish"),
+        Action::on_node("kill", "Kill a task"),
+    ],
+    scenarios: &[
+        include_str!("../scenarios/normal.txt"),
+        include_str!("../scenarios/new-master.txt"),
+        include_str!("../scenarios/unreachable.txt"),
+        include_str!("../scenarios/fairness.txt"),
+    ],
+    latency_ms: 50,
+    ..Spec::of::<Manager>("tasks")
+};
+
+/// Offers last long enough for the user to answer them.
+const POLICY: Policy = Policy { unreachable_ms: 4_000, gone_ms: 20_000, offer_ms: 120_000 };
+const AGENT_CPUS: u64 = 4;
+const AGENT_MEMORY_MIB: u64 = 4_000;
+const TASK_MEMORY_MIB: u64 = 500;
+/// Maximum virtual time until all agents have registered.
+const PREPARATION: Duration = Duration::from_secs(60);
+const SHOWN_TASKS: usize = 12;
+
+struct Manager {
+    world: Rc<RefCell<World>>,
+    has_competing_schedulers: bool,
+    launches: u64,
+}
+
+/// The view of the master that leads, if it is up and has started.
+fn leading<'a>(sim: &SimOf<Manager>, world: &'a World) -> Option<&'a Cluster> {
+    sim.engine(world.log.leader)?;
+    world.master(world.log.leader).cluster()
+}
+
+fn node_of(cluster: &Cluster, agent: &AgentId) -> Option<NodeId> {
+    cluster.admission(agent).info.node()
+}
+
+fn describe_agents(cluster: &Cluster) -> Vec<Value> {
+    let mut agents: Vec<_> = cluster.agents.iter().collect();
+    agents.sort_by_key(|(id, _)| node_of(cluster, id));
+    let agents = agents.into_iter().map(|(id, agent)| {
+        let standing = match (cluster.admission(id).standing, agent.link, agent.session) {
+            (Standing::Unreachable, ..) => "unreachable",
+            (_, Some(_), _) => "connected",
+            (_, None, Some(_)) => "disconnected",
+            (_, None, None) => "awaited",
+        };
+        let tasks = agent.tasks.values().filter(|report| report.is_live()).map(|report| {
+            let (framework, name) = &report.task.key;
+            let (state, cpus) = (state_name(report.status.state), cpus(&report.task.resources));
+            json!({ "name": name, "framework": framework, "state": state, "cpus": cpus })
+        });
+        let offers = agent.offers.values();
+        let offers = offers
+            .map(|offer| json!({ "framework": offer.framework, "cpus": cpus(&offer.resources) }));
+        json!({
+            "node": node_of(cluster, id),
+            "standing": standing,
+            "tasks": tasks.collect::<Vec<_>>(),
+            "offers": offers.collect::<Vec<_>>(),
+        })
+    });
+    agents.collect()
+}
+
+fn describe_machine(machine: &Machine) -> Vec<Value> {
+    let mut tasks: Vec<_> = machine.running().collect();
+    tasks.sort_by_key(|task| (task.key.1.len(), &task.key.1));
+    let tasks = tasks.into_iter().map(|task| {
+        json!({ "name": task.key.1, "framework": task.key.0, "cpus": cpus(&task.resources) })
+    });
+    tasks.collect()
+}
+
+fn describe_frameworks(world: &World) -> Vec<Value> {
+    let frameworks = world.frameworks.iter().zip(&world.schedulers).map(|(framework, scheduler)| {
+        let mut tasks: Vec<(&TaskId, State)> = Vec::new();
+        for (task, status) in framework.updates.iter().rev() {
+            if tasks.len() < SHOWN_TASKS && tasks.iter().all(|(known, _)| *known != task) {
+                tasks.push((task, status.state));
+            }
+        }
+        tasks.sort_by_key(|(task, _)| (task.len(), *task));
+        let tasks = tasks.iter().map(|(name, state)| json!({ "name": name, "state": state_name(*state) }));
+        let offers = scheduler.offers.iter();
+        let offers =
+            offers.map(|offer| json!({ "agent": offer.agent_info.node(), "cpus": cpus(&offer.resources) }));
+        json!({
+            "name": framework.id,
+            "master": scheduler.connection.filter(|_| scheduler.is_active).map(|link| link.master),
+            "offers": offers.collect::<Vec<_>>(),
+            "tasks": tasks.collect::<Vec<_>>(),
+        })
+    });
+    frameworks.collect()
+}
+
+impl Manager {
+    fn as_scheduler(
+        &self,
+        sim: &mut SimOf<Self>,
+        action: impl FnOnce(&mut Host<'_, '_>),
+    ) -> Result<(), String> {
+        let world = &self.world;
+        sim.with_app(SCHEDULERS, |_, context| {
+            action(&mut Host { context, world: &mut world.borrow_mut() });
+        })
+        .ok_or_else(|| "the scheduler is down".into())
+    }
+
+    /// Answers the first scheduler's offers for an agent. Launches a task unless `size` is `None`.
+    fn answer(
+        &mut self,
+        sim: &mut SimOf<Self>,
+        node: NodeId,
+        size: Option<u64>,
+    ) -> Result<String, String> {
+        let mut offers = self.world.borrow().schedulers[0].offers.clone();
+        offers.retain(|offer| offer.agent_info.node() == Some(node));
+        let agent =
+            offers.first().ok_or(format!("the scheduler has no offer for {node}"))?.agent.clone();
+        let offered: u64 = offers.iter().map(|offer| cpus(&offer.resources)).sum();
+        let Some(size) = size else {
+            self.as_scheduler(sim, |host| host.accept(0, &agent, Vec::new()))?;
+            return Ok(format!("The user had no use for the offer of {node}."));
+        };
+        if !(1..=offered).contains(&size) {
+            return Err(format!("a task needs at least 1 CPU, and {offered} are offered"));
+        }
+        let name = format!("t{}", self.launches + 1);
+        let launch = Operation::Launch(task(&name, &agent, resources(size, TASK_MEMORY_MIB)));
+        self.as_scheduler(sim, |host| host.accept(0, &agent, vec![launch]))?;
+        self.launches += 1;
+        Ok(format!("The user placed {name} on {node}."))
+    }
+
+    /// Kills the oldest task of a machine, or lets it finish.
+    fn end_task(
+        &self,
+        sim: &mut SimOf<Self>,
+        machine: usize,
+        is_kill: bool,
+    ) -> Result<String, String> {
+        let (node, mut world) = (Machine::node(machine), self.world.borrow_mut());
+        let running = world.machines[machine].running();
+        let oldest = running.min_by_key(|task| (task.key.1.len(), task.key.1.clone())).cloned();
+        let task = oldest.ok_or(format!("no task runs on {node}"))?;
+        let (framework, name) = task.key.clone();
+        if is_kill {
+            let owner = world.frameworks.iter().position(|other| other.id == framework);
+            let owner = owner.filter(|owner| world.schedulers[*owner].is_active);
+            let owner = owner.ok_or("the task's scheduler has no master")?;
+            drop(world);
+            self.as_scheduler(sim, |host| _ = host.kill(owner, name.clone()))?;
+            return Ok(format!("The user wanted {name} to end."));
+        }
+        let input =
+            world.change_task(machine, &task, State::Finished, sim.now().as_millis() as u64);
+        drop(world);
+        input.into_iter().for_each(|input| sim.request(node, Token(0), Request::Agent(input)));
+        Ok(format!("The program of {name} exited."))
+    }
+}
+
+impl System for Manager {
+    type Engine = Node;
+    type App = Process;
+    type Invariants = Unchecked;
+    type Workload = ();
+
+    const NEEDS_ORDER: bool = true;
+
+    fn build(setup: &Setup) -> Result<(Self, SimOf<Self>), String> {
+        let machines =
+            vec![resources(AGENT_CPUS, AGENT_MEMORY_MIB); setup.number("agents") as usize];
+        let plan = setup.plan(Transport::Sessions);
+        let Simulation { sim, world } =
+            Simulation::with_plan(plan, setup.rules(), POLICY, 2, &machines);
+        let has_competing_schedulers = setup.choice("schedulers") == "competing";
+        Ok((Self { world, has_competing_schedulers, launches: 0 }, sim))
+    }
+
+    /// Waits for the agents to register. The schedulers subscribe afterwards.
+    fn start(&mut self, sim: &mut SimOf<Self>) {
+        sim.run_until(PREPARATION, |sim| {
+            let world = self.world.borrow();
+            let agents =
+                leading(sim, &world).into_iter().flat_map(|cluster| cluster.agents.values());
+            agents.filter(|agent| agent.link.is_some()).count() == world.machines.len()
+                && sim.in_flight().is_empty()
+        });
+        let mut world = self.world.borrow_mut();
+        if self.has_competing_schedulers {
+            // The tasks of one framework need mostly CPU, and those of the other mostly memory.
+            world.add_framework("a", Some(resources(1, 200)));
+            world.add_framework("b", Some(resources(1, 1_500)));
+        } else {
+            world.add_framework("*", None);
+        }
+    }
+
+    fn label(&self, node: NodeId) -> String {
+        match role(node) {
+            Role::Machine(_) => format!("agent {}", node.0),
+            Role::Master => format!("master {}", node.0 - FIRST_MASTER + 1),
+            Role::Schedulers => "scheduler".into(),
+        }
+    }
+
+    fn view(&self, sim: &SimOf<Self>, node: NodeId) -> Value {
+        let (world, engine) = (self.world.borrow(), sim.engine(node));
+        match (role(node), engine) {
+            (Role::Machine(machine), _) => json!({
+                "role": if engine.is_some() { "agent" } else { "down" },
+                "master": engine.and_then(Node::master),
+                "cpus": AGENT_CPUS,
+                "tasks": describe_machine(&world.machines[machine]),
+            }),
+            (_, None) => json!({ "role": "down" }),
+            (Role::Master, _) => match world.master(node).cluster() {
+                Some(cluster) => json!({ "role": "leader", "agents": describe_agents(cluster) }),
+                None => json!({ "role": "standby" }),
+            },
+            (Role::Schedulers, _) => {
+                json!({ "role": "scheduler", "frameworks": describe_frameworks(&world) })
+            }
+        }
+    }
+
+    fn summary(&self, sim: &SimOf<Self>, node: NodeId) -> String {
+        self.view(sim, node)["role"].as_str().unwrap_or_default().into()
+    }
+
+    fn overview(&self, sim: &SimOf<Self>) -> Value {
+        let world = self.world.borrow();
+        let cluster = leading(sim, &world);
+        let offers = cluster.iter().flat_map(|cluster| cluster.agents.values());
+        let offers = offers.flat_map(|agent| agent.offers.values());
+        let total = resources(AGENT_CPUS, AGENT_MEMORY_MIB);
+        let shares = world.frameworks.iter().map(|framework| {
+            let tasks = world.machines.iter().flat_map(Machine::running);
+            let own: Vec<_> = tasks.filter(|task| task.key.0 == framework.id).collect();
+            let [cpus, memory] = ["cpus", "mem"].map(|name| {
+                let used: u64 = own.iter().map(|task| task.resources.scalar(name)).sum();
+                100 * used / (total.scalar(name) * world.machines.len() as u64)
+            });
+            json!({ "framework": framework.id, "cpus_percent": cpus, "memory_percent": memory })
+        });
+        json!({
+            "leader": cluster.map(|_| world.log.leader),
+            "running": world.machines.iter().flat_map(Machine::running).count(),
+            "offered_cpus": offers.map(|offer| cpus(&offer.resources)).sum::<u64>(),
+            "shares": shares.collect::<Vec<_>>(),
+        })
+    }
+
+    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+        let (word, size) = match (name, words) {
+            ("launch", [word, size]) => (word, Some(synod_lab::number(size)?)),
+            ("launch", _) => return Err("`launch` takes an agent and a number of CPUs".into()),
+            (_, [word]) => (word, None),
+            _ => return Err(format!("`{name}` takes one agent")),
+        };
+        let node = synod_lab::node(word)?;
+        let machines = self.world.borrow().machines.len();
+        let machine = (0..machines).find(|machine| Machine::node(*machine) == node);
+        let machine = machine.ok_or(format!("{node} is not an agent"))?;
+        match name {
+            "launch" | "decline" => self.answer(sim, node, size),
+            _ => self.end_task(sim, machine, name == "kill"),
+        }
+    }
+
+    fn check(&self, sim: &SimOf<Self>) -> Vec<Violation> {
+        let error = leading(sim, &self.world.borrow()).and_then(|cluster| cluster.check().err());
+        let detail = "the tasks and offers of an agent add up to more than it has";
+        Vec::from_iter(
+            error.map(|_| Violation { invariant: RESOURCES_USED_ONCE, detail: detail.into() }),
+        )
+    }
+
+    fn kind(packet: &Packet) -> String {
+        packet.kind().into()
+    }
+
+    fn text(packet: &Packet) -> String {
+        let (kind, action) = (packet.kind(), packet.action("the receiver"));
+        action.map_or(kind.into(), |action| format!("{kind}: the sender {action}"))
+    }
+}
