@@ -28,7 +28,10 @@ impl<R: Rules> Invariants<Vm<R>> for Checks {
         for (output, number) in outputs.iter().zip(*first..) {
             let known = self.outputs.entry(number).or_insert_with(|| output.clone());
             if known != output {
-                let detail = format!("output {number} was {known:?}, and {node} sends {output:?}");
+                let detail = format!(
+                    "{node} sends other bytes than were sent before as output {}",
+                    number + 1
+                );
                 return Err(Violation { invariant: "one output", detail });
             }
         }

@@ -50,6 +50,7 @@ mod entry;
 mod folder;
 mod invariants;
 mod message;
+mod narrate;
 mod node;
 mod role;
 mod rules;

@@ -6,7 +6,9 @@ use alloc::string::String;
 use core::hash::{Hash, Hasher};
 use core::mem;
 
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, NoRecord, NodeId, Sound, TaskId};
+use synod_engine::{
+    Context, Corrupt, Engine, Input, Instant, Narrative, NoRecord, NodeId, Scene, Sound, TaskId,
+};
 
 use crate::role::{Backup, Ledger, Next, Primary, Relay};
 use crate::{Config, Done, Event, Message, Notice, Request, Rules, Standing, Status, Task};
@@ -176,5 +178,9 @@ impl<R: Rules> Engine for Vm<R> {
             Role::Halted => Standing::Halted,
         };
         Status { standing, ..Status::default() }
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        crate::narrate::narrate(scene, narrative);
     }
 }

@@ -1,6 +1,8 @@
 //! A guest written in Rust, which calls the production WASI code. It is a server for two clients,
 //! and each of its answers depends on all earlier ones.
 
+use std::time::Duration;
+
 use synod_vm::{Dialect, Ending, Errno, Function, Need, Setup, Step, World};
 
 pub(crate) const CLIENTS: u64 = 2;
@@ -48,15 +50,27 @@ pub(crate) fn word(bytes: &[u8], at: u64) -> u64 {
     u64::from_le_bytes(*bytes[at as usize..].first_chunk().expect("the word is in bounds"))
 }
 
+/// The last three digits of a random number, for display.
+pub(crate) fn digits(bytes: &[u8], at: u64) -> u64 {
+    word(bytes, at) % 1_000
+}
+
+/// Describes an answer for a violation.
+pub(crate) fn describe(bytes: &[u8]) -> String {
+    let [count, request] = [answer::COUNT, answer::REQUEST].map(|at| word(bytes, at));
+    let [token, previous] = [answer::TOKEN, answer::PREVIOUS_TOKEN].map(|at| digits(bytes, at));
+    format!("answer {count} (input {request}, random {token} after {previous})")
+}
+
 impl Guest {
-    /// Creates a guest that exits after `answers` answers.
-    pub(crate) fn new(answers: u64) -> Self {
+    /// Creates a guest that exits after `answers` answers, and wakes up after `poll` without input.
+    pub(crate) fn new(answers: u64, poll: Duration) -> Self {
         let world = World::new(&Setup { listeners: 1, ..Setup::default() });
         let mut guest = Self { world, memory: vec![0; 512], next: Next::Accept(CLIENTS), answers };
         guest.put(READ_VECTOR, answer::REQUEST | 1 << 32);
         guest.put(WRITE_VECTOR, answer::BYTES << 32);
         // Subscribe to reads from each client, with its descriptor as user data, and to a timeout
-        // of 30 ms on the monotonic clock.
+        // on the monotonic clock.
         for (at, fd) in [(SUBSCRIPTIONS, LISTENER + 1), (SUBSCRIPTIONS + 48, LISTENER + 2)] {
             [fd, 1, fd]
                 .into_iter()
@@ -64,7 +78,7 @@ impl Guest {
                 .for_each(|(word, index)| guest.put(at + 8 * index, word));
         }
         guest.put(SUBSCRIPTIONS + 96 + 16, 1);
-        guest.put(SUBSCRIPTIONS + 96 + 24, 30_000_000);
+        guest.put(SUBSCRIPTIONS + 96 + 24, poll.as_nanos() as u64);
         guest
     }
 

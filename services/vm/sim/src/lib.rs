@@ -5,15 +5,18 @@
 //! |---|---|
 //! | [`run`] | the run of one seed: a replica crashes, and a second fault follows |
 //! | [`Cluster`] | a relay and five replicas, also for scripted tests |
+//! | [`LAB`] | a relay and its replicas under the control of the lab |
 //! | `machine` | a simulated node: the guest's host, the arbiter, and the clients that check answers |
 //! | `guest` | the guest, a server whose every answer depends on all earlier ones |
 
 mod cluster;
 mod guest;
+mod lab;
 mod machine;
 mod trial;
 
 pub use cluster::{CONFIG, Cluster, Side};
+pub use lab::LAB;
 pub use machine::Environment;
 pub use synod_vm::{MEANINGS, RULES};
 pub use trial::{MIXES, POINTS, TRANSPORTS, run};

@@ -9,13 +9,24 @@ use std::time::Duration;
 use synod_engine::{Input, NodeId, TaskId, Token, Without};
 use synod_sim::{App, Caller};
 use synod_vm::{
-    Buffer, Done, Ending, Entry, Event, Inbound, Notice, Order, Outbound, Request, Served,
+    Buffer, Done, Ending, Entry, Event, Inbound, Need, Notice, Order, Outbound, Request, Served,
     StreamId, Task, Time, Vm,
 };
 
-use crate::guest::{CLIENTS, Guest, answer, word};
+use crate::guest::{CLIENTS, Guest, answer, describe, word};
 
 type Context<'a> = synod_sim::AppContext<'a, Vm<Without>, Machine>;
+
+/// The timeout of the guest's poll in seeded runs, and in the lab. Each timeout is a log entry.
+const POLL: Duration = Duration::from_millis(30);
+const SCRIPTED_POLL: Duration = Duration::from_secs(86_400);
+
+/// The entries that a guest has consumed since its beginning, and the outputs that it has produced.
+#[derive(Default)]
+pub(crate) struct Transcript {
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) outputs: Vec<Outbound>,
+}
 
 /// The state outside the engines, which all nodes and the test share.
 #[derive(Default)]
@@ -38,9 +49,13 @@ pub struct Environment {
     pub(crate) takes_snapshots: bool,
     requests_per_client: u64,
     /// The arbiter's state: the winner of each epoch.
-    winners: BTreeMap<u64, NodeId>,
+    pub(crate) winners: BTreeMap<u64, NodeId>,
     guests: BTreeMap<NodeId, Guest>,
     started: BTreeSet<NodeId>,
+    /// Whether the user of the lab sends the requests and causes all faults.
+    is_scripted: bool,
+    /// Recorded in scripted runs only.
+    transcripts: BTreeMap<NodeId, Transcript>,
 }
 
 impl Environment {
@@ -48,6 +63,15 @@ impl Environment {
     #[must_use]
     pub fn new(rules: Without, requests_per_client: u64) -> Self {
         Self { rules, requests_per_client, ..Self::default() }
+    }
+
+    /// An environment for the lab, whose guest never ends.
+    pub(crate) fn scripted(rules: Without) -> Self {
+        Self { is_scripted: true, ..Self::new(rules, u32::MAX.into()) }
+    }
+
+    pub(crate) fn transcript(&self, replica: NodeId) -> Option<&Transcript> {
+        self.transcripts.get(&replica)
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -92,6 +116,12 @@ fn stream(client: u64) -> StreamId {
 }
 
 impl Machine {
+    /// Sends the next request of a client. The node must be the relay.
+    pub(crate) fn send_request(&self, context: &mut Context<'_>, client: u64) {
+        let data = vec![self.answered[client as usize] as u8];
+        request(context, Request::Input(Inbound::Data(stream(client), data.into())));
+    }
+
     fn wake(&mut self, context: &mut Context<'_>, after: Option<Duration>) {
         if !self.is_runnable {
             let slow = self.environment.borrow().slow.get(&context.node()).copied();
@@ -112,9 +142,10 @@ impl Machine {
             monotonic_ns: self.clocks.monotonic_ns + now_ns,
         };
         let random = |bytes: &mut [u8]| bytes.copy_from_slice(&context.rng().bits().to_le_bytes());
-        let served =
-            guest.run().map(|need| self.buffer.serve(&mut guest.world, need, host, random));
+        let need = guest.run();
+        let served = need.map(|need| self.buffer.serve(&mut guest.world, need, host, random));
         self.buffer.collect(&mut guest.world);
+        let is_scripted = environment.is_scripted;
         drop(environment);
         match served {
             Some(Err(divergence)) => return context.violated("replay", divergence.to_string()),
@@ -122,12 +153,23 @@ impl Machine {
             Some(Ok(Served::Wait(Some(time)))) => self.wake(context, Some(time)),
             Some(Ok(Served::Wait(None))) | None => {}
         }
-        let is_delayed = served == Some(Ok(Served::Entry)) && context.rng().chance(400_000);
+        let is_delayed = served == Some(Ok(Served::Entry))
+            && match is_scripted {
+                // A request travels in one log message, and all that follows from it in a second.
+                true => !matches!(need, Some(Need::Input { .. })),
+                false => context.rng().chance(400_000),
+            };
         if !is_delayed && let Some(progress) = self.buffer.take() {
             let first = progress.position.entries - progress.entries.len() as u64;
             self.log.extend((first..).zip(progress.entries.iter().cloned()));
             let read: usize = progress.entries.iter().map(Entry::size_bytes).sum();
             self.unread_bytes = self.unread_bytes.saturating_sub(read);
+            if is_scripted {
+                let transcripts = &mut self.environment.borrow_mut().transcripts;
+                let transcript = transcripts.entry(context.node()).or_default();
+                transcript.entries.extend_from_slice(&progress.entries);
+                transcript.outputs.extend_from_slice(&progress.outputs);
+            }
             request(context, Request::Ran(progress));
         }
     }
@@ -138,7 +180,8 @@ impl Machine {
             && word(new, answer::PREVIOUS_TOKEN) == word(old, answer::TOKEN)
             && word(new, answer::REQUEST) == *answered % 256;
         if !follows {
-            context.violated("exactly once", format!("client {client} gets {new:?} after {old:?}"));
+            let detail = format!("{} follows {}", describe(new), describe(old));
+            context.violated("exactly once", detail);
         } else if [answer::MONOTONIC, answer::WALL].iter().any(|at| word(new, *at) < word(old, *at))
         {
             context
@@ -146,8 +189,9 @@ impl Machine {
         }
         *answered += 1;
         self.last_answer = new.to_vec();
-        self.environment.borrow_mut().answers += 1;
-        if *answered < self.environment.borrow().requests_per_client {
+        let mut environment = self.environment.borrow_mut();
+        environment.answers += 1;
+        if *answered < environment.requests_per_client && !environment.is_scripted {
             let delay = random_delay(context, 20_000);
             context.alarm(delay, client);
         }
@@ -155,9 +199,10 @@ impl Machine {
 
     fn boot(&mut self, context: &mut Context<'_>, primary: Option<NodeId>) -> Done {
         let mut environment = self.environment.borrow_mut();
+        let poll = if environment.is_scripted { SCRIPTED_POLL } else { POLL };
         let guest = match primary.filter(|_| environment.takes_snapshots) {
             Some(primary) => environment.guests[&primary].clone(),
-            None => Guest::new(CLIENTS * environment.requests_per_client),
+            None => Guest::new(CLIENTS * environment.requests_per_client, poll),
         };
         let position = guest.world.position();
         if position.outputs > 0 {
@@ -167,17 +212,20 @@ impl Machine {
         Done::Booted(position)
     }
 
-    /// Asks the simulated arbiter, which loses some requests and some answers.
+    /// Asks the simulated arbiter, which loses some requests and some answers in seeded runs.
     fn claim(&self, context: &mut Context<'_>, epoch: u64) -> Done {
         let mut environment = self.environment.borrow_mut();
-        if environment.is_arbiter_down || context.rng().chance(100_000) {
+        let loss_ppm = if environment.is_scripted { 0 } else { 100_000 };
+        if environment.is_arbiter_down || context.rng().chance(loss_ppm) {
             return Done::Claimed(Err("no answer".into()));
         }
         let winner = *environment.winners.entry(epoch).or_insert(context.node());
         if winner != context.node() {
             context.reached("test-and-set lost");
         }
-        Done::Claimed(if context.rng().chance(100_000) {
+        let verb = if winner == context.node() { "won" } else { "lost" };
+        context.narrate(format_args!("{verb} the arbiter's test-and-set for epoch {epoch}"));
+        Done::Claimed(if context.rng().chance(loss_ppm) {
             Err("answer lost".into())
         } else {
             Ok(winner)
@@ -196,7 +244,9 @@ impl App<Vm<Without>> for Machine {
             (true, false) => {
                 for client in 0..CLIENTS {
                     request(context, Request::Input(Inbound::Connected(stream(client), 0)));
-                    context.alarm(Duration::ZERO, client);
+                    if !environment.borrow().is_scripted {
+                        context.alarm(Duration::ZERO, client);
+                    }
                 }
             }
             (true, true) => environment.borrow_mut().has_relay_crashed = true,
@@ -273,8 +323,7 @@ impl App<Vm<Without>> for Machine {
 
     fn alarm(&mut self, context: &mut Context<'_>, tag: u64) {
         if context.node() == Vm::RELAY {
-            let data = vec![self.answered[tag as usize] as u8];
-            request(context, Request::Input(Inbound::Data(stream(tag), data.into())));
+            self.send_request(context, tag);
         } else if tag == self.alarm_tag {
             self.is_runnable = false;
             self.run(context);
