@@ -5,6 +5,7 @@
 
 mod belief;
 mod dissemination;
+mod narrate;
 mod probe;
 mod sync;
 
@@ -14,7 +15,9 @@ use core::convert::Infallible;
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, NoRecord, NodeId, Sound};
+use synod_engine::{
+    Context, Corrupt, Engine, Input, Instant, Narrative, NoRecord, NodeId, Scene, Sound,
+};
 
 use crate::members::Members;
 use crate::suspicion::Suspicion;
@@ -112,6 +115,12 @@ impl<R: Rules> Engine for Swim<R> {
         let suspect = self.suspicions.len();
         let alive = self.members.live().len() - suspect;
         View { incarnation: self.own.incarnation, slowdown: self.slowdown, alive, suspect }
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        if let Some(action) = narrate::describe(scene) {
+            narrative.action(scene.node, action);
+        }
     }
 }
 

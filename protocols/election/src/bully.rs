@@ -61,6 +61,7 @@
 mod config;
 mod invariants;
 mod message;
+mod narrate;
 mod node;
 mod rules;
 mod view;

@@ -97,6 +97,7 @@ mod election;
 mod invariants;
 mod memory;
 mod message;
+mod narrate;
 mod node;
 mod operator;
 mod peers;

@@ -80,6 +80,7 @@
 mod config;
 mod invariants;
 mod message;
+mod narrate;
 mod node;
 mod role;
 mod rules;

@@ -70,6 +70,7 @@ mod config;
 mod invariants;
 mod lap;
 mod message;
+mod narrate;
 mod node;
 mod passing;
 mod rules;

@@ -52,6 +52,7 @@
 mod config;
 mod invariants;
 mod message;
+mod narrate;
 mod node;
 mod rules;
 mod table;

@@ -83,6 +83,7 @@ pub mod anti_entropy;
 mod config;
 mod invariants;
 mod message;
+mod narrate;
 mod node;
 mod rules;
 mod rumors;

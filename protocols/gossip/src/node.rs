@@ -7,7 +7,9 @@ use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, NoRecord, NodeId, Sound, Token};
+use synod_engine::{
+    Context, Corrupt, Engine, Input, Instant, Narrative, NoRecord, NodeId, Scene, Sound, Token,
+};
 
 use crate::rumors::{Reception, Rumors};
 use crate::{
@@ -67,6 +69,12 @@ impl<R: Rules> Engine for Gossip<R> {
     fn view(&self) -> View {
         View { hot: self.rumors.hot(), cold: self.rumors.cold() }
     }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        if let Some(action) = crate::narrate::describe(scene) {
+            narrative.action(scene.node, action);
+        }
+    }
 }
 
 impl<R: Rules> Gossip<R> {
@@ -74,6 +82,12 @@ impl<R: Rules> Gossip<R> {
     #[must_use]
     pub fn knows(&self, id: RumorId) -> bool {
         self.rumors.knows(id)
+    }
+
+    /// Whether this node is still spreading the rumor.
+    #[must_use]
+    pub fn spreads(&self, id: RumorId) -> bool {
+        self.rumors.is_hot(id)
     }
 
     fn start(&self, context: &mut Context<'_, Self>) {

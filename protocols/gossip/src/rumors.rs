@@ -165,6 +165,10 @@ impl Rumors {
         self.hot.contains_key(&id) || self.cold.contains(&id)
     }
 
+    pub(crate) fn is_hot(&self, id: RumorId) -> bool {
+        self.hot.contains_key(&id)
+    }
+
     pub(crate) fn hot(&self) -> usize {
         self.hot.len()
     }

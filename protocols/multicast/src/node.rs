@@ -7,7 +7,8 @@ use core::convert::Infallible;
 use core::hash::{Hash, Hasher};
 
 use synod_engine::{
-    Context, Corrupt, Engine, Incarnation, Input, Instant, NoRecord, NodeId, Sound,
+    Context, Corrupt, Engine, Incarnation, Input, Instant, Narrative, NoRecord, NodeId, Scene,
+    Sound,
 };
 
 use crate::absent::Absent;
@@ -145,6 +146,12 @@ impl<R: Rules> Engine for Multicast<R> {
             members: self.group.members.iter().map(|member| member.node).collect(),
             is_changing: self.change.is_some(),
             counts: self.counts,
+        }
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        if let Some(action) = crate::narrate::describe(scene) {
+            narrative.action(scene.node, action);
         }
     }
 }

@@ -321,6 +321,14 @@ impl Stream {
         }
     }
 
+    /// The received packets that are not delivered yet, in order.
+    pub(crate) fn undelivered(&self) -> impl Iterator<Item = &Arc<Packet>> {
+        let packets = (self.front..=self.end()).filter_map(|number| self.get(number));
+        packets.filter(|packet| {
+            !packet.goes_ahead() && packet.number >= self.lanes[packet.order as usize].next
+        })
+    }
+
     /// Whether the causal packet of this number is delivered.
     pub(crate) fn has_caused(&self, number: u64) -> bool {
         self.lanes[Order::Causal as usize].next > number

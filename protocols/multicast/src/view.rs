@@ -3,12 +3,13 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use serde::Serialize;
 use synod_engine::NodeId;
 
 use crate::ViewId;
 
 /// A member's current view and counters.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
     /// The id of the current view.
     pub id: ViewId,
@@ -21,7 +22,7 @@ pub struct View {
 }
 
 /// A member's counters since it started.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize)]
 pub struct Counts {
     /// Messages sent.
     pub sent: u64,

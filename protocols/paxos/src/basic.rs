@@ -104,6 +104,7 @@ use crate::Ballot;
 mod config;
 mod invariants;
 mod message;
+mod narrate;
 mod node;
 mod proposal;
 mod role;

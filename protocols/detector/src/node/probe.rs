@@ -15,7 +15,7 @@ pub(super) struct Probe {
     number: u32,
     /// The target's record when the probe began. A failed probe does not count against a later
     /// incarnation.
-    target: Member,
+    pub(super) target: Member,
     /// Whether relays were asked and none has replied.
     relays_are_silent: bool,
 }

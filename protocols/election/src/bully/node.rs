@@ -6,7 +6,7 @@ use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
 use synod_consensus::Epoch;
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, NodeId, Sound};
+use synod_engine::{Context, Corrupt, Engine, Input, Instant, Narrative, NodeId, Scene, Sound};
 
 use super::{Config, Message, Role, Rules, View};
 use crate::past::Past;
@@ -65,6 +65,12 @@ impl<R: Rules> Engine for Bully<R> {
 
     fn view(&self) -> View {
         View { role: self.role, known: self.past.known() }
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        if let Some(action) = super::narrate::describe(scene) {
+            narrative.action(scene.node, action);
+        }
     }
 }
 

@@ -2,12 +2,14 @@
 
 use core::fmt;
 
+use serde::Serialize;
 use synod_consensus::Epoch;
 
 use crate::Leadership;
 
 /// A node's role in the election.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize)]
+#[serde(tag = "role", rename_all = "lowercase")]
 pub enum Role {
     /// Has asked the higher nodes, and waits for an answer.
     Asking,
@@ -20,9 +22,10 @@ pub enum Role {
 }
 
 /// A node's election state.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
     /// The node's role.
+    #[serde(flatten)]
     pub role: Role,
     /// The highest epoch that the node knows of.
     pub known: Epoch,

@@ -8,7 +8,7 @@ use core::convert::Infallible;
 use core::hash::{Hash, Hasher};
 
 use synod_consensus::Epoch;
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, NodeId, Sound};
+use synod_engine::{Context, Corrupt, Engine, Input, Instant, Narrative, NodeId, Scene, Sound};
 
 use super::data::Data;
 use super::operator::Mandate;
@@ -93,6 +93,12 @@ impl<R: Rules> Engine for Failover<R> {
     fn view(&self) -> View {
         View { role: self.role.clone(), reign: self.latest(), progress: self.data.progress }
     }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        if let Some(action) = super::narrate::describe(scene) {
+            narrative.action(scene.node, action);
+        }
+    }
 }
 
 impl<R: Rules> Elects for Failover<R> {
@@ -107,6 +113,29 @@ impl<R: Rules> Failover<R> {
     #[must_use]
     pub fn leaderships(&self) -> &[Leadership] {
         &self.memory.leaderships
+    }
+
+    /// The epoch of this node's last vote, if it has voted.
+    #[must_use]
+    pub fn last_vote(&self) -> Option<Epoch> {
+        Some(self.memory.voted).filter(|epoch| *epoch > Epoch(0))
+    }
+
+    /// The other primaries that this node suspects (`PFAIL`).
+    #[must_use]
+    pub fn suspected(&self) -> Vec<NodeId> {
+        self.other_primaries().filter(|primary| self.misses(*primary)).collect()
+    }
+
+    /// The other primaries that this node knows a majority to suspect (`FAIL`).
+    #[must_use]
+    pub fn failed(&self) -> Vec<NodeId> {
+        self.other_primaries().filter(|primary| self.has_failed(*primary)).collect()
+    }
+
+    fn other_primaries(&self) -> impl Iterator<Item = NodeId> {
+        let leaders = self.memory.leaderships.iter().map(|leadership| leadership.leader);
+        leaders.filter(|leader| *leader != self.config.node)
     }
 
     /// The current or last leader of this node's shard.

@@ -3,6 +3,7 @@
 use alloc::collections::BTreeSet;
 use core::fmt;
 
+use serde::Serialize;
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
 
@@ -10,7 +11,8 @@ use super::Progress;
 use crate::Leadership;
 
 /// A node's role in its shard.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
+#[serde(tag = "role", rename_all = "lowercase")]
 pub enum Role {
     /// A primary that restarted or lost its majority. It resumes once it has been in contact with a
     /// majority for long enough.
@@ -42,9 +44,10 @@ pub enum Role {
 }
 
 /// A node's role and data.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
 pub struct View {
     /// The node's role.
+    #[serde(flatten)]
     pub role: Role,
     /// The current or last leader of the node's shard.
     pub reign: Leadership,

@@ -48,17 +48,18 @@ impl Safety {
     ) -> Result<(), Violation> {
         let Looking { round, own, vote, voters, is_closing, .. } = looking;
         let standing = |vote: &Option<Vote>| vote.as_ref().map(Vote::standing);
-        ensure(standing(own) <= standing(vote), "Nobody votes below himself", || {
-            format!("{node} votes {} and is {}", shown(*vote), shown(*own))
-        })?;
+        let mut verdict =
+            ensure(standing(own) <= standing(vote), "Nobody votes below himself", || {
+                format!("{node} votes for {}, and is itself {}", shown(*vote), shown(*own))
+            });
         if let Some(before) = self.now.get(&node).filter(|before| before.looks) {
-            ensure(before.round <= *round, "Votes rise", || {
+            verdict = verdict.and(ensure(before.round <= *round, "Votes rise", || {
                 format!("{node} went from round {} to {round}", before.round)
-            })?;
+            }));
             let falls = before.round == *round && *vote < before.vote;
-            ensure(!falls, "Votes rise", || {
+            verdict = verdict.and(ensure(!falls, "Votes rise", || {
                 format!("{node} went from {} to {}", shown(before.vote), shown(*vote))
-            })?;
+            }));
             if before.round == *round && before.vote < *vote {
                 sometimes.reached("a better vote adopted");
                 if before.is_closing {
@@ -69,13 +70,14 @@ impl Safety {
                 sometimes.reached("a vote given up for a new round");
             }
         }
+        // The lab plays on after a violation, so even a forbidden vote is recorded.
         if let Some(vote) = vote {
             self.held.entry((*round, *vote)).or_default().insert(node);
         }
         let (round, own, vote, is_closing) = (*round, *own, *vote, *is_closing);
         let now = Now { looks: true, round, own, vote, is_closing, voters: voters.clone() };
         self.now.insert(node, now);
-        Ok(())
+        verdict
     }
 
     fn settled(

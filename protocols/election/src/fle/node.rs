@@ -4,7 +4,9 @@ use alloc::sync::Arc;
 use core::convert::Infallible;
 use core::hash::{Hash, Hasher};
 
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, LinkState, NodeId, Sound};
+use synod_engine::{
+    Context, Corrupt, Engine, Input, Instant, LinkState, Narrative, NodeId, Scene, Sound,
+};
 use synod_quorum::Quorum;
 
 use super::role::Role;
@@ -70,6 +72,12 @@ impl<R: Rules> Engine for Fle<R> {
 
     fn view(&self) -> View {
         View::of(self)
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        if let Some(action) = super::narrate::describe(scene) {
+            narrative.action(scene.node, action);
+        }
     }
 }
 

@@ -1,13 +1,17 @@
 //! A read-only view of a node, for traces, scripts and the lab.
 
+use alloc::vec::Vec;
 use core::fmt;
+
+use serde::Serialize;
+use synod_engine::NodeId;
 
 use super::node::Fle;
 use super::role::Role;
 use super::{Round, Rules, State, Vote};
 
 /// A node's state and vote.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
     /// The node's state.
     pub state: State,
@@ -26,6 +30,15 @@ impl View {
             Role::Idle | Role::Settled(_) => false,
         };
         Self { state: node.state(), round: node.round(), vote: node.vote(), is_closing }
+    }
+}
+
+impl<R: Rules> Fle<R> {
+    /// The voters that are known to share this node's vote. Empty unless the node is looking.
+    #[must_use]
+    pub fn supporters(&self) -> Vec<NodeId> {
+        let Role::Looking(looking) = &self.role else { return Vec::new() };
+        looking.voters.iter().filter(|voter| looking.agrees(&self.config, *voter)).collect()
     }
 }
 

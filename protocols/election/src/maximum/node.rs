@@ -6,7 +6,7 @@ use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
 use synod_consensus::Epoch;
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, NodeId, Sound};
+use synod_engine::{Context, Corrupt, Engine, Input, Instant, Narrative, NodeId, Scene, Sound};
 
 use super::{Claim, Config, Direction, Message, Rules, View};
 use crate::past::Past;
@@ -93,6 +93,12 @@ impl<R: Rules> Engine for Maximum<R> {
 
     fn view(&self) -> View {
         View { best: self.best, reign: self.leadership }
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        if let Some(action) = super::narrate::describe(scene) {
+            narrative.action(scene.node, action);
+        }
     }
 }
 

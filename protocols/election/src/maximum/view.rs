@@ -2,11 +2,13 @@
 
 use core::fmt;
 
+use serde::Serialize;
+
 use super::Claim;
 use crate::Leadership;
 
 /// A node's election state.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize)]
 pub struct View {
     /// The highest claim.
     pub best: Claim,

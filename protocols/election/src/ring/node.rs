@@ -6,7 +6,9 @@ use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
 use synod_consensus::Epoch;
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, LinkState, NodeId, Sound};
+use synod_engine::{
+    Context, Corrupt, Engine, Input, Instant, LinkState, Narrative, NodeId, Scene, Sound,
+};
 
 use super::lap::Lap;
 use super::passing::Passing;
@@ -94,6 +96,12 @@ impl<R: Rules> Engine for Ring<R> {
             round: self.lap.round,
             best: self.lap.best(),
             successor: self.passing.successor(&self.config),
+        }
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        if let Some(action) = super::narrate::describe(scene) {
+            narrative.action(scene.node, action);
         }
     }
 }

@@ -2,13 +2,15 @@
 
 use core::fmt;
 
+use serde::Serialize;
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
 
 use crate::Leadership;
 
 /// A node's role in the election.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize)]
+#[serde(tag = "role", rename_all = "lowercase")]
 pub enum Role {
     /// Has just started, and waits for an existing leader's heartbeat.
     Waiting,
@@ -21,9 +23,10 @@ pub enum Role {
 }
 
 /// A node's election state.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
     /// The node's role.
+    #[serde(flatten)]
     pub role: Role,
     /// The latest round that the node took part in; 0 if there was none.
     pub round: Epoch,

@@ -11,7 +11,9 @@ use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, NoRecord, NodeId, Random, Sound};
+use synod_engine::{
+    Context, Corrupt, Engine, Input, Instant, Narrative, NoRecord, NodeId, Random, Scene, Sound,
+};
 
 use super::message::{HEADER_BYTES, size_bytes};
 use super::table::Table;
@@ -125,6 +127,12 @@ impl<R: Rules> Engine for Replica<R> {
         let certificates = self.table.certificates();
         let values = self.table.active().len() - certificates;
         View { values, certificates, dormant: self.table.dormant().len(), mail: self.mail.len() }
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        if let Some(action) = super::narrate::describe(scene) {
+            narrative.action(scene.node, action);
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use core::fmt;
 
 use bytes::Bytes;
+use serde::Serialize;
 use synod_engine::{NodeId, Token};
 
 use super::Entry;
@@ -48,7 +49,7 @@ pub enum Refusal {
 }
 
 /// A replica at one moment.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
     /// Keys that have a value.
     pub values: usize,

@@ -62,7 +62,8 @@ impl Safety {
         })?;
         let chosen = self.chosen.as_ref().map(|proposal| &proposal.value);
         ensure(chosen == Some(value), "Only what is chosen is learned", || {
-            format!("{node} learned {value}, chosen was {chosen:?}")
+            let chosen = chosen.map_or_else(|| "nothing".into(), |chosen| format!("{chosen}"));
+            format!("{node} learned {value}, but {chosen} was chosen")
         })
     }
 
@@ -85,12 +86,13 @@ impl Safety {
         let ballot = proposal.ballot;
         let revealed = self.revealed.entry(node).or_default();
         let again = revealed.accepted == Some(ballot);
-        ensure(again || revealed.promised <= Some(ballot), "Promises are kept", || {
+        let kept = ensure(again || revealed.promised <= Some(ballot), "Promises are kept", || {
             format!("{node} accepted {proposal} after it promised {}", shown(revealed.promised))
-        })?;
-        ensure(revealed.accepted <= Some(ballot), "Acceptance does not fall", || {
+        });
+        let rises = ensure(revealed.accepted <= Some(ballot), "Acceptance does not fall", || {
             format!("{node} accepted {proposal} after one in {}", shown(revealed.accepted))
-        })?;
+        });
+        // The lab plays on after a violation, so even a forbidden acceptance is recorded.
         revealed.promised = revealed.promised.max(Some(ballot));
         revealed.accepted = Some(ballot);
         self.accepted.insert((ballot, node));
@@ -98,7 +100,7 @@ impl Safety {
         if lowest && self.acceptors.is_quorum(|node| self.accepted.contains(&(ballot, node))) {
             self.chosen = Some(proposal.clone());
         }
-        self.chosen_once()
+        kept.and(rises).and_then(|()| self.chosen_once())
     }
 
     fn chosen_once(&self) -> Result<(), Violation> {
@@ -120,13 +122,13 @@ impl Safety {
         let promised = acceptor.and_then(|acceptor| acceptor.promised);
         ensure(revealed.promised <= promised, "Promises are kept", || {
             let (revealed, known) = (shown(revealed.promised), shown(promised));
-            format!("{node} had promised {revealed}, but remembers only {known}")
+            format!("{node} had promised {revealed}, but remembers {known}")
         })?;
         let accepted = acceptor.and_then(|acceptor| acceptor.accepted.as_ref());
         let accepted = accepted.map(|proposal| proposal.ballot);
         ensure(revealed.accepted <= accepted, "Acceptance does not fall", || {
             let (revealed, known) = (shown(revealed.accepted), shown(accepted));
-            format!("{node} had accepted in {revealed}, but remembers only {known}")
+            format!("{node} had accepted in {revealed}, but remembers {known}")
         })?;
         ensure(
             revealed.outcome.is_none() || revealed.outcome == engine.outcome,

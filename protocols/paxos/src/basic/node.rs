@@ -9,7 +9,9 @@ use alloc::vec::Vec;
 use core::convert::Infallible;
 use core::hash::{Hash, Hasher};
 
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, NodeId, Sound, Token};
+use synod_engine::{
+    Context, Corrupt, Engine, Input, Instant, Narrative, NodeId, Scene, Sound, Token,
+};
 
 use crate::basic::role::acceptor::Acceptor;
 use crate::basic::role::client::Client;
@@ -106,6 +108,12 @@ impl<R: Rules> Engine for Paxos<R> {
 
     fn view(&self) -> View {
         View::of(self)
+    }
+
+    fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {
+        if let Some(action) = super::narrate::describe(scene) {
+            narrative.action(scene.node, action);
+        }
     }
 }
 

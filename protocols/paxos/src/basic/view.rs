@@ -1,13 +1,17 @@
 //! A node at one moment, for traces, scripts and the lab.
 
+use alloc::vec::Vec;
 use core::fmt;
+
+use serde::Serialize;
+use synod_engine::NodeId;
 
 use crate::basic::node::Paxos;
 use crate::basic::role::proposer::Phase;
 use crate::basic::{Ballot, Proposal, Rules, Value};
 
 /// A summary of a node's state.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
     /// The chosen value, once known.
     pub chosen: Option<Value>,
@@ -22,7 +26,7 @@ pub struct View {
 }
 
 /// The phase of a proposer.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub enum Attempt {
     /// Waiting for promises of this ballot.
     Preparing(Ballot),
@@ -48,6 +52,24 @@ impl View {
             accepted: acceptor.and_then(|acceptor| acceptor.accepted.clone()),
             waiting: node.client.waiting(),
         }
+    }
+}
+
+impl<R: Rules> Paxos<R> {
+    /// The acceptors that have promised the proposer's ballot. Empty outside phase 1.
+    #[must_use]
+    pub fn promises(&self) -> Vec<NodeId> {
+        let work = self.proposer.as_ref().and_then(|proposer| proposer.work.as_ref());
+        match work.map(|work| &work.phase) {
+            Some(Phase::Preparing { promises, .. }) => promises.clone().granted().collect(),
+            Some(Phase::Accepting { .. } | Phase::Delayed) | None => Vec::new(),
+        }
+    }
+
+    /// The highest acceptance that the learner has heard of from each acceptor. Empty once the
+    /// outcome is known.
+    pub fn acceptances(&self) -> impl Iterator<Item = (&NodeId, &Proposal)> {
+        self.learner.iter().flat_map(|learner| &learner.accepted)
     }
 }
 

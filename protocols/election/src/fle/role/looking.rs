@@ -222,13 +222,18 @@ impl Looking {
         Some(Settled { state, vote, round, found: Found::Joined })
     }
 
-    /// Starts or cancels the finalize timer, depending on whether a quorum votes as this node does.
-    fn count<R: Rules>(&mut self, config: &Config<R>, context: &mut Context<'_, Fle<R>>) {
+    /// Whether `node` is known to vote as this node does.
+    pub(crate) fn agrees<R: Rules>(&self, config: &Config<R>, node: NodeId) -> bool {
         let alike = |notification: &Notification| {
             let in_round = notification.round == self.round || !config.rules.votes_match_round();
             in_round && notification.vote == self.vote
         };
-        let agrees = |node| node == config.node || self.received.get(&node).is_some_and(alike);
+        node == config.node || self.received.get(&node).is_some_and(alike)
+    }
+
+    /// Starts or cancels the finalize timer, depending on whether a quorum votes as this node does.
+    fn count<R: Rules>(&mut self, config: &Config<R>, context: &mut Context<'_, Fle<R>>) {
+        let agrees = |node| self.agrees(config, node);
         // Rule `quorum_of_votes`.
         let is_elected = self.voters.is_quorum(agrees) || !config.rules.quorum_of_votes();
         let is_closing = self.own.is_some() && is_elected;

@@ -19,7 +19,7 @@ use crate::basic::{Config, Message, Proposal, Rules, Timer};
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Learner {
     /// The highest proposal that each acceptor is known to have accepted.
-    accepted: BTreeMap<NodeId, Proposal>,
+    pub(crate) accepted: BTreeMap<NodeId, Proposal>,
     /// The number of `Ask` rounds since the first known acceptance.
     failed: u32,
 }
