@@ -86,7 +86,7 @@ enum Moment {
     Never,
 }
 
-/// One operation.
+/// The bar of one operation, with its label and tooltip.
 struct Bar {
     client: u64,
     start: Moment,

@@ -1,0 +1,186 @@
+//! Basic Paxos with separate roles: two proposers, which also learn, and a few acceptors.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use serde_json::{Value as Json, json};
+use synod_engine::{Engine, NodeId, Token, Without};
+use synod_lab::{Action, Setting, Setup, SimOf, Spec, System};
+use synod_paxos::Ballot;
+use synod_paxos::basic::{
+    Attempt, Config, MEANINGS, Message, Paxos, Proposal, RULES, Request, Safety, Value,
+};
+use synod_quorum::Voters;
+use synod_sim::{Entry, Sim, Transport};
+
+use crate::words::{node_and_text, unknown};
+
+pub(crate) const SPEC: Spec = Spec {
+    title: "Basic Paxos",
+    group: "Consensus",
+    about: "Two proposers compete, and a majority of the acceptors chooses one value for ever.",
+    picture: "basic-paxos",
+    settings: &[Setting::number("acceptors", "Acceptors", 3, 5, 3)],
+    rules: RULES,
+    meanings: MEANINGS,
+    invariants: &[
+        ("Agreement", "No two nodes learn different values."),
+        ("Chosen once", "Once a value is chosen, every higher ballot proposes that value."),
+        ("Validity", "A learned value was proposed by a client."),
+        ("Only what is chosen is learned", "A node learns only the value that was chosen first."),
+        ("One value per ballot", "A ballot is used for one value."),
+        ("Promises are kept", "An acceptor remembers its promise, and accepts nothing below it."),
+        ("Acceptance does not fall", "An acceptor never goes back to an earlier acceptance."),
+        ("The outcome is stable", "A node that reported the chosen value never forgets it."),
+    ],
+    actions: &[Action::on_node("propose", "Propose a value").with("value", "red")],
+    scenarios: &[
+        include_str!("../scenarios/basic-paxos/normal.txt"),
+        include_str!("../scenarios/basic-paxos/two-values.txt"),
+        include_str!("../scenarios/basic-paxos/duel.txt"),
+        include_str!("../scenarios/basic-paxos/forgotten-promise.txt"),
+    ],
+    latency_ms: 50,
+    ..Spec::of::<BasicPaxos>("basic-paxos")
+};
+
+/// The nodes up to this id propose and learn. The others accept.
+const PROPOSERS: u64 = 2;
+
+/// Maximum number of ballots in the overview, counted from the highest.
+const SHOWN_BALLOTS: usize = 8;
+
+struct BasicPaxos {
+    acceptors: Voters,
+    requests: u64,
+    ballots: BTreeMap<Ballot, Support>,
+}
+
+/// The answers that the acceptors have sent for one ballot, whether or not they arrived.
+#[derive(Default)]
+struct Support {
+    promised: BTreeSet<NodeId>,
+    /// The acceptors by value. A ballot has several values only if a safety rule is removed.
+    accepted: BTreeMap<Value, BTreeSet<NodeId>>,
+}
+
+impl System for BasicPaxos {
+    type Engine = Paxos<Without>;
+    type App = ();
+    type Invariants = Safety;
+    type Workload = ();
+
+    fn build(setup: &Setup) -> Result<(Self, SimOf<Self>), String> {
+        let ids = || (1..=PROPOSERS + setup.number("acceptors")).map(NodeId);
+        let acceptors: Voters = ids().filter(|node| node.0 > PROPOSERS).collect();
+        let proposers: BTreeSet<_> = (1..=PROPOSERS).map(NodeId).collect();
+        let config = |node| Config {
+            proposers: proposers.clone(),
+            learners: proposers.clone(),
+            acceptors: acceptors.clone(),
+            attempt_ms: 500,
+            backoff_ms: 200,
+            resend_ms: 2000,
+            ask_ms: 2000,
+            ..Config::with_rules(node, ids(), setup.rules())
+        };
+        let (plan, safety) = (setup.plan(Transport::Datagrams), Safety::new(acceptors.clone()));
+        let sim = Sim::new(plan, ids().map(|node| (node, config(node))), (), safety, ());
+        Ok((Self { acceptors, requests: 0, ballots: BTreeMap::new() }, sim))
+    }
+
+    fn view(&self, sim: &SimOf<Self>, node: NodeId) -> Json {
+        let Some(engine) = sim.engine(node).cloned().or_else(|| sim.rebuilt(node)) else {
+            return Json::Null;
+        };
+        let view = engine.view();
+        if self.acceptors.contains(node) {
+            return json!({
+                "role": "acceptor",
+                "promised": view.promised.map(|ballot| ballot.to_string()),
+                "accepted": view.accepted.as_ref().map(proposal),
+            });
+        }
+        let (phase, ballot, value) = match &view.attempt {
+            None => ("idle", None, None),
+            Some(Attempt::Preparing(ballot)) => ("preparing", Some(ballot), None),
+            Some(Attempt::Accepting(Proposal { ballot, value })) => {
+                ("proposing", Some(ballot), Some(text(value)))
+            }
+            Some(Attempt::Delayed) => ("waiting", None, None),
+        };
+        let acceptances = engine.acceptances().filter(|(_, known)| Some(&known.ballot) == ballot);
+        json!({
+            "role": "proposer",
+            "phase": phase,
+            "ballot": ballot.map(ToString::to_string),
+            "value": value,
+            "promises": engine.promises(),
+            "acceptances": acceptances.map(|(acceptor, _)| acceptor).collect::<Vec<_>>(),
+            "learned": view.chosen.as_ref().map(text),
+        })
+    }
+
+    fn overview(&self, _: &SimOf<Self>) -> Json {
+        let is_majority = |nodes: &BTreeSet<NodeId>| nodes.len() >= self.acceptors.majority();
+        let accepted = self.ballots.values().flat_map(|support| &support.accepted);
+        let mut chosen = Vec::new();
+        for (value, _) in accepted.filter(|(_, nodes)| is_majority(nodes)) {
+            if !chosen.contains(&text(value)) {
+                chosen.push(text(value));
+            }
+        }
+        let hidden = self.ballots.len().saturating_sub(SHOWN_BALLOTS);
+        let ballots = self.ballots.iter().skip(hidden).map(|(ballot, support)| {
+            let accepted = support.accepted.iter().map(|(value, nodes)| {
+                json!({ "value": text(value), "by": nodes, "chosen": is_majority(nodes) })
+            });
+            let accepted: Vec<_> = accepted.collect();
+            json!({ "ballot": ballot.to_string(), "promised": support.promised, "accepted": accepted })
+        });
+        let ballots: Vec<_> = ballots.collect();
+        json!({ "acceptors": self.acceptors.len(), "chosen": chosen, "ballots": ballots })
+    }
+
+    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+        if name != "propose" {
+            return Err(unknown(name));
+        }
+        let (node, value) = node_and_text::<Self>(sim, words)?;
+        if self.acceptors.contains(node) {
+            return Err(format!("{node} is an acceptor; propose at n1 or n2"));
+        }
+        let known = sim.engine(node).and_then(|engine| engine.view().chosen);
+        let answer = known.map(|chosen| format!(", and was told that {chosen} is already chosen"));
+        let value = Value(Bytes::from(value));
+        let sentence = format!("A client asked {node} for {value}{}.", answer.unwrap_or_default());
+        self.requests += 1;
+        sim.request(node, Token(self.requests), Request::Propose(value));
+        Ok(sentence)
+    }
+
+    fn observe(&mut self, entry: &Entry<Self::Engine>) {
+        let Entry::Sent { from, message, .. } = entry else { return };
+        match message {
+            Message::Prepare { ballot } => {
+                self.ballots.entry(*ballot).or_default();
+            }
+            Message::Promise { ballot, .. } => {
+                self.ballots.entry(*ballot).or_default().promised.insert(*from);
+            }
+            Message::Accepted { proposal: Proposal { ballot, value } } => {
+                let support = self.ballots.entry(*ballot).or_default();
+                support.accepted.entry(value.clone()).or_default().insert(*from);
+            }
+            _ => {}
+        }
+    }
+}
+
+fn text(value: &Value) -> String {
+    String::from_utf8_lossy(&value.0).into_owned()
+}
+
+fn proposal(proposal: &Proposal) -> Json {
+    json!({ "ballot": proposal.ballot.to_string(), "value": text(&proposal.value) })
+}

@@ -1,0 +1,180 @@
+//! Direct mail and anti-entropy, on a table with one key.
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+use synod_engine::{Engine, NodeId, Token, Without};
+use synod_gossip::Direction;
+use synod_gossip::anti_entropy::{
+    Compare, Config, Entry as Row, Event, MEANINGS, Message, RULES, Replica, Request, Sanity, Stamp,
+};
+use synod_lab::{Action, Setting, Setup, SimOf, Spec, System};
+use synod_sim::{Entry, Sim};
+
+use super::{LOSS, NODES, ROUND_MS, Spread};
+use crate::traffic::Traffic;
+use crate::words::{node_and_text, only_node, unknown};
+
+pub(crate) const SPEC: Spec = Spec {
+    title: "Direct mail and anti-entropy",
+    group: "Gossip",
+    about: "An update is mailed to everyone, or spreads as random pairs compare their data.",
+    picture: "anti-entropy",
+    settings: &[
+        NODES,
+        Setting::choice(
+            "method",
+            "Method",
+            &["push-pull", "push", "pull", "mail", "mail-and-push-pull"],
+        ),
+        LOSS,
+    ],
+    rules: RULES,
+    meanings: MEANINGS,
+    invariants: &[
+        ("Nothing is made up", "Every value that a node holds was written by some node."),
+        ("No way back", "A node never replaces a value or a deletion by an older one."),
+        ("Bounded", "Tables, mail queues and messages stay within their size limits."),
+    ],
+    actions: &[
+        Action::on_node("write", "Write a value").with("value", "news"),
+        Action::on_node("delete", "Delete the value"),
+    ],
+    scenarios: &[
+        include_str!("../../scenarios/anti-entropy/push-pull.txt"),
+        include_str!("../../scenarios/anti-entropy/push.txt"),
+        include_str!("../../scenarios/anti-entropy/pull.txt"),
+        include_str!("../../scenarios/anti-entropy/direct-mail.txt"),
+        include_str!("../../scenarios/anti-entropy/deleted-value.txt"),
+    ],
+    latency_ms: 100,
+    ..Spec::of::<AntiEntropy>("anti-entropy")
+};
+
+const KEY: &[u8] = b"x";
+
+#[derive(Default)]
+struct AntiEntropy {
+    /// The number of writes so far, which serves as the writers' clock.
+    writes: u64,
+    /// The latest write, and its progress.
+    update: Option<(Stamp, Spread)>,
+    traffic: Traffic,
+}
+
+/// The rules that the user has removed. Plain direct mail also compares no tables.
+fn rules(setup: &Setup) -> Result<Without, String> {
+    let is_mail = setup.choice("method") == "mail";
+    let missing = RULES.iter().enumerate().filter(|(number, rule)| {
+        setup.rules().lacks(*number) || is_mail && **rule == "tables_are_compared"
+    });
+    let missing: Vec<_> = missing.map(|(_, rule)| *rule).collect();
+    Without::named(RULES, &missing).map_err(|error| error.to_string())
+}
+
+fn rows(message: &Message) -> &[Row] {
+    match message {
+        Message::Mail(row) => std::slice::from_ref(row),
+        Message::Difference { newer: rows, .. } | Message::Update(rows) => rows,
+        Message::Receipt(..) | Message::Checksums(..) | Message::Digest(..) => &[],
+    }
+}
+
+impl System for AntiEntropy {
+    type Engine = Replica<Without>;
+    type App = ();
+    type Invariants = Sanity;
+    type Workload = ();
+
+    fn build(setup: &Setup) -> Result<(Self, SimOf<Self>), String> {
+        let (method, rules) = (setup.choice("method"), rules(setup)?);
+        let config = |node| Config {
+            direction: match method {
+                "push" => Direction::Push,
+                "pull" => Direction::Pull,
+                _ => Direction::PushPull,
+            },
+            compare: Compare::Stamps,
+            round_ms: ROUND_MS,
+            mail_attempts: method.starts_with("mail").into(),
+            active_rounds: 20,
+            ..Config::with_rules(node, setup.ids(), rules)
+        };
+        let engines = setup.ids().into_iter().map(|node| (node, config(node)));
+        Ok((Self::default(), Sim::new(super::plan(setup), engines, (), Sanity::default(), ())))
+    }
+
+    fn view(&self, sim: &SimOf<Self>, node: NodeId) -> Value {
+        let Some(engine) = sim.engine(node) else { return json!({ "role": "down" }) };
+        let is_informed =
+            self.update.as_ref().is_some_and(|(_, spread)| spread.informed.contains(&node));
+        let mut view = json!(engine.view());
+        view["role"] = json!(if is_informed { "informed" } else { "susceptible" });
+        view["value"] = json!(engine.get(KEY).map(|value| String::from_utf8_lossy(value)));
+        view
+    }
+
+    fn overview(&self, sim: &SimOf<Self>) -> Value {
+        let running = sim.engines().count();
+        let update = self.update.as_ref().map(|(_, spread)| spread.to_json(sim.now(), running));
+        let holders = sim.engines().filter(|(_, engine)| engine.get(KEY).is_some()).count();
+        json!({ "update": update, "holders": holders, "messages": self.traffic })
+    }
+
+    fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
+        let (node, value, sentence) = match name {
+            "write" => {
+                let (node, value) = node_and_text::<Self>(sim, words)?;
+                (node, Some(Bytes::from(value)), format!("A client wrote to {node}."))
+            }
+            "delete" => {
+                let node = only_node::<Self>(sim, words)?;
+                (node, None, format!("A client deleted the value at {node}."))
+            }
+            _ => return Err(unknown(name)),
+        };
+        self.writes += 1;
+        self.traffic.reset();
+        let request = Request::Write { key: Bytes::from_static(KEY), value, time: self.writes };
+        sim.request(node, Token(self.writes), request);
+        Ok(sentence)
+    }
+
+    fn observe(&mut self, entry: &Entry<Self::Engine>) {
+        self.traffic.observe::<Self>(entry);
+        if let Entry::Emitted { node, event: Event::Written(_, row) } = entry {
+            let mut spread = Spread::starting_at(*node);
+            // The write's own mail leaves before this event.
+            spread.copies = self.traffic.count("mail");
+            self.update = Some((row.stamp, spread));
+        }
+        let Some((stamp, spread)) = &mut self.update else { return };
+        match entry {
+            Entry::Emitted { node, event: Event::Learned(row) } if row.stamp == *stamp => {
+                spread.informed.insert(*node);
+            }
+            Entry::Emitted { node, event: Event::Learned(_) } | Entry::Crashed { node, .. } => {
+                spread.informed.remove(node);
+            }
+            Entry::Sent { message, .. } => {
+                spread.copies += u64::from(rows(message).iter().any(|row| row.stamp == *stamp));
+            }
+            _ => {}
+        }
+    }
+
+    fn notes(&mut self, sim: &mut SimOf<Self>) -> Vec<String> {
+        self.update.iter_mut().for_each(|(_, spread)| spread.sample(sim.now()));
+        Vec::new()
+    }
+
+    fn kind(message: &Message) -> String {
+        let kind = match message {
+            Message::Mail(_) => "mail",
+            Message::Receipt(..) => "receipt",
+            Message::Checksums(..) | Message::Digest(..) => "digest",
+            Message::Difference { newer, .. } if newer.is_empty() => "request",
+            Message::Difference { .. } | Message::Update(_) => "update",
+        };
+        kind.into()
+    }
+}
