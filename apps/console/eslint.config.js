@@ -6,6 +6,7 @@ import globals from "globals";
 const MARKUP = ["innerHTML", "outerHTML", "insertAdjacentHTML"];
 
 export default [
+  { ignores: ["apps/lab/web/console"] },
   js.configs.recommended,
   {
     languageOptions: { globals: globals.browser },
@@ -19,5 +20,5 @@ export default [
       ],
     },
   },
-  { files: ["apps/console/{tests,scripts}/**"], languageOptions: { globals: globals.node } },
+  { files: ["apps/{console,lab}/{tests,scripts}/**"], languageOptions: { globals: globals.node } },
 ];

@@ -43,6 +43,7 @@ const FILES: &[(&str, &str)] = embed![
     "request.js",
     "shell.js",
     "theme.css",
+    "theme.js",
 ];
 
 pub(crate) fn routes() -> Router {

@@ -6,7 +6,8 @@ import { logIn } from "./login.js";
 import { Monitor } from "./monitor.js";
 import overview from "./overview.js";
 import { LOGGED_OUT, request, requestJson } from "./request.js";
-import { OVERVIEW, brand, connectionNotice, restoreTheme, sidebar } from "./shell.js";
+import { OVERVIEW, brand, connectionNotice, sidebar } from "./shell.js";
+import { restoreTheme } from "./theme.js";
 
 /** @typedef {import("./shell.js").Session} Session */
 

@@ -1,6 +1,7 @@
 // The frame around every page: navigation, account and theme.
 
 import { RequestError, describe, h, icon, iconButton, notice, stack } from "./kit.js";
+import { themeButton } from "./theme.js";
 
 /**
  * The answer of `/console/session`.
@@ -16,7 +17,6 @@ import { RequestError, describe, h, icon, iconButton, notice, stack } from "./ki
 /** @typedef {import("./monitor.js").Monitor} Monitor */
 
 export const OVERVIEW = { name: "", title: "Overview" };
-const THEME_KEY = "synod-theme";
 
 export function brand() {
   return h(
@@ -50,7 +50,7 @@ export function sidebar(session, monitor, current, actions) {
     "div",
     { class: "account" },
     stack(session.user ?? "Open access", `via node ${session.node}`),
-    iconButton("theme", "Switch between light and dark", toggleTheme),
+    themeButton(),
     session.can_log_in && iconButton("lock", "Log in", actions.logIn),
     session.can_log_out && iconButton("logout", "Log out", actions.logOut),
   );
@@ -72,22 +72,4 @@ export function connectionNotice(session, monitor) {
   const isRefusal = monitor.failure instanceof RequestError && monitor.failure.status !== 0;
   const what = isRefusal ? describe(monitor.failure) : `Node ${session.node} does not answer.`;
   return notice("bad", h("strong", null, what), " Retrying.", links);
-}
-
-/** Applies the theme that the user chose, if any. A browser may forbid storage. */
-export function restoreTheme() {
-  try {
-    document.documentElement.dataset.theme = localStorage.getItem(THEME_KEY) ?? "";
-  } catch {
-    // The system's theme applies.
-  }
-}
-
-/** Switching back to the system's theme follows the system again. */
-function toggleTheme() {
-  const { dataset } = document.documentElement;
-  const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
-  const next = (dataset.theme || system) === "dark" ? "light" : "dark";
-  dataset.theme = next === system ? "" : next;
-  localStorage.setItem(THEME_KEY, dataset.theme);
 }
