@@ -10,8 +10,8 @@ use std::process::Command;
 use crate::cluster::{Cluster, run, synod, until};
 use crate::manual::root;
 
-/// Runs `apps/console/tests/run.js`, which starts its own cluster.
-fn in_browser(arguments: &[&str]) {
+/// Runs `apps/APP/tests/run.js`, which starts its own servers.
+pub(crate) fn in_browser(app: &str, arguments: &[&str]) {
     let console = root().join("apps/console");
     let chromium = std::env::var("CHROMIUM").unwrap_or_else(|_| "/usr/bin/chromium".into());
     if !Path::new(&chromium).exists() {
@@ -21,19 +21,20 @@ fn in_browser(arguments: &[&str]) {
         return synod_skip::skipped("run `npm install` in apps/console");
     }
     let mut node = Command::new("node");
-    node.current_dir(console).env("SYNOD_PROGRAM", env!("CARGO_BIN_EXE_synod"));
+    node.current_dir(root().join("apps").join(app))
+        .env("SYNOD_PROGRAM", env!("CARGO_BIN_EXE_synod"));
     let ran = run(node.arg("tests/run.js").args(arguments));
     assert_eq!(ran.code, Some(0), "{}\n{}", ran.out, ran.err);
 }
 
 #[test]
 fn every_page_works_in_a_browser_and_killed_nodes_turn_red() {
-    in_browser(&["open", "failures"]);
+    in_browser("console", &["open", "failures"]);
 }
 
 #[test]
 fn a_browser_logs_in_and_has_the_permissions_of_its_user() {
-    in_browser(&["--secure", "secure"]);
+    in_browser("console", &["--secure", "secure"]);
 }
 
 /// Sends a request with a task for the queue as its body. Returns the whole response.

@@ -25,6 +25,7 @@ mod greedy;
 mod history;
 mod job;
 mod kv_http;
+mod lab_page;
 mod lifecycle;
 mod logs;
 mod manual;
