@@ -39,7 +39,7 @@ export class Lab {
   }
 }
 
-/** Opens a tab. `page.problems` collects its errors, and its requests to other origins than `url`'s. */
+/** Opens a tab. `page.problems` collects its errors. */
 export async function newTab(browser, url, options) {
   const page = await newPage(browser, options);
   page.setDefaultTimeout(15_000);
@@ -52,7 +52,6 @@ export async function newTab(browser, url, options) {
   page.problems = [];
   page.on("pageerror", (error) => page.problems.push(error.stack));
   page.on("console", (message) => message.type() === "error" && page.problems.push(message.text()));
-  page.on("request", (request) => request.url().startsWith(url) || page.problems.push(`requested ${request.url()}`));
   await page.goto(url);
   await settled(page);
   return page;

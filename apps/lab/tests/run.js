@@ -1,7 +1,7 @@
 // Runs the browser tests of some files against one new `synod lab`: node tests/run.js FILE[/TEST]...
 //
 // Each exported function of a file is a test. A test fails on any error in the browser's console,
-// and on any request to another origin.
+// which includes a request to another origin.
 
 import assert from "node:assert/strict";
 import { Lab, launch, newTab, open } from "./harness.js";

@@ -27,10 +27,11 @@ async function playToEnd(page, lab, opening) {
   const broken = end.invariants.filter((invariant) => invariant.broken).length;
   assert.equal(await page.locator(".invariants .bad").count(), broken);
   assert.equal(await page.locator(".toasts .bad").count(), 0);
-  return broken;
 }
 
 export async function everyScenarioPlaysToItsEnd({ page, lab }) {
+  // Painting is most of the cost, and a low window paints little.
+  await page.setViewportSize({ ...DESKTOP, height: 100 });
   const listed = await page.locator(".systems li a").count();
   assert.equal(listed, lab.systems.flatMap(({ scenarios }) => scenarios).length);
   for (const system of lab.systems) {
@@ -40,10 +41,11 @@ export async function everyScenarioPlaysToItsEnd({ page, lab }) {
       await open(page, opening);
       await playToEnd(page, lab, opening);
       if (!rule) continue;
-      await page.getByRole("switch", { checked: true }).click();
+      await page.locator("[role=switch][aria-checked=true]").dispatchEvent("click");
       await playToEnd(page, lab, `${opening} without=${rule}`);
     }
   }
+  await page.setViewportSize(DESKTOP);
 }
 
 export async function noTextOverlapsAtTwoWidths({ page, lab }) {

@@ -67,8 +67,7 @@ function draw(bench) {
     .map(({ type, step, node }) => mark(type, scale.x(step), scale.y(node), Math.min(lane / 12, 1)));
   const tickEvery = Math.ceil(TICK_GAP / column);
   const columns = steps.map((step, index) => {
-    const own = events.filter((event) => event.step === step);
-    const isViolation = own.some(({ type }) => type === "violation");
+    const isViolation = frame.invariants.some(({ broken }) => broken?.step === step);
     const x = scale.x(step);
     const text = frame.story.find((line) => line.step === step)?.text ?? "";
     const box = { x: x - column / 2, width: column, height: bottom, onclick: () => player.jump(`goto ${step}`) };
@@ -81,7 +80,8 @@ function draw(bench) {
         { class: isViolation ? "step violation" : "step", ...box },
         svg("title", null, `Step ${step}: ${text}`),
       ),
-      hasTick && svg("text", { x: x - 3, y: bottom + 10 }, formatClock(own[0]?.time ?? 0)),
+      hasTick &&
+        svg("text", { x: x - 3, y: bottom + 10 }, formatClock(events.find((event) => event.step === step)?.time ?? 0)),
     );
   });
   return svg(

@@ -47,7 +47,7 @@ export class Player {
   /**
    * @param {import("./simulator.js").Simulator} simulator
    * @param {Frame} frame
-   * @param {{onChange: () => void, onMotion: () => void}} listener `onMotion` concerns the stage only
+   * @param {{onBusy: () => void, onChange: () => void, onMotion: () => void}} listener `onMotion` concerns the stage only
    */
   constructor(simulator, frame, listener) {
     this.#simulator = simulator;
@@ -106,8 +106,9 @@ export class Player {
     const number = ++this.#latest;
     const isCurrent = () => number === this.#latest;
     this.#pending++;
+    if (!isPlaying) this.#listener.onBusy();
+    if (isPlaying !== this.isPlaying) this.#listener.onChange();
     this.isPlaying = isPlaying;
-    this.#listener.onChange();
     this.#queue = this.#queue.then(async () => {
       await activity(isCurrent).catch((error) => toast(describe(error), "bad"));
       this.#pending--;
@@ -149,11 +150,11 @@ export class Player {
     this.heading = comingCaption(this.frame);
     const goal = this.frame.scenario?.captions[(this.heading ?? 0) - 1];
     if (!goal) return;
-    this.#listener.onChange();
     const distance = goal.step - this.frame.step;
     const stride = Math.ceil(distance / CAPTION_FRAMES);
     const ms = Math.min(STEP_MS, (CAPTION_MS * stride) / distance);
     while (this.frame.step < goal.step && isCurrent() && !reducedMotion.matches) {
+      this.#listener.onChange();
       const step = Math.min(this.frame.step + stride, goal.step);
       await this.#glide(await this.#simulator.send(`goto ${step}`), ms, isCurrent);
       if (this.frame.step !== step) break;

@@ -42,6 +42,7 @@ export class Workbench {
     this.#root = root;
     this.#systems = systems;
     this.player = new Player(simulator, frame, {
+      onBusy: () => (root.ariaBusy = "true"),
       onChange: () => this.#renderSoon(),
       onMotion: () => this.#renderStage(),
     });
@@ -124,8 +125,6 @@ export class Workbench {
 
   /** Draws once for all changes before the next paint. */
   #renderSoon() {
-    if (this.#closing.signal.aborted) return;
-    if (!this.player.isPlaying) this.#root.ariaBusy = "true";
     if (this.#isRenderDue) return;
     this.#isRenderDue = true;
     requestAnimationFrame(() => {
