@@ -55,7 +55,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("apps/*", LIBRARIES),
     ("apps/ops", &["apps/node"]),
     ("apps/console", &["apps/ops"]),
-    ("apps/synod", &["apps/console", "apps/node", "apps/ops"]),
+    ("apps/synod", &["apps/console", "apps/lab", "apps/node", "apps/ops"]),
     ("xtask", &[]),
 ];
 

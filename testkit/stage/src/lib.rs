@@ -8,7 +8,7 @@
 //!
 //! Protocol-specific helpers, such as those for elections and messages, stay in the protocol's
 //! tests as extension traits. If time and randomness should decide the order of events, use
-//! `synod-sim` instead.
+//! `synod-sim` instead. If a test needs only deliveries, timeouts and faults, write a script.
 
 mod cluster;
 mod frozen;
