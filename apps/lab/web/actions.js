@@ -53,8 +53,9 @@ function request(bench, action, target = "") {
 function forNetwork(bench) {
   const { frame, system } = bench;
   const requests = (system?.actions ?? []).filter((action) => !action.on_node);
+  const purpose = frame.recorded ? "inspect it" : "act on it, or a link to cut it";
   return {
-    text: h("span", { class: "muted" }, "Click a node or a message to act on it, or a link to cut it."),
+    text: h("span", { class: "muted" }, `Click a node or a message to ${purpose}.`),
     buttons: [
       control("Partition…", () => bench.select({ side: [] })),
       control("Heal", () => bench.player.act("heal"), { disabled: frame.blocked.length === 0 }),

@@ -99,6 +99,5 @@ export default {
     };
   },
   message: ({ kind }) => MESSAGES[kind],
-  tip: () =>
-    "damage the disk of the first holder of chunk A, and read A. Then keep playing until the copy is repaired.",
+  tip: () => "damage the disk of server 2, and read chunk A. Then keep playing until the copy is repaired.",
 };

@@ -26,7 +26,7 @@ const MESSAGES = {
 
 /** @param {number} count */
 function cpus(count) {
-  return `${count} CPU${count === 1 ? "" : "s"}`;
+  return `${count}\u00a0CPU${count === 1 ? "" : "s"}`;
 }
 
 /** @param {Task} task */
