@@ -8,7 +8,7 @@ use synod_engine::{Instant, NodeId};
 
 use crate::coordinator::Coordinator;
 use crate::rules::Rules;
-use crate::{Attempt, Doing, Phase, Task, Tasks};
+use crate::{Attempt, Doing, Message, Phase, Task, Tasks};
 
 /// A node at one moment.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -89,7 +89,7 @@ impl fmt::Display for View {
                 reduces.tasks,
                 workers.len()
             ),
-            Self::Worker(doing) => write!(f, "{doing:?}"),
+            Self::Worker(doing) => write!(f, "{}", Message::Report(0, doing.clone())),
         }
     }
 }

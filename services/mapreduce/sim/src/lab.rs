@@ -186,14 +186,6 @@ impl System for MapReduce {
         })
     }
 
-    fn summary(&self, sim: &SimOf<Self>, node: NodeId) -> String {
-        match sim.engine(node).map(Engine::view) {
-            None => "down".into(),
-            Some(View::Worker(doing)) => Message::Report(0, doing).to_string(),
-            Some(job) => job.to_string(),
-        }
-    }
-
     fn overview(&self, sim: &SimOf<Self>) -> Value {
         let tasks = tasks(sim);
         let job = match tasks.end() {

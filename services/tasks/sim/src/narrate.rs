@@ -131,7 +131,7 @@ impl Packet {
                 }
                 Event::Rescind(_) => "took an offer back".into(),
                 Event::Update { task, status, .. } => {
-                    format!("sent the update that {task} is {}", state_name(status.state))
+                    format!("reported {task} to {to} as {}", state_name(status.state))
                 }
                 _ => return None,
             },

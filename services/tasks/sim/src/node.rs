@@ -124,7 +124,7 @@ impl Engine for Node {
     type Task = ();
     type Output = ();
     type Rules = Without;
-    /// The agent's id, if the node runs an agent.
+    /// The agent's id and its master, if the node runs an agent.
     type View = String;
 
     fn new(config: Config) -> Self {
@@ -176,7 +176,11 @@ impl Engine for Node {
     fn fingerprint<H: Hasher>(&self, _: Instant, _: &mut H) {}
 
     fn view(&self) -> String {
-        self.agent.as_ref().map(|agent| agent.id().to_string()).unwrap_or_default()
+        match (&self.agent, self.master()) {
+            (Some(agent), Some(master)) => format!("agent {} of {master}", agent.id()),
+            (Some(agent), None) => format!("agent {} without a master", agent.id()),
+            (None, _) => "master or scheduler".into(),
+        }
     }
 
     fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {

@@ -234,7 +234,7 @@ impl System for Pair {
                 released.get_or_insert((*first, *first)).1 = first + outputs.len() as u64;
             }
             Entry::Emitted { event: Event::Output(output), .. } => {
-                self.answers.push(output.clone())
+                self.answers.push(output.clone());
             }
             _ => {}
         }

@@ -97,7 +97,7 @@ fn stored(job: &Job) -> Option<String> {
                 None => format!("stored the deletion of {}", text(&address.key)),
             })
         }
-        Job::Merge(rows) => Some(format!("merged {} into its copy", assignments(rows))),
+        Job::Merge(rows) => Some(format!("merged {} into the local copy", assignments(rows))),
         Job::Hint(address, row) => {
             Some(format!("kept {} as a hint for nodes that missed it", assignment(address, row)))
         }
