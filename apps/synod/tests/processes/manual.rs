@@ -30,6 +30,7 @@ const SOURCES: &[&str] = &[
     "services/store/client/src/lib.rs",
     "examples/embed.rs",
     "services/kv/client/examples/first_steps.rs",
+    "services/kv/client/examples/lock.rs",
     "platform/cluster/src/lib.rs",
     "services/fs/client/src/lib.rs",
     "services/cast/server/src/lib.rs",

@@ -7,7 +7,7 @@ use synod::engines::EngineName;
 use synod_clerk::{Options, status_of};
 use synod_workload::http::health;
 
-use crate::cluster::{Cluster, Ran, run, synod, until};
+use crate::cluster::{Cluster, Ran, TIMEOUT, run, synod, until};
 
 /// Runs a torture in `dir`; returns its result and its final JSON object.
 fn torture(dir: &Path, arguments: &[&str]) -> (Ran, Value) {
@@ -88,6 +88,33 @@ async fn a_majority_that_loses_its_tasks_is_found() {
     let written =
         async || health(&address, "queue").await.is_some_and(|health| health.applied > 500);
     lose_a_majority("queue", &mut cluster, written).await;
+}
+
+/// Injects early expiry from outside: to the torture's clients, a lease that another client revokes
+/// looks like one that has expired.
+#[tokio::test]
+async fn a_lease_that_ends_early_is_found_through_both_protocols() {
+    let cluster = Cluster::start_with(1, "services = [\"kv\", \"etcd\"]").await;
+    let (clerk, file) = (cluster.clerk(TIMEOUT).await, cluster.path("cluster.toml"));
+    for service in ["kv", "etcd"] {
+        let mut command = cluster.command(&["torture", service, "--json", "--dir", service]);
+        command.args(["--duration", "2s", "--rate", "30", "--attach"]).arg(&file);
+        let torture = tokio::task::spawn_blocking(move || run(&mut command));
+        while !torture.is_finished() {
+            for lease in clerk.leases().await.unwrap() {
+                clerk.revoke(lease).await.ok();
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+        }
+        let ran = torture.await.unwrap();
+        let details = last_line(&ran)["told"].to_string();
+        assert!(ran.code == Some(9) && details.contains("expired early"), "{service}: {ran:?}");
+    }
+}
+
+#[test]
+fn the_etcd_api_survives_torture() {
+    survives("etcd");
 }
 
 #[test]
