@@ -5,6 +5,7 @@ mod clusters;
 mod connections;
 mod forgery;
 mod jobs;
+mod mvcc;
 mod matrix;
 mod setup;
 

@@ -32,7 +32,7 @@ impl Keys {
             }
             Import::Load { import, leases, keys } => {
                 let staged = self.staged.as_mut().filter(|staged| staged.id == import);
-                Arc::make_mut(staged.ok_or(Error::NoImport)?).keys.load(&leases, keys, now)?;
+                Arc::make_mut(staged.ok_or(Error::NoImport)?).keys.load(&leases, &keys, now)?;
                 Ok(Output::Empty)
             }
             Import::Finish { import, keys } => self.finish_import(import, keys, now),
@@ -56,7 +56,7 @@ impl Keys {
     fn load(
         &mut self,
         leases: &[(LeaseId, u64)],
-        keys: Vec<KeyValue>,
+        keys: &[KeyValue],
         now: Moment,
     ) -> Result<(), Error> {
         // The copy takes constant time, and keeps the state unchanged after an error.
@@ -67,7 +67,7 @@ impl Keys {
             }
             table.insert(id, Lease { ttl_s: ttl_s.max(MIN_TTL_S), renewed: now });
         }
-        for key in &keys {
+        for key in keys {
             if !key.record.is_possible(self.revision) {
                 return Err(Error::BadImport);
             }
@@ -76,7 +76,7 @@ impl Keys {
             }
         }
         self.leases.table = table;
-        keys.into_iter().for_each(|key| self.insert(key.record));
+        keys.iter().for_each(|key| self.insert(&key.record));
         Ok(())
     }
 

@@ -161,9 +161,9 @@ impl Keys {
     }
 
     /// Adds or replaces a record without an event.
-    pub(crate) fn insert(&mut self, record: Arc<Record>) {
+    pub(crate) fn insert(&mut self, record: &Arc<Record>) {
         let previous = self.records.replace(Key::from(&record.key), |_| record.clone());
-        self.account(previous.as_deref(), Some(&record));
+        self.account(previous.as_deref(), Some(record));
     }
 
     /// Updates the size and the keys of leases after `new` has replaced `old`.
@@ -186,7 +186,7 @@ impl Keys {
     pub(crate) fn take_back(&mut self, revision: Revision) {
         for event in self.history.take_back(revision).collect::<Vec<_>>() {
             match event.prev_record() {
-                Some(previous) => self.insert(previous.clone()),
+                Some(previous) => self.insert(previous),
                 None => {
                     let created = self.records.remove(&event.key().into());
                     self.account(created.as_deref(), None);

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use synod_auth::{Kind, Names};
 use synod_consensus::Refusal;
 use synod_kv::limits::{MAX_ANSWER_BYTES, MAX_RANGE_BYTES};
-use synod_kv::message::{Command, Revision};
-use synod_kv::mvcc::{Done, Error, LeaseId, NO_LEASE, Op, Output, Read, Reply, Write};
+use synod_kv::message::{Command, Revision, Span};
+use synod_kv::mvcc::{Done, Error, LeaseId, NO_LEASE, Op, Output, Read, Reply, Txn, Write};
 use synod_node::{Caller, Denial};
 use synod_runtime::{Outcome, Reply as _};
 
@@ -19,14 +19,8 @@ use crate::handle::{CallError, Consistency, StoreHandle};
 use crate::outbox::ReplyTo;
 use crate::permit::KV;
 use crate::queue::Ask;
+use crate::requests::Route;
 use crate::watched::{Answered, Question};
-
-/// The way in which a write reaches the log.
-pub(crate) enum Route {
-    Propose,
-    Queue(Ask),
-    Refuse(&'static str),
-}
 
 /// A request that waits in the connection's queue, and then runs as a task.
 pub(crate) enum Task {
@@ -39,8 +33,8 @@ pub(crate) enum Task {
 }
 
 /// Routes an encoded [`Command::Apply`] or [`Command::Once`].
-pub(crate) fn route_write(command: &Bytes, caller: &Caller) -> Route {
-    let write = match synod_codec::decode(command) {
+pub(crate) fn route_write(command: Bytes, caller: &Caller) -> Route {
+    let write = match synod_codec::decode(&command) {
         // Only a session bounds the size of their answers.
         Ok(Command::Apply(Write::Put(_) | Write::Delete(_) | Write::Txn(_))) => {
             return Route::Refuse("a put, a deletion or a transaction needs a session");
@@ -49,12 +43,31 @@ pub(crate) fn route_write(command: &Bytes, caller: &Caller) -> Route {
         Ok(_) | Err(_) => return Route::Refuse("not a command that this version knows"),
     };
     let leases = if caller.is_restricted() { leases_of(&write) } else { BTreeSet::new() };
-    let is_cheap = !matches!(write, Write::Delete(_) | Write::Txn(_));
+    let is_cheap = match &write {
+        Write::Delete(delete) => is_one(&delete.keys),
+        Write::Txn(txn) => is_of_single_keys(txn),
+        _ => true,
+    };
     if leases.is_empty() && is_cheap {
-        return Route::Propose;
+        return Route::Propose(command);
     }
-    let (command, caller) = (command.clone(), caller.clone());
+    let caller = caller.clone();
     Route::Queue(Ask::Task(Box::new(Task::Write { command, leases, caller, is_cheap })))
+}
+
+fn is_one(keys: &Span) -> bool {
+    matches!(keys, Span::One(_))
+}
+
+/// Whether `txn` uses neither ranges nor old revisions, so that its cost is small in any state.
+fn is_of_single_keys(txn: &Txn) -> bool {
+    txn.compares.iter().all(|compare| is_one(&compare.keys))
+        && txn.success.iter().chain(&txn.failure).all(|op| match op {
+            Op::Range(range) => is_one(&range.keys) && range.revision == 0,
+            Op::Put(_) => true,
+            Op::Delete(delete) => is_one(&delete.keys),
+            Op::Txn(nested) => is_of_single_keys(nested),
+        })
 }
 
 /// The existing leases that `write` uses.

@@ -17,7 +17,7 @@ use synod_runtime::{Call, Operation};
 
 use crate::admin;
 use crate::connection::End;
-use crate::mvcc::{self, Route};
+use crate::mvcc;
 use crate::outbox::{Outbox, ReplyTo};
 use crate::permit::Permit;
 use crate::queue::{Ask, Asked, Queue};
@@ -70,25 +70,14 @@ pub(crate) fn submit(
             continue;
         }
         match ask {
-            wire::Ask::Write(command) if wire::is_for_hosts(&command) => {
-                let what = "clients may not send ticks".to_owned();
-                others.push((id, Outcome::BadRequest(what)));
-            }
-            wire::Ask::Write(command) if wire::is_mvcc_write(&command) => {
-                let command = permit.unveiled(&command);
-                match mvcc::route_write(&command, &permit.caller) {
-                    Route::Propose => calls.push(propose(outbox, id, command)),
-                    Route::Queue(ask) => wait(id, ask),
-                    Route::Refuse(why) => others.push((id, Outcome::BadRequest(why.to_owned()))),
-                }
-            }
+            wire::Ask::Write(command) => match route_write(permit, &command) {
+                Route::Propose(command) => calls.push(propose(outbox, id, command)),
+                Route::Queue(ask) => wait(id, ask),
+                Route::Refuse(why) => others.push((id, Outcome::BadRequest(why.to_owned()))),
+            },
             wire::Ask::Evaluate { read, at_least } => {
                 wait(id, mvcc::route_read(read, at_least, &permit.caller));
             }
-            wire::Ask::Write(command) => match wire::txn_of_ranges(&command) {
-                Some(txn) => wait(id, Ask::Transact(permit.unveiled(&command), txn)),
-                None => calls.push(propose(outbox, id, permit.unveiled(&command))),
-            },
             // The next page of a range may start at one of the longer keys that `mvcc` allows.
             wire::Ask::Read(query) | wire::Ask::Stale { query, .. }
                 if query.longest_key_bytes() > MAX_KEY_BYTES
@@ -126,6 +115,28 @@ pub(crate) fn submit(
         }
     }
     garbled.map_or(Ok(()), |goodbye| Err(End::Part(goodbye)))
+}
+
+/// The way in which a write reaches the log.
+pub(crate) enum Route {
+    Propose(Bytes),
+    Queue(Ask),
+    Refuse(&'static str),
+}
+
+#[inline]
+fn route_write(permit: &mut Permit, command: &[u8]) -> Route {
+    if wire::is_for_hosts(command) {
+        return Route::Refuse("clients may not send ticks");
+    }
+    let unveiled = permit.unveiled(command);
+    if wire::is_mvcc_write(command) {
+        return mvcc::route_write(unveiled, &permit.caller);
+    }
+    match wire::txn_of_ranges(command) {
+        Some(txn) => Route::Queue(Ask::Transact(unveiled, txn)),
+        None => Route::Propose(unveiled),
+    }
 }
 
 /// Submits queued requests while the window and the outbox have room.

@@ -226,19 +226,19 @@ impl<R: Rules> Restoring<R> {
 fn take_keys(keys: &mut Keys, batch: Vec<KeyValue>) -> Result<(), RestoreError> {
     batch.into_iter().try_for_each(|key| {
         let is_possible = key.record.is_possible(keys.revision);
-        take_record(keys, key.record, is_possible)
+        take_record(keys, &key.record, is_possible)
     })
 }
 
 fn take_old_key(keys: &mut Keys, key: Bytes, entry: Entry) -> Result<(), RestoreError> {
     let record = Record { key, entry, lease: NO_LEASE };
     let is_possible = is_old(&record, keys.revision);
-    take_record(keys, Arc::new(record), is_possible)
+    take_record(keys, &Arc::new(record), is_possible)
 }
 
 fn take_record(
     keys: &mut Keys,
-    record: Arc<Record>,
+    record: &Arc<Record>,
     is_possible: bool,
 ) -> Result<(), RestoreError> {
     let in_order = keys.records.last().is_none_or(|last| *last < Key::from(&record.key));
