@@ -54,7 +54,10 @@ class Cluster:
         pipe = subprocess.PIPE
         self.process = subprocess.Popen(up, stdout=pipe, text=True, start_new_session=True)
         for line in lines_within(self.process.stdout, 60):
-            if json.loads(line)["event"] == "ready":
+            event = json.loads(line)
+            if event["event"] == "started":
+                self.nodes = event["nodes"]
+            if event["event"] == "ready":
                 return
         raise SystemExit(f"synod up did not get ready; see the logs in {self.folder}")
 
