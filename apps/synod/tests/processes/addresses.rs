@@ -13,7 +13,7 @@ use crate::cluster::{AMPLE, Cluster, Ran, run, synod};
 /// A detached `synod up`, which is stopped when the test ends.
 pub(crate) struct Up {
     pub(crate) dir: TempDir,
-    printed: String,
+    pub(crate) printed: String,
 }
 
 impl Up {
