@@ -11,8 +11,6 @@ mod wrap;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
 
-use synod_io::html::Escaped;
-
 use crate::{Counterexample, Evidence, Operation};
 use wrap::{LINE_HEIGHT, Wrapped};
 
@@ -130,7 +128,7 @@ impl Bar {
             format_args!(
                 "<g><title>{}</title><rect x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"{height}\" \
                  rx=\"3\" fill=\"{fill}\" stroke=\"#456\"{dashes}/>",
-                Escaped(&self.title)
+                escaped(&self.title)
             ),
         );
         put_lines(svg, x + PADDING, y + PADDING, &self.label.lines);
@@ -201,11 +199,18 @@ fn put_lines(svg: &mut String, x: usize, top: usize, lines: &[String]) {
     const ASCENT: usize = 12;
     for (row, line) in lines.iter().enumerate() {
         let y = top + row * LINE_HEIGHT + ASCENT;
-        put(svg, format_args!("<text x=\"{x}\" y=\"{y}\">{}</text>", Escaped(line)));
+        put(svg, format_args!("<text x=\"{x}\" y=\"{y}\">{}</text>", escaped(line)));
     }
 }
 
 /// Appends a line.
 fn put(svg: &mut String, line: fmt::Arguments<'_>) {
     writeln!(svg, "{line}").expect("writing to a string cannot fail");
+}
+
+/// Text for an SVG element. The escaping in `synod-io` is not used, because that crate needs an
+/// operating system, and the lab runs the checkers as WebAssembly.
+fn escaped(text: &str) -> String {
+    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    text.replace('"', "&quot;").replace(|c: char| c.is_control() && c != '\n', " ")
 }
