@@ -26,6 +26,7 @@ pub mod purity;
 pub mod reach;
 pub mod repository;
 pub mod shape;
+pub mod site;
 pub mod words;
 
 use std::path::{Path, PathBuf};

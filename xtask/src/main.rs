@@ -1,7 +1,8 @@
 //! - `cargo xtask tidy` prints the repository's problems, one per line, and fails if there are any.
 //! - `cargo xtask lines` prints the lines of code of each replicated log.
+//! - `cargo xtask lab-site DIR` builds the lab as a static site.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -9,9 +10,24 @@ fn main() -> ExitCode {
     match std::env::args().nth(1).as_deref() {
         Some("tidy") => tidy(&root),
         Some("lines") => lines(&root),
+        Some("lab-site") if std::env::args().len() == 3 => lab_site(&root),
         Some(_) | None => {
-            eprintln!("usage: cargo xtask tidy|lines");
+            eprintln!("usage: cargo xtask tidy | lines | lab-site DIR");
             ExitCode::from(2)
+        }
+    }
+}
+
+fn lab_site(root: &Path) -> ExitCode {
+    let site = PathBuf::from(std::env::args_os().nth(2).unwrap_or_default());
+    match xtask::site::build(root, &site) {
+        Ok(()) => {
+            println!("The lab is in {}. Copy it to any static web host.", site.display());
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
         }
     }
 }

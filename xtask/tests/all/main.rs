@@ -1,6 +1,7 @@
 //! Runs all checks on the repository.
 
 mod lines;
+mod site;
 
 #[test]
 fn the_repository_passes_all_checks() {
