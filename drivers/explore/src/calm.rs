@@ -57,17 +57,44 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
     /// flight are lost.
     pub(crate) fn outlook(&self, state: &State<E, I>) -> Option<Outlook> {
         let goal = self.goal.as_ref()?;
-        self.settle(goal, state.clone()).or_else(|| {
+        self.settle(goal, state.clone(), |_, _| {}).or_else(|| {
             // Ignored datagrams are still in flight. Reaching the goal must not depend on them.
             let has_late = self.network == Network::Datagrams && !state.flights.is_empty();
             let all_lost = || State { flights: Vec::new(), ..state.clone() };
-            has_late.then(all_lost).and_then(|state| self.settle(goal, state))
+            has_late.then(all_lost).and_then(|state| self.settle(goal, state, |_, _| {}))
         })
     }
 
+    /// The commands of the fault-free continuation from `state` that violates an invariant. Empty
+    /// if there is none.
+    pub(crate) fn late_commands(&self, state: &State<E, I>) -> Vec<String> {
+        let Some(goal) = self.goal.as_ref().filter(|_| state.broken.is_none()) else {
+            return Vec::new();
+        };
+        let (mut all_lost, mut drops) = (state.clone(), Vec::new());
+        while self.network == Network::Datagrams && !all_lost.flights.is_empty() {
+            drops.extend(self.commands(&all_lost, Move { what: What::Lose(0), stalls: false }));
+            all_lost.flights.remove(0);
+        }
+        let violating = |(state, mut commands): (_, Vec<String>)| {
+            let record = |state: &State<E, I>, next| commands.extend(self.commands(state, next));
+            let outlook = self.settle(goal, state, record)?;
+            matches!(outlook.end, End::Late(_)).then_some(commands)
+        };
+        [(state.clone(), Vec::new()), (all_lost, drops)]
+            .into_iter()
+            .find_map(violating)
+            .unwrap_or_default()
+    }
+
     /// Runs the cluster without faults until it reaches the goal. Returns the failure if it does
-    /// not.
-    fn settle(&self, goal: &Goal<E>, state: State<E, I>) -> Option<Outlook> {
+    /// not. `before_move` sees each move with the state in which it is made.
+    fn settle(
+        &self,
+        goal: &Goal<E>,
+        state: State<E, I>,
+        mut before_move: impl FnMut(&State<E, I>, Move),
+    ) -> Option<Outlook> {
         let mut has_fired = false;
         let mut turn = Turn::new(self, state, 0);
         turn.is_timed = true;
@@ -79,7 +106,9 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
             }
             let Some(what) = next else { break };
             has_fired |= matches!(what, What::Fire(..));
-            turn.make(Move { what, stalls: false });
+            let next = Move { what, stalls: false };
+            before_move(&turn.state, next);
+            turn.make(next);
             if let Some(broken) = &turn.state.broken {
                 let end = End::Late((**broken).clone());
                 return Some(Outlook { end, is_out_of_reach: has_fired });

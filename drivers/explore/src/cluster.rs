@@ -31,6 +31,8 @@ pub(crate) trait Cluster: Send + Sync {
 
     fn follow(&self, commands: &[String]) -> Result<Followed, Impossible>;
 
+    fn continuation(&self, commands: &[String]) -> Result<Vec<String>, Impossible>;
+
     /// Describes the nodes' actions at start, before the first move.
     fn beginning(&self) -> Vec<String>;
 }
@@ -106,6 +108,10 @@ impl<E: Explored, I: Folds<E>> Cluster for Scope<E, I> {
 
     fn follow(&self, commands: &[String]) -> Result<Followed, Impossible> {
         self.follow(commands)
+    }
+
+    fn continuation(&self, commands: &[String]) -> Result<Vec<String>, Impossible> {
+        Ok(self.late_commands(&self.replay(commands)?.0))
     }
 
     fn beginning(&self) -> Vec<String> {

@@ -196,4 +196,13 @@ impl Exploration {
     pub fn follow(&self, commands: &[String]) -> Result<Followed, Impossible> {
         self.0.follow(commands)
     }
+
+    /// For a history that ends in [`End::Late`](crate::End::Late), the further commands that lead
+    /// to the violation. Empty for any other history.
+    ///
+    /// # Errors
+    /// [`Impossible`] if a command cannot happen in this cluster.
+    pub fn continuation(&self, commands: &[String]) -> Result<Vec<String>, Impossible> {
+        self.0.continuation(commands)
+    }
 }

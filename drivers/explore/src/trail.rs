@@ -60,6 +60,9 @@ pub struct Followed {
     pub end: Option<End>,
 }
 
+/// Commands, each with a description of its effects.
+type Descriptions = Vec<(String, Vec<String>)>;
+
 /// A command that is not possible at its position in a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Impossible {
@@ -91,6 +94,15 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
 
     /// See [`Exploration::follow`](crate::Exploration::follow).
     pub(crate) fn follow(&self, commands: &[String]) -> Result<Followed, Impossible> {
+        let (state, told) = self.replay(commands)?;
+        Ok(Followed { told, end: self.end(&state) })
+    }
+
+    /// The state after `commands`, and the description of each.
+    pub(crate) fn replay(
+        &self,
+        commands: &[String],
+    ) -> Result<(State<E, I>, Descriptions), Impossible> {
         let mut state = self.first();
         let (mut told, mut at) = (Vec::new(), 0);
         while at < commands.len() && state.broken.is_none() {
@@ -115,7 +127,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
             told.push((words.join(", "), turn.lines.take().unwrap_or_default()));
             state = turn.state;
         }
-        Ok(Followed { told, end: self.end(&state) })
+        Ok((state, told))
     }
 
     /// A move as commands.

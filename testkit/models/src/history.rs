@@ -8,6 +8,10 @@ use synod_explore::{Budget, Network, Trail};
 
 use crate::{Model, Size};
 
+/// The largest possible fault budget.
+pub(crate) const ANY_FAULTS: Budget =
+    Budget { timeouts: 255, crashes: 255, losses: 255, duplicates: 255, stalls: 255 };
+
 /// A sequence of steps in a cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct History {
@@ -35,8 +39,7 @@ impl History {
     /// [`Mistake`] if a line is invalid, the history is for another model, or it has no commands.
     pub fn read(model: &Model, mut size: Size, text: &str) -> Result<Self, Mistake> {
         (size.network, size.is_settled) = (Network::Lanes, false);
-        size.budget =
-            Budget { timeouts: 255, crashes: 255, losses: 255, duplicates: 255, stalls: 255 };
+        size.budget = ANY_FAULTS;
         let (mut commands, mut lines) = (Vec::new(), Vec::new());
         for (line, number) in text.lines().map(str::trim).zip(1..) {
             let mistake = |what: &str| Mistake { line: Some(number), what: what.to_owned() };

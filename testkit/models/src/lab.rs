@@ -3,11 +3,12 @@
 use std::marker::PhantomData;
 
 use serde_json::{Value, json};
-use synod_engine::{Engine, Input, Invariants, NodeId, TaskId, Token};
-use synod_explore::{Ask, Exploration, Explored, Folds, Network, Scope};
+use synod_engine::{Engine, Input, Invariants, NodeId, TaskId, Token, Without};
+use synod_explore::{Ask, End, Exploration, Explored, Folds, Network, Scope, Trail};
 use synod_lab::{Adapter, Cluster, Setting, Setup, SimOf, Spec, System, running};
 use synod_sim::{App, AppContext, Caller, Sim, Transport};
 
+use crate::history::ANY_FAULTS;
 use crate::{Model, Size};
 
 /// The number of different requests that a replay accepts, which is the explorer's limit.
@@ -78,6 +79,22 @@ impl Model {
         link.extend(without.map(|rule| format!(" without={rule}")));
         link.extend(commands.iter().flat_map(|command| ["; ", command]));
         link
+    }
+
+    /// Like [`link`](Self::link), and plays on if the violation comes only after the trail's end.
+    #[must_use]
+    pub fn failure_link(&self, size: Size, without: Option<&str>, trail: &Trail) -> String {
+        let mut commands = trail.commands.clone();
+        if let (End::Late(_), Ok(rules)) =
+            (&trail.end, Without::named(self.rules, without.as_slice()))
+        {
+            // The trail includes the moves that settled the cluster, which no budget counted.
+            let replayed = Size { budget: ANY_FAULTS, is_settled: false, ..size };
+            commands.extend(
+                self.cluster(replayed, rules).continuation(&trail.commands).unwrap_or_default(),
+            );
+        }
+        self.link(size, without, &commands)
     }
 }
 

@@ -267,5 +267,5 @@ fn describe_trail(args: &ExploreArgs, model: &Model, size: Size, trail: &Trail) 
 }
 
 fn lab_command(args: &ExploreArgs, model: &Model, size: Size, trail: &Trail) -> String {
-    this_program().lab_command(&model.link(size, args.without.as_deref(), &trail.commands))
+    this_program().lab_command(&model.failure_link(size, args.without.as_deref(), trail))
 }
