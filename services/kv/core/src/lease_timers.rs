@@ -77,6 +77,11 @@ impl LeaseTimers {
         self.next = Some(now);
     }
 
+    /// Gives every lease its whole time to live again, after a period in which nobody could renew.
+    pub fn restart_all(&mut self, now: Instant) {
+        (self.is_running, self.next) = (false, Some(now));
+    }
+
     /// The time at which [`due`](Self::due) must be called. It may be in the past. `None` while
     /// there is nothing to time.
     #[must_use]

@@ -20,7 +20,8 @@ const READINESS: [&str; 4] =
 /// Answers a request, if it is for one of these routes.
 pub(crate) async fn serve(api: &Api, method: &Method, uri: &Uri) -> Option<Response> {
     let path = uri.path().strip_prefix('/')?;
-    let (route, only) = path.split_once('/').map_or((path, None), |(route, only)| (route, Some(only)));
+    let (route, only) =
+        path.split_once('/').map_or((path, None), |(route, only)| (route, Some(only)));
     let checks: &[&str] = match (route, only) {
         ("version" | "health", None) => &[],
         ("livez", _) => &LIVENESS,
@@ -43,9 +44,11 @@ pub(crate) async fn serve(api: &Api, method: &Method, uri: &Uri) -> Option<Respo
         }
         "health" => {
             let reason = health(api, query).await.err();
-            let status = if reason.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+            let status =
+                if reason.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
             let (is_healthy, reason) = (reason.is_none(), Value::from(reason.unwrap_or_default()));
-            (status, json, format!(r#"{{"health":"{is_healthy}","reason":{reason}}}"#)).into_response()
+            (status, json, format!(r#"{{"health":"{is_healthy}","reason":{reason}}}"#))
+                .into_response()
         }
         _ => {
             let is_wanted = |name: &str| only.map_or(!query.excludes(name), |only| only == name);
@@ -104,7 +107,8 @@ async fn report(api: &Api, checks: &[&str], query: Query<'_>) -> Response {
 }
 
 async fn check(api: &Api, name: &str) -> Result<(), String> {
-    let is_corrupt = || api.store.settings().alarms.iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
+    let is_corrupt =
+        || api.store.settings().alarms.iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
     match name {
         "serializable_read" => read(api, Consistency::Serializable).await,
         "linearizable_read" => read(api, Consistency::Linearizable).await,
@@ -117,7 +121,7 @@ async fn check(api: &Api, name: &str) -> Result<(), String> {
 async fn read(api: &Api, consistency: Consistency) -> Result<(), String> {
     let read = async {
         if consistency == Consistency::Linearizable {
-            api.store.enable_etcd().await?;
+            api.enable_etcd().await?;
         }
         api.store.read(Read::Settings, consistency).await
     };

@@ -23,7 +23,12 @@ impl Api {
 
     /// Moves an empty store to revision 1, where etcd starts.
     pub(crate) async fn prepare(&self) -> Result<(), Status> {
-        self.store.enable_etcd().await.map_err(|error| self.failed(error))
+        self.enable_etcd().await.map_err(|error| self.failed(error))
+    }
+
+    pub(crate) async fn enable_etcd(&self) -> Result<(), CallError> {
+        // Only the `etcd` command line publishes its member, and no older release has that command.
+        self.store.enable_etcd(self.options.publishes_member).await
     }
 
     fn failed(&self, error: CallError) -> Status {

@@ -122,17 +122,20 @@ impl StoreHandle {
     /// Applies [`Configure::EnableEtcd`] unless this node has seen it. Call it before each request
     /// of an etcd client; after the first success it only reads a flag.
     ///
+    /// With `are_all_upgraded`, the caller knows that no member runs an older release. A new cluster
+    /// then raises its feature level without waiting for absent members.
+    ///
     /// # Errors
     /// See [`CallError`]. [`mvcc::Error::NotUpgraded`] is reported only after seven seconds,
     /// because a new cluster needs a moment to raise its feature level.
-    pub async fn enable_etcd(&self) -> Result<(), CallError> {
+    pub async fn enable_etcd(&self, are_all_upgraded: bool) -> Result<(), CallError> {
         if self.feed.is_etcd_enabled() {
             return Ok(());
         }
-        Box::pin(self.wait_for_etcd()).await
+        Box::pin(self.wait_for_etcd(are_all_upgraded)).await
     }
 
-    async fn wait_for_etcd(&self) -> Result<(), CallError> {
+    async fn wait_for_etcd(&self, are_all_upgraded: bool) -> Result<(), CallError> {
         let start = Instant::now();
         while !self.feed.is_etcd_enabled() {
             let error = if self.feed.is_upgraded() {
@@ -145,7 +148,8 @@ impl StoreHandle {
                 CallError::Refused(Refusal::NotLeader { leader: None })
             } else {
                 // A new etcd cluster serves as soon as a majority has started.
-                if start.elapsed() >= FOUNDING_DELAY
+                if are_all_upgraded
+                    && start.elapsed() >= FOUNDING_DELAY
                     && self.revision() == 0
                     && cluster::only_absent_nodes_lag(&self.status())
                 {

@@ -162,7 +162,8 @@ impl Permit {
                 self.may(Kind::Write, Names::Any)
             }
             Write::Compact { .. } | Write::Import(_) => self.may(Kind::Admin, Names::All),
-            _ => self.administer_cluster(),
+            // After etcd's `auth enable`, anonymous callers may still administer the cluster.
+            _ => self.administer_cluster().and_then(|()| self.may(Kind::Admin, Names::All)),
         }
     }
 

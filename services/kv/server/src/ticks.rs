@@ -22,16 +22,21 @@ use crate::watched::Watched;
 /// Interval between ticks. Sessions last tens of seconds.
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Number of ticks in a row that do not commit before the log counts as stalled, as on a full disk.
+const STALL_TICKS: u32 = 3;
+
 /// The leader duties of [`Watched`]: a tick every second while a session or a lease exists, and
 /// the expiry of leases.
 ///
 /// At most one tick that advances the time is in flight. After a period without commits, in which
 /// clients could not renew either, the clock advances by one bounded tick and sessions survive.
+/// Leases then get their whole time to live again.
 #[derive(Debug)]
 pub struct SessionClock {
     /// The time up to which ticks were proposed. `None` without sessions and leases.
     ticked_until: Option<Instant>,
-    is_tick_in_flight: bool,
+    /// Number of ticks proposed since one was last applied.
+    ticks_in_flight: u32,
     leases: LeaseTimers,
 }
 
@@ -55,7 +60,8 @@ impl SessionClock {
         self.ticked_until = self.ticked_until.filter(|_| is_needed);
         let Some(ticked_until) = self.ticked_until else { return };
         evictions(state).for_each(|command| orders.propose(command));
-        if std::mem::replace(&mut self.is_tick_in_flight, true) {
+        self.ticks_in_flight = self.ticks_in_flight.saturating_add(1);
+        if self.ticks_in_flight > 1 {
             // The tick may be lost or only late. An empty tick is safe in both cases.
             orders.propose(tick(Duration::ZERO));
             orders.set_timer(ClockTimer::Tick, TICK_INTERVAL);
@@ -91,7 +97,7 @@ impl Duties<Watched> for SessionClock {
     fn start(state: &Watched, orders: &mut Orders<ClockTimer>) -> Self {
         state.feed().note_session_clock();
         let leases = LeaseTimers::new(orders.epoch());
-        let mut clock = Self { ticked_until: None, is_tick_in_flight: false, leases };
+        let mut clock = Self { ticked_until: None, ticks_in_flight: 0, leases };
         clock.run_from_now(orders);
         clock.set_lease_timer(orders);
         clock
@@ -101,7 +107,12 @@ impl Duties<Watched> for SessionClock {
         match response {
             Response::Written(_) => return,
             // Cluster commands also answer `Ticked`. An early tick is safe: each covers its own time.
-            Response::Ticked => self.is_tick_in_flight = false,
+            Response::Ticked => {
+                if std::mem::take(&mut self.ticks_in_flight) >= STALL_TICKS {
+                    self.leases.restart_all(orders.now());
+                    self.set_lease_timer(orders);
+                }
+            }
             Response::Opened { .. }
             | Response::Mvcc(Ok(Done {
                 output: Output::Granted { .. } | Output::Imported, ..
@@ -120,6 +131,7 @@ impl Duties<Watched> for SessionClock {
     fn fired(&mut self, state: &Watched, timer: ClockTimer, orders: &mut Orders<ClockTimer>) {
         match timer {
             ClockTimer::Tick => self.tick(state, orders),
+            ClockTimer::Leases if self.ticks_in_flight >= STALL_TICKS => {}
             ClockTimer::Leases => {
                 for command in self.leases.due(state.store(), orders.now()) {
                     orders.propose(command);
@@ -151,6 +163,9 @@ fn encoded(command: &Command) -> Bytes {
 #[cfg(test)]
 mod tests {
     use synod_consensus::{Batch, Index, Payload};
+    use synod_kv::mvcc::{LEVEL, Write};
+    use synod_kv::wire::encode_cluster_command;
+    use synod_lifecycle::ClusterCommand;
     use synod_replica::Replica;
 
     use super::*;
@@ -187,5 +202,26 @@ mod tests {
 
         leader.lead(None);
         assert_eq!(attend(&mut leader, 14), (vec![], false));
+    }
+
+    #[test]
+    fn a_lease_gets_its_whole_time_again_after_a_stall() {
+        let mut leader = Leader::new(Watched::default(), Index::ZERO);
+        leader.lead(Some(Epoch(1)));
+        attend(&mut leader, 0);
+        apply(&mut leader, encode_cluster_command(&ClusterCommand::RaiseLevel(LEVEL)).into());
+        apply(&mut leader, encoded(&Command::Apply(Write::Grant { lease: 1, ttl_s: 10 })));
+        let mut run = |seconds: std::ops::Range<u64>, commits: bool| {
+            for second in seconds {
+                for command in attend(&mut leader, second).0.into_iter().filter(|_| commits) {
+                    apply(&mut leader, command);
+                }
+            }
+            leader.state().store().leases()
+        };
+        run(0..3, true);
+        run(3..30, false);
+        assert_eq!(run(30..39, true), 1);
+        assert_eq!(run(39..45, true), 0);
     }
 }
