@@ -244,8 +244,11 @@ impl Service for Kv {
             LeaseClients::start::<Native>(addresses, options, prefix, compactable, seed).await?
         };
         match clients {
-            None if uses_etcd || !is_external => return Err("the cluster has no leases".into()),
-            None => tracing::warn!("leases are not checked: the cluster is not upgraded"),
+            None if uses_etcd => return Err("the nodes do not serve the etcd API".into()),
+            None if is_external => {
+                tracing::warn!("leases are not checked: the cluster grants none");
+            }
+            None => return Err("the cluster grants no leases".into()),
             clients => *lock(&self.lease_clients) = clients,
         }
         *lock(&self.watchers) = Some(watchers);

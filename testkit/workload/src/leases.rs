@@ -4,7 +4,7 @@
 //! 1. Unless a client revokes it, a lease lasts for its time to live after the last confirmed grant
 //!    or renewal was *sent*.
 //! 2. All keys of a lease are deleted at one revision, and none is set afterwards.
-//! 3. A watch receives every event once and in order, or is told that its next one is compacted.
+//! 3. A watch receives every event once and in order, or learns that its next one is compacted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -156,7 +156,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// A watch that starts after `revision`. `has_prev` tells whether it requests previous values.
+    /// A watch that starts after `revision`. With `has_prev`, it requests previous values.
     #[must_use]
     pub fn after(revision: u64, has_prev: bool) -> Self {
         Self { stretches: vec![(revision + 1, Vec::new())], through: revision, has_prev }
@@ -168,7 +168,7 @@ impl Watch {
         self.through
     }
 
-    /// The number of times that the watch was told of a compaction.
+    /// The number of times that a compaction made the watch skip events.
     #[must_use]
     pub fn compactions(&self) -> usize {
         self.stretches.len() - 1

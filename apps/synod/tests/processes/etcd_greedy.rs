@@ -110,7 +110,7 @@ async fn beside_a_bystander(
         }
         (latencies, peak_bytes)
     };
-    // Its own thread keeps the greedy clients' decoding out of the bystander's latency.
+    // A separate thread keeps the greedy clients' decoding out of the bystander's latency.
     let bystander = tokio::task::spawn_blocking(move || {
         tokio::runtime::Builder::new_current_thread()
             .enable_all()

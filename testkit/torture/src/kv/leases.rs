@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_check::watch::Event;
+use synod_check::watch::{Batch, Event};
 use synod_clerk::mvcc::{self, Output, Read};
-use synod_clerk::{Clerk, Options, RequestError};
+use synod_clerk::{Clerk, Options};
 use synod_engine::Random;
 use synod_io::sync::lock;
 use synod_workload::leases::{Leases, Watch, key};
@@ -53,7 +53,7 @@ pub(crate) trait Protocol: Send + 'static {
         &mut self,
         prefix: &str,
         from: u64,
-        on_batch: impl FnMut(synod_check::watch::Batch) + Send,
+        on_batch: impl FnMut(Batch) + Send,
     ) -> impl Future<Output = Option<u64>> + Send;
 }
 
@@ -102,7 +102,7 @@ pub(super) struct Observed {
 
 impl LeaseClients {
     /// Starts the clients. They compact the history up to `compactable`, if that is given. Returns
-    /// `None` if the cluster is too old for leases.
+    /// `None` if the cluster grants no leases through this protocol.
     pub(super) async fn start<P: Protocol>(
         addresses: &[String],
         options: &Options,
@@ -110,24 +110,24 @@ impl LeaseClients {
         compactable: Option<Progress>,
         seed: u64,
     ) -> Result<Option<Self>, String> {
-        let clerk = Clerk::connect(addresses.to_vec(), options.clone()).await;
-        let clerk = clerk.map_err(|error| error.to_string())?;
-        let revision = match clerk.evaluate(Read::Stats).await {
-            Ok(done) => done.revision,
-            Err(RequestError::OldServer | RequestError::Store(mvcc::Error::NotUpgraded)) => {
-                return Ok(None);
-            }
-            Err(error) => return Err(error.to_string()),
-        };
-        let (prefix, start) = (prefix.to_owned(), Instant::now());
-        let (leases, is_ending) = (Mutex::default(), AtomicBool::new(false));
-        let shared = Arc::new(Shared { prefix, start, leases, is_ending });
         let client = |number: usize| {
             let mut addresses = addresses.to_vec();
             let first = number % addresses.len();
             addresses.rotate_left(first);
             P::new(addresses, options.clone())
         };
+        // A local cluster is new, and may still be raising its feature level.
+        let attempts = if compactable.is_some() { 30 } else { 3 };
+        if !grants_leases(client(0), attempts).await {
+            return Ok(None);
+        }
+        let clerk = Clerk::connect(addresses.to_vec(), options.clone()).await;
+        let clerk = clerk.map_err(|error| error.to_string())?;
+        let read = clerk.evaluate(Read::Leases).await;
+        let revision = read.map_err(|error| error.to_string())?.revision;
+        let (prefix, start) = (prefix.to_owned(), Instant::now());
+        let (leases, is_ending) = (Mutex::default(), AtomicBool::new(false));
+        let shared = Arc::new(Shared { prefix, start, leases, is_ending });
         let (mut random, until) = (Random::new(seed), watch::channel(None).0);
         let (mut holders, mut compactor, mut watchers) =
             (JoinSet::new(), JoinSet::new(), JoinSet::new());
@@ -196,6 +196,16 @@ impl Shared {
     fn is_ending(&self) -> bool {
         self.is_ending.load(Ordering::Relaxed)
     }
+}
+
+async fn grants_leases(mut client: impl Protocol, attempts: u32) -> bool {
+    for _ in 0..attempts {
+        if client.call(Request::Grant { ttl_s: 2 }).await.is_ok() {
+            return true;
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+    false
 }
 
 /// Holds one lease after the other, and at least one.
