@@ -35,7 +35,7 @@ pub fn build(root: &Path, site: &Path) -> Result<(), Box<dyn Error>> {
     fs::create_dir_all(site)?;
     fs::copy(module, site.join(MODULE))?;
     copy_files(&root.join("apps/lab/web"), site)?;
-    // The attribute tells the page to load the module, and not to call a server.
+    // With this attribute, the page loads the module and calls no server.
     let index = fs::read_to_string(site.join("index.html"))?;
     let index = index.replacen("<html", &format!("<html data-module=\"{MODULE}\""), 1);
     Ok(fs::write(site.join("index.html"), index)?)

@@ -1,13 +1,13 @@
 // Makes the lab's pictures in docs/images: node scripts/screenshots.js
 //
-// The manual says which: a page shows `lab-SYSTEM.webp`, with the title "SCENARIO, sentence N".
+// The manual says which: a page shows `lab-SYSTEM.webp`, followed by the comment "SCENARIO, sentence N".
 
 import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Lab, ROOT, launch, newTab, open } from "../tests/harness.js";
 
 const DOCS = join(ROOT, "docs");
-const PICTURE = /\/images\/(lab-([\w-]+?)(-page)?\.webp) "([\w-]+), sentence (\d+)(?:, without (\w+))?"/g;
+const PICTURE = /\/images\/(lab-([\w-]+?)(-page)?\.webp)\) <!-- ([\w-]+), sentence (\d+)(?:, without (\w+))? -->/g;
 const WIDTH = 1100;
 const QUALITY = 70;
 
