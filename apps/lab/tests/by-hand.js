@@ -144,6 +144,7 @@ export async function theTipCausesASplitVote({ page }) {
     }
     await page.getByLabel("Speed").selectOption("4");
     await press(page, "Play");
-    await page.getByText("Split vote.", { exact: true }).waitFor();
+    // The next election ends the notice, so every painted frame is checked.
+    await page.waitForFunction(() => document.querySelector(".picture .notice")?.textContent.startsWith("Split vote"));
   }
 }
