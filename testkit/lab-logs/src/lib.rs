@@ -42,7 +42,7 @@ pub const RAFT: Spec = Spec {
         ("Committed Entries Stay", "A node never replaces a committed entry."),
         (
             "Acknowledged Entries Stay",
-            "A node keeps the entries that it acknowledged, even in a crash.",
+            "Within a term, a node keeps the entries that it acknowledged, even in a crash.",
         ),
         ("State Machine Safety", "No two nodes apply different entries at the same index."),
     ],
@@ -69,14 +69,20 @@ pub const PAXOS: Spec = Spec {
         ("One value per ballot", "A ballot proposes at most one value for a slot."),
         (
             "Chosen once",
-            "Once a majority has accepted a value, higher ballots propose only that value.",
+            "Once a majority has accepted a value in one ballot, higher ballots propose only that value.",
         ),
         (
             "Promises are kept",
             "A node accepts nothing below a ballot that it promised, even after a crash.",
         ),
-        ("Acceptance stays", "A node keeps the values that it acknowledged, even in a crash."),
-        ("Only what is chosen is told", "A node applies only values that a majority has accepted."),
+        (
+            "Acceptance stays",
+            "A node keeps a value that it acknowledged, even in a crash, until a higher ballot replaces it.",
+        ),
+        (
+            "Only what is chosen is told",
+            "A node applies only values that a majority has accepted in one ballot.",
+        ),
         ("Ballots are unique", "A node never leads the same ballot before and after a restart."),
     ],
     scenarios: &[
@@ -106,7 +112,7 @@ pub const ZAB: Spec = Spec {
         ("Committed Entries Stay", "A node never replaces a committed entry."),
         (
             "Acknowledged Entries Stay",
-            "A node keeps the entries that it acknowledged, even in a crash.",
+            "Within an epoch, a node keeps the entries that it acknowledged, even in a crash.",
         ),
         ("Prefix Consistency", "All nodes apply the same entries in the same order."),
     ],
