@@ -79,6 +79,9 @@ impl Queue {
 
     /// Removes the entry with this number.
     pub(crate) fn remove(&mut self, number: u64) -> Option<Due> {
+        if self.heap.peek().is_some_and(|first| first.key as u64 == number) {
+            return self.heap.pop().map(|first| first.due);
+        }
         let (.., due) = self.iter().find(|(_, other, _)| *other == number)?;
         self.heap.retain(|entry| entry.key as u64 != number);
         Some(due)

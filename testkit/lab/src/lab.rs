@@ -62,7 +62,12 @@ impl Lab {
     }
 
     fn run(&mut self, request: &str, has_opened: &mut bool) -> Result<(), Error> {
-        for (name, words) in split(request) {
+        let mut commands = split(request).peekable();
+        while let Some((name, words)) = commands.next() {
+            // The last command of a link marks what it changes; `step` does so for its last step.
+            if commands.peek().is_none() && *has_opened && name != "step" {
+                self.session.iter_mut().for_each(Session::refresh_views);
+            }
             let mut lengths = words.iter().map(|word| word.len()).chain([name.len()]);
             if words.len() > MAX_WORDS || lengths.any(|length| length > MAX_WORD_BYTES) {
                 let limits = format!("{MAX_WORDS} words of {MAX_WORD_BYTES} bytes");

@@ -150,6 +150,9 @@ impl Session {
         let mut result = Ok(true);
         for left in (0..count).rev() {
             self.narrates = narrates && left < STORY_STEPS;
+            if left == 0 && narrates && self.views.is_empty() {
+                self.refresh_views();
+            }
             result = self.forward();
             if result != Ok(true) {
                 break;
@@ -269,6 +272,9 @@ impl Stepper for Session {
             return Err(
                 format!("a run has at most {MAX_STEPS} steps; go back, or start again").into()
             );
+        }
+        if self.is_recorded() && self.position < self.steps.len() {
+            return Err("a recorded run can be stepped, but not changed".into());
         }
         if let Move::Set(name, value) = &next {
             self.setup.parse_live(name, value)?;

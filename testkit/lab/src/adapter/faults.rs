@@ -1,6 +1,6 @@
 //! The moves that are the same for all systems: those on messages, nodes, disks and links.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use synod_engine::{NodeId, all};
 use synod_sim::timer_name;
@@ -90,7 +90,7 @@ impl<S: System> Adapter<S> {
     }
 
     fn reset_connection(&mut self, one: NodeId, other: NodeId) {
-        let parted = self.sim.parted_links();
+        let parted = BTreeSet::from_iter(self.sim.parted_links());
         let is_parted = |from, to| parted.contains(&(from, to));
         let is_reset = |link| link == (one, other) || link == (other, one);
         self.sim.part_links(&|from, to| is_parted(from, to) || is_reset((from, to)));
@@ -182,7 +182,7 @@ impl<S: System> Adapter<S> {
             }
             Move::Isolate(node) => {
                 self.require(*node)?;
-                let parted = self.sim.parted_links();
+                let parted = BTreeSet::from_iter(self.sim.parted_links());
                 self.sim.part_links(&|from, to| {
                     [from, to].contains(node) || parted.contains(&(from, to))
                 });
@@ -194,7 +194,7 @@ impl<S: System> Adapter<S> {
             }
             Move::Mend(links) => {
                 self.set_cut(*links, false)?;
-                let mut parted = self.sim.parted_links();
+                let mut parted = BTreeSet::from_iter(self.sim.parted_links());
                 parted.retain(|(from, to)| {
                     !links.contains(*from, *to) && !links.contains(*to, *from)
                 });

@@ -52,7 +52,7 @@ impl Session {
         state
     }
 
-    pub(super) fn refresh_views(&mut self) {
+    pub(crate) fn refresh_views(&mut self) {
         for node in self.cluster.nodes() {
             let view = self.cluster.view(node);
             let (known, previous) = self.views.entry(node).or_default();
