@@ -1,4 +1,4 @@
-//! This program under the name `etcd`: one member of a static cluster, from etcd's command line.
+//! This program under the name `etcd`: one member of a cluster, from etcd's command line.
 //!
 //! etcd's flags name only the peer addresses of the other members. Each member therefore serves
 //! synod's own protocols at its peer address, and publishes its client URLs through the log.
@@ -37,7 +37,8 @@ pub(crate) fn run() -> Result<Exit> {
     let args: std::result::Result<Vec<_>, _> =
         std::env::args_os().skip(1).map(std::ffi::OsString::into_string).collect();
     let args = args.map_err(|_| refused("an argument is not UTF-8"))?;
-    let has = |name| args.iter().any(|arg| arg.starts_with('-') && arg.trim_start_matches('-') == name);
+    let has =
+        |name| args.iter().any(|arg| arg.starts_with('-') && arg.trim_start_matches('-') == name);
     if has("version") {
         outln!("etcd Version: {ETCD_VERSION}\nThis is synod {VERSION}, which serves etcd's API.");
         return Ok(Exit::Done);
@@ -79,7 +80,8 @@ fn configure(flags: &Flags) -> std::result::Result<(Node, Overrides), String> {
             false => Vec::new(),
         },
     };
-    options.members = members.all.iter().map(|member| (NodeId(member.id), describe(member))).collect();
+    options.members =
+        members.all.iter().map(|member| (NodeId(member.id), describe(member))).collect();
     (options.publishes_member, options.admission) = (true, network.admission);
     let addresses = |member: &members::Member| {
         let peer = member.peer_url.address.clone();
@@ -91,7 +93,7 @@ fn configure(flags: &Flags) -> std::result::Result<(Node, Overrides), String> {
         cluster: members.cluster,
         engine: EngineName::default(),
         services: Services::default().with(&[ETCD.into()]),
-        join: false,
+        join: members.joins,
         listen: Listen::default(),
         log,
         limits,
@@ -113,13 +115,16 @@ fn log_level(flags: &Flags) -> std::result::Result<&str, String> {
 fn log_settings(flags: &Flags) -> std::result::Result<LogSettings, String> {
     let snapshot_every = flags.number("snapshot-count")?.filter(|count| *count > 0);
     let mut log = LogSettings { snapshot_every, ..LogSettings::default() };
-    let (heartbeat_ms, timeout_ms) = (flags.number("heartbeat-interval")?, flags.number("election-timeout")?);
+    let (heartbeat_ms, timeout_ms) =
+        (flags.number("heartbeat-interval")?, flags.number("election-timeout")?);
     if heartbeat_ms.or(timeout_ms).is_some() {
         let (heartbeat_ms, timeout_ms) = (heartbeat_ms.unwrap_or(100), timeout_ms.unwrap_or(1_000));
         if heartbeat_ms == 0 || !(heartbeat_ms.saturating_mul(5)..=50_000).contains(&timeout_ms) {
-            return Err("--election-timeout must be at least 5 times --heartbeat-interval, which must \
+            return Err(
+                "--election-timeout must be at least 5 times --heartbeat-interval, which must \
                         be above 0, and at most 50000"
-                .into());
+                    .into(),
+            );
         }
         log.heartbeat_ms = Some(heartbeat_ms);
         log.election_timeout_min_ms = Some(timeout_ms);

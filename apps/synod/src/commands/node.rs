@@ -100,7 +100,10 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
     let services = prepare(config, overrides.connector.take())?;
     let stop_request = stop_signal()?;
     let limits = config.limits.native();
-    let Listening { clients, peers, http } = overrides.listening.take().map_or_else(|| Listening::take(config, &Resolver::default()), Ok)?;
+    let Listening { clients, peers, http } = overrides
+        .listening
+        .take()
+        .map_or_else(|| Listening::take(config, &Resolver::default()), Ok)?;
     let store = Watched::default();
     let (feed, cluster) = (store.feed(), store.cluster());
     let (mut node, fronts, reserve) = start(config, peers, &services, store)?;
@@ -181,11 +184,21 @@ fn secure(http: &HttpServer) -> Result<()> {
 }
 
 /// Starts the protocols that share the node's ports.
-fn attach(fronts: &mut [Front], server: &Server, http: &HttpServer, clients: &[TcpListener], #[allow(unused_variables, reason = "the etcd API is a feature")] overrides: &Overrides) {
+fn attach(
+    fronts: &mut [Front],
+    server: &Server,
+    http: &HttpServer,
+    clients: &[TcpListener],
+    #[allow(unused_variables, reason = "the etcd API is a feature")] overrides: &Overrides,
+) {
     let addresses = clients.iter().flat_map(TcpListener::local_addr).map(|address| address.ip());
-    let attachment = Attachment { server, http, client_addresses: &Vec::from_iter(addresses),
-#[cfg(feature = "etcd")]
- etcd: overrides.etcd.clone() };
+    let attachment = Attachment {
+        server,
+        http,
+        client_addresses: &Vec::from_iter(addresses),
+        #[cfg(feature = "etcd")]
+        etcd: overrides.etcd.clone(),
+    };
     for attach in fronts.iter_mut().filter_map(|front| front.attach.take()) {
         attach(&attachment);
     }

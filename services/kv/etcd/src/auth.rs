@@ -108,7 +108,9 @@ async fn identify(call: &Call, checks_age: bool) -> Result<Permissions, Status> 
             let token = token.strip_prefix("Bearer ").unwrap_or(token);
             match api.tokens.verify(api, &rights, token, checks_age) {
                 Some(verified) => verified,
-                None => gate(api)?.verify(Credential::Token(token.into())).await.ok_or(INVALID_TOKEN)?,
+                None => {
+                    gate(api)?.verify(Credential::Token(token.into())).await.ok_or(INVALID_TOKEN)?
+                }
             }
         }
         (None, Some(ROOT | NODE)) if is_secure_cluster => return Ok(Permissions::Everything),
@@ -131,7 +133,8 @@ async fn identify(call: &Call, checks_age: bool) -> Result<Permissions, Status> 
 pub(crate) async fn warn_of_open_ports(api: &Api) {
     let Ok(accounts) = accounts(api) else { return };
     let mut enforced = accounts.enforced();
-    let are_nodes_verified = Connector::current().tls().is_some_and(|tls| tls.mode() == Mode::Require);
+    let are_nodes_verified =
+        Connector::current().tls().is_some_and(|tls| tls.mode() == Mode::Require);
     while !are_nodes_verified && enforced.wait_for(|is_enforced| *is_enforced).await.is_ok() {
         tracing::warn!(
             "authentication is enabled, but nodes do not authenticate each other: whoever reaches this \

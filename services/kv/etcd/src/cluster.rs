@@ -18,11 +18,18 @@ use crate::messages::{
 };
 use crate::options::MemberInfo;
 use crate::{Code, Status, auth};
+use joining::Newcomer;
+
+pub(crate) mod joining;
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const CHANGE_TIMEOUT_MS: u64 = 7_000;
 
 const NOT_FOUND: Status = Status::constant(Code::NotFound, "etcdserver: member not found");
+const BAD_URLS: Status =
+    Status::constant(Code::InvalidArgument, "etcdserver: given member URLs are invalid");
+const URL_EXISTS: Status =
+    Status::constant(Code::FailedPrecondition, "etcdserver: Peer URLs already exists");
 const NOT_LEARNER: Status =
     Status::constant(Code::FailedPrecondition, "etcdserver: can only promote a learner member");
 
@@ -37,11 +44,33 @@ pub(crate) async fn list(
     Ok(MemberListResponse { header: call.api.header(0), members: members(&call.api) })
 }
 
-pub(crate) async fn add(call: Call, _: MemberAddRequest) -> Result<MemberAddResponse, Status> {
+pub(crate) async fn add(
+    call: Call,
+    request: MemberAddRequest,
+) -> Result<MemberAddResponse, Status> {
+    let api = &call.api;
     auth::permissions(&call).await?.check_admin(CLUSTER)?;
-    let why = "synod: MemberAdd is not supported; start the node with `synod node --join`, and run \
-               `synod members add`";
-    Err(Status::constant(Code::Unimplemented, why))
+    let Some(own) =
+        api.options.members.get(&api.http.ids().1).filter(|_| api.options.publishes_member)
+    else {
+        let why = "synod: MemberAdd needs a cluster that was started as `etcd`; start the node with \
+                   `synod node --join`, and run `synod members add`";
+        return Err(Status::constant(Code::Unimplemented, why));
+    };
+    let [peer_url] = request.peer_urls.try_into().map_err(|_| BAD_URLS)?;
+    let (scheme, address) = peer_url.split_once("://").ok_or(BAD_URLS)?;
+    let has_port = address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    if !has_port || !own.peer_urls.iter().any(|own| own.starts_with(&format!("{scheme}://"))) {
+        return Err(BAD_URLS);
+    }
+    api.read(Read::Settings, Consistency::Linearizable).await?;
+    if members(api).iter().any(|member| member.peer_urls.contains(&peer_url)) {
+        return Err(URL_EXISTS);
+    }
+    let newcomer = Newcomer { peer_url, is_learner: request.is_learner };
+    let members = [members(api), vec![newcomer.member()]].concat();
+    joining::set(api, newcomer.id(), Some(&newcomer)).await?;
+    Ok(MemberAddResponse { header: api.header(0), member: Some(newcomer.member()), members })
 }
 
 pub(crate) async fn update(
@@ -49,8 +78,8 @@ pub(crate) async fn update(
     _: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Status> {
     auth::permissions(&call).await?.check_admin(CLUSTER)?;
-    let why = "synod: MemberUpdate is not supported; restart the node at its new address, which it \
-               announces to the others";
+    let why =
+        "synod: MemberUpdate is not supported; remove the member, and add it with its new URL";
     Err(Status::constant(Code::Unimplemented, why))
 }
 
@@ -58,18 +87,33 @@ pub(crate) async fn remove(
     call: Call,
     MemberRemoveRequest { id }: MemberRemoveRequest,
 ) -> Result<MemberRemoveResponse, Status> {
-    let api = &call.api;
+    let (api, node) = (&call.api, NodeId(id));
     auth::permissions(&call).await?.check_admin(CLUSTER)?;
-    role_of(api, id)?;
     // Such a service may keep the last copy of some data on the member.
-    let other = api.http.services().find(|(name, status)| {
-        ![KV, AUTH].contains(name) && !status.log.members.is_empty()
-    });
+    let other = api
+        .http
+        .services()
+        .find(|(name, status)| ![KV, AUTH].contains(name) && !status.log.members.is_empty());
     if let Some((name, _)) = other {
         let why = format!("synod: the cluster also hosts {name}; use `synod members remove`");
         return Err(Status::new(Code::FailedPrecondition, why));
     }
-    change(api, Change::Remove(NodeId(id))).await?;
+    api.read(Read::Settings, Consistency::Linearizable).await?;
+    let is_joining = joining::newcomers(api).iter().any(|newcomer| newcomer.id() == node);
+    if is_joining {
+        joining::set(api, node, None).await?;
+    }
+    match role_of(api, id) {
+        Ok(_) => change(api, Change::Remove(node)).await?,
+        Err(_) if is_joining => {}
+        Err(status) => return Err(status),
+    }
+    if node != api.http.ids().1 {
+        // An entry that stays is harmless.
+        api.write(&Write::Configure(Configure::Metadata(metadata_name(api, node), None)))
+            .await
+            .ok();
+    }
     let members = members(api).into_iter().filter(|member| member.id != id).collect();
     Ok(MemberRemoveResponse { header: api.header(0), members })
 }
@@ -91,19 +135,32 @@ pub(crate) async fn promote(
 
 /// Asks the leader for a change, as `synod members` does.
 async fn change(api: &Api, change: Change) -> Result<(), Status> {
-    let status = api.store.status();
-    let addresses = status.log.members.iter().filter_map(|member| {
-        let contact = member.contact.as_ref().map(|contact| contact.client_address.clone());
-        api.store.group().client_address(member.node).or(contact)
-    });
-    let cluster = Some(api.http.ids().0);
-    let options = synod_clerk::Options { cluster, timeout_ms: CHANGE_TIMEOUT_MS, ..Default::default() };
-    let mut operator = Operator::new(addresses.collect::<Vec<_>>(), options);
+    let mut operator = Operator::new(client_addresses(api), clerk_options(api));
     operator.change(vec![change]).await.map_err(|error| {
         let is_final = matches!(error, NotOperated::NotDone(_));
         let code = if is_final { Code::FailedPrecondition } else { Code::Unavailable };
         Status::new(code, format!("synod: {error}"))
     })
+}
+
+/// The members' addresses for synod's own protocol, as far as this node knows them.
+fn client_addresses(api: &Api) -> Vec<String> {
+    let address = |member: &synod_consensus::Member| {
+        let contact = member.contact.as_ref().map(|contact| contact.client_address.clone());
+        let configured = || {
+            let known = api.options.members.get(&member.node)?;
+            let urls =
+                if api.options.publishes_member { &known.peer_urls } else { &known.client_urls };
+            Some(urls.first()?.split_once("://")?.1.to_owned())
+        };
+        api.store.group().client_address(member.node).or(contact).or_else(configured)
+    };
+    api.store.status().log.members.iter().filter_map(address).collect()
+}
+
+fn clerk_options(api: &Api) -> synod_clerk::Options {
+    let cluster = Some(api.http.ids().0);
+    synod_clerk::Options { cluster, timeout_ms: CHANGE_TIMEOUT_MS, ..Default::default() }
 }
 
 pub(crate) fn role_of(api: &Api, id: u64) -> Result<MemberRole, Status> {
@@ -120,7 +177,10 @@ fn members(api: &Api) -> Vec<Member> {
         let is_learner = member.seat == MemberRole::Learner;
         Member { id: member.node.0, name, peer_urls, client_urls, is_learner }
     };
-    api.store.status().log.members.iter().map(member).collect()
+    let joined = api.store.status().log.members;
+    let waiting =
+        joining::newcomers(api).into_iter().filter(|newcomer| !joined.contains(newcomer.id()));
+    joined.iter().map(member).chain(waiting.map(|newcomer| newcomer.member())).collect()
 }
 
 /// The name and URLs of a member: those that it has published, or else its addresses.
@@ -163,7 +223,7 @@ pub(crate) async fn publish(api: &Api) {
     };
     let json = serde_json::to_vec(own).expect("names and URLs are JSON");
     let write = Write::Configure(Configure::Metadata(metadata_name(api, node), Some(json.into())));
-    while api.write(&write).await.is_err() {
+    while role_of(api, node.0).is_err() || api.write(&write).await.is_err() {
         sleep(RETRY_DELAY).await;
     }
 }

@@ -30,7 +30,11 @@ pub(crate) async fn proclaim(
     request: ProclaimRequest,
 ) -> Result<ProclaimResponse, Status> {
     let response = ticket(request.leader)?.set(call, request.value).await.map_err(without_code)?;
-    if response.succeeded { Ok(ProclaimResponse { header: response.header }) } else { Err(NOT_LEADER) }
+    if response.succeeded {
+        Ok(ProclaimResponse { header: response.header })
+    } else {
+        Err(NOT_LEADER)
+    }
 }
 
 pub(crate) async fn resign(call: Call, request: ResignRequest) -> Result<ResignResponse, Status> {
@@ -81,7 +85,9 @@ async fn observe_term(
     }
     let Some(leader) = first.kvs.pop() else { return Ok(()) };
     let key = leader.key.clone();
-    responses.send(&LeaderResponse { header: call.api.header(seen as u64), kv: Some(leader) }).await?;
+    responses
+        .send(&LeaderResponse { header: call.api.header(seen as u64), kv: Some(leader) })
+        .await?;
     loop {
         let changes =
             WatchCreateRequest { key: key.clone(), start_revision: seen + 1, ..Default::default() };

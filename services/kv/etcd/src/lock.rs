@@ -1,7 +1,9 @@
 //! The Lock service. The first key of a [queue](crate::queue) holds the lock.
 
 use crate::call::Call;
-use crate::messages::{DeleteRangeRequest, LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use crate::messages::{
+    DeleteRangeRequest, LockRequest, LockResponse, UnlockRequest, UnlockResponse,
+};
 use crate::queue::{self, without_code};
 use crate::{Code, Status, kv};
 
@@ -15,5 +17,7 @@ pub(crate) async fn lock(call: Call, request: LockRequest) -> Result<LockRespons
 
 pub(crate) async fn unlock(call: Call, request: UnlockRequest) -> Result<UnlockResponse, Status> {
     let delete = DeleteRangeRequest { key: request.key, ..DeleteRangeRequest::default() };
-    Ok(UnlockResponse { header: kv::delete_range(call, delete).await.map_err(without_code)?.header })
+    Ok(UnlockResponse {
+        header: kv::delete_range(call, delete).await.map_err(without_code)?.header,
+    })
 }

@@ -22,7 +22,8 @@ pub(crate) mod snapshot;
 
 const BAD_TRANSFEREE: Status =
     Status::constant(Code::FailedPrecondition, "etcdserver: bad leader transferee");
-const UNEXPECTED: Status = Status::constant(Code::Internal, "synod: unexpected answer of the store");
+const UNEXPECTED: Status =
+    Status::constant(Code::Internal, "synod: unexpected answer of the store");
 
 pub(crate) async fn status(call: Call, _: StatusRequest) -> Result<StatusResponse, Status> {
     auth::permissions(&call).await?;
@@ -42,7 +43,10 @@ pub(crate) async fn status(call: Call, _: StatusRequest) -> Result<StatusRespons
         raft_index: log.commit.0,
         raft_term: api.current_header().map_or(0, |header| header.raft_term),
         raft_applied_index: log.applied.0,
-        errors: no_leader.into_iter().chain(api.store.settings().alarms.iter().map(describe)).collect(),
+        errors: no_leader
+            .into_iter()
+            .chain(api.store.settings().alarms.iter().map(describe))
+            .collect(),
         is_learner: cluster::is_learner(api),
     })
 }
@@ -99,7 +103,10 @@ pub(crate) async fn alarm(call: Call, request: AlarmRequest) -> Result<AlarmResp
         Alarm::NoSpace => AlarmMember { member_id, alarm: AlarmType::NoSpace as i32 },
         Alarm::Corrupt => AlarmMember { member_id, alarm: AlarmType::Corrupt as i32 },
     };
-    Ok(AlarmResponse { header: api.current_header(), alarms: alarms.into_iter().map(message).collect() })
+    Ok(AlarmResponse {
+        header: api.current_header(),
+        alarms: alarms.into_iter().map(message).collect(),
+    })
 }
 
 /// Succeeds at once: compaction has freed the space already, so the size equals the size in use.

@@ -144,7 +144,8 @@ async fn join(
         lease => lease,
     };
     let sign = if lease < 0 { "-" } else { "" };
-    let key = Bytes::from([&name, format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat());
+    let key =
+        Bytes::from([&name, format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat());
     let mut ticket = Ticket { key: key.clone(), create_revision: 0, lease };
     let own = Request::Range(RangeRequest { key, ..RangeRequest::default() });
     let put = ticket.put(value.clone().unwrap_or_default());

@@ -77,7 +77,7 @@ pub(super) fn help() -> String {
     let supported = SUPPORTED.split_whitespace().map(|name| format!("  --{name}\n"));
     let fixed = FIXED.iter().map(|(name, values)| format!("  --{name}={}\n", values.join("|")));
     format!(
-        "Usage: etcd [FLAGS]\n\nRuns synod as one member of a static cluster that serves etcd's v3 API.\n\
+        "Usage: etcd [FLAGS]\n\nRuns synod as one member of a cluster that serves etcd's v3 API.\n\
          Each flag is also a variable: --data-dir is ETCD_DATA_DIR.\n\nFlags, as in etcd 3.5:\n{}\n\
          Flags that are accepted with these values only:\n{}\nAll other flags are refused.",
         String::from_iter(supported),
@@ -135,7 +135,9 @@ impl Flags {
 
     fn set(&mut self, name: &str, source: String, value: &str) -> Result<(), String> {
         if !is_known(name) {
-            return Err(format!("{source} is not supported; `etcd --help` lists the flags that are"));
+            return Err(format!(
+                "{source} is not supported; `etcd --help` lists the flags that are"
+            ));
         }
         let value = match value {
             _ if !is_switch(name) => value,
@@ -152,7 +154,6 @@ impl Flags {
 
     /// The value of a flag, unless it is absent or empty.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        debug_assert!(is_known(name), "{name}");
         self.values.get(name).map(|(_, value)| &**value).filter(|value| !value.is_empty())
     }
 
@@ -179,7 +180,9 @@ impl Flags {
         expected: &str,
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Result<Option<T>, String> {
-        self.text(name).map(|text| parse(text).ok_or_else(|| self.invalid(name, expected))).transpose()
+        self.text(name)
+            .map(|text| parse(text).ok_or_else(|| self.invalid(name, expected)))
+            .transpose()
     }
 
     /// The error for a flag whose value is not as `expected`.

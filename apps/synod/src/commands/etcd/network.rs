@@ -32,8 +32,12 @@ impl Network {
         let local = |port| vec![Url { is_https: false, address: format!("localhost:{port}") }];
         let (clients, advertised) =
             match (flags.urls("listen-client-urls")?, flags.urls("advertise-client-urls")?) {
-                (Some(_), None) => return Err("--listen-client-urls needs --advertise-client-urls".into()),
-                (listen, advertised) => (listen.unwrap_or(local(2379)), advertised.unwrap_or(local(2379))),
+                (Some(_), None) => {
+                    return Err("--listen-client-urls needs --advertise-client-urls".into());
+                }
+                (listen, advertised) => {
+                    (listen.unwrap_or(local(2379)), advertised.unwrap_or(local(2379)))
+                }
             };
         let peers = flags.urls("listen-peer-urls")?.unwrap_or(local(2380));
         if peers.iter().any(|url| url.is_https != peer_url.is_https) {
@@ -54,9 +58,11 @@ impl Network {
             return Err("--listen-metrics-urls may be https only if --listen-client-urls is".into());
         }
         if is_public && (admission < Admission::Certificate || peer_tls.is_none()) {
-            return Err("--listen-metrics-urls also serves synod's other HTTP routes, so it must be on \
+            return Err(
+                "--listen-metrics-urls also serves synod's other HTTP routes, so it must be on \
                         loopback unless clients and peers need certificates"
-                .into());
+                    .into(),
+            );
         }
         let clients = reserve("listen-client-urls", &clients)?;
         let listening = Listening { clients, peers: reserve("listen-peer-urls", &peers)?, http };
@@ -91,7 +97,9 @@ async fn reload(tls: Tls) {
     loop {
         tokio::time::sleep(REFRESH_INTERVAL).await;
         if let Some(Err(error)) = tls.refresh() {
-            tracing::warn!("the peer certificates have changed, and the old ones stay in use: {error}");
+            tracing::warn!(
+                "the peer certificates have changed, and the old ones stay in use: {error}"
+            );
         }
     }
 }
@@ -111,7 +119,7 @@ fn client_tls(flags: &Flags, is_https: bool) -> Result<(Option<Tls>, Admission),
     Ok((Some(tls.map_err(|error| error.to_string())?), admission))
 }
 
-fn peer_tls(flags: &Flags, is_https: bool) -> Result<Option<Tls>, String> {
+pub(super) fn peer_tls(flags: &Flags, is_https: bool) -> Result<Option<Tls>, String> {
     let names = ["peer-cert-file", "peer-key-file", "peer-trusted-ca-file", "peer-crl-file"];
     if (is_https || flags.is_on("peer-client-cert-auth")) && flags.text(names[2]).is_none() {
         return Err("TLS between peers needs --peer-trusted-ca-file".into());
@@ -136,7 +144,8 @@ fn files(flags: &Flags, names: [&str; 4], is_https: bool) -> Result<Option<Files
 fn reserve(flag: &str, urls: &[Url]) -> Result<Vec<Reserved>, String> {
     let mut reserved = Vec::new();
     for url in urls {
-        let failed = |why: &dyn std::fmt::Display| format!("cannot listen on {url} (--{flag}): {why}");
+        let failed =
+            |why: &dyn std::fmt::Display| format!("cannot listen on {url} (--{flag}): {why}");
         let before = reserved.len();
         for address in Resolver::default().find(&url.address).map_err(|error| failed(&error))? {
             match Reserved::take(address) {

@@ -59,7 +59,9 @@ pub(super) async fn run(args: &ImportArgs, cluster: &ClusterArgs) -> Result<Exit
     let clerk = cluster.target()?.connect().await?.without_deadline();
     let (revision, count) = source.state().await?;
     let begun = clerk.execute(Write::Import(Import::Begin { revision })).await?;
-    let Output::Importing { import } = begun.output else { return Err(source.failed("no import began")) };
+    let Output::Importing { import } = begun.output else {
+        return Err(source.failed("no import began"));
+    };
     let mut loader = Loader { source: &source, clerk: &clerk, import, leases: BTreeSet::new() };
     if let Err(failure) = loader.load(revision).await {
         // If this fails too, the next write or import discards what was loaded.
@@ -94,10 +96,13 @@ struct Source<'a> {
 
 impl<'a> Source<'a> {
     async fn open(args: &'a ImportArgs) -> Result<Self> {
-        let usage = |why: &dyn std::fmt::Display| Failure::usage(format!("{why}; nothing was changed"));
+        let usage =
+            |why: &dyn std::fmt::Display| Failure::usage(format!("{why}; nothing was changed"));
         let endpoint = &*args.etcd;
         let connector = match &args.cacert {
-            Some(_) if endpoint.starts_with("http://") => return Err(usage(&"--cacert needs https")),
+            Some(_) if endpoint.starts_with("http://") => {
+                return Err(usage(&"--cacert needs https"));
+            }
             None if endpoint.starts_with("https://") => return Err(usage(&"https needs --cacert")),
             None => Connector::default(),
             Some(ca) => {
@@ -115,7 +120,9 @@ impl<'a> Source<'a> {
             let (name, password) = match (user.split_once(':'), std::env::var("ETCDCTL_PASSWORD")) {
                 (_, Ok(password)) => (user.clone(), password),
                 (Some((name, password)), _) => (name.into(), password.into()),
-                (None, Err(_)) => return Err(usage(&"--user needs a password, or ETCDCTL_PASSWORD")),
+                (None, Err(_)) => {
+                    return Err(usage(&"--user needs a password, or ETCDCTL_PASSWORD"));
+                }
             };
             let token = source.call(&AuthenticateRequest { name, password }).await?.token;
             let client = source.client.clone().with_metadata("token", &token);
@@ -125,7 +132,8 @@ impl<'a> Source<'a> {
     }
 
     async fn call<Q: Rpc>(&self, request: &Q) -> Result<Q::Response> {
-        match timeout(CALL_TIMEOUT, self.client.call(request)).await.unwrap_or(Err(Status::TIMEOUT)) {
+        match timeout(CALL_TIMEOUT, self.client.call(request)).await.unwrap_or(Err(Status::TIMEOUT))
+        {
             Err(status) if status == Status::COMPACTED => {
                 Err(self.failed("the revision was compacted during the import; try again"))
             }
@@ -174,7 +182,8 @@ impl Loader<'_> {
             self.load_keys(&keys).await?;
             let Some(last) = keys.last().filter(|_| more) else { return Ok(()) };
             let bytes: usize = keys.iter().map(mvcc::KeyValue::size_bytes).sum();
-            let limit = (keys.len() * PAGE_BYTES / bytes).clamp(1, MAX_PAGE_KEYS.min(4 * keys.len()));
+            let limit =
+                (keys.len() * PAGE_BYTES / bytes).clamp(1, MAX_PAGE_KEYS.min(4 * keys.len()));
             (request.key, request.limit) = ([&last.key()[..], &[0]].concat().into(), limit as i64);
         }
     }
@@ -195,7 +204,10 @@ impl Loader<'_> {
     }
 
     /// Those of the leases that have not been loaded, each with its time to live in seconds.
-    async fn new_leases(&mut self, ids: impl Iterator<Item = LeaseId>) -> Result<Vec<(LeaseId, u64)>> {
+    async fn new_leases(
+        &mut self,
+        ids: impl Iterator<Item = LeaseId>,
+    ) -> Result<Vec<(LeaseId, u64)>> {
         let mut leases = Vec::new();
         for id in ids.filter(|id| *id != NO_LEASE && self.leases.insert(*id)) {
             let lease = self.source.call(&LeaseTimeToLiveRequest { id, keys: false }).await?;

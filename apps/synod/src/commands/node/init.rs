@@ -20,7 +20,10 @@ pub(super) async fn supervise() -> io::Result<i32> {
     let mut hangup = signal(SignalKind::hangup())?;
     // The name under which the program was called selects its command line.
     let mut args = std::env::args_os();
-    let node = Command::new(std::env::current_exe()?).arg0(args.next().unwrap_or_default()).args(args).spawn()?;
+    let node = Command::new(std::env::current_exe()?)
+        .arg0(args.next().unwrap_or_default())
+        .args(args)
+        .spawn()?;
     let node = Pid::from_child(&node);
     loop {
         while let Some((pid, status)) = wait(WaitOptions::NOHANG)? {

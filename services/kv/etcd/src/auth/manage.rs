@@ -217,7 +217,11 @@ pub(crate) async fn get_role(
             (true, false) => PermissionType::Read,
             (false, _) => PermissionType::Write,
         };
-        Permission { perm_type: kind as i32, key: range.key.into(), range_end: range.range_end.into() }
+        Permission {
+            perm_type: kind as i32,
+            key: range.key.into(),
+            range_end: range.range_end.into(),
+        }
     };
     let perm = grants.into_iter().map(permission).collect();
     Ok(AuthRoleGetResponse { header: call.api.current_header(), perm })
@@ -348,7 +352,9 @@ async fn change(
             }
             match accounts(api)?.change(&batch).await {
                 Outcome::Done(Ok(())) => return Ok(()),
-                Outcome::Done(Err(why)) if current_rights(api).await?.revision() == batch.revision => {
+                Outcome::Done(Err(why))
+                    if current_rights(api).await?.revision() == batch.revision =>
+                {
                     return Err(Status::new(Code::InvalidArgument, format!("synod: {why}")));
                 }
                 Outcome::Done(Err(_)) | Outcome::Refused(_) => sleep(RETRY_DELAY).await,

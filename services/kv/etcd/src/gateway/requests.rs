@@ -66,7 +66,9 @@ impl Objects {
                 self.chunk.advance(self.chunk.len() - self.chunk.trim_ascii_start().len());
             }
             let end = self.chunk.iter().position(|byte| scanner.ends_object(*byte));
-            object.extend_from_slice(&self.chunk.split_to(end.map_or(self.chunk.len(), |end| end + 1)));
+            object.extend_from_slice(
+                &self.chunk.split_to(end.map_or(self.chunk.len(), |end| end + 1)),
+            );
             if object.len() > MAX_OBJECT_BYTES {
                 return Err(too_large());
             }

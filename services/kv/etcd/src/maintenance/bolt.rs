@@ -39,7 +39,11 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes a bucket whose entries are sorted by key.
-    pub(super) fn bucket(&mut self, name: &str, entries: impl Iterator<Item = Entry>) -> Option<()> {
+    pub(super) fn bucket(
+        &mut self,
+        name: &str,
+        entries: impl Iterator<Item = Entry>,
+    ) -> Option<()> {
         let (mut level, mut pending, mut size) = (Vec::new(), Vec::new(), HEADER_BYTES);
         for entry in entries {
             let entry_bytes = ELEMENT_BYTES + entry.0.len() + entry.1.len();
@@ -55,7 +59,8 @@ impl<'a> Writer<'a> {
             // Equal shares, because a branch must have at least two children.
             let count = level.len().div_ceil(MAX_CHILDREN);
             let bound = |index| index * level.len() / count;
-            let branches = (0..count).map(|index| self.branch(&level[bound(index)..bound(index + 1)]));
+            let branches =
+                (0..count).map(|index| self.branch(&level[bound(index)..bound(index + 1)]));
             level = branches.collect::<Option<_>>()?;
         }
         let (root, sequence) = (level[0].1, 0_u64);
@@ -96,7 +101,9 @@ impl<'a> Writer<'a> {
         let (mut elements, mut data) = (Vec::new(), Vec::new());
         for (index, (key, child)) in children.iter().enumerate() {
             let offset = (children.len() - index) * ELEMENT_BYTES + data.len();
-            elements.extend([offset, key.len()].map(|field| (field as u32).to_le_bytes()).as_flattened());
+            elements.extend(
+                [offset, key.len()].map(|field| (field as u32).to_le_bytes()).as_flattened(),
+            );
             elements.extend(child.to_le_bytes());
             data.extend_from_slice(key);
         }

@@ -7,8 +7,8 @@ use synod_kv::mvcc::{Alarm, Configure, Write};
 use tokio::time::sleep;
 
 use crate::call::Api;
-use crate::{auth, cluster};
 use crate::options::Retention;
+use crate::{auth, cluster};
 
 const QUOTA_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between compactions by number of revisions, as in etcd.
@@ -18,7 +18,14 @@ const STEPS_PER_PERIOD: u32 = 10;
 
 /// Never returns.
 pub(crate) async fn run(api: &Api) {
-    tokio::join!(cluster::publish(api), auth::warn_of_open_ports(api), enforce_quota(api), compact(api), std::future::pending::<()>());
+    tokio::join!(
+        cluster::publish(api),
+        cluster::joining::admit(api),
+        auth::warn_of_open_ports(api),
+        enforce_quota(api),
+        compact(api),
+        std::future::pending::<()>()
+    );
 }
 
 /// Raises the alarm NOSPACE whenever the store exceeds its quota.
@@ -26,7 +33,8 @@ async fn enforce_quota(api: &Api) {
     let Some(quota_bytes) = api.options.quota_bytes else { return };
     loop {
         sleep(QUOTA_INTERVAL).await;
-        let is_raised = api.store.settings().alarms.iter().any(|(_, alarm)| *alarm == Alarm::NoSpace);
+        let is_raised =
+            api.store.settings().alarms.iter().any(|(_, alarm)| *alarm == Alarm::NoSpace);
         if !is_raised && super::size_bytes(api).await.is_ok_and(|size| size > quota_bytes) {
             tracing::warn!(quota_bytes, "the store exceeds its quota: raising the alarm NOSPACE");
             let raise = Configure::RaiseAlarm(api.http.ids().1.0, Alarm::NoSpace);

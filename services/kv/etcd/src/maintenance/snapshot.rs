@@ -65,7 +65,8 @@ pub(crate) async fn snapshot(
     let _slot = snapshots.try_acquire().map_err(|_| Status::TOO_MANY_REQUESTS)?;
     call.api.prepare().await?;
     let backup = sources.stream(&call.api.http, encoders.clone()).await;
-    let backup = backup.map_err(|(_, why)| Status::new(Code::Unavailable, format!("synod: {why}")))?;
+    let backup =
+        backup.map_err(|(_, why)| Status::new(Code::Unavailable, format!("synod: {why}")))?;
     let database = Database::read(&call.api).await?;
     let (sender, pages) = mpsc::channel(1);
     let writer = spawn_blocking(move || database.send(&sender));
@@ -78,7 +79,8 @@ pub(crate) async fn snapshot(
             for piece in bytes.chunks(PIECE_BYTES) {
                 let blob = bytes.slice_ref(piece);
                 // The size is not known in advance, so `remaining_bytes` is a lower bound.
-                let piece = SnapshotResponse { header: None, remaining_bytes: CHECKSUM_BYTES, blob };
+                let piece =
+                    SnapshotResponse { header: None, remaining_bytes: CHECKSUM_BYTES, blob };
                 responses.send(&piece).await?;
             }
         }
@@ -113,7 +115,8 @@ impl Database {
             if lease == NO_LEASE || leases.contains_key(&lease.to_be_bytes()) {
                 continue;
             }
-            let read = api.store.read(Read::Lease { lease, keys: false }, Consistency::Serializable);
+            let read =
+                api.store.read(Read::Lease { lease, keys: false }, Consistency::Serializable);
             let ttl_s = match read.await.map(|done| done.output) {
                 Ok(Output::Lease(info)) => info.ttl_s,
                 // The lease has ended since the keys were read.
@@ -145,9 +148,9 @@ impl Database {
         let mut writer = Writer::new(sink);
         EMPTY_BUCKETS.iter().try_for_each(|name| writer.bucket(name, std::iter::empty()))?;
         let revisions = self.keys.chunk_by(|one, other| one.mod_revision() == other.mod_revision());
-        let keys = revisions.flat_map(|keys| (0..).zip(keys)).map(|(position, key)| {
-            (revision_key(key.mod_revision(), position), encode(key))
-        });
+        let keys = revisions
+            .flat_map(|keys| (0..).zip(keys))
+            .map(|(position, key)| (revision_key(key.mod_revision(), position), encode(key)));
         writer.bucket("key", keys)?;
         let leases = self.leases.iter().map(|(key, (lease, ttl_s))| {
             let mut message = Vec::new();

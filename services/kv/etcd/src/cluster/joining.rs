@@ -1,0 +1,96 @@
+//! Members that were added and have not joined yet.
+//!
+//! In etcd, `MemberAdd` comes before the new process starts. synod's log admits only a node that
+//! runs. The request is therefore kept in the store's metadata, and the leader completes it once
+//! the node answers at its peer URL.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synod_clerk::{Joining, Operator, status_of};
+use synod_codec::Hash;
+use synod_engine::NodeId;
+use synod_kv::mvcc::{Configure, Write};
+use tokio::time::sleep;
+
+use super::{clerk_options, client_addresses};
+use crate::Status;
+use crate::call::Api;
+use crate::messages::Member;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Newcomer {
+    pub(super) peer_url: String,
+    pub(super) is_learner: bool,
+}
+
+/// The id of the member that is added with this peer URL. The new process computes it too, so it
+/// needs no permission to look it up. Founders have ids below 2^32.
+#[must_use]
+pub fn added_member_id(peer_url: &str) -> NodeId {
+    let mut hash = Hash::default();
+    hash.update(peer_url.as_bytes());
+    NodeId((hash.finish() >> 16) | (1 << 32))
+}
+
+impl Newcomer {
+    pub(super) fn id(&self) -> NodeId {
+        added_member_id(&self.peer_url)
+    }
+
+    /// `etcdctl` shows a member without a name as unstarted.
+    pub(super) fn member(&self) -> Member {
+        let (id, peer_urls) = (self.id().0, vec![self.peer_url.clone()]);
+        Member { id, peer_urls, is_learner: self.is_learner, ..Member::default() }
+    }
+}
+
+fn prefix(api: &Api) -> String {
+    format!("joining/{:016x}/", api.http.ids().0.0)
+}
+
+pub(super) fn newcomers(api: &Api) -> Vec<Newcomer> {
+    let (prefix, settings) = (prefix(api), api.store.settings());
+    let entries = settings.metadata.iter().filter(|(name, _)| name.starts_with(&prefix));
+    entries.filter_map(|(_, json)| serde_json::from_slice(json).ok()).collect()
+}
+
+/// Stores or removes the request to add `node`.
+pub(super) async fn set(
+    api: &Api,
+    node: NodeId,
+    newcomer: Option<&Newcomer>,
+) -> Result<(), Status> {
+    let json = newcomer.map(|newcomer| serde_json::to_vec(newcomer).expect("a URL is JSON").into());
+    let name = format!("{}{}", prefix(api), node.0);
+    api.write(&Write::Configure(Configure::Metadata(name, json))).await.map(drop)
+}
+
+/// Adds the newcomers that have started, while this node leads.
+pub(crate) async fn admit(api: &Api) {
+    while api.options.publishes_member {
+        sleep(CHECK_INTERVAL).await;
+        if api.store.leadership().leader != Some(api.http.ids().1) {
+            continue;
+        }
+        for newcomer in newcomers(api) {
+            let (address, options) = (newcomer.peer_url.split_once("://"), clerk_options(api));
+            let address = address.map_or("", |(_, address)| address);
+            if !status_of(address, &options)
+                .await
+                .is_ok_and(|report| report.log.node == newcomer.id())
+            {
+                continue;
+            }
+            let role = if newcomer.is_learner { Joining::Learner } else { Joining::Voter };
+            let mut operator = Operator::new(client_addresses(api), options).patient();
+            // After a failure of either step the next round tries again.
+            match operator.add(address, role, false).await {
+                Ok(()) => drop(set(api, newcomer.id(), None).await),
+                Err(error) => tracing::warn!("the member at {address} has not joined yet: {error}"),
+            }
+        }
+    }
+}
