@@ -1,0 +1,138 @@
+//! Authentication without TLS: tokens, permissions, and the other protocols on the same keys.
+
+use synod_kv_etcd::client::Client;
+use synod_kv_etcd::messages::{
+    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest,
+    AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGrantRoleRequest,
+    AuthUserRevokeRoleRequest, AuthenticateRequest, LeaseGrantRequest, LeaseRevokeRequest,
+    LeaseTimeToLiveRequest, LockRequest, Permission, PermissionType, PutRequest, Request,
+    RequestOp, SnapshotRequest, TxnRequest, WatchAction, WatchCreateRequest, WatchRequest,
+};
+use synod_kv_etcd::{Code, Status};
+
+use super::{Members, gateway, put, range};
+use crate::cluster::until;
+
+/// Adds root, and the user `ann` who may use the keys from `a` up to `c`. Each password is the
+/// user's name. Then enables authentication.
+pub(super) async fn enable(client: &Client) {
+    client.call(&AuthRoleAddRequest { name: "app".into() }).await.unwrap();
+    for (key, range_end) in [("a", "b"), ("b", "c")] {
+        let perm_type = PermissionType::ReadWrite as i32;
+        let perm = Some(Permission { perm_type, key: key.into(), range_end: range_end.into() });
+        client.call(&AuthRoleGrantPermissionRequest { name: "app".into(), perm }).await.unwrap();
+    }
+    for (user, role) in [("root", "root"), ("ann", "app")] {
+        let add =
+            AuthUserAddRequest { name: user.into(), password: user.into(), ..Default::default() };
+        client.call(&add).await.unwrap();
+        client
+            .call(&AuthUserGrantRoleRequest { user: user.into(), role: role.into() })
+            .await
+            .unwrap();
+    }
+    client.call(&AuthEnableRequest {}).await.unwrap();
+}
+
+pub(super) async fn token(client: &Client, user: &str) -> String {
+    client
+        .call(&AuthenticateRequest { name: user.into(), password: user.into() })
+        .await
+        .unwrap()
+        .token
+}
+
+pub(super) async fn log_in(client: &Client, user: &str) -> Client {
+    client.clone().with_metadata("token", &token(client, user).await).unwrap()
+}
+
+fn nested(request: Request) -> TxnRequest {
+    let failure = |request| TxnRequest {
+        failure: vec![RequestOp { request: Some(request) }],
+        ..Default::default()
+    };
+    failure(Request::Txn(failure(request)))
+}
+
+#[tokio::test]
+async fn a_token_works_at_every_member_and_covers_only_the_granted_keys() {
+    let members = Members::start(3).await;
+    // At least two of the three members are followers.
+    let [first, second] = [members.client(0).await, members.client(1).await];
+    enable(&first).await;
+    assert_eq!(
+        first.call(&put("a", "")).await.unwrap_err().message,
+        "etcdserver: user name is empty"
+    );
+    let root = log_in(&second, "root").await;
+    let token = token(&first, "ann").await;
+    let ann = members.client(2).await.with_metadata("token", &token).unwrap();
+    let denied = Some(Status::PERMISSION_DENIED);
+    until("the third member checks users", async || ann.call(&put("c", "")).await.err()).await;
+
+    ann.call(&put("a", "1")).await.unwrap();
+    assert_eq!(ann.call(&range("a", "c")).await.unwrap().count, 1);
+    assert_eq!(ann.call(&range("a", "d")).await.err(), denied);
+    ann.call(&nested(Request::Put(put("b", "")))).await.unwrap();
+    assert_eq!(ann.call(&nested(Request::Put(put("c", "")))).await.err(), denied);
+    assert_eq!(ann.call(&AuthDisableRequest {}).await.err(), denied);
+    let (mut sender, mut snapshot) = ann.stream().await.unwrap();
+    sender.send(&SnapshotRequest {}).unwrap();
+    assert_eq!(snapshot.next().await.err(), denied);
+
+    let id = root.call(&LeaseGrantRequest { ttl: 600, id: 0 }).await.unwrap().id;
+    root.call(&PutRequest { lease: id, ..put("secret", "") }).await.unwrap();
+    assert_eq!(ann.call(&LeaseRevokeRequest { id }).await.err(), denied);
+    assert_eq!(ann.call(&LeaseTimeToLiveRequest { id, keys: true }).await.err(), denied);
+    assert_eq!(ann.call(&PutRequest { lease: id, ..put("a", "") }).await.err(), denied);
+    let lock = ann.call(&LockRequest { name: "other".into(), lease: 0 }).await.unwrap_err();
+    assert_eq!(lock.message, Status::PERMISSION_DENIED.message);
+
+    let (mut sender, mut events) = ann.stream().await.unwrap();
+    for (key, is_refused) in [("secret", true), ("a", false)] {
+        let create =
+            WatchAction::Create(WatchCreateRequest { key: key.into(), ..Default::default() });
+        sender.send(&WatchRequest { request_union: Some(create) }).unwrap();
+        assert_eq!(events.next().await.unwrap().unwrap().canceled, is_refused);
+    }
+    root.call(&AuthUserRevokeRoleRequest { name: "ann".into(), role: "app".into() }).await.unwrap();
+    assert!(events.next().await.unwrap().unwrap().cancel_reason.contains("permission denied"));
+
+    let altered = format!("{}{}", if token.starts_with('A') { 'B' } else { 'A' }, &token[1..]);
+    let altered = first.with_metadata("token", &altered).unwrap();
+    assert_eq!(altered.call(&range("a", "")).await.unwrap_err().code, Code::Unauthenticated);
+    let change = AuthUserChangePasswordRequest {
+        name: "ann".into(),
+        password: "new".into(),
+        ..Default::default()
+    };
+    root.call(&change).await.unwrap();
+    let outdated = second.with_metadata("token", &token).unwrap();
+    assert_eq!(outdated.call(&range("a", "")).await.unwrap_err().code, Code::Unauthenticated);
+}
+
+#[tokio::test]
+async fn the_other_protocols_lose_the_keys_while_authentication_is_enabled() {
+    let mut members = Members::start(1).await;
+    assert_eq!(members.synod("kv put a 1").code, Some(0));
+    enable(&members.client(0).await).await;
+    for is_restarted in [false, true] {
+        if is_restarted {
+            members.kill();
+            members = members.run("").await;
+        }
+        for words in ["kv get a", "kv put a 2", "kv lease grant 60s", "backup file"] {
+            let ran = members.synod(words);
+            assert!(
+                ran.code != Some(0) && ran.err.contains("the etcd API protects the keys"),
+                "{words}: {ran:?}"
+            );
+        }
+        assert_eq!(gateway::get(members.ports[0], "/kv/a").await.unwrap().0, 403);
+        assert_eq!(members.synod("status").code, Some(0));
+    }
+    let log = std::fs::read_to_string(members.dir.path().join("m0.log")).unwrap();
+    assert!(log.contains("nodes do not authenticate each other"), "{log}");
+    log_in(&members.client(0).await, "root").await.call(&AuthDisableRequest {}).await.unwrap();
+    assert_eq!(members.synod("kv get a").out, "1\n");
+}
