@@ -16,6 +16,7 @@ use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper::{HeaderMap, Request, Uri};
 use synod_tls::Connector;
 
+use crate::grpc::coalescing::Coalescing;
 use crate::grpc::framing::{Deframer, decode, frame};
 use crate::grpc::headers;
 use crate::limits::STREAM_WINDOW_BYTES;
@@ -56,7 +57,7 @@ impl Client {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_local_error_reset_streams(None)
             .enable_push(false)
-            .handshake(stream);
+            .handshake(Coalescing::new(stream));
         let (connection, driver) = handshake.await.map_err(io::Error::other)?;
         tokio::spawn(driver);
         let metadata = [(CONTENT_TYPE, headers::GRPC), (TE, HeaderValue::from_static("trailers"))];

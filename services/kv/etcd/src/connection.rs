@@ -18,6 +18,7 @@ use synod_tls::Stream;
 use tokio::time::timeout;
 
 use crate::call::{Api, Call, Peer};
+use crate::grpc::coalescing::Coalescing;
 use crate::grpc::serve::{ResponseBody, is_grpc};
 use crate::limits::{CONNECTION_WINDOW_BYTES, MAX_STREAMS, STREAM_WINDOW_BYTES};
 use crate::{gateway, grpc};
@@ -58,7 +59,7 @@ pub(crate) async fn serve(api: Arc<Api>, mut stream: Stream, slot: ConnectionSlo
             .max_pending_accept_reset_streams(MAX_STREAMS as usize)
             .max_local_error_reset_streams(None)
             .auto_date_header(false);
-        let serving = builder.serve_connection(TokioIo::new(stream), service);
+        let serving = builder.serve_connection(TokioIo::new(Coalescing::new(stream)), service);
         connection.run(serving, |serving| serving.graceful_shutdown()).await;
     } else {
         let builder = synod_net::http::connection_builder(Some(IDLE_TIMEOUT));
