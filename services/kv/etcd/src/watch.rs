@@ -6,6 +6,7 @@
 //! history has its watches cancelled as compacted.
 
 mod delivery;
+mod events;
 mod hub;
 mod index;
 

@@ -3,9 +3,10 @@
 use prost::Message;
 use synod_kv::message::Event;
 use synod_kv::mvcc::KeyValue;
-use synod_native::{Batch, Compacted};
+use synod_native::Compacted;
 use tokio::task::coop::consume_budget;
 
+use super::events::Events;
 use super::hub::Revisions;
 use super::{Watch, WatchId};
 use crate::Status;
@@ -31,15 +32,14 @@ pub(super) async fn send(
     let max_bytes = if watch.allows_fragments { MAX_MESSAGE_BYTES } else { MAX_RESPONSE_BYTES };
     let mut after = revisions.first.max(watch.start) - 1;
     while after < revisions.last {
-        let batch = match api.store.feed().read(after) {
+        let batch = match Events::read(api.store.feed(), after, revisions.last) {
             Ok(batch) => batch,
             Err(compacted) => return Ok(Err(compacted)),
         };
-        after = batch.through().min(revisions.last);
-        let mut events = batch.events();
+        after = batch.through;
+        let mut events = batch.iter();
         let mut has_sent = false;
-        while let Some((count, bytes, fragment)) =
-            measure(watch, &batch, after, events.clone(), max_bytes)
+        while let Some((count, bytes, fragment)) = measure(watch, &batch, events.clone(), max_bytes)
         {
             let header = api.header(after);
             let envelope = WatchResponse { header, watch_id, fragment, ..Default::default() };
@@ -59,16 +59,15 @@ pub(super) async fn send(
 }
 
 /// The number and the size of the events of the next response, and whether more follow. `None` if
-/// there are none up to revision `last`.
+/// there are none.
 fn measure<'a>(
     watch: &Watch,
-    batch: &Batch,
-    last: u64,
+    batch: &Events,
     events: impl Iterator<Item = &'a Event>,
     max_bytes: usize,
 ) -> Option<(usize, usize, bool)> {
     let (mut count, mut total) = (0, 0);
-    for event in events.take_while(|event| event.revision() <= last) {
+    for event in events {
         if watch.selects(event) {
             let bytes = field_bytes(Change::of(event, batch, watch).content_bytes());
             if count > 0 && total + bytes + ENVELOPE_BYTES > max_bytes {
@@ -89,7 +88,7 @@ impl Watch {
 }
 
 /// The key of `event` as it was before the event's revision.
-fn before_revision(event: &Event, batch: &Batch) -> Option<KeyValue> {
+fn before_revision(event: &Event, batch: &Events) -> Option<KeyValue> {
     let previous = event.prev_key_value()?;
     if previous.mod_revision() < event.revision() {
         return Some(previous);
@@ -97,7 +96,7 @@ fn before_revision(event: &Event, batch: &Batch) -> Option<KeyValue> {
     // One transaction has set the key and then deleted it.
     let is_same =
         |other: &&Event| other.revision() == event.revision() && other.key() == event.key();
-    batch.events().find(is_same)?.prev_key_value()
+    batch.iter().find(is_same)?.prev_key_value()
 }
 
 /// An event as one watch sees it.
@@ -109,7 +108,7 @@ struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    fn of(event: &'a Event, batch: &Batch, watch: &Watch) -> Self {
+    fn of(event: &'a Event, batch: &Events, watch: &Watch) -> Self {
         let previous = if watch.wants_previous { before_revision(event, batch) } else { None };
         Self { event, current: event.key_value(), previous }
     }

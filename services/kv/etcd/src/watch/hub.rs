@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 
 use super::WatchId;
+use super::events::Events;
 use super::index::Index;
 use crate::Status;
 use crate::limits::WATCH_BUDGET_BYTES;
@@ -119,13 +120,13 @@ impl State {
     fn advance(&mut self, feed: &Feed) -> Vec<Arc<Notify>> {
         let Self { through, index, inboxes, waiting, .. } = self;
         let mut wake = Vec::new();
-        match feed.read(*through) {
+        match Events::read(feed, *through, feed.revision()) {
             Ok(batch) => {
-                index.find(batch.events(), |(stream, id), revisions| {
+                index.find(batch.iter(), |(stream, id), revisions| {
                     let inbox = inboxes.get_mut(&stream).expect("indexed watches have a stream");
                     inbox.note(id, revisions, &mut wake);
                 });
-                *through = batch.through().max(*through);
+                *through = batch.through;
             }
             // Events were lost, as when a snapshot is installed. Each watch finds that out itself.
             Err(Compacted(compacted)) => {
