@@ -19,13 +19,20 @@ pub(crate) const SERVICE: Service = Service {
                 progress_interval: file.limits.etcd_progress_interval(),
             };
             let server = Server::new(config, &mut node.metrics);
-            let (stop, core) = (Box::pin(server.clone().drained()), node.runtime().clone());
+            let stop = Box::pin(server.clone().drained());
             let backups = backup::sources(node, file.engine, &Service::hosted_by(file)?);
             let configured = options(file);
             let attach = move |node: &Attachment<'_>| {
                 let (http, store) = (node.http.clone(), node.server.store());
-                let serving = server.serve(http, store, node.client_addresses, node.etcd.clone().unwrap_or(configured), backups);
-                if std::env::var_os("ON_CORE").is_some() { core.spawn(serving) } else { tokio::spawn(serving) };
+                let serving = server.serve(
+                    http,
+                    store,
+                    node.client_addresses,
+                    node.etcd.clone().unwrap_or(configured),
+                    backups,
+                );
+                // Not on the consensus thread, which encoding for many clients would delay.
+                tokio::spawn(serving);
             };
             Ok(Front { shown: None, stop: Some(stop), attach: Some(Box::new(attach)) })
         });
@@ -41,7 +48,8 @@ pub(crate) const SERVICE: Service = Service {
 fn options(file: &Node) -> Options {
     let scheme = if file.tls.is_some() { "https" } else { "http" };
     let describe = |Member { id, client, peer, .. }: &Member| {
-        let [client_urls, peer_urls] = [client, peer].map(|address| vec![format!("{scheme}://{address}")]);
+        let [client_urls, peer_urls] =
+            [client, peer].map(|address| vec![format!("{scheme}://{address}")]);
         (NodeId(*id), MemberInfo { name: format!("node{id}"), peer_urls, client_urls })
     };
     let mut options = Options::default();

@@ -221,3 +221,35 @@ fn a_node_that_forwards_no_writes_cannot_host_the_api() {
     let check = run(synod(&cluster.path("")).args(["node", "--check", "--config", "node1.toml"]));
     assert!(check.err.contains("the service etcd needs it"), "{}", check.err);
 }
+
+#[tokio::test]
+async fn a_write_that_reads_too_many_keys_is_refused_and_changes_nothing() {
+    let (_cluster, client) = start(1, "").await;
+    let op = |request| RequestOp { request: Some(request) };
+    for batch in 0..10 {
+        let puts = (0..100).map(|index| op(Request::Put(put(format!("{batch}/{index}"), ""))));
+        client.call(&TxnRequest { success: puts.collect(), ..Default::default() }).await.unwrap();
+    }
+    let txn = |ranges| {
+        let mut success = vec![op(Request::Range(all_keys())); ranges];
+        success.push(op(Request::Put(put("0/0", "v"))));
+        TxnRequest { success, ..TxnRequest::default() }
+    };
+    assert_eq!(client.call(&txn(101)).await.unwrap_err().code, Code::InvalidArgument);
+    assert_eq!(client.call(&txn(2)).await.unwrap().header.unwrap().revision, 12);
+}
+
+#[tokio::test]
+async fn a_restarted_node_serves_nothing_older_than_before() {
+    let (mut cluster, client) = start(1, "[log]\nsnapshot_every = 50").await;
+    for index in 0..75 {
+        client.call(&put(format!("{index}"), "v")).await.unwrap();
+    }
+    cluster.kill(1);
+    cluster.run(1);
+    let stale = RangeRequest { serializable: true, ..all_keys() };
+    let first = until("the node answers", async || {
+        Client::connect(&cluster.clients[0]).await.ok()?.call(&stale).await.ok()
+    });
+    assert_eq!(first.await.count, 75);
+}

@@ -1,6 +1,7 @@
 //! The context of a handler: the node's state and the caller.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use hyper::HeaderMap;
@@ -32,6 +33,8 @@ pub(crate) struct Api {
     pub(crate) config: Config,
     pub(crate) metrics: Metrics,
     pub(crate) hub: Hub,
+    /// Whether a linearizable read has succeeded since the node started.
+    pub(crate) has_caught_up: AtomicBool,
     pub(crate) options: Options,
     pub(crate) tokens: Tokens,
     pub(crate) backups: Backups,

@@ -4,6 +4,7 @@
 //! (`access`), passed to the store, and its result is encoded (`response`).
 
 pub(crate) mod access;
+mod admission;
 pub(crate) mod convert;
 pub(crate) mod encoding;
 mod response;
@@ -96,13 +97,13 @@ async fn read(call: &Call, read: Read, is_serializable: bool) -> Result<Outbound
     let consistency =
         if is_serializable { Consistency::Serializable } else { Consistency::Linearizable };
     let done = call.api.read(read, consistency).await?;
-    response::encode(&call.api, done, Some(&call.peer.response_budget)).await
+    response::encode(&call.api, done, |keys| response::reserve(call, keys).map(Some)).await
 }
 
 async fn write(call: &Call, request: &impl Message, write: Write) -> Result<Outbound, Status> {
     if request.encoded_len() > MAX_REQUEST_BYTES {
         return Err(Status::REQUEST_TOO_LARGE);
     }
-    // The write has been applied, so its response is never refused.
-    response::encode(&call.api, call.api.write(&write).await?, None).await
+    let permit = admission::admit(call, &write).await?;
+    response::encode(&call.api, call.api.write(&write).await?, |_| Ok(permit)).await
 }

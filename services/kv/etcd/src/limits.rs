@@ -24,9 +24,12 @@ pub(crate) const MAX_RESPONSE_BYTES: usize = i32::MAX as usize;
 /// Size at which encoded responses are passed to the transport.
 pub(crate) const CHUNK_BYTES: usize = 32 << 10;
 
-/// Maximum number of keys, 16 bytes each, in the unsent responses to the reads of a connection. One
+/// Maximum number of keys, 16 bytes each, in the unsent responses of a connection. One
 /// response alone may have more.
 pub(crate) const RESPONSE_BUDGET_KEYS: usize = 4 << 20;
 
 /// Maximum memory of the watches on a node.
 pub(crate) const WATCH_BUDGET_BYTES: usize = 256 << 20;
+
+/// Maximum number of keys that a transaction with a write may compare or read in ranges.
+pub(crate) const MAX_KEYS_READ_BY_WRITE: usize = 100_000;

@@ -80,6 +80,7 @@ impl Server {
             config: self.config,
             metrics: self.metrics.clone(),
             hub: Hub::new(store.feed().clone(), self.metrics.watches.clone()),
+            has_caught_up: false.into(),
             receive_budget: Arc::new(Semaphore::new(RECEIVE_BUDGET_BYTES)),
             tokens: Tokens::default(),
             backups: Backups::new(backups),

@@ -1,5 +1,7 @@
 //! Calls of the store, with its errors translated to etcd's.
 
+use std::sync::atomic::Ordering;
+
 use synod_consensus::Refusal;
 use synod_kv::mvcc::{Done, Error, Read, Write};
 use synod_native::{CallError, Consistency};
@@ -21,9 +23,16 @@ impl Api {
         })
     }
 
-    /// Moves an empty store to revision 1, where etcd starts.
+    /// Moves an empty store to revision 1, where etcd starts. The first call also waits until this
+    /// node has replayed its log, so that it never serves a state older than before its restart.
     pub(crate) async fn prepare(&self) -> Result<(), Status> {
-        self.enable_etcd().await.map_err(|error| self.failed(error))
+        self.enable_etcd().await.map_err(|error| self.failed(error))?;
+        if !self.has_caught_up.load(Ordering::Acquire) {
+            let barrier = Box::pin(self.store.read(Read::Settings, Consistency::Linearizable));
+            barrier.await.map_err(|error| self.failed(error))?;
+            self.has_caught_up.store(true, Ordering::Release);
+        }
+        Ok(())
     }
 
     pub(crate) async fn enable_etcd(&self) -> Result<(), CallError> {

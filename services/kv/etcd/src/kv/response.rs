@@ -1,13 +1,11 @@
 //! Encodes the result of a KV call. A large response is sent in chunks, as the client reads it.
 
-use std::sync::Arc;
-
 use synod_kv::mvcc::{Done, KeyValue, Output, Page};
-use tokio::sync::Semaphore;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 
 use super::encoding::{KeyFields, field_bytes, put_field_start, put_number};
-use crate::call::Api;
+use crate::call::{Api, Call};
 use crate::grpc::framing::{PREFIX_BYTES, put_prefix};
 use crate::limits::{CHUNK_BYTES, MAX_RESPONSE_BYTES, RESPONSE_BUDGET_KEYS};
 use crate::messages::{RangeResponse, ResponseHeader};
@@ -17,11 +15,17 @@ use crate::{Code, Status};
 /// A response with more keys is measured in a thread of its own.
 const MAX_INLINE_KEYS: usize = 2_000;
 
-/// Encodes `done`. A large response takes its keys from `budget` until it has been sent.
+/// Takes `keys` from the budget of the caller's connection.
+pub(super) fn reserve(call: &Call, keys: usize) -> Result<OwnedSemaphorePermit, Status> {
+    let (budget, share) = (call.peer.response_budget.clone(), keys.min(RESPONSE_BUDGET_KEYS));
+    budget.try_acquire_many_owned(share as u32).map_err(|_| Status::TOO_MANY_REQUESTS)
+}
+
+/// Encodes `done`. A large response holds the permit for its number of keys until it has been sent.
 pub(super) async fn encode(
     api: &Api,
     done: Done,
-    budget: Option<&Arc<Semaphore>>,
+    permit_for: impl FnOnce(usize) -> Result<Option<OwnedSemaphorePermit>, Status>,
 ) -> Result<Outbound, Status> {
     let (header, keys) = (api.header(done.revision).unwrap_or_default(), count_keys(&done));
     let (done, length) = if keys <= MAX_INLINE_KEYS {
@@ -44,9 +48,7 @@ pub(super) async fn encode(
         );
         return Err(Status::new(Code::ResourceExhausted, message));
     }
-    let share = keys.min(RESPONSE_BUDGET_KEYS) as u32;
-    let permit = budget.map(|budget| budget.clone().try_acquire_many_owned(share));
-    let permit = permit.transpose().map_err(|_| Status::TOO_MANY_REQUESTS)?;
+    let permit = permit_for(keys)?;
     Ok(Outbound::spawn(|responses| async move {
         let _permit = permit;
         send_chunks(&header, &done.output, length, responses).await
