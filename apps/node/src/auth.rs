@@ -15,8 +15,9 @@ pub(crate) const SERVICE: Service = Service {
         let (rights, enforced) = (empty.shown(), empty.enforced());
         base.front(move |node, _| {
             let services: Vec<_> = SERVICES.iter().map(|service| service.name).collect();
-            let shown =
-                node.group(group).map(|group| synod_guard::shown_with_accounts(group, rights, enforced, &services));
+            let shown = node
+                .group(group)
+                .map(|group| synod_guard::shown_with_accounts(group, rights, enforced, &services));
             Ok(Front { shown, ..Front::default() })
         });
         Ok(vec![base.seed::<_, Oneshot<_>, ()>(service, empty)])

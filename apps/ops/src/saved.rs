@@ -176,7 +176,8 @@ impl Reader {
         let is_snapshot = skip_etcd_database(&mut input).map_err(|why| {
             Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", path.display()))
         })?;
-        let mut reader = Self { input, decoder: Decoder::default(), is_snapshot, ahead: None, failure: None };
+        let mut reader =
+            Self { input, decoder: Decoder::default(), is_snapshot, ahead: None, failure: None };
         reader.advance();
         Ok(reader)
     }

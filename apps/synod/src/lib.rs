@@ -46,7 +46,10 @@ fn run() -> ExitCode {
     }
     #[cfg(feature = "etcd")]
     if commands::etcd::is_called() {
-        return commands::etcd::run().inspect_err(exit::Failure::report).unwrap_or_else(|failure| failure.exit).into();
+        return commands::etcd::run()
+            .inspect_err(exit::Failure::report)
+            .unwrap_or_else(|failure| failure.exit)
+            .into();
     }
     let args = std::env::args_os();
     #[cfg(feature = "job")]

@@ -38,7 +38,9 @@ enum Usage {
     Client,
     Node,
     /// Accepts clients, with a certificate of any name.
-    Server { asks_for_certificates: bool },
+    Server {
+        asks_for_certificates: bool,
+    },
     /// Connects nodes, and takes every certificate of the authority for a node's.
     Peer,
 }
@@ -132,8 +134,7 @@ impl Tls {
         let mut current = self.current();
         current.read_at = Instant::now();
         let news = (texts != current.texts).then(|| {
-            let configs =
-                texts.clone().and_then(|texts| Configs::of(files, &texts, *usage));
+            let configs = texts.clone().and_then(|texts| Configs::of(files, &texts, *usage));
             current.texts = texts;
             configs.map(|configs| current.configs = Arc::new(configs)).map_err(io::Error::other)
         });

@@ -58,11 +58,15 @@ impl Sources {
     /// The route, for [`HttpServer::operated`].
     pub fn routes(self) -> Router {
         let (sources, slots) = (Arc::new(self), Arc::new(Semaphore::new(MAX_CONCURRENT)));
-        let backup = async move |Extension(context): Extension<RequestContext>| {
-            match sources.stream(&context.server, slots).await {
-                Ok(chunks) => ([(CONTENT_TYPE, "application/octet-stream")], Body::new(ChunkBody(chunks))).into_response(),
-                Err((status, why)) => refuse(status, why),
+        let backup = async move |Extension(context): Extension<RequestContext>| match sources
+            .stream(&context.server, slots)
+            .await
+        {
+            Ok(chunks) => {
+                ([(CONTENT_TYPE, "application/octet-stream")], Body::new(ChunkBody(chunks)))
+                    .into_response()
             }
+            Err((status, why)) => refuse(status, why),
         };
         Router::new().route("/backup", get(backup))
     }
@@ -71,17 +75,24 @@ impl Sources {
     ///
     /// # Errors
     /// The HTTP status and the reason why no backup can be taken now.
-    pub async fn stream(&self, server: &HttpServer, slots: Arc<Semaphore>) -> Result<mpsc::Receiver<Bytes>, (StatusCode, String)> {
+    pub async fn stream(
+        &self,
+        server: &HttpServer,
+        slots: Arc<Semaphore>,
+    ) -> Result<mpsc::Receiver<Bytes>, (StatusCode, String)> {
         let unavailable = |why: String| (StatusCode::SERVICE_UNAVAILABLE, why);
         let slot = slots.try_acquire_owned();
-        let slot =
-            slot.map_err(|_| unavailable(format!("{MAX_CONCURRENT} backups are already running; try again")))?;
+        let slot = slot.map_err(|_| {
+            unavailable(format!("{MAX_CONCURRENT} backups are already running; try again"))
+        })?;
         let limit = Duration::from_millis(server.common.limits.leader_timeout_ms);
         let (mut manifest, mut states) = (self.manifest(server), Vec::new());
         let is_secure_cluster = server.security().has_node_certificate();
         for (name, freezer) in &self.held {
             let frozen = freeze(freezer, limit).await;
-            let Some(frozen) = frozen.map_err(|why| unavailable(format!("{name}: {why}")))? else { continue };
+            let Some(frozen) = frozen.map_err(|why| unavailable(format!("{name}: {why}")))? else {
+                continue;
+            };
             let (index, epoch, mut facts) = (frozen.index.0, frozen.epoch.0, (self.facts)(&frozen));
             if *name == AUTH && !is_secure_cluster {
                 facts.insert(WITHOUT_TLS.into(), true.into());
@@ -90,7 +101,9 @@ impl Sources {
             states.push(frozen);
         }
         if states.is_empty() {
-            return Err(unavailable("this node has no data: it is an arbiter, or not a member yet".into()));
+            return Err(unavailable(
+                "this node has no data: it is an arbiter, or not a member yet".into(),
+            ));
         }
         // The node has caught up by now, so this state is current.
         let unrestored = Vec::from_iter(server.cluster().unrestored).join(" and ");
@@ -111,7 +124,9 @@ impl Sources {
             tracing::info!(node = manifest.node, "{outcome}");
         };
         let thread = std::thread::Builder::new().name("synod-backup".into()).spawn(write);
-        thread.map_err(|error| unavailable(format!("cannot start a thread for the backup: {error}")))?;
+        thread.map_err(|error| {
+            unavailable(format!("cannot start a thread for the backup: {error}"))
+        })?;
         Ok(body)
     }
 

@@ -64,7 +64,11 @@ impl Caller {
         }
     }
 
-    pub(crate) fn anonymous(security: &Arc<Security>, origin: &Origin, mut enforced: Option<watch::Receiver<bool>>) -> Self {
+    pub(crate) fn anonymous(
+        security: &Arc<Security>,
+        origin: &Origin,
+        mut enforced: Option<watch::Receiver<bool>>,
+    ) -> Self {
         let may_use_keys = may_use_keys(security, enforced.as_mut());
         Self::new(security, origin, Identity::Anonymous { enforced, may_use_keys })
     }
@@ -156,7 +160,8 @@ impl Caller {
     /// Reloads the caller's rights and returns whether they may have changed. Call it before each
     /// batch of requests.
     pub fn refresh(&mut self) -> bool {
-        if let Identity::Anonymous { enforced: Some(enforced), may_use_keys: may } = &mut self.identity
+        if let Identity::Anonymous { enforced: Some(enforced), may_use_keys: may } =
+            &mut self.identity
             && enforced.has_changed().unwrap_or(false)
         {
             *may = may_use_keys(&self.security, Some(enforced));
@@ -203,10 +208,12 @@ impl Caller {
             // Anonymous callers may not add users, who would remain after anonymous access ends.
             Identity::Anonymous { .. } if self.is_closed_administration(need) => false,
             Identity::Anonymous { may_use_keys, .. } => {
- need.service != AUTH && (*may_use_keys || ![KV, "*"].contains(&need.service))
- }
+                need.service != AUTH && (*may_use_keys || ![KV, "*"].contains(&need.service))
+            }
             Identity::Superuser(_) => true,
-            Identity::User(user) => user.standing.as_ref().is_some_and(|standing| standing.allows(need)),
+            Identity::User(user) => {
+                user.standing.as_ref().is_some_and(|standing| standing.allows(need))
+            }
         }
     }
 
@@ -224,8 +231,11 @@ impl Caller {
         }
         Err(self.deny(match self.name() {
             None if self.is_closed_administration(need) => format!("{need} needs a certificate"),
-            None if need.service != AUTH => "the etcd API protects the keys, so anonymous callers of other \
-                protocols cannot use them or take backups; use the etcd API, or a user over TLS".into(),
+            None if need.service != AUTH => {
+                "the etcd API protects the keys, so anonymous callers of other \
+                protocols cannot use them or take backups; use the etcd API, or a user over TLS"
+                    .into()
+            }
             None => "managing users and roles needs a certificate, a password or a token, over TLS"
                 .into(),
             Some(name) if self.is_valid() => format!("{name} lacks {need}"),

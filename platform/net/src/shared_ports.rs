@@ -137,7 +137,8 @@ impl SharedPorts {
 
     /// The listener of `port` that may take a connection which arrived at `ip`, or anywhere.
     fn listener(&self, port: Port, ip: Option<IpAddr>) -> Option<mpsc::Sender<Arrival>> {
-        let is_reachable = |bound: IpAddr| bound.is_unspecified() || ip.is_none_or(|ip| ip == bound);
+        let is_reachable =
+            |bound: IpAddr| bound.is_unspecified() || ip.is_none_or(|ip| ip == bound);
         self.listeners()
             .iter()
             .find(|listener| listener.port == port && is_reachable(listener.ip))

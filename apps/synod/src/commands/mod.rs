@@ -1,9 +1,9 @@
 //! One module per subcommand.
 
 #[cfg(feature = "etcd")]
-pub(crate) mod etcd_load;
-#[cfg(feature = "etcd")]
 pub(crate) mod etcd;
+#[cfg(feature = "etcd")]
+pub(crate) mod etcd_load;
 mod kinds;
 pub(crate) mod kv;
 pub(crate) mod log;

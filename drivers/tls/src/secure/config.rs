@@ -148,7 +148,9 @@ impl Configs {
             own = Some(Arc::new(SingleCertAndKey::from(both)));
         }
         let clients = match usage {
-            Usage::Server { asks_for_certificates: false } => WebPkiClientVerifier::no_client_auth(),
+            Usage::Server { asks_for_certificates: false } => {
+                WebPkiClientVerifier::no_client_auth()
+            }
             _ => clients,
         };
         let server = match (usage, &own) {
@@ -211,7 +213,8 @@ impl Trust {
         // Without hints a client shows the certificate that it has, and learns what is wrong with it.
         let clients =
             clients.with_crls(lists).allow_unknown_revocation_status().clear_root_hint_subjects();
-        let clients = if usage == Usage::Peer { clients } else { clients.allow_unauthenticated() }.build();
+        let clients =
+            if usage == Usage::Peer { clients } else { clients.allow_unauthenticated() }.build();
         servers.and_then(|servers| Ok((servers, clients?))).map_err(|error| error.to_string())
     }
 
@@ -226,7 +229,8 @@ impl Trust {
         }
         let ((servers, clients), now) = (self.verifiers(Vec::new(), usage)?, UnixTime::now());
         let any = ServerName::try_from(NODE).expect("it is a name");
-        let as_server = AnyNode::new(servers, usage).verify_server_cert(&chain[0], &chain[1..], &any, &[], now);
+        let as_server =
+            AnyNode::new(servers, usage).verify_server_cert(&chain[0], &chain[1..], &any, &[], now);
         let as_both =
             as_server.and_then(|_| clients.verify_client_cert(&chain[0], &chain[1..], now));
         as_both.map(drop).map_err(|error| explain::words(&error))
@@ -298,7 +302,9 @@ impl ServerCertVerifier for AnyNode {
             )) => {}
             Err(error) => return Err(error),
         }
-        match self.accepts_any_name || der::certificate(own).is_some_and(|certificate| certificate.is_node()) {
+        match self.accepts_any_name
+            || der::certificate(own).is_some_and(|certificate| certificate.is_node())
+        {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(CertificateError::ApplicationVerificationFailure.into()),
         }

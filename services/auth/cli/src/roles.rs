@@ -98,7 +98,8 @@ fn list(Listing { roles, key_grants, .. }: &Listing, json: bool) {
     }
     let mut table = table(&["role", "may"]);
     for (role, permissions) in roles {
-        let lines: Vec<_> = permissions.iter().map(Permission::to_string).chain(grants(role)).collect();
+        let lines: Vec<_> =
+            permissions.iter().map(Permission::to_string).chain(grants(role)).collect();
         table.add_row([role, &lines.join("\n")]);
     }
     outln!("{table}");

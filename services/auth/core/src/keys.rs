@@ -79,14 +79,17 @@ impl KeySet {
     /// The keys to which any of these permissions and grants allows a request of this kind.
     #[must_use]
     pub fn allowed(kind: Kind, permissions: &[Permission], grants: &[KeyGrant]) -> Self {
-        let permitted = permissions.iter().filter(|other| [kind, Kind::Admin].contains(&other.kind));
+        let permitted =
+            permissions.iter().filter(|other| [kind, Kind::Admin].contains(&other.kind));
         let granted = grants.iter().filter(|grant| match kind {
             Kind::Read | Kind::Watch => grant.reads,
             Kind::Write => grant.writes,
             Kind::Admin => false,
         });
-        let mut ranges: Vec<_> =
-            permitted.filter_map(KeyRange::of).chain(granted.map(|grant| grant.range.clone())).collect();
+        let mut ranges: Vec<_> = permitted
+            .filter_map(KeyRange::of)
+            .chain(granted.map(|grant| grant.range.clone()))
+            .collect();
         ranges.sort();
         let mut merged: Vec<(Vec<u8>, Option<Vec<u8>>)> = Vec::new();
         for range in ranges {
@@ -140,7 +143,8 @@ mod tests {
         }
         ranges.push(KeyRange { key: b"a".into(), range_end: Vec::new() });
         for pair in ranges.iter().flat_map(|one| ranges.iter().map(move |other| [one, other])) {
-            let grants = pair.map(|range| KeyGrant { range: range.clone(), reads: true, writes: false });
+            let grants =
+                pair.map(|range| KeyGrant { range: range.clone(), reads: true, writes: false });
             let set = KeySet::allowed(Kind::Watch, &[], &grants);
             let is_granted = |key: &[u8]| pair.iter().any(|range| is_in(key, range));
             for key in keys {

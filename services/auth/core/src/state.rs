@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::{Index, RestoreError, StateMachine};
 
 use crate::{
-    Command, Digest, KV, KeyGrant, KeySet, Kind, ListedToken, ListedUser, Listing, NODE, Need, Password, Permission, ROOT, Response,
-    Token, batch,
+    Command, Digest, KV, KeyGrant, KeySet, Kind, ListedToken, ListedUser, Listing, NODE, Need,
+    Password, Permission, ROOT, Response, Token, batch,
 };
 use etcd::EtcdState;
 
@@ -206,17 +206,17 @@ impl Rights {
                     require(granted.remove(&right), why)
                 })
             }
-            Command::RemoveRole(role) => {
-                self.role(&role)?;
-                self.roles.remove(&role);
-                self.key_grants.remove(&role);
-                let holders =
-                    self.users.clone().into_iter().filter(|(_, user)| user.roles.contains(&role));
-                holders
-                    .map(|(name, _)| name)
-                    .try_for_each(|name| self.change(Command::RevokeRole(name, role.clone())))
-            }
+            Command::RemoveRole(role) => self.remove_role(&role),
         }
+    }
+
+    fn remove_role(&mut self, role: &str) -> Response {
+        self.role(role)?;
+        self.roles.remove(role);
+        self.key_grants.remove(role);
+        let mut holders =
+            self.users.clone().into_iter().filter(|(_, user)| user.roles.contains(role));
+        holders.try_for_each(|(name, _)| self.change(Command::RevokeRole(name, role.into())))
     }
 
     fn user(&mut self, name: &str) -> Result<&mut User, String> {

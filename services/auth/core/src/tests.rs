@@ -153,7 +153,8 @@ fn a_batch_applies_only_at_its_revision_and_survives_a_snapshot() {
 
     // The range spans the prefix and the grant.
     let need = Kind::Read.on("kv", Names::Range(b"a/x", Some(b"b")));
-    let allows = |rights: &Rights| rights.standing("ann", &Proof::Certificate).unwrap().allows(need);
+    let allows =
+        |rights: &Rights| rights.standing("ann", &Proof::Certificate).unwrap().allows(need);
     assert!(allows(&rights));
     apply(&mut rights, &Command::RemoveRole("readers".into())).unwrap();
     apply(&mut rights, &Command::Grant("readers".into(), vec![reads("a/")])).unwrap();

@@ -129,7 +129,9 @@ impl Rights {
                     "the right applies to all services; revoke it with `synod roles revoke`".into()
                 })?;
             }
-            Change::Enforce(true) => drop(self.etcd.enforced_since.get_or_insert(self.etcd.revision)),
+            Change::Enforce(true) => {
+                self.etcd.enforced_since.get_or_insert(self.etcd.revision);
+            }
             Change::Enforce(false) => self.etcd.enforced_since = None,
         }
         Ok(())
@@ -147,5 +149,7 @@ impl Rights {
 
 fn check_name(name: &str) -> Response {
     let is_name = (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control);
-    require(is_name, || format!("a name has 1 to {MAX_NAME_BYTES} bytes, and no control characters"))
+    require(is_name, || {
+        format!("a name has 1 to {MAX_NAME_BYTES} bytes, and no control characters")
+    })
 }
