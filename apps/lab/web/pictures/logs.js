@@ -152,8 +152,8 @@ export default {
       [chip("2", { color: 2, solid: true }), `committed, from ${epochName(frame)} 2`],
       [chip("2", { color: 2, dashed: true }), "not known to be committed"],
       [h("span", { class: "commit-mark" }), "commit index"],
-      [h("span", { class: "match" }), "leader’s match"],
-      [h("span", { class: "next" }), "leader’s next"],
+      [h("span", { class: "match" }), "the leader knows it is stored"],
+      [h("span", { class: "next" }), "the leader sends it next"],
       ...(hasNoOp ? [noOp] : []),
     ]);
     return [logGrid(nodes, frame), key, election(nodes, frame), requests(frame.overview?.replies ?? [])];

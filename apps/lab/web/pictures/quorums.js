@@ -70,11 +70,16 @@ export default {
     const overview = frame.overview;
     const rows = overview.requests.map((request) => row(request, frame));
     const error = overview.requests.at(-1)?.error;
+    /** @type {[Node, string][]} */
+    const key = [[chip("n1", COUNTED), "answered in time to count"]];
+    if (overview.requests.some(({ outcome }) => outcome === "current")) {
+      key.push([chip("current", { color: TONES.current }), "missed no write that was acknowledged before it began"]);
+    }
     return [
       overlap(overview),
       section("The key x on each disk", boxes(frame.nodes.map(copy))),
       rows.length > 0 && grid(["Request", "Quorum", "Result"], rows),
-      rows.length > 0 && legend([[chip("n1", COUNTED), "answered in time to count"]]),
+      rows.length > 0 && legend(key),
       error && notice("warn", error),
     ];
   },
@@ -83,5 +88,7 @@ export default {
     role: `x = ${values.length > 2 ? `${values.length} values` : values.join(" | ")}`,
   }),
   message: ({ kind }) => MESSAGES[kind],
-  tip: () => "set W and R to 1. Isolate n3, click n1 and write. Then click n3 and read.",
+  tip: () =>
+    "get a stale read. Set W and R to 1. Click n3 and isolate it. Click n1, write, and press Play. " +
+    "Once the write is acknowledged, click n3 and read.",
 };
