@@ -255,7 +255,7 @@ impl Display for Sentence {
 pub fn all(nodes: impl IntoIterator<Item = NodeId>) -> String {
     let mut names: Vec<String> = nodes.into_iter().map(|node| node.to_string()).collect();
     match (names.pop(), names.is_empty()) {
-        (None, _) => "no node".into(),
+        (None, _) => "nobody".into(),
         (Some(only), true) => only,
         (Some(last), false) => format!("{} and {last}", names.join(", ")),
     }
