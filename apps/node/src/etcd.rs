@@ -21,9 +21,10 @@ pub(crate) const SERVICE: Service = Service {
             let server = Server::new(config, &mut node.metrics);
             let stop = Box::pin(server.clone().drained());
             let backups = backup::sources(node, file.engine, &Service::hosted_by(file)?);
-            let configured = options(file);
+            let (configured, dir) = (options(file), file.dir.clone());
             let attach = move |node: &Attachment<'_>| {
                 let (http, store) = (node.http.clone(), node.server.store());
+                tokio::spawn(synod_kv_etcd::remember_authentication(&http, &dir));
                 let serving = server.serve(
                     http,
                     store,

@@ -72,6 +72,10 @@ pub struct Security {
     first_anonymous: OnceLock<Instant>,
     /// Whether anonymous callers never have access to keys.
     pub(crate) are_keys_closed: AtomicBool,
+    /// Whether anonymous callers have no access to keys until the node has loaded its users.
+    is_authentication_presumed: AtomicBool,
+    /// Whether a client's certificate only admits the connection, and names no user.
+    are_certificate_names_ignored: AtomicBool,
     /// Whether anonymous callers may administer nothing.
     pub(crate) is_administration_closed: AtomicBool,
     ports: Arc<SharedPorts>,
@@ -190,6 +194,16 @@ impl Security {
         self.are_keys_closed.store(true, Ordering::Relaxed);
     }
 
+    /// Denies anonymous callers access to keys until the node has loaded its users.
+    pub fn presume_authentication(&self) {
+        self.is_authentication_presumed.store(true, Ordering::Relaxed);
+    }
+
+    /// Makes clients with a certificate anonymous unless they log in. Call it before the node serves.
+    pub fn ignore_certificate_names(&self) {
+        self.are_certificate_names_ignored.store(true, Ordering::Relaxed);
+    }
+
     /// Denies anonymous callers all administration. The nodes must have certificates, because they
     /// administer each other. Call it before the node serves.
     pub fn close_administration(&self) {
@@ -205,7 +219,10 @@ impl Security {
         };
         let deadline = *self.first_anonymous.get_or_init(Instant::now) + WAIT_TIMEOUT;
         timeout_at(deadline.into(), gate.rights().wait_for(Option::is_some)).await.ok();
-        Caller::anonymous(self, origin, Some(accounts.enforced()))
+        let is_presumed = self.is_authentication_presumed.load(Ordering::Relaxed)
+            && gate.rights().borrow().is_none();
+        let enforced = if is_presumed { watch::channel(true).1 } else { accounts.enforced() };
+        Caller::anonymous(self, origin, Some(enforced))
     }
 
     /// Sends `message` to a client that gets no slot, over TLS if the client uses it.
@@ -282,8 +299,9 @@ impl Security {
             Unidentified::Denied(why.into())
         };
         let is_open = self.tls.get().is_none_or(|tls| tls.mode() == Mode::Accept);
-        let credential = match (authorization.filter(|_| origin.is_secure), origin.name.as_deref())
-        {
+        let ignores_names = self.are_certificate_names_ignored.load(Ordering::Relaxed);
+        let name = origin.name.as_deref().filter(|name| !ignores_names || *name == NODE);
+        let credential = match (authorization.filter(|_| origin.is_secure), name) {
             (None, None) if is_open => return Ok(self.anonymous(origin).await),
             (None, None) => {
                 return Err(deny("", "no certificate, password or token was presented"));

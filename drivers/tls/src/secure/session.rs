@@ -83,8 +83,13 @@ impl Tls {
     fn session(&self, stream: TlsStream<BufReader<TcpStream>>, checked: u64) -> Session {
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let mut certificate = shown.and_then(|shown| der::certificate(shown));
-        if let Some(certificate) = certificate.as_mut().filter(|_| self.0.usage == Usage::Peer) {
-            certificate.name = NODE.into();
+        match (self.0.usage, &mut certificate) {
+            (Usage::Peer, Some(certificate)) => certificate.name = NODE.into(),
+            // The authority of the clients cannot make a node.
+            (Usage::Server { .. }, Some(certificate)) if certificate.name == NODE => {
+                certificate.name = format!("{NODE} (client)");
+            }
+            _ => {}
         }
         Session { stream, certificate, tls: self.clone(), checked, is_accepted: false }
     }

@@ -24,6 +24,7 @@ use crate::{Code, Status};
 pub(crate) use tokens::Tokens;
 
 pub(crate) mod manage;
+pub(crate) mod marker;
 mod tokens;
 
 /// Time that a call waits for a starting node to learn the current users.
@@ -101,7 +102,8 @@ async fn identify(call: &Call, checks_age: bool) -> Result<Permissions, Status> 
     }
     let rights = rights.borrow().clone().ok_or(Status::NO_LEADER)?;
     let names_user = is_secure_cluster || api.options.admission == Admission::CertificateAsUser;
-    let token = call.token.as_ref().filter(|token| !token.is_empty());
+    let takes_token = !is_secure_cluster || call.peer.origin.is_secure();
+    let token = call.token.as_ref().filter(|token| takes_token && !token.is_empty());
     let (name, proof) = match (token, call.peer.common_name.as_deref().filter(|_| names_user)) {
         (Some(token), _) => {
             let token = token.to_str().map_err(|_| INVALID_TOKEN)?;
@@ -212,7 +214,8 @@ impl Permissions {
     fn has(&self, need: Need<'_>) -> bool {
         match self {
             Self::Everything => true,
-            Self::Anonymous => need.service != AUTH,
+            // A snapshot holds all services, including the users.
+            Self::Anonymous => ![AUTH, "*"].contains(&need.service),
             Self::User(user) => user.standing.allows(need),
         }
     }

@@ -40,6 +40,8 @@ pub(crate) struct Api {
     pub(crate) backups: Backups,
     /// Bytes that incomplete request messages may still take.
     pub(crate) receive_budget: Arc<Semaphore>,
+    /// Bytes that unsent responses of the JSON gateway may still take.
+    pub(crate) gateway_budget: Arc<Semaphore>,
 }
 
 impl Api {

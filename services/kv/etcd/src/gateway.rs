@@ -4,6 +4,7 @@
 //! answers with one line for each response, `{"result": ...}`, or for its error, `{"error": ...}`.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -14,10 +15,12 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderName, ORIGIN};
 use hyper::{Request, StatusCode};
 use serde_json::json;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::call::Call;
+use crate::limits::GATEWAY_BUDGET_BYTES;
 use crate::messages::Schema;
 use crate::method::Method;
 use crate::streams::OutboundMessages;
@@ -112,19 +115,40 @@ pub(crate) async fn serve(mut call: Call, request: Request<Incoming>) -> Respons
     call.requires_leader |=
         head.headers.get("grpc-metadata-hasleader").is_some_and(|value| value == "true");
     let requests = requests::messages(body, method.request, call.api.receive_budget.clone());
+    let budget = call.api.gateway_budget.clone();
     let responses = match method.call(call, requests).await {
         Ok(outbound) => outbound.messages(),
         Err(status) => return failure(&status),
     };
     match method.is_streaming() {
         true => streamed(method, responses).await,
-        false => unary(method, responses).await.unwrap_or_else(|status| failure(&status)),
+        false => unary(method, responses, budget).await.unwrap_or_else(|status| failure(&status)),
     }
 }
 
-async fn unary(method: &Method, mut responses: OutboundMessages) -> Result<Response, Status> {
+/// A response's text, which holds its share of the budget until it has been sent.
+struct Budgeted {
+    text: String,
+    _share: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Budgeted {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
+}
+
+async fn unary(
+    method: &Method,
+    mut responses: OutboundMessages,
+    budget: Arc<Semaphore>,
+) -> Result<Response, Status> {
     let message = responses.next().await?.unwrap_or_default();
-    Ok((JSON, to_json(method.response, message, ["", ""]).await?).into_response())
+    let counted_bytes = message.len().saturating_sub(MAX_INLINE_BYTES).min(GATEWAY_BUDGET_BYTES);
+    let share = budget.try_acquire_many_owned(counted_bytes as u32);
+    let _share = share.map_err(|_| Status::TOO_MANY_REQUESTS)?;
+    let text = to_json(method.response, message, ["", ""]).await?;
+    Ok((JSON, Bytes::from_owner(Budgeted { text, _share })).into_response())
 }
 
 async fn streamed(method: &Method, mut responses: OutboundMessages) -> Response {

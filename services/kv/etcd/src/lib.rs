@@ -35,6 +35,7 @@ mod store;
 mod streams;
 mod watch;
 
+pub use auth::marker::remember_authentication;
 pub use cluster::joining::added_member_id;
 pub use options::{Admission, MemberInfo, Options, Retention};
 pub use server::{Config, Server};

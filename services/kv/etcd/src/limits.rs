@@ -33,3 +33,7 @@ pub(crate) const WATCH_BUDGET_BYTES: usize = 256 << 20;
 
 /// Maximum number of keys that a transaction with a write may compare or read in ranges.
 pub(crate) const MAX_KEYS_READ_BY_WRITE: usize = 100_000;
+
+/// Maximum total size of the large responses that the JSON gateway holds, before their conversion.
+/// One response alone may be larger.
+pub(crate) const GATEWAY_BUDGET_BYTES: usize = 256 << 20;

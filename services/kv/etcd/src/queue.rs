@@ -104,11 +104,25 @@ pub(crate) async fn acquire(
     // A separate task finishes even if the call is cancelled, and then drops the withdrawal.
     let joining = tokio::spawn(join(call.clone(), name.clone(), lease, value));
     let (ticket, mut withdrawal) = joining.await.map_err(|_| Status::STOPPED)??;
+    let turn = wait_for_turn(&call, &name, &ticket).await;
+    // An error makes the client retry, so the key must be gone before the client sees it.
+    if withdrawal.0.take().is_some() && turn.is_err() {
+        ticket.remove(call).await.ok();
+    }
+    Ok(turn?.map(|response| (ticket, response.header)))
+}
+
+/// Returns the response that showed the ticket to be first, or `None` if its key is gone.
+async fn wait_for_turn(
+    call: &Call,
+    name: &[u8],
+    ticket: &Ticket,
+) -> Result<Option<TxnResponse>, Status> {
     let predecessor = RangeRequest {
         sort_order: SortOrder::Descend as i32,
         max_create_revision: ticket.create_revision - 1,
         keys_only: true,
-        ..first_of(&name)
+        ..first_of(name)
     };
     loop {
         let response = ticket.if_present(call.clone(), Request::Range(predecessor.clone())).await?;
@@ -116,8 +130,7 @@ pub(crate) async fn acquire(
             return Ok(None);
         }
         let Some(KeyValue { key, .. }) = found(&response, 0) else {
-            withdrawal.0 = None;
-            return Ok(Some((ticket, response.header)));
+            return Ok(Some(response));
         };
         let deletion = WatchCreateRequest {
             key: key.clone(),
@@ -125,7 +138,7 @@ pub(crate) async fn acquire(
             filters: vec![FilterType::NoPut as i32],
             ..WatchCreateRequest::default()
         };
-        match watch::next_events(&call, deletion).await {
+        match watch::next_events(call, deletion).await {
             Err(status) if status != Status::COMPACTED => return Err(status),
             _ => {}
         }

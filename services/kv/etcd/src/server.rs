@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use crate::auth::Tokens;
 use crate::call::Api;
 use crate::connection::{self, DRAIN_TIMEOUT};
-use crate::limits::RECEIVE_BUDGET_BYTES;
+use crate::limits::{GATEWAY_BUDGET_BYTES, RECEIVE_BUDGET_BYTES};
 use crate::maintenance::housekeeping;
 use crate::maintenance::snapshot::Backups;
 use crate::metrics::Metrics;
@@ -82,6 +82,7 @@ impl Server {
             hub: Hub::new(store.feed().clone(), self.metrics.watches.clone()),
             has_caught_up: false.into(),
             receive_budget: Arc::new(Semaphore::new(RECEIVE_BUDGET_BYTES)),
+            gateway_budget: Arc::new(Semaphore::new(GATEWAY_BUDGET_BYTES)),
             tokens: Tokens::default(),
             backups: Backups::new(backups),
             options,

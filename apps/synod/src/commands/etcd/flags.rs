@@ -34,7 +34,7 @@ const FIXED: &[(&str, &[&str])] = &[
     ("pre-vote", &["true"]),
     ("proxy", &["off"]),
     ("strict-reconfig-check", &["true"]),
-    ("tls-min-version", &["TLS1.2", "TLS1.3"]),
+    ("tls-min-version", &["TLS1.3"]),
     ("unsafe-no-fsync", &["false"]),
 ];
 

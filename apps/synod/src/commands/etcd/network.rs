@@ -78,6 +78,9 @@ impl Network {
             if admission >= Admission::Certificate {
                 security.close_keys();
             }
+            if admission == Admission::Certificate {
+                security.ignore_certificate_names();
+            }
             if let Some(tls) = peer_tls {
                 security.close_administration();
                 tokio::spawn(reload(tls));

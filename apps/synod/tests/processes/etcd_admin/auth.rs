@@ -136,3 +136,17 @@ async fn the_other_protocols_lose_the_keys_while_authentication_is_enabled() {
     log_in(&members.client(0).await, "root").await.call(&AuthDisableRequest {}).await.unwrap();
     assert_eq!(members.synod("kv get a").out, "1\n");
 }
+
+#[tokio::test]
+async fn a_member_that_restarts_without_a_majority_keeps_the_keys_closed() {
+    let mut members = Members::start(3).await;
+    enable(&members.client(0).await).await;
+    let is_closed = async |members: &Members| {
+        gateway::get(members.ports[0], "/kv/a?stale").await.filter(|(code, _)| *code == 403)
+    };
+    until("the keys are closed", async || is_closed(&members).await).await;
+    members.kill();
+    members.spawn("");
+    members.running[1..].iter_mut().for_each(|other| other.kill().unwrap());
+    until("the keys are closed again", async || is_closed(&members).await).await;
+}
