@@ -41,6 +41,7 @@ pub(crate) struct CallState {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all requests in flight are calls")]
 enum InFlight {
     Call(Call),
     Open,
