@@ -135,10 +135,10 @@ async fn calls_end_at_their_deadline_or_without_a_required_leader() {
     let mut watch = Watch::open(&needs_leader, all_events()).await;
     cluster.kill(2);
     cluster.kill(3);
+    assert_eq!(watch.next().await, Err(Status::NO_LEADER));
     assert_eq!(hasty.call(&put("k", "w")).await.unwrap_err().code, Code::DeadlineExceeded);
     let (_sender, mut receiver) = hasty.stream::<WatchRequest>().await.unwrap();
     assert_eq!(receiver.next().await.unwrap_err().code, Code::DeadlineExceeded);
-    assert_eq!(watch.next().await, Err(Status::NO_LEADER));
     assert_eq!(needs_leader.call(&all_keys()).await, Err(Status::NO_LEADER));
     let stale = client.call(&RangeRequest { serializable: true, ..all_keys() }).await.unwrap();
     assert_eq!(stale.kvs[0].value, "v");
