@@ -15,6 +15,14 @@ const PREFIXES: [&[u8]; 4] = [b"a", b"b", b"\0", b"\xff"];
 /// Go sorts up to 12 elements stably. In longer ranges, etcd's order of equal elements is arbitrary.
 const SUFFIXES: [&[u8]; 8] = [b"", b"\0", b"0", b"1", b"2", b"2/x", b"\xff", &[b'k'; 60]];
 
+fn any_operation(txn: &TxnRequest, test: &dyn Fn(&Request) -> bool) -> bool {
+    let mut requests = txn.success.iter().chain(&txn.failure).filter_map(|op| op.request.as_ref());
+    requests.any(|request| match request {
+        Request::Txn(nested) => any_operation(nested, test),
+        request => test(request),
+    })
+}
+
 pub(super) struct Generator {
     random: Random,
     /// The store's revision.
@@ -142,7 +150,21 @@ impl Generator {
     }
 
     pub(super) fn txn(&mut self) -> TxnRequest {
-        self.nested_txn(0)
+        loop {
+            let txn = self.nested_txn(0);
+            let deletes_to_end = any_operation(&txn, &|request| match request {
+                Request::DeleteRange(delete) => delete.range_end == "\0",
+                _ => false,
+            });
+            let needs_key = any_operation(&txn, &|request| match request {
+                Request::Put(put) => put.ignore_value || put.ignore_lease,
+                _ => false,
+            });
+            // etcd crashes if a put needs a key that its own transaction has deleted.
+            if !(deletes_to_end && needs_key) {
+                return txn;
+            }
+        }
     }
 
     fn nested_txn(&mut self, depth: u32) -> TxnRequest {
