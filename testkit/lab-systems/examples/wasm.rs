@@ -37,5 +37,5 @@ pub extern "C" fn lab_call() -> usize {
 /// The address of the answer.
 #[unsafe(no_mangle)]
 pub extern "C" fn lab_output() -> *const u8 {
-    BUFFER.with_borrow(|buffer| buffer.as_ptr())
+    BUFFER.with_borrow(Vec::as_ptr)
 }

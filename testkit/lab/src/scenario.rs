@@ -32,7 +32,7 @@ impl Scenario {
                 Some(("title", title)) => scenario.title = title,
                 Some(("about", about)) => scenario.about = about,
                 Some(("settings", settings)) => {
-                    scenario.settings.extend(settings.split_whitespace())
+                    scenario.settings.extend(settings.split_whitespace());
                 }
                 Some(("rule", rule)) => scenario.rule = Some(rule),
                 Some(("breaks", invariant)) => scenario.breaks = Some(invariant),

@@ -243,7 +243,7 @@ impl Action {
         self.arguments.iter().flatten().map(|(_, example)| *example)
     }
 
-    fn to_json(&self) -> Value {
+    fn to_json(self) -> Value {
         let arguments = self.arguments.iter().flatten();
         let arguments =
             arguments.map(|(name, example)| json!({ "name": name, "example": example }));

@@ -11,8 +11,8 @@ use crate::sim::{Planted, Runs, Subject};
 
 #[derive(Args, Debug)]
 pub(super) struct RunArgs {
-    /// The fault mix: calm, default, lossy, crashy, slow-disks, drifting, stepping, lying-disk or
-    /// bad-clocks [default: those that the protocol survives, in turn]
+    /// The fault mix: calm, default, lossy, crashy, slow-disks, drifting, stepping, lying-disk,
+    /// bad-clocks or, for the key-value store, leases [default: those that the protocol survives, in turn]
     #[arg(long)]
     mix: Option<String>,
     /// The transport: sessions or datagrams [default: in turn]

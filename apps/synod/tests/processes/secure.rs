@@ -5,8 +5,8 @@ mod clusters;
 mod connections;
 mod forgery;
 mod jobs;
-mod mvcc;
 mod matrix;
+mod mvcc;
 mod setup;
 
 use std::io::Write;

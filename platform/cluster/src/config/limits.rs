@@ -117,7 +117,8 @@ impl LimitSettings {
                 "max_http_connections must be above 0 and at most 1048576",
             ),
             (
-                self.etcd_progress_notify_ms.is_some_and(|time| !(100..=86_400_000).contains(&time)),
+                self.etcd_progress_notify_ms
+                    .is_some_and(|time| !(100..=86_400_000).contains(&time)),
                 "etcd_progress_notify_ms must be at least 100 and at most one day",
             ),
         ];

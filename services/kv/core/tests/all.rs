@@ -1,5 +1,7 @@
 //! All tests of the store, in one program. [`client`] has the shared helpers.
 
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+
 mod client;
 mod exactly_once;
 mod frozen;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::server::conn::http2;
+use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -60,11 +60,11 @@ pub(crate) async fn serve(api: Arc<Api>, mut stream: Stream, slot: ConnectionSlo
             .max_local_error_reset_streams(None)
             .auto_date_header(false);
         let serving = builder.serve_connection(TokioIo::new(Coalescing::new(stream)), service);
-        connection.run(serving, |serving| serving.graceful_shutdown()).await;
+        connection.run(serving, http2::Connection::graceful_shutdown).await;
     } else {
         let builder = synod_net::http::connection_builder(Some(IDLE_TIMEOUT));
         let serving = builder.serve_connection(TokioIo::new(stream), service);
-        connection.run(serving, |serving| serving.graceful_shutdown()).await;
+        connection.run(serving, http1::Connection::graceful_shutdown).await;
     }
 }
 

@@ -108,7 +108,8 @@ impl Duties<Watched> for SessionClock {
             Response::Written(_) => return,
             // Cluster commands also answer `Ticked`. An early tick is safe: each covers its own time.
             Response::Ticked => {
-                if std::mem::take(&mut self.ticks_in_flight) >= STALL_TICKS {
+                let was_stalled = std::mem::take(&mut self.ticks_in_flight) >= STALL_TICKS;
+                if was_stalled {
                     self.leases.restart_all(orders.now());
                     self.set_lease_timer(orders);
                 }

@@ -70,7 +70,10 @@ pub(super) async fn set(
 
 /// Adds the newcomers that have started, while this node leads.
 pub(crate) async fn admit(api: &Api) {
-    while api.options.publishes_member {
+    if !api.options.publishes_member {
+        return;
+    }
+    loop {
         sleep(CHECK_INTERVAL).await;
         if api.store.leadership().leader != Some(api.http.ids().1) {
             continue;

@@ -108,12 +108,15 @@ fn size_bytes(header: &ResponseHeader, output: &Output) -> usize {
         + nested.map(|length| field_bytes(field_bytes(length))).sum::<usize>()
 }
 
+/// Encodes the keys of a response under a tag.
+type PutKeys<'a, 'f> = dyn FnMut(u32, &'a [KeyValue], &mut Vec<u8>) + 'f;
+
 /// Appends a response to `out`, except that each list of keys is passed to `put_keys`.
 fn put<'a>(
     header: &ResponseHeader,
     output: &'a Output,
     out: &mut Vec<u8>,
-    put_keys: &mut dyn FnMut(u32, &'a [KeyValue], &mut Vec<u8>),
+    put_keys: &mut PutKeys<'a, '_>,
 ) {
     prost::encoding::message::encode(1, header, out);
     numbers(output).into_iter().for_each(|(tag, number)| put_number(tag, number, out));
