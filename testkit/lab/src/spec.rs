@@ -108,7 +108,7 @@ impl Spec {
             "picture": self.picture,
             "settings": self.all_settings().map(Setting::to_json).collect::<Value>(),
             "rules": rules.collect::<Value>(),
-            "actions": self.actions.iter().map(Action::to_json).collect::<Value>(),
+            "actions": self.actions.iter().copied().map(Action::to_json).collect::<Value>(),
             "scenarios": scenarios.collect::<Value>(),
         })
     }

@@ -231,7 +231,7 @@ fn files_that_are_of_no_use_are_named() {
     std::fs::write(ours.path(CA), format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"))).unwrap();
     let files = ours.files("one");
     assert!(
-        Configs::of(&files, &Texts::read(&files).unwrap(), Usage::Node).is_ok(),
+        Configs::of(&files, &Texts::read(&files).unwrap(), super::Usage::Node).is_ok(),
         "as Windows saves it"
     );
 }
