@@ -201,7 +201,8 @@ impl Generator {
         WatchCreateRequest {
             key,
             range_end,
-            start_revision: self.rarely(2, Self::old_revision),
+            // etcd 3.5.16 accepts a negative start, which 3.5.30 and synod refuse.
+            start_revision: self.rarely(2, Self::old_revision).max(0),
             progress_notify: false,
             filters,
             prev_kv: self.one_in(2),
