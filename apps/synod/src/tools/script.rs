@@ -16,7 +16,7 @@ mod history;
 
 #[derive(Args, Debug)]
 pub(crate) struct ScriptArgs {
-    /// The scenario file, or a history that `synod explore --script` wrote
+    /// The scenario file, or a history that the explorer wrote with `--script`
     file: PathBuf,
     /// The replicated log to run the scenario on [default: the one that the file names, else raft]
     #[arg(long, value_enum)]
