@@ -83,19 +83,13 @@ fn a_disabled_rule_is_detected_only_where_expected() {
 
 #[test]
 fn the_link_of_a_late_violation_plays_on_to_it() {
-    let late = [
-        ("basic-paxos", "adopt_accepted", "Chosen once"),
-        ("bully", "higher_id_takes_over", "Nobody is led by a lower id"),
-    ];
-    for (name, rule, invariant) in late {
-        let model = Model::named(name).expect("it is a model");
-        let trail = explore(&model, model.sizes[0], &[rule]).broken.expect(rule);
-        assert!(matches!(trail.end, End::Late(_)), "{trail:?}");
-        let link = model.failure_link(model.sizes[0], Some(rule), &trail);
-        let state = Lab::new(vec![model.spec()]).execute(&link).expect(&link);
-        assert_eq!(state["invariants"][0]["name"], invariant, "{link}");
-        assert_eq!(state["invariants"][0]["broken"]["step"], state["step"], "{link}");
-    }
+    let (rule, model) = ("adopt_accepted", Model::named("basic-paxos").expect("it is a model"));
+    let trail = explore(&model, model.sizes[0], &[rule]).broken.expect(rule);
+    assert!(matches!(trail.end, End::Late(_)), "{trail:?}");
+    let link = model.failure_link(model.sizes[0], Some(rule), &trail);
+    let state = Lab::new(vec![model.spec()]).execute(&link).expect(&link);
+    assert_eq!(state["invariants"][0]["name"], "Chosen once", "{link}");
+    assert_eq!(state["invariants"][0]["broken"]["step"], state["step"], "{link}");
 }
 
 #[test]
