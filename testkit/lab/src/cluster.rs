@@ -74,7 +74,7 @@ pub trait Cluster {
     /// The links that carry no messages, by sender and receiver.
     fn blocked(&self) -> Vec<(NodeId, NodeId)>;
 
-    /// For a recording, a copy at its first step. Other clusters are built anew instead.
+    /// For a recording, a copy at its first step. Other clusters are rebuilt instead.
     fn rewound(&self) -> Option<Box<dyn Cluster>> {
         None
     }

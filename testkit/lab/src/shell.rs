@@ -23,12 +23,12 @@ pub fn shell(specs: &[Spec]) {
             Ok(state) if line == "show" => show(&state),
             Ok(state) => {
                 let step = state["step"].as_u64().unwrap_or(0);
-                let is_new = |told: &&Value| {
-                    let at = told["step"].as_u64().unwrap_or(0);
-                    at > printed.0 && told["notable"] == true || at == step && at != printed.0
+                let is_new = |entry: &&Value| {
+                    let at = entry["step"].as_u64().unwrap_or(0);
+                    at > printed.0 && entry["notable"] == true || at == step && at != printed.0
                 };
-                for told in items(&state["story"]).filter(is_new) {
-                    println!("{:>6} {}", told["step"].to_string(), text(&told["text"]));
+                for entry in items(&state["story"]).filter(is_new) {
+                    println!("{:>6} {}", entry["step"].to_string(), text(&entry["text"]));
                 }
                 let scenario = &state["scenario"];
                 if let Some(caption) =

@@ -257,7 +257,7 @@ async fn delete_all(clerk: &Clerk, prefix: String, if_exists: bool, json: bool) 
     Ok(if count > 0 || if_exists { Exit::Done } else { Exit::No })
 }
 
-/// How the entries of a range are printed.
+/// The output format of the entries of a range.
 #[derive(Clone, Copy)]
 struct Format {
     keys_only: bool,

@@ -38,7 +38,7 @@ type Compared<T = ()> = Result<T, String>;
 /// Maximum number of open watches.
 const MAX_WATCHES: usize = 12;
 
-/// One etcd node.
+/// A running etcd process.
 struct Etcd {
     process: Child,
     _dir: TempDir,

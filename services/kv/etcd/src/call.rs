@@ -86,7 +86,7 @@ impl Peer {
     }
 }
 
-/// One call of a method.
+/// The context of a single method call.
 #[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) api: Arc<Api>,

@@ -65,7 +65,7 @@ impl<M: Message> Responses<M> {
 
 /// The framed responses of a call, as a transport reads them.
 pub(crate) enum Outbound {
-    /// One message, until it has been read.
+    /// The only response. `None` once it has been read.
     Ready(Option<Bytes>),
     /// The output of a task.
     Produced(mpsc::Receiver<Bytes>, Producer),

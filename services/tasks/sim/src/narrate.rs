@@ -87,7 +87,7 @@ impl Packet {
         }
     }
 
-    /// What the sender did by sending the packet. `None` for routine packets.
+    /// The sender's action, in words. `None` for routine packets.
     pub(crate) fn action(&self, to: impl Display) -> Option<String> {
         Some(match self {
             Self::ToMaster(_, Input::Agent(_, ToMaster::Register(registration))) => {

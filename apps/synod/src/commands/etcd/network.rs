@@ -18,7 +18,7 @@ use crate::commands::node::Overrides;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Network {
-    /// The URLs that clients are told.
+    /// The URLs advertised to clients.
     pub(super) advertised: Vec<Url>,
     pub(super) admission: Admission,
     listening: Listening,

@@ -203,7 +203,7 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Those of the leases that have not been loaded, each with its time to live in seconds.
+    /// The leases that have not been loaded, each with its time to live in seconds.
     async fn new_leases(
         &mut self,
         ids: impl Iterator<Item = LeaseId>,

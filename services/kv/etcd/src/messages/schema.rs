@@ -58,7 +58,7 @@ pub enum Kind {
 /// The number of values of a field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cardinality {
-    /// One value, omitted if it is the default.
+    /// A single value, omitted if it is the default.
     Single,
     Repeated,
     /// A variant of a `oneof`, encoded even if its value is the default.
