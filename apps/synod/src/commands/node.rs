@@ -108,12 +108,12 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
     let (feed, cluster) = (store.feed(), store.cluster());
     let (mut node, fronts, reserve) = start(config, peers, &services, store)?;
     let mut fronts = fronts.open(&mut node, config).map_err(|why| Failure::new(Exit::Data, why))?;
-    let clients = {
-        // Clients are served on the core's thread: that saves two changes of thread per request.
-        let _core = node.runtime().enter();
-        listen(clients)?
+    // Clients are served on the core's thread: that saves two changes of thread per request.
+    let Ok(clients) = node.runtime().spawn(async { listen(clients) }).await else {
+        // The core has stopped already, for example on a damaged snapshot.
+        return exit(config, node.stopped().await);
     };
-    let http = listen(http)?;
+    let (clients, http) = (clients?, listen(http)?);
     let store = Service::named(STORE).and_then(|store| node.group::<Watched, ReplyTo>(store.group));
     let handle = store.expect("every node hosts the store: its file was checked");
     let mut registry = std::mem::take(&mut node.metrics);
