@@ -2,18 +2,11 @@
 
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS,
-};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
+use synod_net::http::web_file_headers;
 use synod_node::{RequestContext, refuse};
-
-/// Allows the node's own files only. Trusted types make the browser refuse markup from strings.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
-    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-    require-trusted-types-for 'script'; trusted-types 'none'";
 
 macro_rules! embed {
     ($($name:literal),* $(,)?) => { &[$(($name, include_str!(concat!("../web/", $name)))),*] };
@@ -68,18 +61,5 @@ fn respond(name: &str, contents: Option<&'static str>) -> Response {
     let Some(contents) = contents else {
         return refuse(StatusCode::NOT_FOUND, "the console has no such file");
     };
-    let content_type = match name.rsplit('.').next() {
-        Some("html") => "text/html; charset=utf-8",
-        Some("css") => "text/css; charset=utf-8",
-        Some("svg") => "image/svg+xml",
-        _ => "text/javascript; charset=utf-8",
-    };
-    let headers = [
-        (CONTENT_TYPE, content_type),
-        (CONTENT_SECURITY_POLICY, POLICY),
-        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        // The files change with an upgrade.
-        (CACHE_CONTROL, "no-cache"),
-    ];
-    (headers, contents).into_response()
+    (web_file_headers(name), contents).into_response()
 }

@@ -2,22 +2,16 @@
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
-use axum::http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, ORIGIN, X_CONTENT_TYPE_OPTIONS,
-};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HOST, ORIGIN};
 use axum::http::{StatusCode, Uri};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use synod_lab::MAX_REQUEST_BYTES;
+use synod_net::http::web_file_headers;
 
 use crate::Files;
 use crate::sessions::Sessions;
-
-/// Allows the server's own files only. Trusted types make the browser refuse markup from strings.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
-    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-    require-trusted-types-for 'script'; trusted-types 'none'";
 
 const MAX_SESSION_ID_BYTES: usize = 64;
 
@@ -66,19 +60,5 @@ fn file(files: Files, path: &str) -> Response {
     let Some(contents) = files(path) else {
         return (StatusCode::NOT_FOUND, "the lab has no such file\n").into_response();
     };
-    let content_type = match path.rsplit('.').next() {
-        Some("html") => "text/html; charset=utf-8",
-        Some("css") => "text/css; charset=utf-8",
-        Some("js") => "text/javascript; charset=utf-8",
-        Some("svg") => "image/svg+xml",
-        _ => "application/octet-stream",
-    };
-    let headers = [
-        (CONTENT_TYPE, content_type),
-        (CONTENT_SECURITY_POLICY, POLICY),
-        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        // The files change with an upgrade.
-        (CACHE_CONTROL, "no-cache"),
-    ];
-    (headers, contents).into_response()
+    (web_file_headers(path), contents).into_response()
 }

@@ -17,6 +17,7 @@ mod connect;
 mod request;
 mod response;
 mod server;
+mod web_file;
 
 pub use client::{Client, Timeouts};
 pub use connect::upgraded;
@@ -24,3 +25,4 @@ pub use hyper::{StatusCode, header};
 pub use request::Request;
 pub use response::{Response, UNCHANGED};
 pub use server::{BackgroundServer, Page, RequestHead, connection_builder, serve};
+pub use web_file::web_file_headers;
