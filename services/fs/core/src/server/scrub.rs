@@ -61,7 +61,7 @@ impl Scrub {
     pub fn new(pace: Pace, sizes: Sizes, inventory: &Inventory, random: u64) -> Self {
         assert!(pace.bytes_per_s > 0, "the rate of a scrub must not be zero");
         let present = &inventory.present;
-        let start = present.iter().nth(random as usize % present.len().max(1));
+        let start = present.iter().nth((random % present.len().max(1) as u64) as usize);
         let next = Some(start.copied().unwrap_or_default());
         Self { pace, sizes, chunks: VecDeque::new(), offset: 0, next }
     }
