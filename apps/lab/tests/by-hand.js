@@ -60,7 +60,7 @@ export async function theMajorityOfAPartitionElectsAnotherLeader({ page }) {
 
 export async function aClickCutsALinkAndAnotherMendsIt({ page }) {
   await open(page, "open raft");
-  for (const [verb, cut] of Object.entries({ Cut: 1, Mend: 0 })) {
+  for (const [verb, cut] of Object.entries({ Cut: 1, Reconnect: 0 })) {
     await page.getByRole("button", { name: `${verb} the link between n1 and n2` }).click();
     await settled(page);
     assert.equal(await page.locator(".wire.cut").count(), cut);

@@ -101,7 +101,7 @@ function forMessage(bench, { id, from, to, text }) {
 function forLink(bench, [a, b]) {
   const { frame } = bench;
   const direction = (/** @type {number} */ from, /** @type {number} */ to) => {
-    const verb = isBlocked(frame, from, to) ? "Mend" : "Cut";
+    const verb = isBlocked(frame, from, to) ? "Reconnect" : "Cut";
     const label = `${verb} ${labelOf(frame, from)} → ${labelOf(frame, to)}`;
     return command(bench, label, `${verb.toLowerCase()} n${from}->n${to}`);
   };

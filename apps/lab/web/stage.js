@@ -58,8 +58,8 @@ function pressable(label, action) {
 function link(bench, a, b, from, to) {
   const { frame } = bench;
   const cuts = Number(isBlocked(frame, a.id, b.id)) + Number(isBlocked(frame, b.id, a.id));
-  const verb = cuts > 0 ? "mend" : "cut";
-  const label = `${cuts > 0 ? "Mend" : "Cut"} the link between ${a.label} and ${b.label}`;
+  const verb = cuts > 0 ? "reconnect" : "cut";
+  const label = `${cuts > 0 ? "Reconnect" : "Cut"} the link between ${a.label} and ${b.label}`;
   const toggle = () => {
     bench.select({ link: [a.id, b.id] });
     bench.player.act(`${verb} ${a.name}->${b.name}; ${verb} ${b.name}->${a.name}`);

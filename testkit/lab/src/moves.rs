@@ -50,7 +50,7 @@ pub enum Move {
     /// Makes links lose messages silently.
     Cut(Links),
     /// Repairs links that are cut or closed.
-    Mend(Links),
+    Reconnect(Links),
     /// Repairs all links.
     Heal,
     /// Changes a live setting: name and value.
@@ -89,7 +89,7 @@ impl fmt::Display for Move {
             Self::Chain(row) => write!(f, "chain {}", spaced(row)),
             Self::Star(hub) => write!(f, "star {hub}"),
             Self::Cut(links) => write!(f, "cut {links}"),
-            Self::Mend(links) => write!(f, "mend {links}"),
+            Self::Reconnect(links) => write!(f, "reconnect {links}"),
             Self::Heal => write!(f, "heal"),
             Self::Set(name, value) => write!(f, "set {name} {value}"),
             Self::Act(name, words) => {

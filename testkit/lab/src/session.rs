@@ -189,7 +189,7 @@ impl Session {
         self.views.clear();
         self.spend()?;
         let outcome = self.cluster.take_outcome();
-        self.tell(None, outcome);
+        self.narrate(None, outcome);
         self.repeat_until(target)
     }
 
@@ -214,7 +214,7 @@ impl Session {
         let outcome = self.cluster.take_outcome();
         self.position += 1;
         if narrates {
-            self.tell(sentence, outcome);
+            self.narrate(sentence, outcome);
         }
         Ok(())
     }
@@ -246,11 +246,11 @@ impl Session {
             }
         }
         if self.narrates {
-            self.tell(sentence, outcome);
+            self.narrate(sentence, outcome);
         }
     }
 
-    fn tell(&mut self, action: Option<String>, outcome: Outcome) {
+    fn narrate(&mut self, action: Option<String>, outcome: Outcome) {
         let broken = self.broken.iter().filter(|(step, _)| *step == self.position);
         let broken: Vec<&Violation> = broken.map(|(_, violation)| violation).collect();
         self.story.add(&*self.cluster, self.position, action, outcome, &broken);

@@ -192,7 +192,7 @@ impl<S: System> Adapter<S> {
                 self.set_cut(*links, true)?;
                 format!("The link {links} was cut; it now loses every message.")
             }
-            Move::Mend(links) => {
+            Move::Reconnect(links) => {
                 self.set_cut(*links, false)?;
                 let mut parted = BTreeSet::from_iter(self.sim.parted_links());
                 parted.retain(|(from, to)| {

@@ -62,8 +62,10 @@ fn single_move(name: &str, words: &[&str]) -> Result<Move, String> {
         ("chain", _) => return Err("chain takes nodes in a row".into()),
         ("star", _) => Move::Star(one()?),
         ("cut", [links]) => Move::Cut(Links::parse(links)?),
-        ("mend", [links]) => Move::Mend(Links::parse(links)?),
-        ("cut" | "mend", _) => return Err(format!("{name} takes a link, as in n1->n2 or n1->*")),
+        ("reconnect", [links]) => Move::Reconnect(Links::parse(links)?),
+        ("cut" | "reconnect", _) => {
+            return Err(format!("{name} takes a link, as in n1->n2 or n1->*"));
+        }
         ("heal", []) => Move::Heal,
         ("heal", _) => return Err(format!("{} is too much", words.join(" "))),
         ("finish", _) => {
