@@ -56,7 +56,11 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         #[cfg(feature = "job")]
         Command::Job { what } => synod_job_cli::run(what),
         #[cfg(feature = "tasks")]
-        Command::Tasks(args) => synod_tasks_cli::run(args, cli.log_format),
+        Command::Tasks(args) => {
+            // An agent may be process 1 of a container.
+            node::supervise_as_init()?;
+            synod_tasks_cli::run(args, cli.log_format)
+        }
         #[cfg(feature = "vm-commands")]
         Command::Vm { what } => synod_vm_cli::run(what, &["vm"]),
         #[cfg(feature = "tools")]

@@ -21,8 +21,8 @@ copies; 4: `write` or `append` failed after a part was written.",
     ),
     (
         "tasks",
-        "Exit code 1: a task failed, or a name is unknown; 4: tasks did not start or end in time, and the
-cluster keeps trying.",
+        "Exit code 1: a task failed, or a name is unknown; 3: an update was rolled back, or a request was
+refused; 4: tasks did not start or end in time, and the cluster keeps trying.",
     ),
     (
         "job",

@@ -4,26 +4,31 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::header::{CONTENT_TYPE, ORIGIN};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
+use axum::{Extension, Router};
 use bytes::Bytes;
 use futures_util::stream::unfold;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
 use serde_json::{Value, json};
 use synod_io::random;
 use synod_io::sync::lock;
 use synod_tasks::agent::{Agent, ExecutorCall, Input};
-use synod_tasks::{Container, Json, Link, Refusal, Task, ToExecutor};
+use synod_tasks::{Json, Link, Refusal, Task, ToExecutor};
 use synod_tasks_client::now_ms;
 use synod_tasks_client::read::{self, Field};
 use synod_tasks_client::recordio::record;
 use synod_tasks_client::write::{self, id, merged, sparse, typed};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
+
+use crate::access::{Containers, Peer};
+use crate::fetch::{self, Downloader};
 
 pub(crate) const ROUTE: &str = "/api/v1/executor";
 const MAX_CONNECTIONS: usize = 4_096;
@@ -35,6 +40,7 @@ const MAX_UNSENT_MESSAGES: usize = 64;
 
 pub(crate) struct Api {
     inputs: mpsc::Sender<Input>,
+    pub(crate) containers: Arc<Containers>,
     waiting: Mutex<Waiting>,
 }
 
@@ -56,11 +62,18 @@ impl Drop for Stream {
 }
 
 impl Api {
-    pub(crate) fn start(listener: TcpListener, inputs: mpsc::Sender<Input>) -> Arc<Self> {
-        let api = Arc::new(Self { inputs, waiting: Mutex::default() });
-        let routes = Router::new().route(ROUTE, post(call)).with_state(api.clone());
+    pub(crate) fn start(listener: TcpListener, inputs: mpsc::Sender<Input>, downloader: Arc<Downloader>) -> Arc<Self> {
+        let api = Arc::new(Self { inputs, containers: Arc::default(), waiting: Mutex::default() });
+        let downloads = fetch::routes(downloader, api.containers.clone(), api.inputs.clone());
+        let routes = Router::new().route(ROUTE, post(call)).with_state(api.clone()).merge(downloads);
         // There is no idle timeout: pymesos keeps its connection open, and fails if it is closed.
-        tokio::spawn(synod_net::http::serve(listener, MAX_CONNECTIONS, None, routes));
+        let builder = synod_net::http::connection_builder(None);
+        tokio::spawn(synod_net::serve(listener, MAX_CONNECTIONS, move |socket| {
+            // The call fails only if the client has already disconnected.
+            socket.set_nodelay(true).ok();
+            let routes = routes.clone().layer(Extension(Peer::of(&socket)));
+            builder.serve_connection(TokioIo::new(socket), TowerToHyperService::new(routes))
+        }));
         api
     }
 
@@ -89,6 +102,7 @@ impl Api {
 
 async fn call(
     State(api): State<Arc<Api>>,
+    Extension(peer): Extension<Peer>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Response, (StatusCode, String)> {
@@ -112,6 +126,9 @@ async fn call(
     let Some(call) = read_call(body).map_err(bad)? else {
         return Ok(StatusCode::ACCEPTED.into_response());
     };
+    let bearer = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+    let token = body.1["token"].as_str().or_else(|| bearer?.strip_prefix("Bearer "));
+    api.containers.authorize(&executor_key, token, &peer).await?;
     let (link, (reply, replied)) = (Link(random::u64()), oneshot::channel());
     let stream = matches!(call, ExecutorCall::Subscribe(..)).then(|| {
         let (sender, events) = mpsc::channel(MAX_UNSENT);
@@ -153,12 +170,6 @@ fn read_call(call: Field<'_>) -> read::Result<Option<ExecutorCall>> {
 }
 
 fn write_event(event: &ToExecutor, agent: &Agent) -> Value {
-    let executor = |container: &Container| {
-        merged(
-            &container.executor.json,
-            json!({ "executor_id": id(&container.executor.id), "framework_id": id(&container.framework) }),
-        )
-    };
     let task = |(task, json): &(Arc<Task>, Json)| {
         let resources = write::resources(&task.resources, Some(&task.role), false);
         merged(
@@ -169,8 +180,8 @@ fn write_event(event: &ToExecutor, agent: &Agent) -> Value {
     let (kind, body) = match event {
         ToExecutor::Subscribed { container, framework } => {
             let body = json!({
-                "executor_info": executor(container),
-                "framework_info": merged(framework, json!({ "id": id(&container.framework) })),
+                "executor_info": write::executor_info(container),
+                "framework_info": write::framework_info(&container.framework, framework),
                 "agent_info": write::agent(agent.id(), agent.info()),
                 "container_id": id(&container.id.to_string()),
             });

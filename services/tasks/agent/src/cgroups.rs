@@ -3,9 +3,10 @@
 //! The agent creates a group for each container, below parent groups that the operator has created.
 //! It creates none elsewhere, because those trees belong to the machine's administrator.
 
-use std::fs;
+use std::fs::{self, Permissions};
 use std::io;
-use std::path::PathBuf;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 use synod_tasks::{ContainerId, Resources};
@@ -14,8 +15,8 @@ use synod_tasks::{ContainerId, Resources};
 const USUAL: [&str; 3] =
     ["/sys/fs/cgroup/synod", "/sys/fs/cgroup/memory/synod", "/sys/fs/cgroup/cpu/synod"];
 const PERIOD_US: u64 = 100_000;
-/// Extra memory for the built-in executor, which shares the group with its tasks.
-const EXECUTOR_BYTES: u64 = 32 << 20;
+/// Extra memory for the executor, which shares the group with its tasks.
+pub(crate) const EXECUTOR_BYTES: u64 = 32 << 20;
 
 /// The parent groups of the containers' groups.
 #[derive(Debug)]
@@ -63,14 +64,22 @@ impl Cgroups {
     }
 
     pub(crate) fn has_memory(&self) -> bool {
-        self.0.iter().any(|root| root.has_memory)
+        self.memory_parent().is_some()
+    }
+
+    pub(crate) fn memory_parent(&self) -> Option<&Path> {
+        self.0.iter().find(|parent| parent.has_memory).map(|parent| &*parent.path)
+    }
+
+    pub(crate) fn cpu_parent(&self) -> Option<&Path> {
+        self.0.iter().find(|parent| parent.has_cpu).map(|parent| &*parent.path)
     }
 
     /// Describes the enforced limits, for display.
     pub(crate) fn describe(&self) -> String {
-        let memory = if self.has_memory() { "mem (cgroup)" } else { "mem of commands (rlimit)" };
-        let cpu = if self.0.iter().any(|root| root.has_cpu) { "cpus (cgroup)" } else { "not cpus" };
-        format!("disk, {memory}, {cpu}")
+        let memory = if self.has_memory() { "mem (cgroup)" } else { "mem (sampled)" };
+        let cpu = if self.cpu_parent().is_some() { "cpus (cgroup)" } else { "not cpus" };
+        format!("disk, users, {memory}, {cpu}")
     }
 
     fn of(&self, id: ContainerId) -> impl Iterator<Item = (&Parent, PathBuf)> {
@@ -86,12 +95,17 @@ impl Cgroups {
         let quota_us = cpus.saturating_mul(PERIOD_US / 1_000).max(1_000);
         for (parent, path) in self.of(id) {
             fs::create_dir_all(&path)?;
+            // Programs such as a JVM read their own limits, also as other users.
+            fs::set_permissions(&path, Permissions::from_mode(0o755))?;
             let (memory, cpu, quota) = match parent.is_v2 {
                 true => ("memory.max", "cpu.max", format!("{quota_us} {PERIOD_US}")),
                 false => ("memory.limit_in_bytes", "cpu.cfs_quota_us", quota_us.to_string()),
             };
             if parent.has_memory && mem > 0 {
                 fs::write(path.join(memory), &bytes)?;
+                // Swap would extend the limit. A kernel without swap may lack the file.
+                let swap = if parent.is_v2 { "memory.swap.max" } else { "memory.swappiness" };
+                fs::write(path.join(swap), "0").ok();
             }
             if parent.has_cpu && cpus > 0 {
                 fs::write(path.join(cpu), quota)?;
@@ -119,6 +133,14 @@ impl Cgroups {
             let file = if parent.is_v2 { "memory.events" } else { "memory.oom_control" };
             let text = fs::read_to_string(path.join(file)).unwrap_or_default();
             text.lines().filter_map(|line| line.strip_prefix("oom_kill ")).any(|count| count != "0")
+        })
+    }
+
+    /// The most memory that the container has used. Version 2 reports it since Linux 5.19.
+    pub(crate) fn peak_bytes(&self, id: ContainerId) -> Option<u64> {
+        self.of(id).find_map(|(parent, path)| {
+            let file = if parent.is_v2 { "memory.peak" } else { "memory.max_usage_in_bytes" };
+            fs::read_to_string(path.join(file)).ok()?.trim().parse().ok()
         })
     }
 
@@ -161,6 +183,7 @@ mod tests {
         for (name, text) in [
             ("v2/cgroup.subtree_control".into(), "+memory +cpu"),
             (format!("v2/{id}/memory.max"), "67108864"),
+            (format!("v2/{id}/memory.swap.max"), "0"),
             (format!("v2/{id}/cpu.max"), "50000 100000"),
             (format!("memory/{id}/memory.limit_in_bytes"), "67108864"),
             (format!("cpu/{id}/cpu.cfs_quota_us"), "50000"),

@@ -10,7 +10,9 @@ use synod_engine::{Incarnation, NodeId};
 use synod_runtime::{DiskReserve, FreeSpace};
 use synod_tasks::{AgentInfo, NODE_ATTRIBUTES, Policy, Resource, check_name, node_attributes};
 
-use crate::{Placement, sandbox};
+use crate::capacity::Capacity;
+use crate::cgroups::Cgroups;
+use crate::{FileSettings, Placement, sandbox};
 
 const FILE: &str = "tasks.toml";
 const MAX_FILE_BYTES: usize = 64 << 10;
@@ -25,6 +27,7 @@ const RESERVE_BYTES: u64 = 512 * MIB;
 pub struct Config {
     master: Policy,
     pub(crate) agent: Agent,
+    pub(crate) files: FileSettings,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -37,6 +40,10 @@ pub(crate) struct Agent {
     attributes: BTreeMap<String, String>,
     pub(crate) cgroups: Option<Vec<PathBuf>>,
     pub(crate) sandbox_bytes: u64,
+    /// Maximum size of each log of a container, including its rotated file.
+    pub(crate) log_bytes: u64,
+    /// Whether tasks run as the user that they ask for. Otherwise all run as the agent's user.
+    pub(crate) switch_user: bool,
     reserve_bytes: Option<u64>,
     /// Whether tasks outlive a stop of the agent. By default they outlive the restart of a node only.
     pub(crate) keep_tasks: Option<bool>,
@@ -52,6 +59,8 @@ impl Default for Agent {
             attributes: BTreeMap::new(),
             cgroups: None,
             sandbox_bytes: 1 << 30,
+            log_bytes: 256 * MIB,
+            switch_user: true,
             reserve_bytes: None,
             keep_tasks: None,
         }
@@ -79,7 +88,8 @@ impl Config {
     }
 
     fn checked(self) -> Result<Self, String> {
-        let Self { master, agent } = &self;
+        let Self { master, agent, files } = &self;
+        files.check()?;
         let day = 86_400_000;
         for (key, value, range) in [
             ("unreachable_ms", master.unreachable_ms, 3_000..=day),
@@ -106,6 +116,9 @@ impl Config {
         {
             return Err(format!("{name} must be from 0 to 1e12"));
         }
+        if agent.log_bytes < MIB {
+            return Err(format!("log_bytes must be at least {MIB}"));
+        }
         if agent.ports.is_some_and(|(first, last)| first == 0 || first > last) {
             return Err("ports must be [first, last], from 1 on".into());
         }
@@ -116,6 +129,12 @@ impl Config {
     #[must_use]
     pub fn policy(&self) -> Policy {
         self.master
+    }
+
+    /// The settings for the delivery of files.
+    #[must_use]
+    pub fn files(&self) -> &FileSettings {
+        &self.files
     }
 
     /// Whether a node runs an agent.
@@ -131,16 +150,14 @@ impl Config {
     }
 
     /// The agent's description: configured values, or else those detected on the machine.
-    pub(crate) fn info(&self, placement: &Placement, isolation: &str) -> io::Result<AgentInfo> {
-        let memory = fs::read_to_string("/proc/meminfo")?;
-        let memory_kib =
-            memory.split_whitespace().nth(1).and_then(|word| word.parse::<u64>().ok()).unwrap_or(0);
+    pub(crate) fn info(&self, placement: &Placement, cgroups: &Cgroups) -> io::Result<AgentInfo> {
+        let capacity = Capacity::detect(cgroups)?;
         let disk_bytes = sandbox::disk_size(&placement.home())?;
         // As in Mesos, some memory and disk are left to the system.
         let spare = |mib: u64, kept: u64| 1_000 * (mib - kept.min(mib / 2));
         let mut scalars = BTreeMap::from([
-            ("cpus", 1_000 * std::thread::available_parallelism()?.get() as u64),
-            ("mem", spare(memory_kib >> 10, 1 << 10)),
+            ("cpus", capacity.cpus),
+            ("mem", spare(capacity.memory_bytes / MIB, 1 << 10)),
             ("disk", spare(disk_bytes / MIB, 5 << 10)),
         ]);
         scalars.extend(
@@ -176,7 +193,7 @@ impl Config {
                 .map(|(key, value)| (key.as_str().into(), value.as_str().into()))
                 .chain(of_node.into_iter().flatten())
                 .collect(),
-            isolation: isolation.into(),
+            isolation: cgroups.describe().into(),
         })
     }
 }

@@ -1,40 +1,36 @@
 //! The lifecycle of one container: start or recover it, monitor it, and kill all its processes.
-//!
-//! A new process waits for a line on its standard input, and exits if none comes. The agent sends
-//! the line after writing the pid file. Whenever the agent is killed, a container therefore either
-//! has that file or has run nothing.
 
-use std::fs::{self, File};
-use std::io;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
-use std::process::{ExitStatus, Stdio};
-use std::sync::Arc;
+use std::process::ExitStatus;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use rustix::process::Signal;
-use serde_json::Value;
+use synod_io::sync::lock;
 use synod_runtime::DiskReserve;
-use synod_tasks::agent::{Cause, GRACE_MS, Input};
-use synod_tasks::{AgentId, Container, ExecutorKind, Resources};
-use tokio::io::AsyncWriteExt;
-use tokio::process::{Child, Command};
-use tokio::sync::{mpsc, watch};
+use synod_tasks::agent::{Cause, Input};
+use synod_tasks::{Container, ExecutorKind, Resources};
+use tokio::process::Child;
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::cgroups::Cgroups;
-use crate::executor::{RECOVERY, RLIMIT};
-use crate::process::{self, Process};
+use crate::cgroups::{Cgroups, EXECUTOR_BYTES};
+use crate::launch::Launch;
+use crate::logs::Log;
+use crate::process::{Process, Stat, Table};
+use crate::record::{End, Record};
 use crate::sandbox;
 
-/// Environment variables that containers inherit from the agent.
-const INHERITED: [&str; 6] = ["PATH", "HOME", "USER", "LANG", "TZ", "TMPDIR"];
 /// Polling interval for a container that is not a child of this process.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval between measurements of the sandbox.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
+/// Pause between rounds of killing a container's processes.
+const KILL_PAUSE: Duration = Duration::from_millis(10);
+const LAUNCH_FAILED: &str = "REASON_CONTAINER_LAUNCH_FAILED";
 
 /// State shared by all containers of an agent.
 pub(crate) struct Machine {
@@ -43,182 +39,229 @@ pub(crate) struct Machine {
     pub(crate) port: u16,
     pub(crate) cgroups: Cgroups,
     pub(crate) sandbox_bytes: u64,
+    pub(crate) log_bytes: u64,
+    pub(crate) switch_user: bool,
+    /// The umask of tasks.
+    pub(crate) umask: u32,
     pub(crate) reserve: DiskReserve,
 }
 
-/// The resources that a container may use; `None` once it must be destroyed.
-pub(crate) type Allowance = watch::Receiver<Option<Resources>>;
+impl Machine {
+    pub(crate) fn disk_limit_bytes(&self, resources: &Resources) -> u64 {
+        limit_bytes(resources, "disk").unwrap_or(self.sandbox_bytes)
+    }
+}
+
+/// The amount of a resource that is counted in MiB, if there is any.
+pub(crate) fn limit_bytes(resources: &Resources, name: &str) -> Option<u64> {
+    let mib = resources.scalar(name).div_ceil(1_000);
+    (mib > 0).then(|| mib.saturating_mul(1 << 20))
+}
 
 pub(crate) struct Monitor {
     pub(crate) machine: Arc<Machine>,
-    pub(crate) agent: AgentId,
     pub(crate) container: Arc<Container>,
-    /// Whether the machine has rebooted since the launch. If so, the container has ended and its
-    /// pid file may be lost.
-    pub(crate) is_of_another_boot: bool,
-    pub(crate) inputs: mpsc::Sender<Input>,
+    /// Set once the container was started, by this agent or an earlier one.
+    pub(crate) record: OnceLock<Record>,
+    /// The resources that the container may use.
+    pub(crate) resources: watch::Sender<Resources>,
+    /// Notified when all processes must be killed.
+    pub(crate) destroy: Notify,
+    /// The processes in the last sample, which are still found if the first process is killed.
+    observed: Mutex<Vec<Stat>>,
+    memory_excess: OnceLock<Cause>,
 }
 
 impl Monitor {
-    pub(crate) async fn run(self, allowance: Allowance) {
-        let (id, home) = (self.container.id, &self.machine.home);
-        let (status, cause) = match sandbox::process(home, id) {
-            Some(process) if process.is_of_this_boot() => {
-                self.watch(process, None, allowance).await
-            }
-            None if !self.is_of_another_boot => {
-                let resources = allowance.borrow().clone().unwrap_or_default();
-                match self.start(&resources).await {
-                    Ok((process, child)) => self.watch(process, Some(child), allowance).await,
-                    Err(error) => (
-                        -1,
-                        Some((
-                            "REASON_CONTAINER_LAUNCH_FAILED",
-                            format!("its executor cannot be started: {error}").into(),
-                        )),
-                    ),
-                }
-            }
-            Some(_) | None => {
-                (-1, Some(("REASON_AGENT_RESTARTED", "its machine was rebooted".into())))
-            }
-        };
-        self.machine.cgroups.remove(id);
-        sandbox::retire(home, id);
-        // Without a receiver the agent is exiting, and the next agent detects the exit again.
-        self.inputs.send(Input::Exited(id, status, cause)).await.ok();
+    pub(crate) fn new(
+        machine: Arc<Machine>,
+        container: Arc<Container>,
+        resources: Resources,
+    ) -> Self {
+        Self {
+            record: Record::read(&machine.home, container.id)
+                .map(OnceLock::from)
+                .unwrap_or_default(),
+            resources: watch::Sender::new(resources),
+            destroy: Notify::new(),
+            observed: Mutex::default(),
+            memory_excess: OnceLock::new(),
+            machine,
+            container,
+        }
     }
 
-    async fn start(&self, resources: &Resources) -> io::Result<(Process, Child)> {
-        let Machine { home, program, port, cgroups, .. } = &*self.machine;
-        let Container { id, framework, executor, .. } = &*self.container;
-        let sandbox = sandbox::path(home, *id);
-        fs::create_dir_all(&sandbox)?;
-        let log =
-            |name| File::options().create(true).append(true).mode(0o600).open(sandbox.join(name));
-        // Not a `synod_io` child: the container must outlive this process, and starts its own session.
-        let mut child = Command::new(program)
-            .args(["tasks", "executor"])
-            .current_dir(&sandbox)
-            .env_clear()
-            .envs(INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))))
-            .envs([("MESOS_SANDBOX", &sandbox), ("MESOS_DIRECTORY", &sandbox)])
-            .envs([
-                ("MESOS_FRAMEWORK_ID", &**framework),
-                ("MESOS_EXECUTOR_ID", &executor.id),
-                ("MESOS_SLAVE_ID", &self.agent),
-            ])
-            .env("MESOS_AGENT_ENDPOINT", format!("127.0.0.1:{port}"))
-            .envs([("MESOS_CHECKPOINT", "1"), ("MESOS_SUBSCRIPTION_BACKOFF_MAX", "2secs")])
-            .env("MESOS_RECOVERY_TIMEOUT", format!("{}secs", RECOVERY.as_secs()))
-            .env("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", format!("{GRACE_MS}ms"))
-            .envs((!cgroups.has_memory()).then_some((RLIMIT, "1")))
-            .stdin(Stdio::piped())
-            .stdout(log("stdout")?)
-            .stderr(log("stderr")?)
-            .spawn()?;
-        let process = child.id().and_then(|pid| Process::of(pid as i32));
-        let process = process.ok_or_else(|| io::Error::other("the process exited immediately"))?;
-        cgroups.limit(*id, resources)?;
-        cgroups.enter(*id, process.pid)?;
-        fs::write(sandbox::pid_file(home, *id), serde_json::to_vec(&process)?)?;
-        let command = match executor.kind {
-            ExecutorKind::Custom => {
-                serde_json::from_str::<Value>(&executor.json)?["command"].take()
+    /// Starts the container unless it has a record, and reports its exit. `launch` is `None` after
+    /// a reboot, when the container has ended and its record may be lost.
+    pub(crate) async fn run(self: Arc<Self>, launch: Option<Launch>, inputs: mpsc::Sender<Input>) {
+        let (status, cause) = match (self.record.get(), launch) {
+            (Some(record), _) if record.process.is_of_this_boot() => {
+                self.watch(None, &inputs).await
             }
-            ExecutorKind::Command | ExecutorKind::Default => Value::Null,
+            (None, Some(launch)) => {
+                let resources = self.resources.borrow().clone();
+                match launch.start(&self, &resources).await {
+                    Ok(child) => self.watch(Some(child), &inputs).await,
+                    Err(why) => (-1, Some((LAUNCH_FAILED, why.into()))),
+                }
+            }
+            _ => (-1, Some(("REASON_AGENT_RESTARTED", "its machine was rebooted".into()))),
         };
-        child
-            .stdin
-            .take()
-            .expect("standard input is piped")
-            .write_all(format!("{command}\n").as_bytes())
-            .await?;
-        Ok((process, child))
+        let id = self.container.id;
+        self.machine.cgroups.remove(id);
+        sandbox::retire(&self.machine.home, id);
+        // Without a receiver the agent is exiting, and the next agent detects the exit again.
+        inputs.send(Input::Exited(id, status, cause)).await.ok();
+    }
+
+    fn first_process(&self) -> &Process {
+        &self.record.get().expect("the container was started").process
     }
 
     /// Monitors the container until none of its processes is left.
     async fn watch(
-        &self,
-        process: Process,
+        self: &Arc<Self>,
         mut child: Option<Child>,
-        mut allowance: Allowance,
+        inputs: &mpsc::Sender<Input>,
     ) -> (i32, Option<Cause>) {
-        let (id, machine) = (self.container.id, self.machine.clone());
-        let is_seen = child.is_some() || process.is_alive();
-        let measured = allowance.clone();
+        let (id, first) = (self.container.id, self.first_process());
+        let is_exit_observed = child.is_some() || first.is_alive();
         let ended = async {
             match &mut child {
                 Some(child) => drop(child.wait().await),
                 None => {
-                    while process.is_alive() {
+                    while first.is_alive() {
                         sleep(POLL_INTERVAL).await;
                     }
                 }
             }
         };
-        let destroyed = async {
-            while allowance.changed().await.is_ok()
-                && let Some(resources) = &*allowance.borrow_and_update()
-            {
-                if let Err(error) = machine.cgroups.limit(id, resources) {
-                    tracing::warn!(%error, %id, "the limits of a container cannot be changed");
-                }
-            }
-        };
         tokio::select! {
             () = ended => {}
-            () = destroyed => {}
-            () = self.measure(measured) => {}
+            () = self.destroy.notified() => {}
+            () = self.follow_resources() => {}
+            () = self.measure(inputs) => {}
         }
-        let cause = machine.cgroups.is_out_of_memory(id).then(out_of_memory);
-        let mark = (!is_seen)
-            .then(|| format!("MESOS_SANDBOX={}", sandbox::path(&machine.home, id).display()));
-        let empty = move || loop {
-            let left = [process.session(mark.as_deref()), machine.cgroups.members(id)].concat();
-            if left.is_empty() {
-                return;
-            }
-            left.into_iter().for_each(|pid| process::signal(pid, Signal::KILL));
-            std::thread::sleep(Duration::from_millis(20));
+        let (end, cause) = (End::read(&self.machine.home, id), self.memory_excess());
+        if end.is_none() || first.is_alive() {
+            let monitor = self.clone();
+            let killed = spawn_blocking(move || monitor.kill_all(is_exit_observed));
+            killed.await.expect("killing processes does not panic");
+        }
+        let status = match &mut child {
+            Some(child) => child.wait().await.map_or(-1, ExitStatus::into_raw),
+            None => -1,
         };
-        spawn_blocking(empty).await.expect("killing processes does not panic");
-        match &mut child {
-            Some(child) => (child.wait().await.map_or(-1, ExitStatus::into_raw), cause),
-            None => (-1, cause),
+        let End { status, failure } = end.unwrap_or(End { status, failure: None });
+        (status, cause.or(failure.map(|why| (LAUNCH_FAILED, why.into()))))
+    }
+
+    /// Kills all processes of the container that the agent may signal. Blocks until they are gone.
+    fn kill_all(&self, is_exit_observed: bool) {
+        let (id, first) = (self.container.id, self.first_process());
+        let sandbox = sandbox::path(&self.machine.home, id);
+        let variable = [b"MESOS_SANDBOX=", sandbox.as_os_str().as_bytes()].concat();
+        // While it is stopped, the first process adopts orphans and reports no exits.
+        let is_stopped = first.stat().is_some_and(|stat| stat.signal(Signal::STOP));
+        let mut members = lock(&self.observed).clone();
+        loop {
+            let (table, in_cgroup) = (Table::read(), self.machine.cgroups.members(id));
+            members.retain(Stat::is_alive);
+            members.extend(first.stat());
+            if is_exit_observed {
+                members.extend(first.session(&table));
+            }
+            // Without the first process, an orphan can only be recognised by its environment.
+            members.extend(first.younger(&table).filter(|stat| {
+                in_cgroup.contains(&stat.pid) || !is_stopped && stat.has_variable(&variable)
+            }));
+            members = table.with_descendants(members);
+            let others = members.iter().filter(|stat| stat.pid != first.pid);
+            if others.filter(|stat| stat.signal(Signal::KILL)).count() == 0 {
+                break;
+            }
+            std::thread::sleep(KILL_PAUSE);
+        }
+        while first.stat().is_some_and(|stat| stat.signal(Signal::KILL)) {
+            std::thread::sleep(KILL_PAUSE);
+        }
+    }
+
+    /// Applies changes of the container's resources to its cgroups. Never returns.
+    async fn follow_resources(&self) {
+        let (id, mut resources) = (self.container.id, self.resources.subscribe());
+        // Tasks may have been added during the start.
+        resources.mark_changed();
+        while resources.changed().await.is_ok() {
+            if let Err(error) = self.machine.cgroups.limit(id, &resources.borrow_and_update()) {
+                tracing::warn!(%error, %id, "the limits of a container cannot be changed");
+            }
         }
     }
 
     /// Notifies the agent when the container exceeds a limit. Never returns.
-    async fn measure(&self, allowance: Allowance) {
-        let Machine { home, sandbox_bytes, cgroups, reserve, .. } = &*self.machine;
+    async fn measure(&self, inputs: &mpsc::Sender<Input>) {
+        let Machine { home, reserve, .. } = &*self.machine;
         loop {
             sleep(MEASURE_INTERVAL).await;
-            let disk = allowance.borrow().as_ref().map_or(0, |resources| resources.scalar("disk"));
-            let max_bytes = if disk > 0 {
-                (disk.div_ceil(1_000)).saturating_mul(1 << 20)
-            } else {
-                *sandbox_bytes
-            };
+            let max_bytes = self.machine.disk_limit_bytes(&self.resources.borrow());
             let (path, reserve) = (sandbox::path(home, self.container.id), reserve.clone());
             let fits = spawn_blocking(move || {
                 sandbox::fit(&path, max_bytes, reserve.check(&path, 0).is_err())
             });
-            let cause = if !fits.await.unwrap_or(true) {
-                (
+            let cause = match fits.await {
+                Ok(false) => Some((
                     "REASON_CONTAINER_LIMITATION_DISK",
                     format!("its sandbox grew beyond {} MiB", max_bytes >> 20).into(),
-                )
-            } else if cgroups.is_out_of_memory(self.container.id) {
-                out_of_memory()
-            } else {
-                continue;
+                )),
+                Ok(true) | Err(_) => self.memory_excess(),
             };
-            self.inputs.send(Input::Exceeded(self.container.id, cause)).await.ok();
+            if let Some(cause) = cause {
+                inputs.send(Input::Exceeded(self.container.id, cause)).await.ok();
+            }
         }
     }
-}
 
-pub(crate) fn out_of_memory() -> Cause {
-    ("REASON_CONTAINER_LIMITATION_MEMORY", "it used more memory than it had asked for".into())
+    /// Returns and remembers the descendants of the first process, if it runs.
+    pub(crate) fn observe(&self, table: &Table) -> Option<Vec<Stat>> {
+        let processes = table.descendants(self.record.get()?.process.stat()?.pid);
+        lock(&self.observed).clone_from(&processes);
+        Some(processes)
+    }
+
+    /// The limit for the memory of the [observed](Self::observe) processes. Containers of the first
+    /// release keep the limits that they were started with.
+    pub(crate) fn sampled_limit_bytes(&self) -> Option<u64> {
+        self.record.get()?.setup.as_ref()?;
+        let is_custom = self.container.executor.kind == ExecutorKind::Custom;
+        let bytes = limit_bytes(&self.resources.borrow(), "mem")?;
+        Some(bytes.saturating_add(if is_custom { EXECUTOR_BYTES } else { 0 }))
+    }
+
+    /// The cause of the container's end, if a sample or the kernel found that it used too much
+    /// memory.
+    pub(crate) fn memory_excess(&self) -> Option<Cause> {
+        let (cgroups, id) = (&self.machine.cgroups, self.container.id);
+        let by_kernel =
+            || cgroups.is_out_of_memory(id).then(|| self.exceed_memory(cgroups.peak_bytes(id)));
+        self.memory_excess.get().cloned().or_else(by_kernel)
+    }
+
+    /// Records that the container has used too much memory, also in its log.
+    pub(crate) fn exceed_memory(&self, used_bytes: Option<u64>) -> Cause {
+        let describe = || {
+            let limit_mib = limit_bytes(&self.resources.borrow(), "mem").unwrap_or(0) >> 20;
+            let used = used_bytes.map(|bytes| format!("{} MiB", bytes.div_ceil(1 << 20)));
+            let message = format!(
+                "it used more memory than it had asked for: {} of {limit_mib} MiB; raise --mem, or \
+                 the resource `mem`",
+                used.as_deref().unwrap_or("all")
+            );
+            // The status has the message too, so a missing log loses nothing.
+            let log = Log::new(&self.machine.home, self.container.id, "stderr");
+            log.note(&format!("the task is killed, because {message}")).ok();
+            ("REASON_CONTAINER_LIMITATION_MEMORY", message.into())
+        };
+        self.memory_excess.get_or_init(describe).clone()
+    }
 }

@@ -1,6 +1,6 @@
 //! The agent's process: inputs are stepped in batches, their records synced, and then their effects performed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::fd::AsFd;
@@ -8,25 +8,28 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use synod_engine::Sound;
 use synod_io::file::{write_atomically, write_durably};
 use synod_io::random;
 use synod_tasks::agent::{Agent, Effect, ExecutorCall, Input};
-use synod_tasks::{ContainerId, Resources, State, Text, ToMaster};
+use synod_tasks::{Container, ExecutorId, FrameworkId, Resources, State, Status, Text, ToMaster};
 use synod_tasks_client::http::Masters;
 use synod_tasks_client::link::{self, Down, Reader, Up, Writer};
 use synod_tasks_client::now_ms;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::api::Api;
 use crate::cgroups::Cgroups;
-use crate::container::{Machine, Monitor, out_of_memory};
+use crate::container::{Machine, Monitor};
+use crate::fetch::Downloader;
 use crate::journal::Journal;
-use crate::{Config, Placement, logs, process, sandbox};
+use crate::launch::Launch;
+use crate::{Config, Placement, logs, memory, process, sandbox};
 
 /// Maximum wait of a stopping agent for its executors. They get their grace period plus one second.
 pub(crate) const STOP: Duration = Duration::from_secs(7);
@@ -52,11 +55,11 @@ struct Driver {
     journal: Journal,
     machine: Arc<Machine>,
     api: Arc<Api>,
+    downloader: Arc<Downloader>,
     inputs: mpsc::Sender<Input>,
     link: Option<(u64, mpsc::Sender<Up>)>,
     /// The reason for the last disconnect, kept so that it is not logged repeatedly.
     last_disconnect: Option<Text>,
-    containers: BTreeMap<ContainerId, watch::Sender<Option<Resources>>>,
     is_of_another_boot: bool,
     collecting: Option<JoinHandle<()>>,
 }
@@ -67,25 +70,26 @@ struct Driver {
 /// # Errors
 /// If the settings or the directory are unusable, or the disk fails.
 pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::Result<()> {
-    let (config, home) =
-        (Config::read(&placement.dir).map_err(io::Error::other)?, placement.home());
+    let config = Config::read(&placement.dir).map_err(io::Error::other)?;
+    let home = fs::canonicalize(placement.home())?;
+    // Other users may pass through the agent's directory, so every file in it must be private.
+    let inherited_umask = umask(Mode::RWXG | Mode::RWXO).as_raw_mode();
     let listener = std::net::TcpListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     listener.set_nonblocking(true)?;
     raise_file_limit()?;
     let cgroups = Cgroups::open(config.agent.cgroups.as_deref())?;
     let (journal, records) = Journal::open(&home)?;
     fs::create_dir_all(home.join("pids"))?;
-    if let Some(umask) = placement.umask {
-        rustix::process::umask(rustix::fs::Mode::from_raw_mode(umask as _));
-    }
-    let info = Arc::new(config.info(&placement, &cgroups.describe())?);
+    let info = Arc::new(config.info(&placement, &cgroups)?);
     let agent = Agent::new(Sound, info.clone(), records, random::u64(), now_ms());
     tracing::info!(agent = %agent.id(), pid = std::process::id(), resources = %info.resources, enforces = &*info.isolation, "the agent runs");
     let (port, sandbox_bytes) = (listener.local_addr()?.port(), config.agent.sandbox_bytes);
     let ((inputs, mut inbox), (events, mut link_events)) =
         (mpsc::channel(MAX_INPUTS), mpsc::channel(MAX_INPUTS));
+    let downloader = Arc::new(Downloader::new(&placement, &config.files, config.reserve(&placement)));
     let mut driver = Driver {
-        api: Api::start(TcpListener::from_std(listener)?, inputs.clone()),
+        api: Api::start(TcpListener::from_std(listener)?, inputs.clone(), downloader.clone()),
+        downloader,
         is_of_another_boot: fs::read_to_string(home.join("boot"))
             .is_ok_and(|saved| saved != process::boot()),
         machine: Arc::new(Machine {
@@ -94,6 +98,9 @@ pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::
             port,
             cgroups,
             sandbox_bytes,
+            log_bytes: config.agent.log_bytes,
+            switch_user: config.agent.switch_user,
+            umask: placement.umask.unwrap_or(inherited_umask as _),
             reserve: config.reserve(&placement),
         }),
         agent,
@@ -101,10 +108,12 @@ pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::
         inputs,
         link: None,
         last_disconnect: None,
-        containers: BTreeMap::new(),
         collecting: None,
     };
     driver.recover(&mut inbox).await?;
+    if !driver.machine.cgroups.has_memory() {
+        tokio::spawn(memory::enforce(driver.api.containers.clone(), driver.inputs.clone()));
+    }
     tokio::spawn(keep_connected(KnownMasters::load(&placement), events));
     let (mut ticks, mut maintenance, mut stop) =
         (interval(TICK), interval(MAINTENANCE_INTERVAL), std::pin::pin!(stop));
@@ -165,21 +174,27 @@ impl Driver {
 
     fn step(&mut self, mut input: Input) {
         match &mut input {
-            Input::Exited(id, ..) => drop(self.containers.remove(id)),
-            // The executor sees only that its task was killed.
-            Input::Executor(_, who, ExecutorCall::Update(_, status))
-                if status.state == State::Failed
-                    && self
-                        .agent
-                        .container_of(who)
-                        .is_some_and(|id| self.machine.cgroups.is_out_of_memory(id)) =>
-            {
-                let (reason, message) = out_of_memory();
-                *status = status.clone().because(reason, &message);
+            Input::Exited(id, ..) => self.api.containers.remove(*id),
+            Input::Executor(_, executor_key, ExecutorCall::Update(_, status)) => {
+                self.explain_end(executor_key, status);
+            }
+            Input::Executor(_, executor_key, ExecutorCall::Subscribe(_, updates)) => {
+                updates.iter_mut().for_each(|(_, status)| self.explain_end(executor_key, status));
             }
             _ => {}
         }
         self.agent.step(now_ms(), input);
+    }
+
+    /// Fails a task that lost a process for lack of memory. Its executor sees only an exit code.
+    fn explain_end(&self, executor_key: &(FrameworkId, ExecutorId), status: &mut Status) {
+        if matches!(status.state, State::Failed | State::Finished)
+            && let Some(id) = self.agent.container_of(executor_key)
+            && let Some(monitor) = self.api.containers.get(id)
+            && let Some((reason, message)) = monitor.memory_excess()
+        {
+            *status = Status { state: State::Failed, ..status.clone() }.because(reason, &message);
+        }
     }
 
     fn handle_link_event(&mut self, event: LinkEvent) -> io::Result<()> {
@@ -243,25 +258,29 @@ impl Driver {
             Effect::Reply(link, result) => self.api.reply(link, result),
             Effect::Executor(link, event) => self.api.send(link, &event, &self.agent),
             Effect::Close(link) => self.api.close(link),
-            Effect::Run(container, resources) => {
-                if let Some(allowance) = self.containers.get(&container.id) {
-                    allowance.send_modify(|allowed| *allowed = allowed.take().and(Some(resources)));
-                    return;
-                }
-                let (sender, allowance) = watch::channel(Some(resources));
-                self.containers.insert(container.id, sender);
-                let (machine, agent, inputs) =
-                    (self.machine.clone(), self.agent.id().clone(), self.inputs.clone());
-                let is_of_another_boot = self.is_of_another_boot;
-                tokio::spawn(
-                    Monitor { machine, agent, container, is_of_another_boot, inputs }
-                        .run(allowance),
-                );
-            }
+            Effect::Run(container, resources) => self.run_container(container, resources),
             Effect::Destroy(id) => {
-                drop(self.containers.get(&id).map(|allowance| allowance.send_replace(None)));
+                if let Some(monitor) = self.api.containers.get(id) {
+                    monitor.destroy.notify_one();
+                }
             }
         }
+    }
+
+    fn run_container(&self, container: Arc<Container>, resources: Resources) {
+        if let Some(monitor) = self.api.containers.get(container.id) {
+            monitor.resources.send_replace(resources);
+            return;
+        }
+        let infos = self.agent.infos(container.id).filter(|_| !self.is_of_another_boot);
+        let launch = infos.map(|(framework, task)| Launch {
+            agent: self.agent.id().clone(),
+            framework,
+            task,
+        });
+        let monitor = Arc::new(Monitor::new(self.machine.clone(), container, resources));
+        self.api.containers.insert(monitor.clone());
+        tokio::spawn(monitor.run(launch, self.inputs.clone()));
     }
 
     fn maintain_disk(&mut self) {
@@ -277,9 +296,13 @@ impl Driver {
             // Listed here, so that no container can start between the listing and the filter.
             let all = BTreeSet::from_iter(sandbox::list(home));
             let ended: Vec<_> =
-                all.into_iter().filter(|id| !self.containers.contains_key(id)).collect();
+                all.into_iter().filter(|id| self.api.containers.get(*id).is_none()).collect();
             let machine = self.machine.clone();
+            let full_cache = trouble.is_some().then(|| self.downloader.cache.clone());
             self.collecting = Some(spawn_blocking(move || {
+                if let Some(cache) = full_cache {
+                    cache.evict(0);
+                }
                 sandbox::collect(&machine.home, &ended, &machine.reserve);
             }));
         }
@@ -288,15 +311,15 @@ impl Driver {
 }
 
 /// The nodes that the agent may connect to: those it was started with, and the members that a master reported.
-struct KnownMasters {
+pub(crate) struct KnownMasters {
     configured: Vec<String>,
     saved: Vec<String>,
     file: PathBuf,
-    masters: Masters,
+    pub(crate) masters: Masters,
 }
 
 impl KnownMasters {
-    fn load(placement: &Placement) -> Self {
+    pub(crate) fn load(placement: &Placement) -> Self {
         let (configured, file) = (placement.masters.clone(), placement.home().join("masters"));
         let text = fs::read_to_string(&file).unwrap_or_default();
         let saved: Vec<_> = text.lines().map(str::to_owned).collect();

@@ -1,16 +1,23 @@
-//! The first process of each container. It either executes a framework's executor or acts as the
-//! built-in executor, which runs commands and uses the same API as any other.
+//! The first process of each container. It acts as the built-in executor, which runs commands and
+//! uses the same API as any other, or it starts a framework's executor. It keeps the agent's user,
+//! writes the logs, and exits only after all its descendants.
 
+mod children;
+mod custom;
 mod health;
+mod output;
+mod shared;
 mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::os::unix::process::ExitStatusExt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::StatusCode;
+use rustix::fs::Mode;
+use rustix::process::{Signal, geteuid, setsid, umask};
 use serde_json::{Value, json};
 use synod_io::random;
 use synod_tasks::agent::GRACE_MS;
@@ -20,50 +27,62 @@ use synod_tasks_client::http::{Ask, Response, ask_local};
 use synod_tasks_client::read::Field;
 use synod_tasks_client::recordio::Events;
 use synod_tasks_client::write::{self, id, typed};
+use tokio::net::TcpStream;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::api::ROUTE;
+use crate::record::End;
+use crate::sockets;
+pub(crate) use shared::Shared;
 
 /// An executor that cannot reach its agent for this time ends its tasks.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(900);
-/// Environment variable that is set if the executor must limit memory itself.
-pub(crate) const RLIMIT: &str = "SYNOD_LIMIT_MEMORY";
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits for the agent's start line on standard input, then runs the executor that it specifies.
 ///
 /// # Errors
-/// If no line arrives, or the framework's executor cannot be started.
+/// If no line arrives, or the container's record is missing.
 pub async fn execute() -> io::Result<()> {
-    // The agent finds all processes of the container by their session.
-    rustix::process::setsid()?;
+    setsid()?;
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
-    let command: Value =
+    let info: Value =
         serde_json::from_str(line.strip_suffix('\n').ok_or(io::ErrorKind::UnexpectedEof)?)?;
-    if let Some(command) =
-        Field("command", &command).maybe(Command::read).map_err(io::Error::other)?
-    {
-        let error = command.process().exec();
-        return Err(io::Error::other(format!("cannot run {}: {error}", command.program)));
-    }
+    let command = Field("command", &info).maybe(Command::read).map_err(io::Error::other)?;
     let variable = |name| std::env::var(name).map_err(io::Error::other);
     let port =
         variable("MESOS_AGENT_ENDPOINT")?.rsplit(':').next().and_then(|text| text.parse().ok());
-    let (changes, changed) = mpsc::channel(16);
-    let executor = Executor {
-        port: port.ok_or_else(|| io::Error::other("MESOS_AGENT_ENDPOINT has no port"))?,
-        ids: (id(&variable("MESOS_FRAMEWORK_ID")?), id(&variable("MESOS_EXECUTOR_ID")?)),
-        sandbox: variable("MESOS_SANDBOX")?.into(),
-        tasks: BTreeMap::new(),
-        unacknowledged_tasks: BTreeSet::new(),
-        unacknowledged_updates: Vec::new(),
-        changes,
-        is_ending: false,
+    let port = port.ok_or_else(|| io::Error::other("MESOS_AGENT_ENDPOINT has no port"))?;
+    let ids = (id(&variable("MESOS_FRAMEWORK_ID")?), id(&variable("MESOS_EXECUTOR_ID")?));
+    let shared = Arc::new(Shared::new(variable("MESOS_SANDBOX")?.into(), port)?);
+    if let Some(mask) = shared.setup.umask {
+        umask(Mode::from_raw_mode(mask as _));
+    }
+    shared.children.start_reaping()?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let run = async {
+        let Some(command) = &command else {
+            let (executor, changed) = Executor::new(shared.clone(), ids);
+            executor.run(changed).await;
+            return End { status: 0, failure: None };
+        };
+        match custom::start(&shared, command, &info).await {
+            Ok(group) => End { status: group.wait().await.into_raw(), failure: None },
+            Err(why) => End { status: -1, failure: Some(why) },
+        }
     };
-    executor.run(changed).await;
+    // The future is kept, because dropping it would kill a framework's executor without grace.
+    let mut run = std::pin::pin!(run);
+    let end = tokio::select! {
+        end = &mut run => end,
+        _ = terminate.recv() => End { status: Signal::TERM.as_raw(), failure: None },
+    };
+    shared.children.end_all(Duration::from_millis(GRACE_MS)).await;
+    shared.finish(&end);
     Ok(())
 }
 
@@ -81,10 +100,9 @@ impl Running {
 }
 
 struct Executor {
-    port: u16,
+    shared: Arc<Shared>,
     /// The framework id and the executor id.
     ids: (Value, Value),
-    sandbox: PathBuf,
     tasks: BTreeMap<TaskId, Running>,
     unacknowledged_tasks: BTreeSet<TaskId>,
     unacknowledged_updates: Vec<(TaskId, Status)>,
@@ -93,13 +111,32 @@ struct Executor {
 }
 
 impl Executor {
+    fn new(shared: Arc<Shared>, ids: (Value, Value)) -> (Self, mpsc::Receiver<(TaskId, Status)>) {
+        let (changes, changed) = mpsc::channel(16);
+        let executor = Self {
+            shared,
+            ids,
+            tasks: BTreeMap::new(),
+            unacknowledged_tasks: BTreeSet::new(),
+            unacknowledged_updates: Vec::new(),
+            changes,
+            is_ending: false,
+        };
+        (executor, changed)
+    }
+
     async fn run(mut self, mut changed: mpsc::Receiver<(TaskId, Status)>) {
         let (mut last_contact, mut is_abandoned) = (Instant::now(), false);
+        let mut is_first = true;
         while !(self.is_ending
             && self.tasks.is_empty()
             && (is_abandoned || self.unacknowledged_updates.is_empty()))
         {
-            match self.subscribe().await {
+            let answer = match std::mem::take(&mut is_first) {
+                true => self.subscribe().await,
+                false => self.subscribe_again().await,
+            };
+            match answer {
                 Ok(answer) if answer.status() == StatusCode::OK => {
                     // Errors are ignored: the next subscription carries everything unacknowledged.
                     self.listen(Events::of(answer), &mut changed).await.ok();
@@ -108,8 +145,9 @@ impl Executor {
                 answer => {
                     let is_unknown =
                         answer.is_ok_and(|response| response.status() == StatusCode::BAD_REQUEST);
-                    is_abandoned |=
-                        is_unknown || last_contact.elapsed() > RECOVERY || !self.sandbox.exists();
+                    is_abandoned |= is_unknown
+                        || last_contact.elapsed() > RECOVERY
+                        || !self.shared.sandbox.exists();
                     sleep(RETRY_INTERVAL).await;
                 }
             }
@@ -124,7 +162,18 @@ impl Executor {
     async fn call(&self, kind: &str, body: Value) -> io::Result<Response> {
         let mut call = typed(kind, body);
         (call["framework_id"], call["executor_id"]) = self.ids.clone();
-        timeout(REQUEST_TIMEOUT, ask_local(self.port, ROUTE, Ask::Post(&call))).await?
+        call["token"] = self.shared.setup.token.as_str().into();
+        timeout(REQUEST_TIMEOUT, ask_local(self.shared.port, ROUTE, Ask::Post(&call))).await?
+    }
+
+    /// While the agent is down, any user can listen on its port and pose as the agent.
+    async fn subscribe_again(&self) -> io::Result<Response> {
+        // A refused connection is cheaper than a listing of the machine's sockets.
+        timeout(REQUEST_TIMEOUT, TcpStream::connect(("127.0.0.1", self.shared.port))).await??;
+        match sockets::listener(self.shared.port) {
+            Some(uid) if uid == 0 || uid == geteuid().as_raw() => self.subscribe().await,
+            _ => Err(io::Error::other("another user listens on the agent's port")),
+        }
     }
 
     async fn subscribe(&self) -> io::Result<Response> {
@@ -197,7 +246,8 @@ impl Executor {
             let (kill, killed) = watch::channel(None);
             self.tasks.insert(id.clone(), Running { group, kill });
             self.unacknowledged_tasks.insert(id.clone());
-            tokio::spawn(task::run(id, info.1.clone(), killed, self.changes.clone()));
+            let (shared, changes) = (self.shared.clone(), self.changes.clone());
+            tokio::spawn(task::run(shared, id, info.1.clone(), killed, changes));
         }
         Ok(())
     }
@@ -238,27 +288,26 @@ impl Executor {
 
 #[cfg(test)]
 mod tests {
-    use synod_tasks::Source;
+    use synod_tasks::{ContainerId, Source};
     use synod_tasks_client::recordio::record;
     use tokio::io::AsyncWriteExt;
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::process::Process;
+    use crate::record::Record;
 
     #[tokio::test]
     async fn an_unacknowledged_update_is_resent_despite_other_traffic() {
         let agent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (changes, mut changed) = mpsc::channel(1);
-        let mut executor = Executor {
-            port: agent.local_addr().unwrap().port(),
-            ids: (id("framework"), id("executor")),
-            sandbox: PathBuf::new(),
-            tasks: BTreeMap::new(),
-            unacknowledged_tasks: BTreeSet::new(),
-            unacknowledged_updates: Vec::new(),
-            changes,
-            is_ending: false,
-        };
+        let (home, container) = (tempfile::tempdir().unwrap(), ContainerId(1));
+        std::fs::create_dir(home.path().join("pids")).unwrap();
+        let process = Process::of(std::process::id() as i32).unwrap();
+        Record { process, setup: None }.write(home.path(), container).unwrap();
+        let sandbox = crate::sandbox::path(home.path(), container);
+        let shared = Shared::new(sandbox, agent.local_addr().unwrap().port()).unwrap();
+        let (mut executor, mut changed) =
+            Executor::new(shared.into(), (id("framework"), id("executor")));
         executor.queue_update("task".into(), Status::new(State::Finished, Source::Executor, 0));
         let chatter = async {
             let (mut stream, _) = agent.accept().await.unwrap();

@@ -9,31 +9,33 @@ use rustix::process::Signal;
 use synod_lifecycle::DiskUsage;
 use synod_tasks::agent::GRACE_MS;
 
-use crate::process::{self, Process};
+use crate::process::{Stat, Table};
+use crate::record::Record;
 use crate::{Config, sandbox, supervisor};
 
 const POLL: Duration = Duration::from_millis(20);
 /// Maximum wait for the lock of a supervisor that was killed a moment ago.
 const LOCK_WAIT: Duration = Duration::from_millis(500);
 
-/// The disk space of the sandboxes of the agent in `dir`. Those of ended containers are reclaimable.
+/// The disk space of the agent in `dir`. The cache and the sandboxes of ended containers are reclaimable.
 #[must_use]
 pub fn disk_usage(dir: &Path) -> DiskUsage {
     let home = supervisor::home(dir);
-    let (mut used_bytes, mut reclaimable_bytes) = (0, 0);
+    let cache_bytes = crate::fetch::cache::size(&home);
+    let (mut used_bytes, mut reclaimable_bytes) = (cache_bytes, cache_bytes);
     for id in sandbox::list(&home) {
         let path = sandbox::path(&home, id);
         let bytes = sandbox::size_of_files(&path, u64::MAX) + crate::logs::size(&path);
         used_bytes += bytes;
-        if !sandbox::process(&home, id).is_some_and(|process| is_running(&process)) {
+        if !Record::read(&home, id).is_some_and(|record| is_running(&record)) {
             reclaimable_bytes += bytes;
         }
     }
     DiskUsage::new(used_bytes, reclaimable_bytes)
 }
 
-fn is_running(process: &Process) -> bool {
-    process.is_alive() && process.is_of_this_boot()
+fn is_running(record: &Record) -> bool {
+    record.process.is_alive() && record.process.is_of_this_boot()
 }
 
 /// Ends the containers that the agent in `dir` has left running, and returns their number. They get TERM, and KILL
@@ -47,16 +49,33 @@ pub fn end_tasks(dir: &Path) -> usize {
     {
         return 0;
     }
-    let processes = sandbox::list(&home).into_iter().filter_map(|id| sandbox::process(&home, id));
-    let running: Vec<_> = processes.filter(is_running).collect();
-    let members = || running.iter().flat_map(|process| process.session(None)).collect::<Vec<_>>();
-    members().into_iter().for_each(|pid| process::signal(pid, Signal::TERM));
+    let records = sandbox::list(&home).into_iter().filter_map(|id| Record::read(&home, id));
+    let running: Vec<_> = records.filter(is_running).collect();
+    let table = Table::read();
+    for Record { process, setup } in &running {
+        // A first process passes TERM on to its descendants, except in the first release.
+        let receivers = match setup {
+            Some(_) => Vec::from_iter(process.stat()),
+            None => table.with_descendants(process.session(&table)),
+        };
+        signal(&receivers, Signal::TERM);
+    }
+    let members = || {
+        let table = Table::read();
+        table.with_descendants(
+            running.iter().flat_map(|record| record.process.session(&table)).collect(),
+        )
+    };
+    // The first processes kill their descendants when the grace period ends.
     let grace = Duration::from_millis(GRACE_MS);
-    wait_until(grace, || members().is_empty());
-    wait_until(grace, || {
-        members().into_iter().inspect(|pid| process::signal(*pid, Signal::KILL)).count() == 0
-    });
+    wait_until(grace + Duration::from_secs(1), || members().is_empty());
+    wait_until(grace, || signal(&members(), Signal::KILL) == 0);
     running.len()
+}
+
+/// Returns the number of processes that got the signal.
+fn signal(processes: &[Stat], signal: Signal) -> usize {
+    processes.iter().filter(|stat| stat.signal(signal)).count()
 }
 
 fn wait_until(timeout: Duration, mut is_done: impl FnMut() -> bool) -> bool {

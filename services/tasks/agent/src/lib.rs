@@ -5,8 +5,9 @@
 //!  node, or `synod tasks agent`     supervise: keeps the executors' port, and starts the agent again
 //!   └─ agent process                serve: the journal, the link to the master, the executor API
 //!       ┊ outlived by
-//!       executors, a session each   executor: the built-in one, or it becomes that of a framework
-//!        └─ tasks
+//!       first process of each       executor: adopts orphans and writes the logs. It is the built-in
+//!       container                   executor, or the parent of a framework's executor
+//!        └─ tasks                   as the requested user
 //! ```
 //!
 //! The two inner processes run this same program, with the hidden commands `tasks agent-process`
@@ -14,30 +15,42 @@
 //!
 //! | path | contents |
 //! |---|---|
+//! | `cache/` | downloaded files, by their digest |
 //! | `journal` | the agent's id, tasks and updates; synced before they are reported |
 //! | `masters` | the HTTP addresses of the members, as the last master reported them |
 //! | `port` | the port on which executors reach the agent |
-//! | `pids/ID` | the process of a container, written before the container may run |
+//! | `pids/ID` | a container's first process and settings, written before the container may run |
+//! | `pids/ID.*` | the offsets of a container's logs, and how it has ended |
 //! | `sandboxes/ID/` | a container's working directory, with `stdout` and `stderr` |
 
+mod access;
 mod api;
+mod capacity;
 mod cgroups;
 mod config;
 mod container;
 mod deprecated;
 mod driver;
 mod executor;
+mod fetch;
 mod inspect;
 mod journal;
+mod launch;
 mod logs;
+mod memory;
 mod process;
+mod record;
 mod sandbox;
+mod sockets;
 mod supervisor;
+mod system;
+mod user;
 
 pub use config::Config;
 #[expect(deprecated, reason = "the old name stays importable")]
 pub use deprecated::Seat;
 pub use driver::serve;
 pub use executor::execute;
+pub use fetch::FileSettings;
 pub use inspect::{disk_usage, end_tasks};
 pub use supervisor::{Failures, Placement, Stop, Supervisor};

@@ -1,43 +1,155 @@
-//! The files `stdout` and `stderr` in a sandbox: reading them, and dropping their oldest part.
+//! The logs `stdout` and `stderr` in a sandbox: writing, rotating, reading and trimming them.
 //!
-//! The oldest part is dropped by punching a hole. The task keeps its open file, no concurrent write is lost, and the
-//! offsets of readers stay valid.
+//! Offsets count all bytes that were ever written to a log. The container's first process renames
+//! a full `stdout` to `stdout.1`, and stores the offset of the new file in `pids/ID.stdout`. A lock
+//! on that file makes the rotation atomic for readers.
+//!
+//! When disk space is short, the agent also drops the oldest output by punching holes. Writers keep
+//! their open files, and offsets stay valid.
 
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::Path;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
+use synod_tasks::ContainerId;
 use synod_tasks_client::link::{Piece, Read};
 
-use crate::sandbox;
+use crate::{record, sandbox, system};
 
 pub(crate) const NAMES: [&str; 2] = ["stdout", "stderr"];
+/// The names of all log files, including the rotated ones.
+pub(crate) const FILES: [&str; 4] = ["stdout", "stderr", "stdout.1", "stderr.1"];
 const PIECE_BYTES: u64 = 256 << 10;
 /// Holes end at a multiple of this, so that they consist of whole blocks.
 const HOLE_BYTES: u64 = 128 << 10;
 
-/// The task may have put anything in the log's place.
+/// The paths of one log.
+pub(crate) struct Log {
+    current: PathBuf,
+    offset_file: PathBuf,
+}
+
+impl Log {
+    pub(crate) fn new(home: &Path, id: ContainerId, name: &str) -> Self {
+        let offset_file = record::path(home, id).with_extension(name);
+        Self { current: sandbox::path(home, id).join(name), offset_file }
+    }
+
+    /// Replaces the current file with an empty one that belongs to the sandbox's owner.
+    pub(crate) fn create(&self) -> io::Result<File> {
+        fs::remove_file(&self.current).ok();
+        let file = File::options().create_new(true).append(true).mode(0o600).open(&self.current)?;
+        let sandbox = sandbox_of(&self.current)?;
+        if sandbox.uid() != file.metadata()?.uid() {
+            fchown(&file, Some(sandbox.uid()), Some(sandbox.gid()))?;
+        }
+        Ok(file)
+    }
+
+    /// Appends a line from the agent.
+    pub(crate) fn note(&self, message: &str) -> io::Result<()> {
+        let mut file = open(&self.current, OFlags::WRONLY | OFlags::APPEND)?;
+        file.write_all(format!("synod: {message}\n").as_bytes())
+    }
+
+    /// Appends to `file`, the current file. Rotates first if `file` would exceed half of
+    /// `max_bytes`.
+    pub(crate) fn append(&self, file: &mut File, bytes: &[u8], max_bytes: u64) -> io::Result<()> {
+        let length = file.metadata()?.len();
+        if length + bytes.len() as u64 > max_bytes / 2 {
+            self.rotate(file, length)?;
+        }
+        file.write_all(bytes)
+    }
+
+    fn rotate(&self, file: &mut File, length: u64) -> io::Result<()> {
+        let mut options = File::options();
+        let lock = options.read(true).write(true).create(true).open(&self.offset_file)?;
+        lock.lock()?;
+        lock.write_all_at(&(stored_offset(&lock) + length).to_le_bytes(), 0)?;
+        // The task may have removed the log, or put a directory in the place of either file.
+        fs::rename(&self.current, rotated(&self.current)).ok();
+        match self.create() {
+            Ok(new) => *file = new,
+            Err(_) => file.set_len(0)?,
+        }
+        Ok(())
+    }
+
+    /// Opens the files of the log, oldest first, each with the offset of its first byte.
+    fn open_files(&self) -> io::Result<Vec<(u64, File)>> {
+        let Ok(lock) = File::open(&self.offset_file) else {
+            let current = open(&self.current, OFlags::RDONLY);
+            // The first rotation may have begun meanwhile.
+            return if File::open(&self.offset_file).is_ok() {
+                self.open_files()
+            } else {
+                Ok(vec![(0, current?)])
+            };
+        };
+        lock.lock_shared()?;
+        let (start, current) = (stored_offset(&lock), open(&self.current, OFlags::RDONLY)?);
+        let previous = open(&rotated(&self.current), OFlags::RDONLY).ok();
+        let previous =
+            previous.and_then(|file| Some((start.checked_sub(file.metadata().ok()?.len())?, file)));
+        Ok(previous.into_iter().chain([(start, current)]).collect())
+    }
+}
+
+fn rotated(log: &Path) -> PathBuf {
+    log.with_extension("1")
+}
+
+fn sandbox_of(log: &Path) -> io::Result<fs::Metadata> {
+    fs::metadata(log.parent().expect("a log is in a sandbox"))
+}
+
+/// The number in an offset file, which is empty before the first rotation.
+fn stored_offset(file: &File) -> u64 {
+    let mut bytes = [0; 8];
+    file.read_exact_at(&mut bytes, 0).map_or(0, |()| u64::from_le_bytes(bytes))
+}
+
+/// The task may have put anything in the log's place, including a link to another user's file.
 fn open(log: &Path, access: OFlags) -> io::Result<File> {
     let flags = access | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    Ok(File::from(rustix::fs::open(log, flags, Mode::empty())?))
+    let file = File::from(rustix::fs::open(log, flags, Mode::empty())?);
+    let (metadata, owner) = (file.metadata()?, sandbox_of(log)?.uid());
+    if !metadata.is_file() || metadata.nlink() > 1 && metadata.uid() != owner {
+        return Err(io::Error::other("the task has replaced it"));
+    }
+    Ok(file)
 }
 
 /// Reads one piece. A piece that would begin in the dropped part begins after it.
 pub(crate) fn read(home: &Path, Read { container, is_stderr, offset }: Read) -> io::Result<Piece> {
-    let log = sandbox::path(home, container).join(NAMES[usize::from(is_stderr)]);
-    let file = open(&log, OFlags::RDONLY)?;
+    let files = Log::new(home, container, NAMES[usize::from(is_stderr)]).open_files()?;
+    let (start, current) = files.last().expect("a log has a current file");
+    let end = start + current.metadata()?.len();
+    let from = u64::try_from(offset).unwrap_or_else(|_| end.saturating_add_signed(offset));
+    let mut piece = Piece { next: end, bytes: Vec::new() };
+    for (start, file) in &files {
+        piece = read_file(file, from.saturating_sub(*start))?;
+        piece.next += start;
+        if !piece.bytes.is_empty() {
+            break;
+        }
+    }
+    Ok(piece)
+}
+
+fn read_file(file: &File, offset: u64) -> io::Result<Piece> {
     let length = file.metadata()?.len();
-    let mut from = u64::try_from(offset)
-        .map_or_else(|_| length.saturating_add_signed(offset), |offset| offset.min(length));
+    let mut from = offset.min(length);
     loop {
         let mut bytes = vec![0; PIECE_BYTES.min(length - from) as usize];
         let count = file.read_at(&mut bytes, from)?;
         bytes.truncate(count);
         // Checked after the read, because a hole may be punched at any time.
-        let data = match rustix::fs::seek(&file, SeekFrom::Data(from)) {
+        let data = match rustix::fs::seek(file, SeekFrom::Data(from)) {
             Ok(data) => data.min(length),
             Err(Errno::NXIO) => length,
             Err(_) => from,
@@ -51,37 +163,107 @@ pub(crate) fn read(home: &Path, Read { container, is_stderr, offset }: Read) -> 
 
 /// The disk space of both logs, in bytes.
 pub(crate) fn size(sandbox: &Path) -> u64 {
-    let sizes = NAMES.iter().filter_map(|name| sandbox.join(name).symlink_metadata().ok());
+    let sizes = FILES.iter().filter_map(|name| sandbox.join(name).symlink_metadata().ok());
     sizes.map(|metadata| 512 * metadata.blocks()).sum()
 }
 
 /// Drops all but about the last `kept_bytes` of each log.
 pub(crate) fn trim(sandbox: &Path, kept_bytes: u64) {
-    for name in NAMES {
-        let trimmed = open(&sandbox.join(name), OFlags::WRONLY).and_then(|file| {
-            let metadata = file.metadata()?;
-            let dropped = metadata.len().saturating_sub(kept_bytes) / HOLE_BYTES * HOLE_BYTES;
-            if dropped == 0 || metadata.nlink() > 1 {
-                return Ok(());
+    for current in NAMES.map(|name| sandbox.join(name)) {
+        let mut kept_bytes = kept_bytes;
+        for path in [current.clone(), rotated(&current)] {
+            match trim_file(&path, kept_bytes) {
+                Ok(length) => kept_bytes = kept_bytes.saturating_sub(length),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => tracing::debug!(%error, ?path, "a log cannot be trimmed"),
             }
-            punch(&file, dropped).or_else(|error| match error.kind() {
-                io::ErrorKind::Unsupported => file.set_len(0),
-                _ => Err(error),
-            })
-        });
-        if let Err(error) = trimmed {
-            tracing::debug!(%error, sandbox = %sandbox.display(), name, "a log cannot be trimmed");
         }
     }
 }
 
-#[cfg(target_os = "linux")]
-fn punch(file: &File, bytes: u64) -> io::Result<()> {
-    use rustix::fs::{FallocateFlags, fallocate};
-    Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, 0, bytes)?)
+/// Returns the length of the file before it was trimmed.
+fn trim_file(path: &Path, kept_bytes: u64) -> io::Result<u64> {
+    let file = open(path, OFlags::WRONLY)?;
+    let metadata = file.metadata()?;
+    let dropped = metadata.len().saturating_sub(kept_bytes) / HOLE_BYTES * HOLE_BYTES;
+    if dropped > 0 && metadata.nlink() == 1 {
+        system::punch(&file, dropped).or_else(|error| match error.kind() {
+            io::ErrorKind::Unsupported => file.set_len(0),
+            _ => Err(error),
+        })?;
+    }
+    Ok(metadata.len())
 }
 
-#[cfg(not(target_os = "linux"))]
-fn punch(_: &File, _: u64) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: ContainerId = ContainerId(1);
+
+    fn new_log(home: &Path) -> (Log, File) {
+        fs::create_dir_all(sandbox::path(home, ID)).unwrap();
+        fs::create_dir_all(home.join("pids")).unwrap();
+        let log = Log::new(home, ID, "stdout");
+        let file = log.create().unwrap();
+        (log, file)
+    }
+
+    fn piece(home: &Path, offset: i64) -> (String, u64) {
+        let piece = read(home, Read { container: ID, is_stderr: false, offset }).unwrap();
+        (String::from_utf8(piece.bytes).unwrap(), piece.next)
+    }
+
+    #[test]
+    fn offsets_continue_across_rotations() {
+        let home = tempfile::tempdir().unwrap();
+        let (log, mut file) = new_log(home.path());
+        for bytes in ["ab", "cd", "efg", "hi", "j"] {
+            log.append(&mut file, bytes.as_bytes(), 8).unwrap();
+        }
+        for (offset, text, next) in [
+            (0, "efg", 7),
+            (5, "fg", 7),
+            (7, "hij", 10),
+            (10, "", 10),
+            (99, "", 10),
+            (-4, "g", 7),
+            (-99, "efg", 7),
+        ] {
+            assert_eq!(piece(home.path(), offset), (text.into(), next), "{offset}");
+        }
+    }
+
+    #[test]
+    fn a_concurrent_reader_gets_each_byte_at_its_own_offset() {
+        let home = tempfile::tempdir().unwrap();
+        let (log, mut file) = new_log(home.path());
+        let text: String = (0..2_000).map(|line| format!("{line:09}\n")).collect();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                text.as_bytes()
+                    .chunks(10)
+                    .for_each(|line| log.append(&mut file, line, 60).unwrap());
+            });
+            let mut offset = 0;
+            while offset < text.len() {
+                let (bytes, next) = piece(home.path(), offset as i64);
+                offset = next as usize;
+                assert_eq!(bytes, text[offset - bytes.len()..offset]);
+            }
+        });
+    }
+
+    #[test]
+    fn a_link_in_the_place_of_a_log_is_not_followed() {
+        let home = tempfile::tempdir().unwrap();
+        let ((log, mut file), other) = (new_log(home.path()), home.path().join("other"));
+        fs::write(&other, "private").unwrap();
+        fs::remove_file(&log.current).unwrap();
+        std::os::unix::fs::symlink(&other, &log.current).unwrap();
+        assert!(log.open_files().is_err() && log.note("note").is_err());
+        ["abcd", "ef"].iter().for_each(|text| log.append(&mut file, text.as_bytes(), 8).unwrap());
+        assert_eq!(piece(home.path(), 0), ("ef".into(), 6));
+        assert_eq!(fs::read_to_string(other).unwrap(), "private");
+    }
 }

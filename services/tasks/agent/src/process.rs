@@ -1,9 +1,12 @@
-//! Processes that may not be this one's children any more, as Linux shows them in `/proc`.
+//! The processes of the machine, as Linux shows them in `/proc`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
+use rustix::process::{Pid, Signal};
 use serde::{Deserialize, Serialize};
-use synod_io::process::Signal;
+
+use crate::system;
 
 /// Identifies a process. A pid may be reused, but not with the same start time in the same boot.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -13,60 +16,139 @@ pub(crate) struct Process {
     boot: String,
 }
 
-/// Fields of `/proc/PID/stat` for a live process.
-struct Stat {
-    session: i32,
-    start_ticks: u64,
-}
-
-fn stat(pid: i32) -> Option<Stat> {
-    let text = fs::read(format!("/proc/{pid}/stat")).ok()?;
-    let text = String::from_utf8_lossy(&text);
-    // The process name before these fields is in parentheses and may contain any character.
-    let fields: Vec<_> = text.rsplit_once(") ")?.1.split(' ').collect();
-    // A process also shows as a zombie when only its first thread has exited.
-    let has_ended = matches!(*fields.first()?, "Z" | "X") && *fields.get(17)? == "1";
-    let stat =
-        Stat { session: fields.get(3)?.parse().ok()?, start_ticks: fields.get(19)?.parse().ok()? };
-    (!has_ended).then_some(stat)
-}
-
 pub(crate) fn boot() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
 }
 
-pub(crate) fn signal(pid: i32, signal: Signal) {
-    // The process may just have exited.
-    synod_io::process::signal(pid as u32, signal).ok();
-}
-
 impl Process {
     pub(crate) fn of(pid: i32) -> Option<Self> {
-        Some(Self { pid, start_ticks: stat(pid)?.start_ticks, boot: boot() })
+        Some(Self { pid, start_ticks: Stat::read(pid)?.start_ticks, boot: boot() })
     }
 
     pub(crate) fn is_of_this_boot(&self) -> bool {
         self.boot == boot()
     }
 
-    /// Whether the process still runs. Valid only for a process of this boot.
-    pub(crate) fn is_alive(&self) -> bool {
-        stat(self.pid).is_some_and(|now| now.start_ticks == self.start_ticks)
+    /// The current state, if the process still runs. Valid only for a process of this boot.
+    pub(crate) fn stat(&self) -> Option<Stat> {
+        Stat::read(self.pid).filter(|now| now.start_ticks == self.start_ticks)
     }
 
-    /// The pids of this process and its session. If its exit was not observed, the session id may
-    /// have been reused. Pass `mark` then, to count only processes with that entry in their
-    /// environment.
-    pub(crate) fn session(&self, mark: Option<&str>) -> Vec<i32> {
-        let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-        let is_marked = |pid: &i32| {
-            let environment = || fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-            mark.is_none_or(|mark| {
-                environment().split(|byte| *byte == 0).any(|entry| entry == mark.as_bytes())
-            })
-        };
-        let members = pids.filter(|pid| stat(*pid).is_some_and(|stat| stat.session == self.pid));
-        members.filter(is_marked).chain(self.is_alive().then_some(self.pid)).collect()
+    pub(crate) fn is_alive(&self) -> bool {
+        self.stat().is_some()
+    }
+
+    /// The processes in the session that this process started. Call this only while it runs or has
+    /// just exited, because the id of an empty session can be reused.
+    pub(crate) fn session(&self, table: &Table) -> Vec<Stat> {
+        if Stat::read(self.pid).is_some_and(|now| now.start_ticks != self.start_ticks) {
+            return Vec::new();
+        }
+        self.younger(table).filter(|stat| stat.session == self.pid).collect()
+    }
+
+    /// The processes that did not start before this one.
+    pub(crate) fn younger(&self, table: &Table) -> impl Iterator<Item = Stat> {
+        let all = table.children.values().flatten().copied();
+        all.filter(|stat| stat.start_ticks >= self.start_ticks)
+    }
+}
+
+/// Fields of `/proc/PID/stat` for a live process.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stat {
+    pub(crate) pid: i32,
+    parent: i32,
+    pub(crate) group: i32,
+    session: i32,
+    start_ticks: u64,
+    pub(crate) resident_pages: u64,
+}
+
+impl Stat {
+    fn read(pid: i32) -> Option<Self> {
+        let text = fs::read(format!("/proc/{pid}/stat")).ok()?;
+        // The process name before these fields is in parentheses and may contain any character.
+        let after_name = text.get(text.iter().rposition(|byte| *byte == b')')? + 2..)?;
+        let fields: Vec<_> = str::from_utf8(after_name).ok()?.split(' ').take(22).collect();
+        // A process also shows as a zombie when only its first thread has exited.
+        if fields.len() < 22 || matches!(fields[0], "Z" | "X") && fields[17] == "1" {
+            return None;
+        }
+        Some(Self {
+            pid,
+            parent: fields[1].parse().ok()?,
+            group: fields[2].parse().ok()?,
+            session: fields[3].parse().ok()?,
+            start_ticks: fields[19].parse().ok()?,
+            resident_pages: fields[21].parse().ok()?,
+        })
+    }
+
+    /// Whether the process still runs.
+    pub(crate) fn is_alive(&self) -> bool {
+        Self::read(self.pid).is_some_and(|now| now.start_ticks == self.start_ticks)
+    }
+
+    /// Sends a signal, but never to a later process with the same pid. Returns whether it was sent.
+    pub(crate) fn signal(&self, signal: Signal) -> bool {
+        Pid::from_raw(self.pid)
+            .is_some_and(|pid| system::signal_if(pid, signal, || self.is_alive()).is_ok())
+    }
+
+    /// Whether the process was started with this `NAME=value` in its environment.
+    pub(crate) fn has_variable(&self, variable: &[u8]) -> bool {
+        let environment = fs::read(format!("/proc/{}/environ", self.pid)).unwrap_or_default();
+        environment.split(|byte| *byte == 0).any(|entry| entry == variable)
+    }
+}
+
+/// All live processes, from one pass over `/proc`.
+pub(crate) struct Table {
+    /// The processes by the pid of their parent.
+    children: BTreeMap<i32, Vec<Stat>>,
+}
+
+impl Table {
+    pub(crate) fn read() -> Self {
+        let mut children = BTreeMap::<_, Vec<_>>::new();
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        for stat in pids.filter_map(Stat::read) {
+            children.entry(stat.parent).or_default().push(stat);
+        }
+        Self { children }
+    }
+
+    pub(crate) fn descendants(&self, pid: i32) -> Vec<Stat> {
+        self.with_descendants(self.children.get(&pid).cloned().unwrap_or_default())
+    }
+
+    /// The processes in `roots` and their descendants, each once.
+    pub(crate) fn with_descendants(&self, mut roots: Vec<Stat>) -> Vec<Stat> {
+        let (mut visited, mut found) = (BTreeSet::new(), Vec::new());
+        while let Some(stat) = roots.pop() {
+            if visited.insert(stat.pid) {
+                roots.extend(self.children.get(&stat.pid).into_iter().flatten());
+                found.push(stat);
+            }
+        }
+        found
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
+    use super::*;
+
+    #[test]
+    fn a_later_process_with_the_same_pid_gets_no_signal() {
+        let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
+        let stat = Stat::read(child.id() as i32).unwrap();
+        let earlier = Stat { start_ticks: stat.start_ticks - 1, ..stat };
+        assert!(!earlier.signal(Signal::KILL) && stat.signal(Signal::TERM));
+        assert_eq!(child.wait().unwrap().signal(), Some(15));
     }
 }

@@ -1,5 +1,6 @@
 //! Measuring and removing sandboxes. Every function here may block for a long time.
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -9,8 +10,7 @@ use std::time::Duration;
 use synod_runtime::DiskReserve;
 use synod_tasks::ContainerId;
 
-use crate::logs;
-use crate::process::Process;
+use crate::{logs, record};
 
 /// Maximum age and number of the retained sandboxes of ended containers.
 const KEPT: (Duration, usize) = (Duration::from_secs(86_400), 500);
@@ -21,15 +21,9 @@ pub(crate) fn path(home: &Path, id: ContainerId) -> PathBuf {
     home.join("sandboxes").join(id.to_string())
 }
 
-/// The path of a container's pid file. It is removed with the sandbox, long after the journal has
-/// recorded the exit.
-pub(crate) fn pid_file(home: &Path, id: ContainerId) -> PathBuf {
-    home.join("pids").join(id.to_string())
-}
-
-/// The first process of a container, if it was started.
-pub(crate) fn process(home: &Path, id: ContainerId) -> Option<Process> {
-    serde_json::from_slice(&fs::read(pid_file(home, id)).ok()?).ok()
+/// The container whose sandbox has this name.
+pub(crate) fn id(name: &OsStr) -> Option<ContainerId> {
+    u64::from_str_radix(name.to_str()?, 16).ok().map(ContainerId)
 }
 
 /// The size of the disk, in bytes.
@@ -44,7 +38,7 @@ pub(crate) fn size_of_files(sandbox: &Path, max_bytes: u64) -> u64 {
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
             let Ok(metadata) = entry.metadata() else { continue };
-            if folder != sandbox || !logs::NAMES.iter().any(|name| entry.file_name() == *name) {
+            if folder != sandbox || !logs::FILES.iter().any(|name| entry.file_name() == *name) {
                 bytes += 512 * metadata.blocks();
             }
             if bytes > max_bytes {
@@ -76,11 +70,7 @@ pub(crate) fn retire(home: &Path, id: ContainerId) {
 /// The containers that have a sandbox.
 pub(crate) fn list(home: &Path) -> Vec<ContainerId> {
     let entries = fs::read_dir(home.join("sandboxes")).into_iter().flatten().flatten();
-    entries
-        .filter_map(|entry| {
-            u64::from_str_radix(entry.file_name().to_str()?, 16).ok().map(ContainerId)
-        })
-        .collect()
+    entries.filter_map(|entry| id(&entry.file_name())).collect()
 }
 
 /// Removes those of `ended` that need not be kept, the oldest first; and more while the reserve leaves no room.
@@ -92,11 +82,14 @@ pub(crate) fn collect(home: &Path, ended: &[ContainerId], reserve: &DiskReserve)
         if age < KEPT.0 && ended.len() < KEPT.1 && reserve.check(home, 0).is_ok() {
             return;
         }
-        unlock(path(home, id));
+        // Root needs no permissions, and must not change modes in another user's directory.
+        if !rustix::process::geteuid().is_root() {
+            unlock(path(home, id));
+        }
         if let Err(error) = fs::remove_dir_all(path(home, id)) {
             tracing::debug!(%error, %id, "a sandbox cannot be removed");
         }
-        fs::remove_file(pid_file(home, id)).ok();
+        record::remove(home, id);
     }
 }
 
@@ -122,6 +115,7 @@ mod tests {
     use synod_tasks_client::link::Read;
 
     use super::*;
+    use crate::process::Process;
 
     const MIB: usize = 1 << 20;
 
@@ -153,7 +147,8 @@ mod tests {
         let [running, ended] = [1, 2].map(|id| sandbox_with_log(&home, id, MIB));
         let this = Process::of(std::process::id() as i32).unwrap();
         fs::create_dir(home.join("pids")).unwrap();
-        fs::write(pid_file(&home, ContainerId(1)), serde_json::to_vec(&this).unwrap()).unwrap();
+        // An agent of the first release wrote only the process.
+        fs::write(record::path(&home, ContainerId(1)), serde_json::to_vec(&this).unwrap()).unwrap();
         let usage = crate::disk_usage(dir.path());
         assert_eq!((usage.used_bytes >> 20, usage.reclaimable_bytes >> 20), (2, 1));
         for (free, is_kept) in [(1_001, true), (1_000, false)] {

@@ -1,10 +1,10 @@
 //! Waiting for an app to reach its requested state, or to end.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io::Write;
 use std::time::Duration;
 
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
@@ -12,14 +12,14 @@ use synod_cli::output::{bytes_as_json, escape_for_terminal, is_lost, print_json,
 use synod_tasks_client::http::Ask;
 use tokio::time::{Instant, sleep};
 
-use crate::master::{Answer, Master};
+use crate::master::{Answer, Master, escape};
 use crate::show::{self, list, text};
 
 /// Time without a task after which the reason is printed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// Sleeps between polls, briefly at first, since most tasks start at once.
-async fn pause(begin: Instant) {
+pub(crate) async fn pause(begin: Instant) {
     sleep((begin.elapsed() / 8).clamp(Duration::from_millis(2), Duration::from_millis(300))).await;
 }
 
@@ -53,9 +53,12 @@ pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Resul
         let have_started = wanted.iter().all(|task| {
             task["state"] == "running" || task["has_ended"] == true && task["state"] != "dropped"
         });
+        // A replaced task of a surplus instance is not among the latest, and must end too.
+        let mut surplus =
+            list(&overview["tasks"]).iter().filter(|task| !is_wanted(task, instances));
         if wanted.len() as u64 == instances
             && have_started
-            && others.iter().all(|task| task["has_ended"] == true)
+            && surplus.all(|task| task["has_ended"] == true)
         {
             show::tasks(if instances == 0 { &others } else { &wanted }, json);
             let has_failed = wanted.iter().any(|task| task["state"] == "failed");
@@ -166,6 +169,12 @@ pub(crate) async fn logs(
     }
 }
 
+/// The route of a task's log. A negative offset counts from its end.
+pub(crate) fn log_route(task: &Value, file: &str, offset: impl Display) -> String {
+    let [agent, container] = ["agent", "container"].map(|key| escape(&text(&task[key])));
+    format!("log?agent={agent}&container={container}&file={file}&offset={offset}")
+}
+
 /// The next piece of a log, if any. On the last poll, waits for the agent, which may only be
 /// registering with a new master.
 async fn piece(
@@ -175,9 +184,7 @@ async fn piece(
     offset: &mut u64,
     is_last: bool,
 ) -> Option<Vec<u8>> {
-    let [agent, container] = ["agent", "container"]
-        .map(|key| utf8_percent_encode(&text(&task[key]), NON_ALPHANUMERIC).to_string());
-    let route = format!("log?agent={agent}&container={container}&file={file}&offset={offset}");
+    let route = log_route(task, file, *offset);
     let (begin, is_away) =
         (Instant::now(), task["state"] == "unreachable" || task["state"] == "gone_by_operator");
     loop {
@@ -186,7 +193,7 @@ async fn piece(
                 let dropped = next?.saturating_sub(*offset + bytes.len() as u64);
                 if dropped > 0 {
                     let id = text(&task["id"]);
-                    note!("{file} of {id}: {dropped} bytes were dropped for lack of disk space");
+                    note!("{file} of {id}: {dropped} older bytes were dropped from the log");
                 }
                 *offset = next?;
                 return Some(bytes).filter(|bytes| !bytes.is_empty());

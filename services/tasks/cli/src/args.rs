@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 use synod_cli::absent::AbsentArgs;
-use synod_io::{random, size};
-use synod_tasks_client::write::{nanoseconds, sparse};
+use synod_io::{duration, random};
+
+use crate::definition::{Definition, Program};
 
 /// The arguments of `synod tasks`.
 #[derive(Args, Debug)]
@@ -29,7 +29,28 @@ pub struct TasksArgs {
 pub(crate) enum Command {
     /// Run a program on any machine that has room, and keep it running
     Run(Box<Run>),
-    /// Show tasks
+    /// Create an app from a file, or update it without downtime
+    ///
+    /// An update that fails is rolled back, and the exit code is 3.
+    /// The file is TOML. It has `name`, `command`, and the flags of `run` as keys:
+    ///
+    ///   name = "web"
+    ///   command = ["python3", "server.py"]
+    ///   files = ["server.py"]
+    ///   instances = 3
+    ///   mem = "100M"
+    ///   health_http = "/"
+    ///   env = { GREETING = "hello" }
+    #[command(verbatim_doc_comment)]
+    Apply(Apply),
+    /// Cancel an app's update, or return to the version before the last one
+    Rollback {
+        /// The app
+        name: String,
+        #[command(flatten)]
+        follow: Follow,
+    },
+    /// Show tasks and updates
     #[command(visible_aliases = ["list", "ls"])]
     Ps {
         /// Show only the tasks of this app, framework or task
@@ -54,8 +75,16 @@ pub(crate) enum Command {
     },
     /// End all instances of an app: TERM, and KILL after the grace period. Exit code 1 if there is
     /// no such app
-    #[command(visible_aliases = ["kill", "cancel"], aliases = ["delete", "del", "rm"])]
+    #[command(visible_aliases = ["kill", "cancel"])]
     Stop {
+        /// The app
+        name: String,
+        #[command(flatten)]
+        absent: AbsentArgs,
+    },
+    /// Stop an app, and remove its definition and its uploaded files
+    #[command(visible_aliases = ["del", "rm"])]
+    Delete {
         /// The app
         name: String,
         #[command(flatten)]
@@ -68,13 +97,28 @@ pub(crate) enum Command {
         /// The new number of instances
         instances: u32,
     },
-    /// Print `host:port` of each healthy task of an app
+    /// Print `host:port` of each instance of an app that should get requests
     Address {
         /// The app
         name: String,
+        /// Keep running, and print the whole list as one line whenever it changes
+        #[arg(long, short)]
+        watch: bool,
     },
     /// Show the machines that run tasks, and their free resources
     Agents,
+    /// Move all tasks off an agent, starting each replacement first, and give it no new ones
+    Drain {
+        /// The agent's name, host name, id or node number
+        agent: String,
+        #[command(flatten)]
+        follow: Follow,
+    },
+    /// End a drain, so that the agent takes tasks again
+    Undrain {
+        /// The agent's name, host name, id or node number
+        agent: String,
+    },
     /// Explain why an app or a framework gets no resources, or why a task has ended
     Explain {
         /// An app, a framework or a task
@@ -96,56 +140,18 @@ pub(crate) struct Run {
     /// The app's name: letters, digits, - and _ [default: the program's name and a random suffix]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Cores for each instance
-    #[arg(long, default_value = "0.1", value_parser = cores)]
-    cpus: f64,
-    /// Memory for each instance: 512M, 2G
-    #[arg(long, default_value = "256M", value_parser = mebibytes)]
-    mem: u64,
-    /// Disk space for the sandbox of each instance, with its logs [default: the agent's limit, 1G]
-    #[arg(long, value_parser = mebibytes)]
-    disk: Option<u64>,
-    /// Number of ports per instance, passed as $PORT or $PORT0, $PORT1 and so on
-    #[arg(long, default_value_t = 0)]
-    ports: u32,
-    /// Number of instances
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
-    instances: u32,
-    /// When an instance that has ended is started again [default: on-failure; with --wait, never]
-    #[arg(long, value_parser = ["always", "on-failure", "never"])]
-    restart: Option<String>,
-    /// The role whose share and quota the app counts against
-    #[arg(long, default_value = "*")]
-    role: String,
-    /// Only on agents with this attribute; may be repeated
-    #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
-    on: Vec<(String, String)>,
-    /// An environment variable for the program; may be repeated
-    #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
-    env: Vec<(String, String)>,
-    /// Run the program in its sandbox. Otherwise it runs in the current directory on machines where that exists
+    #[command(flatten)]
+    definition: Definition,
+    /// Run the program in its sandbox. Otherwise, unless it has files, it runs in the current directory on machines where that exists
     #[arg(long)]
     sandbox: bool,
-    /// Time from TERM to KILL
-    #[arg(long, default_value = "5s", value_parser = humantime::parse_duration)]
-    grace: Duration,
-    /// A shell command that exits with 0 while the instance is healthy; three failures in a row
-    /// kill the instance
-    #[arg(long, value_name = "COMMAND")]
-    health_command: Option<String>,
-    /// Like --health-command, with a path at the first port that must answer with 200 to 399
-    #[arg(long, value_name = "PATH", conflicts_with = "health_command")]
-    health_http: Option<String>,
-    /// Interval between health checks. A new instance has thirty times as long to pass its first
-    #[arg(long, default_value = "2s", value_parser = humantime::parse_duration)]
-    health_interval: Duration,
     /// Print the program's output until it has ended; exit code 1 if it failed
     #[arg(long)]
     wait: bool,
     /// Like --wait, and exit with the program's own code, or with 128 plus the signal that killed it
     #[arg(long)]
     pub(crate) exit_code: bool,
-    /// The program and its arguments. No shell reads them, and no file is copied
+    /// The program and its arguments. No shell reads them, and only --file copies files
     #[arg(last = true, required = true, value_name = "PROGRAM")]
     command: Vec<String>,
 }
@@ -165,66 +171,39 @@ impl Run {
         format!("{stem}-{:08x}", random::u64() as u32)
     }
 
-    /// The body of `/tasks/run`.
-    pub(crate) fn app(&self, name: &str) -> Value {
-        let here = std::env::current_dir().ok().filter(|_| !self.sandbox);
-        let workdir =
-            here.and_then(|dir| Some(("SYNOD_WORKDIR".to_owned(), dir.to_str()?.to_owned())));
-        let variables = self
-            .env
-            .iter()
-            .chain(&workdir)
-            .map(|(name, value)| json!({ "name": name, "value": value }));
-        let command = json!({
-            "shell": false,
-            "value": self.command[0],
-            "arguments": self.command,
-            "environment": { "variables": Value::from_iter(variables) },
-        });
-        let policy = json!({ "grace_period": nanoseconds(self.grace.as_millis().try_into().unwrap_or(u64::MAX)) });
-        json!({
-            "name": name,
-            // 52 bits, which a JSON double holds exactly.
-            "request": random::u64() >> 12,
-            "role": self.role,
-            "resources": sparse(json!({ "cpus": self.cpus, "mem": self.mem, "disk": self.disk })),
-            "ports": self.ports.max(self.health_http.is_some().into()),
-            "instances": self.instances,
-            "restart": self.restart.as_deref().unwrap_or(if self.waits() { "never" } else { "on-failure" }),
-            "attributes": Value::from_iter(self.on.iter().cloned()),
-            "task": sparse(json!({ "command": command, "kill_policy": policy, "health_check": self.health_check() })),
-        })
-    }
-
-    fn health_check(&self) -> Option<Value> {
-        let mut check = match (&self.health_command, &self.health_http) {
-            (Some(command), _) => json!({ "type": "COMMAND", "command": { "value": command } }),
-            (None, path) => json!({ "type": "HTTP", "http": { "path": path.as_ref()? } }),
-        };
-        let interval = self.health_interval.as_secs_f64();
-        check["delay_seconds"] = 0.into();
-        (check["interval_seconds"], check["grace_period_seconds"]) =
-            (interval.into(), (30.0 * interval).into());
-        Some(check)
+    /// The app's definition and program, with the defaults that depend on other flags.
+    pub(crate) fn into_app(self) -> (Definition, Program) {
+        let (waits, mut definition) = (self.waits(), self.definition);
+        if waits {
+            definition.restart.get_or_insert_with(|| "never".into());
+        }
+        if !self.sandbox && definition.files.is_empty() {
+            let here = std::env::current_dir().ok();
+            let here = here.and_then(|dir| dir.into_os_string().into_string().ok());
+            definition.env.extend(here.map(|dir| ("SYNOD_WORKDIR".into(), dir)));
+        }
+        (definition, Program::Arguments(self.command))
     }
 }
 
-fn cores(text: &str) -> Result<f64, String> {
-    text.parse()
-        .ok()
-        .filter(|cores| (0.001..=1e6).contains(cores))
-        .ok_or_else(|| "expected a number from 0.001 to 1000000".into())
+#[derive(Args, Debug)]
+pub(crate) struct Apply {
+    /// The app's definition, such as app.toml; `-` is standard input
+    pub(crate) file: PathBuf,
+    /// Print what would change, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) follow: Follow,
 }
 
-fn mebibytes(text: &str) -> Result<u64, String> {
-    const MIB: u64 = 1 << 20;
-    let bytes =
-        size::parse(text).ok().filter(|bytes| (MIB..=1_000_000_000_000 * MIB).contains(bytes));
-    Ok(bytes.ok_or("expected a size of at least 1M, such as 512M or 2G")?.div_ceil(MIB))
-}
-
-fn pair(text: &str) -> Result<(String, String), String> {
-    let (key, value) =
-        text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or("expected KEY=VALUE")?;
-    Ok((key.into(), value.into()))
+/// The flags of commands that start a long operation, which the cluster completes on its own.
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct Follow {
+    /// Return at once. The cluster goes on
+    #[arg(long, short)]
+    pub(crate) detach: bool,
+    /// Stop waiting, with exit code 4, after this time without progress. The cluster goes on
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration::parse_nonzero, conflicts_with = "detach")]
+    pub(crate) progress_timeout: Duration,
 }

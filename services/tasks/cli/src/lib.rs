@@ -1,12 +1,20 @@
 //! `synod tasks`: the commands of the cluster manager.
 //!
-//! `args` defines the arguments, `master` sends requests, `apps` waits for apps and follows their
-//! logs, and `show` prints. The entry points of an agent's processes are here too.
+//! `args` defines the arguments, and `definition` and `app_file` describe an app. `master` sends
+//! requests. `apps`, `rollout`, `drain` and `watch` follow the cluster, and `show` prints. The entry
+//! points of an agent's processes are here too.
 
+mod app_file;
 mod apps;
 mod args;
+mod definition;
+mod drain;
+mod files;
 mod master;
+mod progress;
+mod rollout;
 mod show;
+mod watch;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -20,8 +28,9 @@ use synod_cli::target::ClusterArgs;
 use synod_cli::{LogFormat, block_on, note};
 use synod_io::process::die_with_parent;
 
-use args::Command;
+use app_file::AppFile;
 pub use args::TasksArgs;
+use args::{Command, Run};
 use master::Master;
 pub use synod_agent::end_tasks;
 
@@ -47,18 +56,21 @@ async fn dispatch(
 ) -> Result<Exit> {
     let master = || addresses(cluster.clone()).map(|nodes| Master::new(nodes, timeout_ms));
     match command {
-        Command::Run(run) => {
-            let mut master = master()?;
-            let name = run.name.clone().unwrap_or_else(|| run.default_name());
-            if run.name.is_none() && !json {
-                note!("the app is called {name}");
-            }
-            master.post("run", &run.app(&name)).await?;
-            match run.waits() {
-                true => apps::wait(&mut master, &name, run.exit_code, json).await,
-                false => apps::settle(&mut master, &name, json).await,
-            }
+        Command::Run(run) => run_app(master()?, *run, json).await,
+        Command::Apply(args) => {
+            let file = AppFile::read(&args.file)?;
+            rollout::apply(&mut master()?, &file, &args, json).await
         }
+        Command::Rollback { name, follow } => {
+            rollout::rollback(&mut master()?, &name, follow, json).await
+        }
+        Command::Delete { name, absent } => {
+            absent.apply(delete(master()?, &name, json).await, json)
+        }
+        Command::Drain { agent, follow } => {
+            drain::drain(&mut master()?, &agent, follow, json).await
+        }
+        Command::Undrain { agent } => drain::undrain(&mut master()?, &agent, json).await,
         Command::Stop { name, absent } => {
             absent.apply(scale(master()?, &name, 0, json).await, json)
         }
@@ -69,7 +81,8 @@ async fn dispatch(
         Command::Ps { name, all } => {
             Ok(show::ps(&master()?.overview(name.as_deref()).await?, all, json))
         }
-        Command::Address { name } => {
+        Command::Address { name, watch: true } => watch::watch(&mut master()?, &name, json).await,
+        Command::Address { name, watch: false } => {
             Ok(show::lines(&master()?.about("addresses", &name).await?, "address", json))
         }
         Command::Explain { name } => {
@@ -99,6 +112,28 @@ fn addresses(cluster: Option<String>) -> Result<Vec<String>> {
     Ok(target.cluster.map_or(target.addresses, |file| {
         file.nodes.into_iter().filter_map(|node| node.http).collect()
     }))
+}
+
+async fn run_app(mut master: Master, run: Run, json: bool) -> Result<Exit> {
+    let name = run.name.clone().unwrap_or_else(|| run.default_name());
+    if run.name.is_none() && !json {
+        note!("the app is called {name}");
+    }
+    let (waits, passes_code) = (run.waits(), run.exit_code);
+    let (app, program) = run.into_app();
+    let uris =
+        files::submit(&master.nodes, master.timeout, &app.files, Path::new("."), false).await?;
+    master.post("run", &app.body(&name, &program, uris)).await?;
+    match waits {
+        true => apps::wait(&mut master, &name, passes_code, json).await,
+        false => apps::settle(&mut master, &name, json).await,
+    }
+}
+
+async fn delete(mut master: Master, name: &str, json: bool) -> Result<Exit> {
+    master.post("scale", &json!({ "name": name, "instances": 0 })).await?;
+    apps::settle(&mut master, name, json).await?;
+    master.post("delete", &json!({ "name": name })).await.map(|_| Exit::Done)
 }
 
 async fn scale(mut master: Master, name: &str, instances: u32, json: bool) -> Result<Exit> {

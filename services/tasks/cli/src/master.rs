@@ -10,6 +10,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 pub(crate) struct Master {
     masters: Masters,
+    /// The HTTP addresses of the nodes.
+    pub(crate) nodes: Vec<String>,
     pub(crate) timeout: Duration,
 }
 
@@ -21,8 +23,9 @@ pub(crate) struct Answer {
 }
 
 impl Master {
-    pub(crate) fn new(addresses: Vec<String>, timeout_ms: u64) -> Self {
-        Self { masters: Masters::new(addresses), timeout: Duration::from_millis(timeout_ms) }
+    pub(crate) fn new(nodes: Vec<String>, timeout_ms: u64) -> Self {
+        let timeout = Duration::from_millis(timeout_ms);
+        Self { masters: Masters::new(nodes.clone()), nodes, timeout }
     }
 
     pub(crate) async fn ask(&mut self, route: &str, ask: Ask<'_>) -> Result<Answer> {
@@ -62,24 +65,25 @@ impl Master {
         }
         let body = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         Err(match (code.as_u16(), body["error"].as_str()) {
-            (404, None) => {
-                Failure::usage("this cluster runs no tasks; `synod up tasks` starts one that does")
-            }
+            (404, None) => Failure::usage(
+                "this cluster runs no tasks, or its master is too old for this command; `synod up tasks` starts one that does",
+            ),
             (404, Some(why)) => Failure::new(Exit::No, why),
             (400 | 413, Some(why)) => Failure::usage(why),
             (_, why) => Failure::new(Exit::NotDone, why.unwrap_or(code.as_str())),
         })
     }
 
-    async fn get(&mut self, route: &str) -> Result<Value> {
-        let Answer { bytes, .. } = self.ask(route, Ask::Get).await?;
-        serde_json::from_slice(&bytes).map_err(|error| {
-            Failure::unreachable(format!("the response is not from a synod master: {error}"))
-        })
+    pub(crate) async fn read(&mut self, route: &str) -> Result<Vec<u8>> {
+        Ok(self.ask(route, Ask::Get).await?.bytes)
+    }
+
+    pub(crate) async fn get(&mut self, route: &str) -> Result<Value> {
+        parse(&self.read(route).await?)
     }
 
     pub(crate) async fn about(&mut self, route: &str, name: &str) -> Result<Value> {
-        self.get(&format!("{route}?name={}", utf8_percent_encode(name, NON_ALPHANUMERIC))).await
+        self.get(&format!("{route}?name={}", escape(name))).await
     }
 
     pub(crate) async fn overview(&mut self, name: Option<&str>) -> Result<Value> {
@@ -89,7 +93,18 @@ impl Master {
         }
     }
 
-    pub(crate) async fn post(&mut self, route: &str, body: &Value) -> Result<()> {
-        self.ask(route, Ask::Post(body)).await.map(drop)
+    pub(crate) async fn post(&mut self, route: &str, body: &Value) -> Result<Value> {
+        parse(&self.ask(route, Ask::Post(body)).await?.bytes)
     }
+}
+
+fn parse(response: &[u8]) -> Result<Value> {
+    serde_json::from_slice(response).map_err(|error| {
+        Failure::unreachable(format!("the response is not from a synod master: {error}"))
+    })
+}
+
+/// Encodes a parameter of a query.
+pub(crate) fn escape(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }

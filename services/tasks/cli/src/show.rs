@@ -35,22 +35,37 @@ fn size(mib: &Value) -> String {
     }
 }
 
+fn age(seconds: &Value) -> String {
+    match seconds.as_u64().unwrap_or_default() {
+        seconds @ ..120 => format!("{seconds}s"),
+        seconds @ ..7_200 => format!("{}m", seconds / 60),
+        seconds => format!("{}h", seconds / 3_600),
+    }
+}
+
+/// The value at `key`, or at `older_key` if the master predates `key`.
+fn text_or(object: &Value, key: &str, older_key: &str) -> String {
+    text(object.get(key).unwrap_or(&object[older_key]))
+}
+
 pub(crate) fn tasks(tasks: &[&Value], json: bool) {
     if json {
         return print_json_list(&json!(tasks), "task");
     }
-    let mut table = table(&["task", "state", "for", "agent", "cpus", "mem", "address", "message"]);
+    let mut table =
+        table(&["task", "state", "for", "agent", "version", "cpus", "mem", "address", "message"]);
     for task in tasks {
-        let is_unhealthy = task["state"] == "running" && task["healthy"] == false;
         table.add_row([
             text(&task["id"]),
-            if is_unhealthy { "unhealthy".into() } else { text(&task["state"]) },
-            match task["age_s"].as_u64().unwrap_or_default() {
-                seconds @ ..120 => format!("{seconds}s"),
-                seconds @ ..7_200 => format!("{}m", seconds / 60),
-                seconds => format!("{}h", seconds / 3_600),
+            match text(&task["state"]) {
+                state if state != "running" => state,
+                _ if task["is_stopping"] == true => "stopping".into(),
+                _ if task["healthy"] == false => "unhealthy".into(),
+                state => state,
             },
-            text(&task["agent"]),
+            age(&task["age_s"]),
+            text_or(task, "agent_name", "agent"),
+            text(&task["version"]),
             text(&task["resources"]["cpus"]),
             size(&task["resources"]["mem"]),
             text(&task["addresses"]),
@@ -58,6 +73,41 @@ pub(crate) fn tasks(tasks: &[&Value], json: bool) {
         ]);
     }
     outln!("{table}");
+}
+
+/// The state of an app's latest rollout, in one line.
+pub(crate) fn rollout(app: &Value) -> String {
+    let (name, version, rollout) = (text(&app["name"]), &app["version"], &app["rollout"]);
+    let (applied, reason) = (&rollout["version"], text(&rollout["reason"]));
+    let ready = rollout.get("updated").unwrap_or(&app["tasks"]);
+    let ready = format!("{ready} of {} ready", app["instances"]);
+    match rollout["state"].as_str() {
+        Some("updating") => format!("{name}: rolling out version {version}, {ready}"),
+        Some("paused") => format!("{name}: stopped while rolling out version {version}"),
+        Some("failed") => format!("{name}: version {version} failed, {ready}: {reason}"),
+        Some("rolling_back") => {
+            format!("{name}: rolling back from version {applied} to {version}, {ready}: {reason}")
+        }
+        Some("rolled_back") => {
+            format!("{name}: rolled back from version {applied} to {version}, {ready}: {reason}")
+        }
+        _ => format!("{name}: version {version}, {ready}"),
+    }
+}
+
+/// Prints an app's rollout unless it has succeeded, and the last failure of a task that was replaced.
+fn note_events(app: &Value, tasks: &[Value]) {
+    if app["rollout"]["state"].as_str().is_some_and(|state| state != "done") {
+        return note!("{}", rollout(app));
+    }
+    let own = tasks.iter().filter(|task| task["name"] == app["name"] && task["is_latest"] == false);
+    let failed = own.filter(|task| {
+        task["state"] == "failed" || task["state"] == "killed" && task["healthy"] == false
+    });
+    if let Some(task) = failed.min_by_key(|task| task["age_s"].as_u64()) {
+        let [id, why] = ["id", "message"].map(|field| text(&task[field]));
+        note!("{id} ended {} ago and was replaced: {why}", age(&task["age_s"]));
+    }
 }
 
 /// Like `ps NAME --all`, but an unknown name is an error.
@@ -80,6 +130,7 @@ pub(crate) fn ps(overview: &Value, all: bool, json: bool) -> Exit {
         .iter()
         .filter(|task| all || task["has_ended"] == false || goes_on(task));
     tasks(&shown.collect::<Vec<_>>(), json);
+    apps.iter().filter(|_| !json).for_each(|app| note_events(app, list(&overview["tasks"])));
     for app in
         apps.iter().filter(|each| !json && each["tasks"].as_u64() < each["instances"].as_u64())
     {
@@ -102,18 +153,25 @@ pub(crate) fn agents(overview: &Value, json: bool) -> Exit {
         return Exit::Done;
     }
     let mut table =
-        table(&["agent", "host", "state", "tasks", "cpus", "mem", "attributes", "enforces"]);
-    for agent in list(&overview["agents"]) {
+        table(&["agent", "host", "state", "tasks", "cpus", "mem", "attributes", "enforces", "id"]);
+    let mut agents: Vec<_> = list(&overview["agents"]).iter().collect();
+    agents.sort_by_key(|agent| agent["name"].as_str());
+    for agent in agents {
         let (used, total) = (&agent["used"], &agent["total"]);
         table.add_row([
-            text(&agent["id"]),
+            text_or(agent, "name", "id"),
             text(&agent["hostname"]),
-            text(if agent["trouble"].is_null() { &agent["state"] } else { &agent["trouble"] }),
+            match (agent["mode"].as_str(), &agent["trouble"]) {
+                (Some(mode), _) if mode != "active" => format!("{}, {mode}", text(&agent["state"])),
+                (_, Value::Null) => text(&agent["state"]),
+                (_, trouble) => text(trouble),
+            },
             text(&agent["tasks"]),
             format!("{} of {}", used["cpus"].as_f64().unwrap_or_default(), text(&total["cpus"])),
             format!("{} of {}", size(&used["mem"]), size(&total["mem"])),
             text(&agent["attributes"]),
             text(&agent["isolation"]),
+            text(&agent["id"]),
         ]);
     }
     outln!("{table}");

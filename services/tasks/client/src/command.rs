@@ -4,6 +4,7 @@
 use std::os::unix::process::CommandExt;
 use std::time::Duration;
 
+use crate::files::Uri;
 use crate::read::{Field, Result};
 
 /// A `CommandInfo`.
@@ -15,17 +16,16 @@ pub struct Command {
     pub arguments: Vec<String>,
     /// Environment variables in addition to the inherited ones.
     pub environment: Vec<(String, String)>,
+    /// The files that are fetched into the sandbox first.
+    pub uris: Vec<Uri>,
 }
 
 impl Command {
     /// Parses a `CommandInfo`.
     pub fn read(info: Field<'_>) -> Result<Self> {
         let value = info.object()?.at("value").text()?.to_owned();
-        if !info.at("uris").each(Ok)?.is_empty() {
-            return Err(
-                "'uris' are not supported: the program must be on the agent's machine".into()
-            );
-        }
+        let uris = Uri::read_all(info.at("uris"))?;
+        info.at("user").maybe(Field::text)?;
         let (program, arguments) = match info.at("shell").flag(true)? {
             true => ("/bin/sh".into(), vec!["sh".into(), "-c".into(), value]),
             false => {
@@ -36,7 +36,7 @@ impl Command {
         let environment = variables.each(|variable| {
             Ok((variable.at("name").name()?, variable.at("value").text()?.into()))
         })?;
-        Ok(Self { program, arguments, environment })
+        Ok(Self { program, arguments, environment, uris })
     }
 
     /// Builds a process that runs the command.
@@ -83,7 +83,10 @@ impl HealthCheck {
     fn read(check: Field<'_>) -> Result<Self> {
         let port = |kind| check.at(kind).at("port").maybe(Field::count);
         let probe = match check.at("type").maybe(Field::text)? {
-            Some("COMMAND") | None => Probe::Command(Command::read(check.at("command"))?),
+            Some("COMMAND") | None => match Command::read(check.at("command"))? {
+                command if command.uris.is_empty() => Probe::Command(command),
+                _ => return Err("a health check cannot have 'uris'; give them to the task".into()),
+            },
             Some("HTTP")
                 if check
                     .at("http")

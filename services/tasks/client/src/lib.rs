@@ -7,13 +7,17 @@
 //! | [`recordio`] | the event streams of Mesos |
 //! | [`read`], [`mod@write`] | conversion between Mesos v1 JSON and the types of [`synod_tasks`] |
 //! | [`command`] | the programs and health checks in that JSON |
+//! | [`files`] | the files of a program, and the routes of submitted files |
+//! | [`unsupported`] | the parts of that JSON that are refused |
 
 pub mod command;
 mod deprecated;
+pub mod files;
 pub mod http;
 pub mod link;
 pub mod read;
 pub mod recordio;
+pub mod unsupported;
 pub mod write;
 
 use std::sync::LazyLock;

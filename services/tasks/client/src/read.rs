@@ -12,7 +12,8 @@ use synod_tasks::{
 };
 
 use crate::command::{Command, Launchable};
-use crate::write::STATES;
+use crate::unsupported::{check_container, check_task, refuse_keys};
+use crate::write::{STATES, status_extras, task_info};
 
 /// A result whose error describes what is wrong with a request.
 pub type Result<T> = std::result::Result<T, String>;
@@ -105,8 +106,12 @@ impl<'a> Field<'a> {
         )
     }
 
-    /// Parses each element of a list with `read`. A missing list is empty.
+    /// Parses each element of a list with `read`. A missing list is empty. As in Mesos, a single
+    /// object counts as a list of one.
     pub fn each<T>(self, read: impl Fn(Self) -> Result<T>) -> Result<Vec<T>> {
+        if self.1.is_object() {
+            return Ok(vec![read(self)?]);
+        }
         let list = self.maybe(|field| field.must_be("a list", field.1.as_array()))?;
         list.into_iter().flatten().map(|value| read(Self(self.0, value))).collect()
     }
@@ -157,9 +162,16 @@ impl<'a> Field<'a> {
         Ok(self.few(Self::resource)?.into_iter().collect())
     }
 
+    /// The resources of a request to reserve.
+    pub fn reservation(self) -> Result<Resources> {
+        refuse_keys(self, &["source"])?;
+        self.at("resources").resources()
+    }
+
     fn resource(self) -> Result<Resource> {
-        if let Some(key) =
-            ["disk", "revocable", "shared"].iter().find(|key| self.at(key).given().is_some())
+        if let Some(key) = ["disk", "revocable", "shared", "provider_id"]
+            .iter()
+            .find(|key| self.at(key).given().is_some())
         {
             return Err(format!("resources with '{key}' are not supported"));
         }
@@ -172,15 +184,25 @@ impl<'a> Field<'a> {
             "RANGES" => Amount::Ranges(self.at("ranges").at("range").few(range)?),
             _ => return Err("resources must be of type SCALAR or RANGES".into()),
         };
-        let refined = self.at("reservations").few(|entry| entry.at("role").name::<Role>())?.pop();
-        let role = refined.or(self.at("role").maybe(Self::name)?).filter(|name| &**name != "*");
+        refuse_keys(self.at("reservation"), &["labels"])?;
+        let mut refined = self.at("reservations").few(|entry| {
+            refuse_keys(entry, &["labels"])?;
+            entry.at("role").name::<Role>()
+        })?;
+        if refined.len() > 1 {
+            return Err("'reservations' with more than one entry are not supported".into());
+        }
+        let role =
+            refined.pop().or(self.at("role").maybe(Self::name)?).filter(|name| &**name != "*");
         Ok(Resource { name: self.at("name").name()?, role, amount })
     }
 
     /// A `FrameworkInfo`.
     pub fn framework(self) -> Result<Arc<FrameworkInfo>> {
-        let capabilities =
-            self.object()?.at("capabilities").each(|entry| entry.at("type").text())?;
+        refuse_keys(self, &["offer_filters"])?;
+        // Mesos skips capabilities that it does not know.
+        let kind = |entry: Self| Ok(entry.1["type"].as_str().unwrap_or_default());
+        let capabilities = self.object()?.at("capabilities").each(kind)?;
         let roles = match capabilities.contains(&"MULTI_ROLE") {
             true => self.at("roles").roles()?,
             false => vec![self.at("role").maybe(Self::name)?.unwrap_or_else(|| "*".into())],
@@ -202,6 +224,8 @@ impl<'a> Field<'a> {
 
     /// An `ExecutorInfo`.
     pub fn executor(self) -> Result<ExecutorSpec> {
+        self.at("container").maybe(check_container)?;
+        refuse_keys(self, &["shutdown_grace_period"])?;
         let kind = match self.at("type").maybe(Self::text)? {
             Some("DEFAULT") => ExecutorKind::Default,
             Some(_) | None => Command::read(self.at("command")).map(|_| ExecutorKind::Custom)?,
@@ -225,22 +249,14 @@ impl<'a> Field<'a> {
         let mut rest = || {
             task.resources = self.at("resources").resources()?;
             task.executor = self.at("executor").maybe(Self::executor)?;
-            task.json = self.json(MAX_TASK_BYTES)?;
+            task.json = Field(self.0, &task_info(self.1)).json(MAX_TASK_BYTES)?;
             if group.is_none() && task.executor.is_some() == self.at("command").given().is_some() {
                 return Err("a task must have either 'command' or 'executor'".into());
-            }
-            if [self, self.at("executor")]
-                .iter()
-                .any(|field| field.at("container").given().is_some())
-            {
-                return Err(
-                    "'container' is not supported: tasks are processes of the agent's machine"
-                        .into(),
-                );
             }
             let is_custom = group
                 .or(task.executor.as_ref())
                 .is_some_and(|spec| spec.kind == ExecutorKind::Custom);
+            check_task(self, is_custom)?;
             if is_custom { Ok(()) } else { Launchable::read(self).map(drop) }
         };
         task.flaw = rest().err().map(Text::from);
@@ -249,22 +265,9 @@ impl<'a> Field<'a> {
 
     /// A `TaskStatus` of an executor.
     pub fn status(self, now_ms: u64) -> Result<(TaskId, Status)> {
-        const KNOWN: [&str; 10] = [
-            "task_id",
-            "state",
-            "source",
-            "reason",
-            "message",
-            "healthy",
-            "timestamp",
-            "uuid",
-            "agent_id",
-            "executor_id",
-        ];
         let name = self.object()?.at("state").text()?;
         let state = STATES.iter().find(|(_, known)| *known == name).map(|(state, _)| *state);
-        let mut more = self.1.as_object().cloned().unwrap_or_default();
-        more.retain(|key, _| !KNOWN.contains(&key.as_str()));
+        let more = status_extras(self.1);
         let status = Status {
             state: self.at("state").must_be("a TaskState", state)?,
             source: Source::Executor,
@@ -276,8 +279,8 @@ impl<'a> Field<'a> {
             healthy: self.at("healthy").maybe(|field| field.flag(false))?,
             at_ms: self.at("timestamp").maybe(Self::thousandths)?.unwrap_or(now_ms),
             uuid: Some(self.at("uuid").uuid()?),
-            more: (!more.is_empty())
-                .then(|| Field(self.0, &more.into()).json(MAX_TASK_BYTES))
+            more: (more.as_object().is_some_and(|more| !more.is_empty()))
+                .then(|| Field(self.0, &more).json(MAX_TASK_BYTES))
                 .transpose()?,
         };
         Ok((self.at("task_id").id()?, status))

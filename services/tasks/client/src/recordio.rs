@@ -1,5 +1,6 @@
 //! RecordIO: each event is its length in decimal digits, a line feed, and that many bytes of JSON.
 
+use std::fmt::Write;
 use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -11,11 +12,26 @@ use crate::http::Response;
 
 const MAX_RECORD_BYTES: usize = 16 << 20;
 
-/// Encodes one event. Sent as one chunk, it also suits clients that treat chunks as records.
+/// Encodes one event. Sent as one chunk, it also suits clients that treat chunks as records. The
+/// JSON is ASCII, because some clients count characters instead of bytes.
 #[must_use]
 pub fn record(event: &Value) -> Bytes {
-    let text = event.to_string();
+    let mut text = event.to_string();
+    if !text.is_ascii() {
+        text = escape_non_ascii(&text);
+    }
     format!("{}\n{text}", text.len()).into()
+}
+
+fn escape_non_ascii(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for unit in json.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => escaped.push(byte.into()),
+            _ => write!(escaped, "\\u{unit:04x}").expect("writing to a string cannot fail"),
+        }
+    }
+    escaped
 }
 
 /// The events of an answer.

@@ -3,7 +3,9 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
-use synod_tasks::{AgentId, AgentInfo, Amount, Resource, Resources, Source, State, Status};
+use synod_tasks::{
+    AgentId, AgentInfo, Amount, Container, Resource, Resources, Source, State, Status,
+};
 
 /// Each state with its name.
 pub const STATES: [(State, &str); 14] = [
@@ -22,6 +24,53 @@ pub const STATES: [(State, &str); 14] = [
     (State::GoneByOperator, "TASK_GONE_BY_OPERATOR"),
     (State::Unknown, "TASK_UNKNOWN"),
 ];
+
+// The fields that Mesos defines for the messages that are passed on. Other keys are dropped, as in
+// Mesos, because strict parsers refuse them.
+const FRAMEWORK_FIELDS: &str = "user name failover_timeout checkpoint role roles hostname principal \
+    webui_url capabilities labels";
+const EXECUTOR_FIELDS: &str = "type executor_id framework_id command container resources name \
+    source data discovery shutdown_grace_period labels";
+const TASK_FIELDS: &str = "name task_id agent_id resources executor command container \
+    health_check check kill_policy data labels discovery max_completion_time";
+/// The fields of a `TaskStatus` that only executors set.
+const STATUS_FIELDS: &str = "data check_status labels container_status unreachable_time limitation";
+
+fn known_fields(mut object: Value, fields: &str) -> Value {
+    if let Some(object) = object.as_object_mut() {
+        object.retain(|key, value| !value.is_null() && fields.split(' ').any(|field| field == key));
+    }
+    object
+}
+
+/// A `FrameworkInfo`. A missing name defaults to the id, and a missing user to the empty string.
+#[must_use]
+pub fn framework_info(framework: &str, json: &str) -> Value {
+    let defaults = json!({ "id": id(framework), "name": framework, "user": "" });
+    merged(&defaults.to_string(), known_fields(merged(json, Value::Null), FRAMEWORK_FIELDS))
+}
+
+/// The `ExecutorInfo` of a container.
+#[must_use]
+pub fn executor_info(container: &Container) -> Value {
+    let (executor, framework) = (id(&container.executor.id), id(&container.framework));
+    let ids = json!({ "executor_id": executor, "framework_id": framework });
+    known_fields(merged(&container.executor.json, ids), EXECUTOR_FIELDS)
+}
+
+/// A scheduler's `TaskInfo`, for its executor.
+pub(crate) fn task_info(given: &Value) -> Value {
+    let mut info = known_fields(given.clone(), TASK_FIELDS);
+    if let Some(executor) = info.get_mut("executor") {
+        *executor = known_fields(executor.take(), EXECUTOR_FIELDS);
+    }
+    info
+}
+
+/// The fields of an executor's `TaskStatus` that are passed on without being parsed.
+pub(crate) fn status_extras(given: &Value) -> Value {
+    known_fields(given.clone(), STATUS_FIELDS)
+}
 
 /// The name of a state.
 #[must_use]

@@ -62,6 +62,8 @@ pub enum Input {
     Exited(ContainerId, i32, Option<Cause>),
     /// A container uses more than it may.
     Exceeded(ContainerId, Cause),
+    /// A container is downloading its files. Repeated while it does.
+    Fetching(ContainerId),
     /// Sets the reason why the agent accepts no tasks, or clears it with `None`.
     Trouble(Option<Text>),
     /// All executors are to end.
@@ -184,6 +186,7 @@ impl<R: Rules> Agent<R> {
             Input::Closed(link) => self.lose_executor(link),
             Input::Exited(id, status, cause) => self.exited(id, status, cause),
             Input::Exceeded(id, cause) => self.destroy(id, cause),
+            Input::Fetching(id) => self.fetching(id),
             Input::Trouble(trouble) if trouble == self.trouble => {}
             Input::Trouble(trouble) => {
                 self.trouble = trouble;

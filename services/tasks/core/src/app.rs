@@ -6,15 +6,17 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    AgentId, AppName, Cluster, Json, Report, Resources, Role, State, Status, Task, TaskKey, Text,
-};
+use crate::deployment::{Deployment, first_version};
+use crate::{AgentId, AppName, Json, Resources, Role, State, Status, Task, Text};
 
 /// The id of the framework that runs apps.
 pub const BUILT_IN: &str = "synod";
 
 /// The pause before an instance is started again doubles with each early end, up to this.
 pub(crate) const MAX_PAUSE_MS: u64 = 30_000;
+
+/// The reason code of a task that was not healthy within its deadline.
+pub(crate) const OVERDUE: &str = "REASON_DEADLINE_MISSED";
 
 /// The restart policy for an instance that has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -50,7 +52,21 @@ pub struct AppSpec {
     pub json: Json,
 }
 
-/// The latest task of one instance. It is in the log before it is launched, so no later master launches another.
+/// The master's judgement of a task.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    /// The task has not been ready yet.
+    #[default]
+    Starting,
+    /// The task has been healthy for the app's minimum time.
+    Ready,
+    /// The task was ready, and then failed a health check.
+    Unhealthy,
+    /// The task has left the address list for good, and will be killed.
+    Stopping,
+}
+
+/// A task of one instance. It is in the log before it is launched, so no later master launches another.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Slot {
     /// The task that occupies the slot.
@@ -63,13 +79,30 @@ pub struct Slot {
     pub failures: u32,
     /// The final status, once the task has ended.
     pub end: Option<Arc<Status>>,
+    /// The version of the app that the task runs.
+    #[serde(skip, default = "first_version")]
+    pub version: u32,
+    #[serde(skip)]
+    pub(crate) phase: Phase,
 }
 
 impl Slot {
     /// The number of consecutive early ends, including this task's `end`.
     pub(crate) fn failures_after(&self, end: &Status) -> u32 {
-        let is_early = end.at_ms.saturating_sub(self.since_ms) < MAX_PAUSE_MS;
-        if is_early { self.failures.saturating_add(1) } else { 0 }
+        let is_early = end.at_ms.saturating_sub(self.since_ms) < MAX_PAUSE_MS
+            || end.reason.as_deref() == Some(OVERDUE);
+        if is_early && self.phase != Phase::Stopping { self.failures.saturating_add(1) } else { 0 }
+    }
+
+    /// Whether the task has not ended and is not being stopped.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.end.is_none() && self.phase != Phase::Stopping
+    }
+
+    /// Whether the task has been healthy for the app's minimum time, and is not being stopped.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.end.is_none() && self.phase == Phase::Ready
     }
 }
 
@@ -82,9 +115,46 @@ pub struct App {
     pub instances: u32,
     /// The latest task of each instance, by instance number.
     pub slots: BTreeMap<u32, Slot>,
+    /// The tasks that keep running until the latest task of their instance is ready.
+    #[serde(skip)]
+    pub previous: BTreeMap<u32, Slot>,
+    /// `None` if the app was only ever `run`.
+    #[serde(skip)]
+    pub(crate) deployment: Option<Arc<Deployment>>,
 }
 
 impl App {
+    pub(crate) fn new(spec: Arc<AppSpec>, instances: u32) -> Self {
+        Self {
+            spec,
+            instances,
+            slots: BTreeMap::new(),
+            previous: BTreeMap::new(),
+            deployment: None,
+        }
+    }
+
+    /// The tasks of an instance that should keep running: the previous one first, then the latest.
+    pub fn tasks_of(&self, instance: u32) -> impl Iterator<Item = &Slot> {
+        let slots = self.previous.get(&instance).into_iter().chain(self.slots.get(&instance));
+        slots.filter(move |slot| instance < self.instances && slot.is_wanted())
+    }
+
+    /// The instance's task, if it has exactly one, so that a replacement may start.
+    pub(crate) fn replaceable(&self, instance: u32) -> Option<&Slot> {
+        let slot = self.slots.get(&instance)?;
+        (slot.is_wanted() && !self.previous.contains_key(&instance)).then_some(slot)
+    }
+
+    /// Whether an instance is ready with the current version, or has finished with it.
+    pub(crate) fn is_updated(&self, instance: u32) -> bool {
+        self.slots.get(&instance).is_some_and(|slot| {
+            let is_finished = slot.end.as_ref().is_some_and(|end| end.state == State::Finished);
+            slot.version == self.version()
+                && (slot.is_ready() || is_finished && self.due_ms(instance).is_none())
+        })
+    }
+
     /// The time from which this instance needs a new task; `None` if it needs none.
     #[must_use]
     pub fn due_ms(&self, instance: u32) -> Option<u64> {
@@ -93,9 +163,15 @@ impl App {
         }
         let Some(slot) = self.slots.get(&instance) else { return Some(0) };
         let end = slot.end.as_ref()?;
+        if slot.version != self.version() {
+            return Some(0);
+        }
+        // A new version that exits before it is ready must not replace a task that serves.
+        let is_updating =
+            self.previous.get(&instance).is_some_and(|old| old.version != slot.version);
         let is_again = match self.spec.restart {
             Restart::Always => true,
-            Restart::OnFailure => end.state != State::Finished,
+            Restart::OnFailure => end.state != State::Finished || is_updating,
             Restart::Never => end.state == State::Dropped,
         };
         let pause_ms = MAX_PAUSE_MS.min(125 << slot.failures_after(end).min(10));
@@ -106,65 +182,7 @@ impl App {
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.slots.values().all(|slot| slot.end.is_some())
+            && self.previous.is_empty()
             && (0..self.instances).all(|instance| self.due_ms(instance).is_none())
-    }
-}
-
-impl Cluster {
-    /// The app and the instance that a task of the built-in scheduler was launched for.
-    pub(crate) fn instance_of(&self, key: &TaskKey) -> Option<(&App, u32)> {
-        let mut parts = key.1.split('.');
-        let app = self.registry.apps.get(&parts.next()?.into())?;
-        Some((app, parts.next()?.parse().ok()?))
-    }
-
-    /// The slot of this task, unless the task has ended or was replaced.
-    pub(crate) fn slot_of(&self, key: &TaskKey) -> Option<&Slot> {
-        let (app, instance) = self.instance_of(key)?;
-        app.slots.get(&instance).filter(|slot| slot.task.key == *key && slot.end.is_none())
-    }
-
-    pub(crate) fn report_of(&self, slot: &Slot) -> Option<&Report> {
-        self.agents.get(&slot.agent)?.tasks.get(&slot.task.key)
-    }
-
-    /// Whether the slot's task runs, passes its health check if it has one, and is not being killed.
-    pub(crate) fn is_serving(&self, slot: &Slot) -> bool {
-        self.report_of(slot).is_some_and(|Report { status, .. }| {
-            status.state == State::Running && status.healthy != Some(false)
-        }) && !self.is_being_killed(slot)
-    }
-
-    fn is_being_killed(&self, slot: &Slot) -> bool {
-        self.agents.get(&slot.agent).is_some_and(|agent| agent.kills.contains_key(&slot.task.key))
-    }
-
-    /// Whether an instance needs a new task because its agent is draining. A task that is never restarted must not run
-    /// twice, so the drain waits for it.
-    pub(crate) fn must_move(&self, app: &App, instance: u32) -> bool {
-        !self.nodes.draining.is_empty()
-            && app.spec.restart != Restart::Never
-            && app.slots.get(&instance).is_some_and(|slot| {
-                slot.end.is_none() && self.is_draining(&slot.agent) && !self.is_being_killed(slot)
-            })
-    }
-
-    /// Whether an instance needs a new task now.
-    pub(crate) fn needs_task(&self, app: &App, instance: u32) -> bool {
-        app.due_ms(instance).is_some_and(|due| due <= self.now_ms) || self.must_move(app, instance)
-    }
-
-    /// Whether a task of an app may keep running: it has its slot, or its agent is draining and no
-    /// replacement serves yet.
-    pub(crate) fn is_wanted(&self, agent: &AgentId, key: &TaskKey) -> bool {
-        let Some((app, instance)) = self.instance_of(key) else { return false };
-        let Some(slot) = app.slots.get(&instance).filter(|_| instance < app.instances) else {
-            return false;
-        };
-        match (slot.task.key == *key, &slot.end) {
-            (true, end) => end.is_none(),
-            (false, None) => self.is_draining(agent) && !self.is_serving(slot),
-            (false, Some(_)) => self.is_draining(agent) && app.due_ms(instance).is_some(),
-        }
     }
 }

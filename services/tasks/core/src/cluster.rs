@@ -7,9 +7,11 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::penalties::Penalties;
 use crate::{
-    Admission, AgentId, AgentInfo, Container, ContainerId, FrameworkId, FrameworkInfo, Link, Nodes,
-    OfferId, Policy, Registry, Report, Resources, Role, Standing, Subscription, TaskKey, Text,
+    Admission, AgentId, AgentInfo, AppName, Container, ContainerId, ExecutorId, FrameworkId,
+    FrameworkInfo, InverseOfferStatus, Link, Nodes, OfferId, Policy, Registry, Report, Resources,
+    Role, Standing, Subscription, TaskKey, Text, Unavailability,
 };
 
 /// Resources of one agent that one framework may use until they are taken back.
@@ -23,6 +25,10 @@ pub struct Offer {
     pub agent_info: Arc<AgentInfo>,
     pub resources: Resources,
     pub since_ms: u64,
+    /// The framework's executors on the agent.
+    pub executors: Vec<ExecutorId>,
+    /// The agent's scheduled downtime.
+    pub unavailability: Option<Unavailability>,
 }
 
 /// Resource quantities by role and framework.
@@ -50,6 +56,10 @@ pub struct AgentView {
     pub offers: BTreeMap<OfferId, Arc<Offer>>,
     /// Pending kills with their grace periods. They are sent again when the agent reconnects.
     pub(crate) kills: BTreeMap<TaskKey, Option<u64>>,
+    /// Tasks of apps that have left the address list, and are killed or will be soon.
+    pub(crate) stopping: BTreeSet<TaskKey>,
+    /// The time since which each healthy task of an app has been reported healthy.
+    pub(crate) healthy_since_ms: BTreeMap<TaskKey, u64>,
     /// The agent's contribution to the cluster's totals.
     pub(crate) counted: (Resources, Holdings),
 }
@@ -91,6 +101,18 @@ pub struct FrameworkView {
     pub(crate) is_unresponsive: bool,
     /// Orders frameworks with equal shares: the least recently served comes first.
     pub(crate) served: u64,
+    /// The time of the first subscription with this master.
+    pub subscribed_ms: Option<u64>,
+    /// The inverse offers for the agents of scheduled machines.
+    pub inverse_offers: BTreeMap<AgentId, InverseOfferStatus>,
+}
+
+impl FrameworkView {
+    /// Whether this master knows the framework only from the registry.
+    #[must_use]
+    pub fn is_recovered(&self) -> bool {
+        self.subscribed_ms.is_none()
+    }
 }
 
 /// The master's view of the cluster.
@@ -118,6 +140,8 @@ pub struct Cluster {
     pub held: Holdings,
     /// Number of agents that have neither registered with this master nor been found unreachable.
     pub awaited: usize,
+    /// The machines that each app avoids.
+    pub(crate) penalties: BTreeMap<AppName, Arc<Penalties>>,
 }
 
 impl Cluster {

@@ -6,7 +6,6 @@
 //! Lost, repeated or reordered proposals therefore apply once and in order, and those of another
 //! master do not apply.
 
-use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -15,15 +14,15 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_codec::{decode, encode};
+use synod_codec::{Malformed, decode, encode};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use synod_engine::{Instant, Sound};
 use synod_replica::{Duties, InteractiveDuties, Orders};
 
 use crate::deprecated::{TurnAnswer, TurnQuery};
 use crate::master::{Input, Master, Output, TICK_MS};
-use crate::registry::Change;
-use crate::{App, Cluster, Link, Registry, Rules};
+use crate::registry::{Change, Extension};
+use crate::{App, Cluster, FileCommand, FileStore, Link, Registry, Rules};
 
 const CHUNK_BYTES: usize = 256 << 10;
 const TICK: Duration = Duration::from_millis(TICK_MS);
@@ -74,12 +73,19 @@ pub struct Replicated<R = Sound> {
     /// The last proposal that was applied.
     pub(crate) mark: Mark,
     pub(crate) registry: Arc<Registry>,
+    files: Arc<FileStore>,
 }
 
 impl<R> Replicated<R> {
     /// Creates an empty registry.
     pub fn new(policy: Policy, rules: R) -> Self {
-        Self { policy, rules, epoch: Epoch::default(), mark: (0, 0), registry: Arc::default() }
+        let (registry, files) = Default::default();
+        Self { policy, rules, epoch: Epoch::default(), mark: (0, 0), registry, files }
+    }
+
+    /// The files that were submitted for apps.
+    pub fn files(&self) -> &Arc<FileStore> {
+        &self.files
     }
 
     /// The committed registry.
@@ -92,13 +98,16 @@ impl<R> Replicated<R> {
     /// Agents and frameworks belong to the old cluster. Apps are kept without instances: a restore, which may be a trial on
     /// any machine, must start no program.
     pub fn resume_beyond(&mut self, launches: u64) {
-        let Registry { weights, quotas, mut apps, launches: before, .. } = (*self.registry).clone();
+        let Registry { weights, quotas, mut apps, launches: before, is_extended, .. } =
+            (*self.registry).clone();
         for app in apps.values_mut() {
-            *app = Arc::new(App { spec: app.spec.clone(), instances: 0, slots: BTreeMap::new() });
+            let deployment = app.deployment.clone();
+            *app = Arc::new(App { deployment, ..App::new(app.spec.clone(), 0) });
         }
         let launches = launches.max(before);
+        let empty = Registry::default();
         self.registry =
-            Arc::new(Registry { weights, quotas, apps, launches, ..Registry::default() });
+            Arc::new(Registry { weights, quotas, apps, launches, is_extended, ..empty });
     }
 }
 
@@ -113,9 +122,12 @@ impl<R: Rules> StateMachine for Replicated<R> {
     /// `None` asks whether the node keeps up. `Some` is a deprecated way to run the master.
     type Query = TurnQuery;
     type Answer = TurnAnswer;
-    type Frozen = (Epoch, Mark, Arc<Registry>);
+    type Frozen = (Arc<FileStore>, Epoch, Mark, Arc<Registry>);
 
     fn apply(&mut self, _: Index, command: &[u8]) {
+        if let Some((command, contents)) = FileCommand::decoded(command) {
+            return Arc::make_mut(&mut self.files).apply(command, contents);
+        }
         match decode(command) {
             Ok(Command::Begin(epoch)) => self.epoch = self.epoch.max(epoch),
             Ok(Command::Write { epoch, after, mark, changes })
@@ -134,24 +146,37 @@ impl<R: Rules> StateMachine for Replicated<R> {
     }
 
     fn freeze(&self) -> Self::Frozen {
-        (self.epoch, self.mark, self.registry.clone())
+        (self.files.clone(), self.epoch, self.mark, self.registry.clone())
     }
 
     fn chunks(frozen: &Self::Frozen) -> impl Iterator<Item = Bytes> {
         let mut bytes = Vec::new();
-        encode(frozen, &mut bytes);
+        let (files, epoch, mark, registry) = frozen;
+        encode(&(epoch, mark, registry), &mut bytes);
+        registry.extension().iter().for_each(|extension| encode(extension, &mut bytes));
         let mut rest = Bytes::from(bytes);
-        core::iter::from_fn(move || {
+        files.chunks().chain(core::iter::from_fn(move || {
             (!rest.is_empty()).then(|| rest.split_to(rest.len().min(CHUNK_BYTES)))
-        })
+        }))
     }
 
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
+        let mut chunks = chunks.peekable();
+        let files = Arc::new(FileStore::restore(&mut chunks));
         let bytes: Vec<u8> = chunks.flatten().collect();
         let (epoch, mark, registry) =
-            decode(&bytes).map_err(|error| RestoreError(error.to_string()))?;
-        Ok(Self { epoch, mark, registry, ..*self })
+            decode_snapshot(&bytes).map_err(|error| RestoreError(error.to_string()))?;
+        Ok(Self { epoch, mark, registry, files, ..*self })
     }
+}
+
+/// Decodes a snapshot with or without the registry's extension.
+fn decode_snapshot(bytes: &[u8]) -> Result<(Epoch, Mark, Arc<Registry>), Malformed> {
+    decode(bytes).or_else(|_| {
+        let (epoch, mark, mut registry, extension): (_, _, Registry, Extension) = decode(bytes)?;
+        registry.restore_extension(extension);
+        Ok((epoch, mark, Arc::new(registry)))
+    })
 }
 
 /// A message from the server to the [`Duty`].

@@ -1,13 +1,15 @@
 //! Decides which resources of an agent a framework or app may get, and explains refusals. The
 //! allocator uses the same functions, so explanations match its decisions.
 
+mod apps;
+
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-use crate::{AgentId, App, AppSpec, Cluster, FrameworkId, Resource, Resources, Role, Text};
+use crate::{AgentId, AppSpec, Cluster, FrameworkId, Resource, Resources, Role, Slot, Text};
 
 /// Maximum outstanding offers per framework.
 const MAX_OFFERS: usize = 50;
@@ -38,6 +40,8 @@ pub enum Obstacle {
     Offered,
     Used,
     Draining,
+    Deactivated,
+    Outdated,
 }
 
 impl fmt::Display for Obstacle {
@@ -49,7 +53,9 @@ impl fmt::Display for Obstacle {
             Self::Sluggish => "the framework let an offer expire, and gets one at a time",
             Self::Declined => "the framework has declined or ignored the free resources recently",
             Self::Disconnected => "the agent is not connected",
-            Self::Draining => "the agent's node is draining",
+            Self::Draining => "the agent is draining",
+            Self::Deactivated => "the agent is deactivated",
+            Self::Outdated => "the agent is too old to fetch files or to switch users",
             Self::Trouble(what) => what,
             Self::Crowded => "the agent has reached its limit of tasks",
             Self::Attribute(key, value) => return write!(f, "the agent lacks {key}={value}"),
@@ -98,7 +104,32 @@ impl Cluster {
 
     /// The resources of `agent` that an instance of `app` would get.
     pub(crate) fn placeable(&self, app: &AppSpec, agent: &AgentId) -> Result<Resources, Obstacle> {
+        self.check_suitable(app, agent)?;
+        let penalty = self.penalty(&app.name, agent);
+        self.available(&app.role, agent, |free| match penalty {
+            Some(penalty) => penalty.pick(free, app),
+            None => free.pick(&app.resources, app.ports),
+        })
+    }
+
+    /// Whether an instance of `app` would fit on the agent of a task once that task has ended.
+    pub(crate) fn fits_instead_of(&self, app: &AppSpec, slot: &Slot) -> bool {
+        let Some(agent) = self.agents.get(&slot.agent) else { return false };
+        let mut free = agent.free.clone();
+        free.add(&slot.task.resources);
+        matches!(self.placeable(app, &slot.agent), Ok(_) | Err(Obstacle::Used | Obstacle::Reserved))
+            && free.usable_by(&app.role).pick(&app.resources, app.ports).is_some()
+    }
+
+    /// Checks that `agent` could run `app` if it were empty.
+    pub(crate) fn check_suitable(&self, app: &AppSpec, agent: &AgentId) -> Result<(), Obstacle> {
         let info = &self.admission(agent).info;
+        // Agents of the first release would silently ignore these fields of the compact `TaskInfo`.
+        if !info.isolation.contains("users")
+            && ["\"user\":\"", "\"uris\":[{"].iter().any(|field| app.json.contains(field))
+        {
+            return Err(Obstacle::Outdated);
+        }
         let lacked =
             app.attributes.iter().find(|(key, value)| info.attributes.get(key) != Some(value));
         if let Some((key, value)) = lacked {
@@ -111,7 +142,16 @@ impl Cluster {
             lack.add(&[Resource::scalar("ports", 1_000 * ports as u64)].into_iter().collect());
             return Err(Obstacle::TooSmall(lack));
         }
-        self.available(&app.role, agent, |free| free.pick(&app.resources, app.ports))
+        Ok(())
+    }
+
+    /// Checks that no operator keeps new tasks off `agent`.
+    pub(crate) fn check_open(&self, agent: &AgentId) -> Result<(), Obstacle> {
+        match (self.is_draining(agent), self.is_deactivated(agent)) {
+            (true, _) => Err(Obstacle::Draining),
+            (false, true) => Err(Obstacle::Deactivated),
+            (false, false) => Ok(()),
+        }
     }
 
     /// Applies `pick` to the resources that `role` may use on this agent.
@@ -121,9 +161,7 @@ impl Cluster {
         agent: &AgentId,
         pick: impl Fn(&Resources) -> Option<Resources>,
     ) -> Result<Resources, Obstacle> {
-        if self.is_draining(agent) {
-            return Err(Obstacle::Draining);
-        }
+        self.check_open(agent)?;
         let agent = &self.agents[agent];
         agent.link.ok_or(Obstacle::Disconnected)?;
         if let Some(trouble) = &agent.trouble {
@@ -172,30 +210,8 @@ impl Cluster {
             tasks.find(|(_, report)| &*report.task.key.1 == name || &*report.task.name == name)?;
         let why = report.status.message.as_ref().map_or_else(String::new, |why| format!(": {why}"));
         let state = format!("{:?}", report.status.state).to_lowercase();
+        let agent = self.agent_name(agent);
         Some([format!("task {} on agent {agent} is {state}{why}", report.task.key.1)].into())
-    }
-
-    fn explain_app(&self, app: &App) -> Vec<String> {
-        let AppSpec { name, resources, .. } = &*app.spec;
-        let live = app.slots.values().filter(|slot| slot.end.is_none()).count();
-        let mut lines =
-            Vec::from([format!("{name}: {live} of {} instances have a task", app.instances)]);
-        let ends = app.slots.iter().filter_map(|(number, slot)| Some((number, slot.end.as_ref()?)));
-        for (number, end) in ends.take(NAMED) {
-            let again = match app.due_ms(*number).map(|due| due.saturating_sub(self.now_ms)) {
-                Some(wait_ms @ 1..) => {
-                    format!("; it starts again in {} s", wait_ms.div_ceil(1_000))
-                }
-                Some(0) | None => String::new(),
-            };
-            let why = end.message.as_deref().unwrap_or("no reason was given");
-            lines.push(format!("instance {number} ended: {why}{again}"));
-        }
-        if (0..app.instances).any(|instance| self.needs_task(app, instance)) {
-            lines.push(format!("an instance waits for {resources}"));
-            lines.extend(self.obstacles(|agent| self.placeable(&app.spec, agent)));
-        }
-        lines
     }
 
     fn explain_framework(&self, id: &FrameworkId) -> Vec<String> {
@@ -216,11 +232,11 @@ impl Cluster {
         if self.agents.is_empty() {
             return ["  the cluster has no agents".into()].into();
         }
-        let mut found = BTreeMap::<String, Vec<&str>>::new();
+        let (names, mut found) = (self.agent_names(), BTreeMap::<String, Vec<&str>>::new());
         for agent in self.agents.keys() {
             let why =
                 ask(agent).map_or_else(|obstacle| obstacle.to_string(), |_| "there is room".into());
-            found.entry(why).or_default().push(agent);
+            found.entry(why).or_default().push(&names[agent]);
         }
         let line = |(why, agents): (String, Vec<&str>)| {
             let more = if agents.len() > NAMED { ", …" } else { "" };

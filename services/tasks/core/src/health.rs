@@ -8,7 +8,7 @@ use synod_engine::NodeId;
 use synod_lifecycle::{Departure, Health, Problem};
 
 use crate::app::MAX_PAUSE_MS;
-use crate::{Admission, AgentId, App, BUILT_IN, Cluster, Report, Restart, Standing, State};
+use crate::{Admission, AgentId, App, Cluster, Report, Restart, Standing, State};
 
 /// An instance lacks a task once its restart is overdue by this time.
 const OVERDUE_MS: u64 = 2_000;
@@ -22,7 +22,8 @@ impl Cluster {
     #[must_use]
     pub fn health(&self) -> Health {
         let mut health = Health::default();
-        let problems = self.app_problems().into_iter().chain(self.agent_problems());
+        let problems = self.app_problems().into_iter().chain(self.update_problems());
+        let problems = problems.chain(self.agent_problems());
         health.problems.extend(problems.filter(|problem| problem.affected_count > 0));
         let connected = self.agents.values().filter(|agent| agent.link.is_some()).count();
         health.gauge("agents_connected", "Agents that are connected", connected as u64);
@@ -118,17 +119,29 @@ impl Cluster {
         self.now_ms < gone.since_ms + GONE_REPORTED_MS
             && !self.nodes.has_left(&gone.info)
             && !self.is_draining(id)
+            && !self.is_deactivated(id)
             && !self.agents.keys().any(is_successor)
     }
 
     /// The tasks that must end before `node` may leave. Tasks are not data, so nothing is reported as lost.
     #[must_use]
     pub fn departure(&self, node: NodeId) -> Departure {
+        self.progress_of(
+            self.agents.keys().filter(|id| self.admission(id).info.node() == Some(node)),
+        )
+    }
+
+    /// The tasks that must end before an agent is drained, and the reason if they do not move.
+    #[must_use]
+    pub fn drain_progress(&self, agent: &AgentId) -> Departure {
+        let is_pending = self.agents.contains_key(agent) && !self.is_drained(agent);
+        self.progress_of(is_pending.then_some(agent).into_iter())
+    }
+
+    fn progress_of<'a>(&self, agents: impl Iterator<Item = &'a AgentId>) -> Departure {
         let (mut pending, mut obstacle) = (0, None);
-        for (id, agent) in &self.agents {
-            if self.admission(id).info.node() != Some(node) {
-                continue;
-            }
+        for id in agents {
+            let agent = &self.agents[id];
             let live = || agent.tasks.values().filter(|report| report.is_live());
             let own = (live().count() as u64).max(agent.containers.len() as u64);
             let blocked = if !self.is_draining(id) {
@@ -136,7 +149,7 @@ impl Cluster {
             } else if agent.session.is_none() || own > 0 && agent.link.is_none() {
                 Some("its agent is not connected".to_string())
             } else {
-                live().find_map(|report| self.why_it_stays(id, report))
+                live().find_map(|report| self.why_it_stays(report))
             };
             pending += own.max(blocked.is_some().into());
             obstacle = obstacle.or(blocked);
@@ -151,11 +164,9 @@ impl Cluster {
     }
 
     /// Why a task on a draining agent is not about to end.
-    fn why_it_stays(&self, agent: &AgentId, report: &Report) -> Option<String> {
+    fn why_it_stays(&self, report: &Report) -> Option<String> {
         let key = &report.task.key;
-        if &*key.0 != BUILT_IN || !self.is_wanted(agent, key) {
-            return None;
-        }
+        self.wanted_slot(key)?;
         let (app, _) = self.instance_of(key)?;
         let name = &app.spec.name;
         if app.spec.restart == Restart::Never {

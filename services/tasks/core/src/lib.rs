@@ -22,6 +22,10 @@
 //! 5. A scheduler that was replaced changes nothing.
 //! 6. A task that is reported dropped never ran, and a framework that has received its id is in the
 //!    registry.
+//! 7. Updates, rollbacks and drains keep the [promised](App::promised) number of healthy instances.
+//! 8. A task of an app leaves the [address list](Cluster::is_listed) for good at least
+//!    [`unlist_ms`](UpdateSettings::unlist_ms) before it is killed.
+//! 9. One broken machine does not fail the update to a good version.
 //!
 //! All but the first span several machines; the crate `synod-tasks-sim` checks them.
 //!
@@ -35,25 +39,39 @@ extern crate alloc;
 pub mod agent;
 mod app;
 mod cluster;
+mod deployment;
 mod deprecated;
 mod duty;
 mod explain;
+mod files;
 mod health;
 mod id;
+mod instances;
+mod maintenance;
 pub mod master;
 mod message;
+mod naming;
 mod nodes;
+mod penalties;
 mod registry;
 mod resources;
+mod spread;
 mod task;
+mod update_problems;
 
 pub use app::{App, AppSpec, BUILT_IN, Restart, Slot};
 pub use cluster::{AgentView, Cluster, FrameworkView, Offer};
+pub use deployment::{Plan, Rollout, RolloutState, UpdateSettings};
 pub use duty::{Duty, DutyInput, Policy, Replicated};
 pub use explain::Obstacle;
+pub use files::{Digest, FileCommand, FileStore, PieceId};
 pub use id::{
     AgentId, AppName, ContainerId, ExecutorId, FrameworkId, Json, Link, OfferId, Role, TaskId,
     TaskKey, Text, check_name,
+};
+pub use maintenance::{
+    Drain, DrainConfig, DrainState, InverseOffer, InverseOfferStatus, MachineId, Maintenance,
+    MaintenanceOrder, Unavailability, Window,
 };
 pub use message::{
     Call, Event, Launch, News, Operation, Order, Refusal, Registration, Subscription, ToAgent,
@@ -81,5 +99,13 @@ synod_engine::rules! {
         fn updates_are_kept;
         /// An executor that subscribes again is not handed the tasks that it has.
         fn known_tasks_are_not_launched;
+        /// An old task of an app stops only after its replacement has been healthy.
+        fn replacements_are_awaited;
+        /// An update without room counts the instances that are down before it stops another.
+        fn unavailable_instances_are_counted;
+        /// A task is killed only some time after it has left the address list.
+        fn unlisting_precedes_term;
+        /// A new task avoids the machines on which its app has just failed.
+        fn failed_machines_are_avoided;
     }
 }

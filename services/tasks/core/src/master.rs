@@ -1,16 +1,21 @@
 //! The master's dispatch table. Outputs are held until the log has the changes that precede them.
 //!
 //! There is one module per party (`agents`, `frameworks`, `operators`) and one per activity
-//! (`allocator`, `launch`, `reconcile`, `apps`, `drain`).
+//! (`allocator`, `launch`, `reconcile`, `apps`, `updates`, `instances`, `stops`, `drain`).
 
 mod agents;
 mod allocator;
 mod apps;
 mod drain;
 mod frameworks;
+mod instances;
+mod inverse_offers;
 mod launch;
+mod maintenance;
 mod operators;
 mod reconcile;
+mod stops;
+mod updates;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -25,9 +30,9 @@ use synod_engine::Random;
 use crate::duty::{Command, Mark};
 use crate::registry::Change;
 use crate::{
-    AgentId, AgentView, Call, Cluster, Event, FrameworkId, FrameworkView, Link, News, Nodes, Order,
-    Refusal, Replicated, Resources, Rules, Source, State, Status, Subscription, TaskKey, ToAgent,
-    ToMaster,
+    AgentId, AgentView, AppName, Call, Cluster, Event, FrameworkId, FrameworkView, Link, News,
+    Nodes, Order, Refusal, Replicated, Resources, Rules, Source, State, Status, Subscription,
+    TaskKey, ToAgent, ToMaster,
 };
 
 #[expect(deprecated, reason = "the old names stay importable")]
@@ -84,6 +89,8 @@ struct Proposal {
     since_ms: u64,
     retry_ms: u64,
     held: Vec<(Link, Output)>,
+    /// Tasks that leave the address list with this proposal.
+    unlisted: Vec<stops::Unlisted>,
 }
 
 enum Peer {
@@ -114,6 +121,14 @@ pub(crate) struct Master<R> {
     changed: BTreeSet<AgentId>,
     /// Whether the allocator must reconsider all agents, because demand may have changed.
     needs_allocation: bool,
+    /// The instances that need a task. Recomputed on each tick, and with `needs_allocation`.
+    waiting: apps::Waiting,
+    /// The time of the last progress of each app's update.
+    progress_ms: BTreeMap<AppName, u64>,
+    /// Tasks that have left the address list in the current batch.
+    unlisted: Vec<stops::Unlisted>,
+    /// Unlisted tasks, each with the time of its kill.
+    due_kills: BTreeSet<(u64, AgentId, TaskKey)>,
     grants: u64,
     tick_ms: u64,
     update_retry_ms: u64,
@@ -134,6 +149,7 @@ impl<R: Rules> Master<R> {
             total: Resources::default(),
             held: BTreeMap::new(),
             awaited: 0,
+            penalties: BTreeMap::new(),
         };
         let mut master = Self {
             rules: state.rules,
@@ -152,6 +168,10 @@ impl<R: Rules> Master<R> {
             queries: reconcile::Queries::default(),
             changed: BTreeSet::new(),
             needs_allocation: false,
+            waiting: BTreeMap::new(),
+            progress_ms: BTreeMap::new(),
+            unlisted: Vec::new(),
+            due_kills: BTreeSet::new(),
             grants: 0,
             tick_ms: now_ms,
             update_retry_ms: now_ms + UPDATE_RETRY_MS,
@@ -161,6 +181,7 @@ impl<R: Rules> Master<R> {
         let id = master.cluster.registry.cluster.unwrap_or_else(|| master.random.bits());
         master.record(Change::Found(id));
         master.load_agents();
+        master.load_penalties();
         master
     }
 
@@ -179,6 +200,7 @@ impl<R: Rules> Master<R> {
             let proposal = self.proposals.pop_front()?;
             self.applied = proposal.mark;
             outputs.extend(proposal.held);
+            self.schedule_kills(proposal.unlisted, now_ms);
         }
         // A master that was paused would mistake the pause for silence of the agents. A master
         // whose log is stalled would hold outputs without bound.
@@ -194,6 +216,11 @@ impl<R: Rules> Master<R> {
         }
         self.allocate();
         self.propose(propose);
+        let unlisted = take(&mut self.unlisted);
+        match self.proposals.back_mut() {
+            Some(last) => last.unlisted.extend(unlisted),
+            None => self.schedule_kills(unlisted, now_ms),
+        }
         match self.proposals.back_mut().filter(|_| self.rules.outputs_wait_for_the_log()) {
             Some(last) => last.held.append(&mut self.outputs),
             None => outputs.append(&mut self.outputs),
@@ -239,7 +266,12 @@ impl<R: Rules> Master<R> {
     fn tick(&mut self) {
         self.tick_ms = self.cluster.now_ms + TICK_MS;
         self.watch_agents();
+        // Before the drain, so that a kill and its cap reach an executor in different ticks.
+        self.watch_maintenance();
         self.drain();
+        self.watch_apps();
+        self.send_due_kills();
+        self.watch_inverse_offers();
         self.watch_frameworks();
         self.watch_offers();
         self.answer_queries();
@@ -261,13 +293,13 @@ impl<R: Rules> Master<R> {
             let after = self.proposals.back().map_or(self.applied, |last| last.mark);
             let mark = (self.incarnation, after.1 + 1);
             let command = Command::Write { epoch: self.epoch, after, mark, changes }.encoded();
-            let held = Vec::new();
             self.proposals.push_back(Proposal {
                 mark,
                 command,
                 since_ms: now_ms,
                 retry_ms: 0,
-                held,
+                held: Vec::new(),
+                unlisted: Vec::new(),
             });
         }
         // Proposals after a lost one had no effect, so all are repeated together.
@@ -285,8 +317,12 @@ impl<R: Rules> Master<R> {
     }
 
     fn record(&mut self, change: Change) {
-        Arc::make_mut(&mut self.cluster.registry).apply(change.clone());
+        self.apply_locally(change.clone());
         self.changes.push(change);
+    }
+
+    fn apply_locally(&mut self, change: Change) {
+        Arc::make_mut(&mut self.cluster.registry).apply(change);
     }
 
     fn send(&mut self, link: Link, output: Output) {

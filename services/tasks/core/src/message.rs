@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AgentId, AgentInfo, AppName, AppSpec, Container, ContainerId, ExecutorId, ExecutorSpec,
-    FrameworkId, FrameworkInfo, Json, Offer, OfferId, Report, Resources, Role, Status, Task,
-    TaskId, TaskKey, TaskSpec, Text,
+    FrameworkId, FrameworkInfo, InverseOffer, Json, MaintenanceOrder, Offer, OfferId, Report,
+    Resources, Role, Status, Task, TaskId, TaskKey, TaskSpec, Text, UpdateSettings,
 };
 
 /// A scheduler asks for the events of a framework.
@@ -39,6 +39,13 @@ pub enum Call {
     Accept {
         offers: Vec<OfferId>,
         operations: Vec<Operation>,
+        refuse_ms: u64,
+    },
+    /// Tells operators whether the framework can leave agents before their downtime. The question
+    /// is repeated after `refuse_ms`.
+    AnswerInverseOffers {
+        offers: Vec<OfferId>,
+        is_accepted: bool,
         refuse_ms: u64,
     },
     Revive(Vec<Role>),
@@ -88,6 +95,8 @@ pub enum Event {
     Subscribed(FrameworkId),
     Offers(Vec<Arc<Offer>>),
     Rescind(OfferId),
+    InverseOffers(Vec<Arc<InverseOffer>>),
+    RescindInverseOffer(OfferId),
     Update {
         task: TaskId,
         agent: Option<AgentId>,
@@ -121,6 +130,14 @@ pub enum Order {
     Teardown(FrameworkId),
     Run(Arc<AppSpec>),
     Scale(AppName, u32),
+    /// Creates an app, or updates it to this definition. Needs feature level 2.
+    Apply(Arc<AppSpec>, UpdateSettings),
+    /// Returns an app to its last good version. Needs feature level 2.
+    Rollback(AppName),
+    /// Removes an app that is over.
+    Forget(AppName),
+    /// Deactivates or drains agents, or plans their downtime. Needs feature level 2.
+    Maintenance(MaintenanceOrder),
 }
 
 /// An event for subscribed operators.

@@ -8,6 +8,7 @@ use alloc::format;
 use alloc::string::ToString;
 
 use synod_engine::{Incarnation, NodeId};
+use synod_lifecycle::FeatureLevel;
 
 use crate::{AgentId, AgentInfo, Cluster, Text};
 
@@ -33,6 +34,8 @@ pub struct Nodes {
     pub draining: BTreeSet<NodeId>,
     /// Nodes in a planned restart. Their agents do not time out.
     pub restarting: BTreeSet<NodeId>,
+    /// The cluster's feature level.
+    pub level: FeatureLevel,
 }
 
 impl Nodes {
@@ -60,8 +63,10 @@ impl AgentInfo {
 }
 
 impl Cluster {
-    pub(crate) fn is_draining(&self, agent: &AgentId) -> bool {
-        self.runs_on(agent, &self.nodes.draining)
+    /// Whether the agent's tasks must move, because the agent, its machine or its node is drained.
+    #[must_use]
+    pub fn is_draining(&self, agent: &AgentId) -> bool {
+        self.runs_on(agent, &self.nodes.draining) || self.is_evacuated(agent)
     }
 
     pub(crate) fn is_restarting(&self, agent: &AgentId) -> bool {

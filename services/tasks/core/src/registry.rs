@@ -1,14 +1,24 @@
 //! The replicated state: everything that a new master could not learn from agents or schedulers.
 //!
 //! The master decides and validates. A `Change` is only applied, without checks.
+//!
+//! The encoding of `Registry` is that of the first release. Fields that came with feature level 2
+//! are skipped in it. They follow it in a snapshot, as an `Extension`.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AgentId, App, AppName, AppSpec, FrameworkId, Json, Resources, Role, Slot, Task, Text};
+use crate::app::Phase;
+use crate::deployment::Deployment;
+use crate::maintenance::MaintenanceChange;
+use crate::{
+    AgentId, App, AppName, AppSpec, FrameworkId, Json, Maintenance, Resources, Role, Slot, Task,
+    Text,
+};
 
 /// Number of removed frameworks that are remembered, and refused if they subscribe again.
 const MAX_REMOVED: usize = 1_000;
@@ -91,6 +101,38 @@ pub struct Registry {
     pub apps: BTreeMap<AppName, Arc<App>>,
     /// Number of tasks launched for apps, used to number the next one.
     pub launches: u64,
+    /// Whether the log may have the changes of feature level 2.
+    #[serde(skip)]
+    pub(crate) is_extended: bool,
+    /// Deactivated and draining agents, and the maintenance schedule.
+    #[serde(skip)]
+    pub maintenance: Arc<Maintenance>,
+}
+
+/// The part of a snapshot that came with feature level 2.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Extension {
+    apps: Vec<Change>,
+    maintenance: Arc<Maintenance>,
+}
+
+/// The tasks of one instance, each with the fields that the encoding of a [`Slot`] skips.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Instance {
+    latest: (Slot, u32, Phase),
+    previous: Option<(Slot, u32, Phase)>,
+}
+
+impl Instance {
+    pub(crate) fn new(latest: &Slot, previous: Option<&Slot>) -> Self {
+        let pack = |slot: &Slot| (slot.clone(), slot.version, slot.phase);
+        Self { latest: pack(latest), previous: previous.map(pack) }
+    }
+
+    fn into_slots(self) -> (Slot, Option<Slot>) {
+        let unpack = |(slot, version, phase)| Slot { version, phase, ..slot };
+        (unpack(self.latest), self.previous.map(unpack))
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -108,6 +150,12 @@ pub(crate) enum Change {
     Scale(AppName, u32),
     Slot(AppName, u32, Slot),
     ForgetApp(AppName),
+    /// Every member can read this change and those below: the cluster is at feature level 2.
+    Extend,
+    /// Sets the version that an existing app should run.
+    Define(Arc<AppSpec>, Arc<Deployment>),
+    Instance(AppName, u32, Box<Instance>),
+    Maintenance(MaintenanceChange),
 }
 
 impl Registry {
@@ -133,7 +181,7 @@ impl Registry {
             Change::Quota(role, limits) => drop(self.quotas.insert(role, limits)),
             Change::Run(spec) => {
                 let (name, instances) = (spec.name.clone(), spec.instances);
-                self.apps.insert(name, Arc::new(App { spec, instances, slots: BTreeMap::new() }));
+                self.apps.insert(name, Arc::new(App::new(spec, instances)));
             }
             Change::Scale(name, instances) => {
                 let Some(app) = self.apps.get_mut(&name).map(Arc::make_mut) else { return };
@@ -148,7 +196,50 @@ impl Registry {
                 app.slots.insert(instance, slot);
             }
             Change::ForgetApp(name) => drop(self.apps.remove(&name)),
+            Change::Extend => self.is_extended = true,
+            Change::Define(spec, deployment) => {
+                let Some(app) = self.apps.get_mut(&spec.name).map(Arc::make_mut) else { return };
+                (app.spec, app.deployment) = (spec, Some(deployment));
+            }
+            Change::Instance(name, number, instance) => {
+                let Some(app) = self.apps.get_mut(&name).map(Arc::make_mut) else { return };
+                let (latest, previous) = instance.into_slots();
+                let is_new = app.slots.get(&number).is_none_or(|old| old.task != latest.task);
+                self.launches += u64::from(is_new && latest.end.is_none());
+                app.slots.insert(number, latest);
+                match previous {
+                    Some(previous) => app.previous.insert(number, previous),
+                    None => app.previous.remove(&number),
+                };
+            }
+            Change::Maintenance(change) => Arc::make_mut(&mut self.maintenance).apply(change),
         }
+    }
+
+    /// The changes that restore the skipped fields of all apps.
+    pub(crate) fn app_changes(&self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for (name, app) in &self.apps {
+            let deployment = app.deployment.clone();
+            changes
+                .extend(deployment.map(|deployment| Change::Define(app.spec.clone(), deployment)));
+            changes.extend(app.slots.iter().map(|(number, slot)| {
+                let instance = Instance::new(slot, app.previous.get(number));
+                Change::Instance(name.clone(), *number, instance.into())
+            }));
+        }
+        changes
+    }
+
+    /// The skipped fields. `None` below feature level 2, where every member must read the snapshot.
+    pub(crate) fn extension(&self) -> Option<Extension> {
+        let maintenance = self.maintenance.clone();
+        self.is_extended.then(|| Extension { apps: self.app_changes(), maintenance })
+    }
+
+    pub(crate) fn restore_extension(&mut self, extension: Extension) {
+        (self.is_extended, self.maintenance) = (true, extension.maintenance);
+        extension.apps.into_iter().for_each(|change| self.apply(change));
     }
 
     /// The weight of a role, in thousandths.

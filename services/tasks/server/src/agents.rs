@@ -1,19 +1,21 @@
 //! The links of agents, and the reading of logs through them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, UPGRADE};
 use axum::response::{IntoResponse, Response};
 use synod_io::random;
 use synod_io::sync::lock;
-use synod_node::refuse;
-use synod_tasks::Link;
+use synod_node::{Caller, refuse};
 use synod_tasks::master::{Input, Output};
+use synod_tasks::{AgentId, Link, ToMaster};
 use synod_tasks_client::link::{
     Down, FOLLOWS_MASTERS, PROTOCOL, Piece, Read, Reader, Up, Writer, halves,
 };
@@ -49,6 +51,37 @@ impl Readers {
     }
 }
 
+/// The address from which each connected agent has registered, with the link that did so.
+#[derive(Default)]
+pub(crate) struct AgentIps(Mutex<BTreeMap<AgentId, (Link, IpAddr)>>);
+
+impl AgentIps {
+    pub(crate) fn get(&self, agent: &AgentId) -> Option<IpAddr> {
+        lock(&self.0).get(agent).map(|(_, ip)| *ip)
+    }
+
+    /// Records an address until the result is dropped.
+    fn record(&self, agent: &AgentId, link: Link, ip: IpAddr) -> RecordedIp<'_> {
+        lock(&self.0).insert(agent.clone(), (link, ip.to_canonical()));
+        RecordedIp { ips: self, agent: agent.clone(), link }
+    }
+}
+
+struct RecordedIp<'a> {
+    ips: &'a AgentIps,
+    agent: AgentId,
+    link: Link,
+}
+
+impl Drop for RecordedIp<'_> {
+    fn drop(&mut self) {
+        let mut ips = lock(&self.ips.0);
+        if ips.get(&self.agent).is_some_and(|(link, _)| *link == self.link) {
+            ips.remove(&self.agent);
+        }
+    }
+}
+
 /// The reads that one agent has not answered yet.
 #[derive(Default)]
 struct PendingReads {
@@ -76,7 +109,11 @@ impl PendingReads {
     }
 }
 
-pub(crate) async fn upgrade(AtMaster(front, visit): AtMaster, request: Request) -> Response {
+pub(crate) async fn upgrade(
+    AtMaster(front, visit): AtMaster,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+) -> Response {
     let headers = [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)];
     if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
         let why = format!("this route is for agents that use the protocol {PROTOCOL}");
@@ -94,7 +131,7 @@ pub(crate) async fn upgrade(AtMaster(front, visit): AtMaster, request: Request) 
             (session.link, PendingReads::default(), mpsc::channel(1));
         lock(&front.readers.0).insert(link.0, sender);
         let ended = tokio::select! {
-            ended = receive_frames(&front, link, reader, &pending) => ended,
+            ended = receive_frames(&front, link, caller.address(), reader, &pending) => ended,
             ended = send_frames(&mut session, writer, reads, &pending, front.masters.subscribe(), follows) => ended,
             () = stopping => Ok(()),
         };
@@ -108,12 +145,19 @@ pub(crate) async fn upgrade(AtMaster(front, visit): AtMaster, request: Request) 
 async fn receive_frames(
     front: &Arc<Front>,
     link: Link,
+    ip: IpAddr,
     mut reader: Reader,
     pending: &PendingReads,
 ) -> io::Result<()> {
+    let mut recorded_ip = None;
     loop {
         match timeout(IDLE_TIMEOUT, reader.receive()).await?? {
-            Up::Message(message) => front.send(Input::Agent(link, message)).await,
+            Up::Message(message) => {
+                if let ToMaster::Register(agent) = &message {
+                    recorded_ip.get_or_insert_with(|| front.agent_ips.record(&agent.id, link, ip));
+                }
+                front.send(Input::Agent(link, message)).await;
+            }
             Up::Piece(number, piece) => pending.answer(number, piece),
         }
     }

@@ -3,8 +3,9 @@
 //!
 //! ```text
 //!  /api/v1/scheduler   scheduler ─┐
-//!  /api/v1, /state     operator  ─┼─▶ pump ──────────── inputs ─────────────▶ the leader's duties
+//!  /api/v1             operator  ─┼─▶ pump ──────────── inputs ─────────────▶ the leader's duties
 //!  /tasks/…            people    ─┤     ◀───────────── outputs ──────────────
+//!  /state, /slaves, …  legacy    ─┤
 //!  /tasks/link         agents    ─┘
 //! ```
 //!
@@ -13,8 +14,12 @@
 //! `overview`).
 
 mod agents;
+mod changes;
 mod deprecated;
+mod files;
+mod legacy;
 mod lifecycle;
+mod maintenance;
 mod operator;
 mod overview;
 mod people;
@@ -22,6 +27,8 @@ mod pump;
 mod request;
 mod scheduler;
 mod state;
+mod updates;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -32,6 +39,7 @@ use axum::middleware::from_fn;
 use axum::routing::{get, post};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
+use synod_agent::Config;
 use synod_engine::NodeId;
 use synod_node::{JsonService, follow_redirect};
 use synod_runtime::{Handle, Oneshot};
@@ -62,7 +70,9 @@ pub fn start(
 ) -> (JsonService<Replicated>, TasksLifecycle) {
     let (front, inbox) = Front::new(me, addresses, group);
     tokio::spawn(front.clone().pump(master, inbox));
-    (routes(front.clone()), TasksLifecycle::new(front, dir))
+    // The node does not start with invalid settings.
+    let files = files::start(&front, Config::read(&dir).unwrap_or_default().files());
+    (routes(front.clone()).streaming(files), TasksLifecycle::new(front, dir))
 }
 
 fn routes(front: Arc<Front>) -> JsonService<Replicated> {
@@ -74,6 +84,12 @@ fn routes(front: Arc<Front>) -> JsonService<Replicated> {
         .route("/tasks/log", get(people::log))
         .route("/tasks/run", post(people::run))
         .route("/tasks/scale", post(people::scale))
+        .route("/tasks/delete", post(people::delete))
+        .route("/tasks/watch", get(watch::watch))
+        .route("/tasks/apply", post(updates::apply))
+        .route("/tasks/rollback", post(updates::rollback))
+        .route("/tasks/drain", get(updates::drain_progress).post(updates::drain))
+        .route("/tasks/undrain", post(updates::undrain))
         .route_layer(from_fn(follow_redirect));
     let routes = Router::new()
         .route("/api/v1/scheduler", post(scheduler::call))
@@ -81,9 +97,7 @@ fn routes(front: Arc<Front>) -> JsonService<Replicated> {
         // Mesos accepts any longer path for the operator API, and pymesos relies on that.
         .route("/api/v1/operator", post(operator::call))
         .route("/version", get(async || request::json(&json!({ "version": VERSION }))))
-        .route("/redirect", get(request::redirect))
-        .route("/state", get(state::legacy))
-        .route("/master/state", get(state::legacy))
+        .merge(legacy::routes())
         .route("/metrics/snapshot", get(state::snapshot))
         // No GET, since an agent does more than read.
         .route(link::ROUTE, post(agents::upgrade))

@@ -12,7 +12,7 @@ use synod_tasks_client::recordio::record;
 use synod_tasks_client::write::{self, id, typed, units};
 
 use crate::request::{Answer, AtMaster, HEARTBEAT, bad, closing, json, posted};
-use crate::{VERSION, state};
+use crate::{VERSION, maintenance, state};
 
 /// Maximum roles in one call, and maximum limits of one role.
 const MAX_ENTRIES: usize = 64;
@@ -40,6 +40,10 @@ async fn answer(master: AtMaster, request: Request) -> Answer {
         "GET_ROLES" => roles,
         "GET_WEIGHTS" => weights,
         "GET_QUOTA" => quotas,
+        "GET_MAINTENANCE_STATUS" => |cluster| json!({ "status": maintenance::status(cluster) }),
+        "GET_MAINTENANCE_SCHEDULE" => {
+            |cluster| json!({ "schedule": maintenance::schedule(cluster) })
+        }
         _ => {
             let order = read_order(kind, body.at(&kind.to_lowercase())).map_err(bad)?;
             let missing = || {
@@ -88,11 +92,11 @@ fn read_order(kind: &str, body: Field<'_>) -> Result<Option<Order>> {
         "UPDATE_WEIGHTS" => Order::Weights(body.object()?.at("weight_infos").each(weight)?),
         "UPDATE_QUOTA" => Order::Quotas(body.object()?.at("quota_configs").each(limits)?),
         "REMOVE_QUOTA" => Order::Quotas(vec![(body.at("role").name()?, Vec::new())]),
-        "RESERVE_RESOURCES" => Order::Reserve(agent.id()?, resources.resources()?),
+        "RESERVE_RESOURCES" => Order::Reserve(agent.id()?, body.reservation()?),
         "UNRESERVE_RESOURCES" => Order::Unreserve(agent.id()?, resources.resources()?),
         "MARK_AGENT_GONE" => Order::MarkGone(agent.id()?),
         "TEARDOWN" => Order::Teardown(body.at("framework_id").id()?),
-        _ => return Ok(None),
+        _ => return Ok(maintenance::read_order(kind, body)?.map(Order::Maintenance)),
     }))
 }
 
@@ -167,14 +171,16 @@ fn write_news(news: &News) -> Value {
         ),
         News::AgentRemoved(agent) => ("AGENT_REMOVED", json!({ "agent_id": id(agent) })),
         News::FrameworkAdded(id, info) => {
-            ("FRAMEWORK_ADDED", json!({ "framework": state::framework(id, info, true) }))
+            ("FRAMEWORK_ADDED", json!({ "framework": state::framework(id, &info.json, true) }))
         }
-        News::FrameworkUpdated { id, info, is_connected } => {
-            ("FRAMEWORK_UPDATED", json!({ "framework": state::framework(id, info, *is_connected) }))
-        }
-        News::FrameworkRemoved(id, info) => {
-            ("FRAMEWORK_REMOVED", json!({ "framework_info": state::framework_info(id, info) }))
-        }
+        News::FrameworkUpdated { id, info, is_connected } => (
+            "FRAMEWORK_UPDATED",
+            json!({ "framework": state::framework(id, &info.json, *is_connected) }),
+        ),
+        News::FrameworkRemoved(id, info) => (
+            "FRAMEWORK_REMOVED",
+            json!({ "framework_info": write::framework_info(id, &info.json) }),
+        ),
     };
     typed(kind, body)
 }

@@ -1,16 +1,20 @@
 //! The master's view as `synod tasks` and the page show it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use synod_tasks::{AgentId, AgentView, App, Cluster, Report, Standing, State};
+use synod_tasks::{AgentId, AgentView, App, Cluster, Report, Standing};
 use synod_tasks_client::write::{self, units};
 
 use crate::state::{flat, used};
+use crate::updates::mode;
 
 /// Further tasks are only counted.
 const MAX_TASKS: usize = 10_000;
+
+/// The name of each agent.
+type Names<'a> = BTreeMap<&'a AgentId, String>;
 
 /// The tasks of the app, framework or task called `name`, or all; those that have not ended first.
 fn tasks<'a>(cluster: &'a Cluster, name: Option<&str>) -> Vec<(&'a AgentId, Report)> {
@@ -54,16 +58,25 @@ fn addresses_of<'a>(
     report.task.resources.ports().take(64).map(move |port| format!("{host}:{port}"))
 }
 
-/// `host:port` of each task of `name` that runs, unless its health check has yet to pass or fails.
-pub(crate) fn addresses(cluster: &Cluster, name: &str) -> Value {
-    let tasks = tasks(cluster, Some(name));
-    let serving = tasks.iter().filter(|(_, report)| {
-        report.status.state == State::Running && report.status.healthy != Some(false)
-    });
-    serving.filter_map(|(agent, report)| addresses_of(cluster, agent, report).next()).collect()
+/// `host:port` of each task of `name` that should get requests.
+pub(crate) fn addresses(cluster: &Cluster, name: &str) -> Vec<String> {
+    let address = |agent: &AgentId, report: &Report| {
+        addresses_of(cluster, agent, report).next().filter(|_| cluster.is_listed(agent, report))
+    };
+    let Some(app) = cluster.registry.apps.get(&name.into()) else {
+        let tasks = tasks(cluster, Some(name));
+        return tasks.iter().filter_map(|(agent, report)| address(agent, report)).collect();
+    };
+    // Watchers ask often, so only the app's own tasks are visited.
+    let slots = app.slots.values().chain(app.previous.values());
+    slots
+        .filter_map(|slot| {
+            address(&slot.agent, cluster.agents.get(&slot.agent)?.tasks.get(&slot.task.key)?)
+        })
+        .collect()
 }
 
-fn task(cluster: &Cluster, agent: &AgentId, report: &Report) -> Value {
+fn task(cluster: &Cluster, names: &Names<'_>, agent: &AgentId, report: &Report) -> Value {
     let Report { task, status, .. } = report;
     let app = cluster.registry.apps.get(&(*task.name).into());
     let instance = task.key.1.split('.').nth(1).and_then(|number| number.parse().ok());
@@ -73,10 +86,13 @@ fn task(cluster: &Cluster, agent: &AgentId, report: &Report) -> Value {
         "name": task.name,
         "framework": task.key.0,
         "agent": agent,
+        "agent_name": names.get(agent).map_or(&**agent, String::as_str),
+        "version": cluster.version_of(&task.key),
         "container": task.container.to_string(),
         "state": write::state(status.state)["TASK_".len()..].to_lowercase(),
         "has_ended": !report.is_live(),
         "is_latest": slot.is_some_and(|slot| slot.task.key == task.key),
+        "is_stopping": report.is_live() && cluster.is_stopping(agent, &task.key),
         "healthy": status.healthy,
         "reason": status.reason,
         "message": status.message,
@@ -86,12 +102,31 @@ fn task(cluster: &Cluster, agent: &AgentId, report: &Report) -> Value {
     })
 }
 
-fn app(app: &App) -> Value {
-    let live = app.slots.values().filter(|slot| slot.end.is_none()).count();
-    json!({ "name": app.spec.name, "role": app.spec.role, "instances": app.instances, "tasks": live, "is_over": app.is_over() })
+fn app(cluster: &Cluster, app: &App) -> Value {
+    let rollout = cluster.rollout(app).map(|rollout| {
+        json!({
+            "state": rollout.state.to_string().replace(' ', "_"),
+            "version": rollout.version,
+            "updated": rollout.updated,
+            "healthy": rollout.healthy,
+            "age_s": cluster.now_ms.saturating_sub(rollout.since_ms) / 1_000,
+            "reason": rollout.reason,
+            "failed_task": rollout.failed_task,
+            "can_roll_back": app.specs().count() > 1,
+        })
+    });
+    json!({
+        "name": app.spec.name,
+        "role": app.spec.role,
+        "instances": app.instances,
+        "tasks": app.slots.values().filter(|slot| slot.end.is_none()).count(),
+        "is_over": app.is_over(),
+        "version": app.version(),
+        "rollout": rollout,
+    })
 }
 
-fn agents(cluster: &Cluster) -> Value {
+fn agents(cluster: &Cluster, names: &Names<'_>) -> Value {
     let one = |(id, agent): (&AgentId, &Arc<AgentView>)| {
         let admission = cluster.admission(id);
         let state = match (admission.standing, agent.link) {
@@ -99,8 +134,12 @@ fn agents(cluster: &Cluster) -> Value {
             (Standing::Admitted, None) => "disconnected",
             (Standing::Unreachable | Standing::Gone, _) => "unreachable",
         };
+        let mode = mode(cluster, id);
         json!({
             "id": id,
+            "name": names[id],
+            "mode": mode,
+            "progress": (mode == "draining").then(|| cluster.drain_progress(id).progress),
             "hostname": admission.info.hostname,
             "state": state,
             "trouble": agent.trouble,
@@ -130,23 +169,26 @@ fn roles(cluster: &Cluster) -> Value {
 
 /// The overview of the whole cluster or, with a name, of only that app and its tasks.
 pub(crate) fn overview(cluster: &Cluster, name: Option<&str>) -> Value {
-    let tasks = tasks(cluster, name);
+    let (tasks, names) = (tasks(cluster, name), cluster.agent_names());
     let apps = cluster
         .registry
         .apps
         .values()
         .filter(|app| name.is_none_or(|name| *app.spec.name == *name));
     let mut overview = json!({ "more_tasks": tasks.len().saturating_sub(MAX_TASKS) });
-    overview["apps"] = apps.map(|each| app(each)).collect();
-    overview["tasks"] =
-        tasks.iter().take(MAX_TASKS).map(|(agent, report)| task(cluster, agent, report)).collect();
+    overview["apps"] = apps.map(|each| app(cluster, each)).collect();
+    overview["tasks"] = tasks
+        .iter()
+        .take(MAX_TASKS)
+        .map(|(agent, report)| task(cluster, &names, agent, report))
+        .collect();
     if name.is_none() {
         let frameworks = cluster.frameworks.iter().map(|(id, view)| {
             let (info, is_connected) = (cluster.info(id), view.link.is_some());
             json!({ "id": id, "name": info.name, "roles": info.roles, "connected": is_connected, "standbys": view.standbys.len(), "offers": view.offers.len() })
         });
         overview["frameworks"] = frameworks.collect();
-        (overview["agents"], overview["roles"]) = (agents(cluster), roles(cluster));
+        (overview["agents"], overview["roles"]) = (agents(cluster, &names), roles(cluster));
     }
     overview
 }

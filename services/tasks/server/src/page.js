@@ -6,12 +6,16 @@ import { stack, stats, table, toast } from "/console/kit.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {{cpus?: number, mem?: number}} Resources */
-/** @typedef {{name: string, role: string, instances: number, tasks: number, is_over: boolean}} App */
+/** @typedef {{state: string, version: number, updated: number, reason: string | null, failed_task: string | null, can_roll_back: boolean}} Rollout */
+/** @typedef {{name: string, role: string, instances: number, tasks: number, is_over: boolean, version: number, rollout: Rollout | null}} App */
 /**
  * @typedef {object} Task
  * @property {string} id
  * @property {string} name
  * @property {string} agent
+ * @property {string} agent_name
+ * @property {number | null} version
+ * @property {boolean} is_stopping
  * @property {string} container
  * @property {string} state
  * @property {boolean} has_ended
@@ -24,7 +28,10 @@ import { stack, stats, table, toast } from "/console/kit.js";
 /**
  * @typedef {object} Agent
  * @property {string} id
+ * @property {string} name
  * @property {string} hostname
+ * @property {string} mode
+ * @property {string | null} progress
  * @property {string} state
  * @property {string | null} trouble
  * @property {Record<string, string>} attributes
@@ -58,30 +65,45 @@ function resourcesText({ cpus, mem }) {
   return [cpus && `${cores(cpus)} CPU`, mem && memory(mem)].filter(Boolean).join(" · ") || "–";
 }
 
+/** @type {[Parameters<typeof badge>[1], string[]][]} */
+const TONES = [
+  ["good", ["running", "connected"]],
+  ["idle", ["finished", "killed", "ended", "drained", "deactivated"]],
+  ["warn", ["staging", "starting", "stopping", "killing", "waiting", "disconnected", "unknown"]],
+  ["warn", ["updating", "rolling_back", "rolled_back", "draining"]],
+];
+
 /** @param {string} state */
 function stateBadge(state) {
   const text = state.charAt(0).toUpperCase() + state.slice(1).replaceAll("_", " ");
-  if (["running", "connected"].includes(state)) return badge(text, "good");
-  if (["finished", "killed", "ended"].includes(state)) return badge(text, "idle");
-  return badge(
-    text,
-    ["staging", "starting", "killing", "waiting", "disconnected", "unknown"].includes(state) ? "warn" : "bad",
-  );
+  return badge(text, TONES.find(([, states]) => states.includes(state))?.[0] ?? "bad");
 }
 
 /** @param {Task} task */
-function taskBadge(task) {
-  return stateBadge(task.state === "running" && task.healthy === false ? "unhealthy" : task.state);
+function taskBadge({ state, is_stopping, healthy }) {
+  if (state !== "running") return stateBadge(state);
+  return stateBadge(is_stopping ? "stopping" : healthy === false ? "unhealthy" : state);
 }
 
 /** @param {App} app */
-function appBadge(app) {
-  return stateBadge(app.is_over ? "ended" : app.tasks < app.instances ? "waiting" : "running");
+function appState({ is_over, tasks, instances, version, rollout }) {
+  if (is_over) return stateBadge("ended");
+  if (!rollout || ["done", "paused"].includes(rollout.state))
+    return stateBadge(tasks < instances ? "waiting" : "running");
+  return stack(stateBadge(rollout.state), `${rollout.updated} of ${instances} ready on version ${version}`);
 }
 
-/** @param {Agent} agent */
-function agentName({ attributes, hostname }) {
-  return attributes["synod.node"] ? `Node ${attributes["synod.node"]}` : hostname;
+/** The reason why an update was given up. @param {Page} page @param {Rollout | null} rollout */
+function setbackNotice(page, rollout) {
+  const task = rollout?.failed_task;
+  return h(
+    "div",
+    { hidden: !rollout?.reason },
+    notice("warn", [
+      h("p", null, `Version ${rollout?.version} was given up: ${rollout?.reason}`),
+      task && h("a", { href: page.link({ task }) }, "Output of the failed task"),
+    ]),
+  );
 }
 
 /**
@@ -110,7 +132,8 @@ async function showAll(page) {
   const sum = (part, name) => connected.reduce((total, agent) => total + (agent[part][name] ?? 0), 0);
   const appCells = (/** @type {App} */ app) => [
     h("a", { href: page.link({ app: app.name }) }, app.name),
-    appBadge(app),
+    appState(app),
+    app.version,
     `${app.tasks} of ${app.instances}`,
     h("div", { class: "row end" }, appActions(page, app, "quiet")),
   ];
@@ -135,21 +158,21 @@ async function showAll(page) {
       ["CPUs in use", cores(sum("used", "cpus")), `of ${cores(sum("total", "cpus"))}`],
       ["Memory in use", memory(sum("used", "mem")), `of ${memory(sum("total", "mem"))}`],
     ]),
-    card("Apps", shortTable(["App", "State", wide("Instances"), ""], liveFirst, appCells, noApps)),
-    tasks.length > 0 && taskCard(page, overview, agents),
-    agentCard(agents),
+    card("Apps", shortTable(["App", "State", wide("Version"), wide("Instances"), ""], liveFirst, appCells, noApps)),
+    tasks.length > 0 && taskCard(page, overview),
+    agentCard(page, agents),
     frameworks.length > 0 && frameworkCard(frameworks),
     (roles.length > 1 || frameworks.length > 0) && roleCard(roles),
   );
 }
 
-/** @param {Page} page @param {Selection} selection @param {Agent[]} agents */
-function taskCard(page, { tasks, more_tasks }, agents) {
-  const names = new Map(agents.map((agent) => [agent.id, agentName(agent)]));
+/** @param {Page} page @param {Selection} selection */
+function taskCard(page, { tasks, more_tasks }) {
   const cells = (/** @type {Task} */ task) => [
     h("a", { class: "mono", href: page.link({ task: task.id, container: task.container }) }, task.id),
     stack(taskBadge(task), task.state !== "finished" && task.message),
-    names.get(task.agent) ?? task.agent,
+    task.version ?? "–",
+    task.agent_name,
     task.addresses.join(" ") || "–",
     resourcesText(task.resources),
     formatDuration(1000 * Math.max(task.age_s, 1)),
@@ -157,6 +180,7 @@ function taskCard(page, { tasks, more_tasks }, agents) {
   const columns = [
     "Task",
     "State",
+    wide("Version"),
     wide("Agent"),
     wide("Address"),
     wide("Resources"),
@@ -168,22 +192,45 @@ function taskCard(page, { tasks, more_tasks }, agents) {
   );
 }
 
-/** @param {Agent[]} agents */
-function agentCard(agents) {
+/** @param {Page} page @param {Agent} agent */
+function drainButton(page, { id, name, mode }) {
+  /** @param {"drain" | "undrain"} route @param {string} message */
+  const send = async (route, message) => {
+    await page.request(`/tasks/${route}`, { json: { agent: id } });
+    toast(message);
+  };
+  const drain = () =>
+    dialog(
+      { title: `Drain ${name}?`, action: "Drain", submit: () => send("drain", `Draining ${name}`) },
+      h("p", null, "Its tasks move to other agents, and it takes no new ones."),
+    );
+  const undrain = () =>
+    dialog(
+      { title: `Undrain ${name}?`, action: "Undrain", submit: () => send("undrain", `${name} is active`) },
+      h("p", null, "It takes tasks again. Tasks that have moved stay where they are."),
+    );
+  return mode === "active" ? button("Drain", drain, "quiet") : button("Undrain", undrain, "quiet");
+}
+
+/** @param {Page} page @param {Agent[]} agents */
+function agentCard(page, agents) {
   /** @param {Agent} agent @param {"cpus" | "mem"} name @param {(amount: number) => string} format */
   const usage = (agent, name, format) => {
     const [used, total] = [agent.used[name] ?? 0, agent.total[name] ?? 0];
     return meter(used / total, [format(used), h("span", { class: "muted" }, ` of ${format(total)}`)]);
   };
   const cells = (/** @type {Agent} */ agent) => [
-    stack(h("strong", null, agentName(agent)), agent.id),
-    stack(stateBadge(agent.state), agent.trouble),
+    stack(h("strong", { title: agent.id }, agent.name), agent.name !== agent.hostname && agent.hostname),
+    agent.mode === "active"
+      ? stack(stateBadge(agent.state), agent.trouble)
+      : stack(stateBadge(agent.mode), agent.progress ?? agent.state),
     usage(agent, "cpus", cores),
     usage(agent, "mem", memory),
     agent.tasks,
+    h("div", { class: "row end" }, drainButton(page, agent)),
   ];
-  const columns = ["Agent", "State", wide("CPUs"), wide("Memory"), { title: "Tasks", numeric: true }];
-  const sorted = agents.toSorted((a, b) => agentName(a).localeCompare(agentName(b), "en", { numeric: true }));
+  const columns = ["Agent", "State", wide("CPUs"), wide("Memory"), { ...wide("Tasks"), numeric: true }, ""];
+  const sorted = agents.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
   return card("Agents", shortTable(columns, sorted, cells, empty("No agent has registered")));
 }
 
@@ -235,11 +282,13 @@ async function showApp(page, name) {
     card(
       null,
       facts([
-        ["State", appBadge(app)],
+        ["State", appState(app)],
+        ["Version", app.version],
         ["Instances", `${app.tasks} of ${app.instances}`],
         ["Role", app.role],
       ]),
     ),
+    setbackNotice(page, app.rollout),
     h(
       "div",
       { hidden: reasons.length === 0 },
@@ -248,13 +297,13 @@ async function showApp(page, name) {
         reasons.map((reason) => h("p", null, reason)),
       ),
     ),
-    taskCard(page, selection, []),
+    taskCard(page, selection),
     hint(`synod tasks logs ${shellQuote(name)} --follow`),
   );
 }
 
 /** @param {Page} page @param {App} app @param {"quiet"} [kind] */
-function appActions(page, { name, instances, is_over }, kind) {
+function appActions(page, { name, instances, is_over, rollout }, kind) {
   const scaleTo = async (/** @type {number} */ count) => {
     await page.request("/tasks/scale", { json: { name, instances: count } });
     toast(count === 0 ? `Stopping ${name}` : `Scaling ${name} to ${count}`);
@@ -272,7 +321,20 @@ function appActions(page, { name, instances, is_over }, kind) {
       { title: `Stop ${name}?`, action: "Stop", kind: "danger", submit: () => scaleTo(0) },
       h("p", null, "All of its tasks are ended."),
     );
-  return [!is_over && button("Stop", stop, kind ?? "danger"), button("Scale", scale, kind)];
+  const submitRollback = async () => {
+    await page.request("/tasks/rollback", { json: { name } });
+    toast(`Rolling ${name} back`);
+  };
+  const rollBack = () =>
+    dialog(
+      { title: `Roll ${name} back?`, action: "Roll back", submit: submitRollback },
+      h("p", null, "Its instances return to the last good version, a few at a time."),
+    );
+  return [
+    !is_over && button("Stop", stop, kind ?? "danger"),
+    !kind && !is_over && rollout?.can_roll_back && button("Roll back", rollBack),
+    button("Scale", scale, kind),
+  ];
 }
 
 /** @param {Page} page */
@@ -398,7 +460,7 @@ function followTask(page, id) {
           ["Since", formatDuration(1000 * Math.max(task.age_s, 1))],
           ["Resources", resourcesText(task.resources)],
           ["Address", task.addresses.join(" ") || "–"],
-          ["Agent", task.agent],
+          ["Agent", task.agent_name],
         ]),
       ),
       logs.map((log) => log.card(task)),

@@ -6,7 +6,6 @@ use axum::extract::Request;
 use axum::http::header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderName, StatusCode, Uri};
 use axum::response::IntoResponse;
-use percent_encoding::percent_decode_str;
 use serde_json::json;
 use synod_io::random;
 use synod_node::refuse;
@@ -15,20 +14,15 @@ use synod_tasks::{AppSpec, ContainerId, Order, Resource, Restart, Text, check_na
 use synod_tasks_client::command::Launchable;
 use synod_tasks_client::link::Read;
 use synod_tasks_client::read::{Field, Result};
+use synod_tasks_client::unsupported::check_task;
 
 use crate::overview;
-use crate::request::{Answer, AtMaster, bad, json, posted};
+use crate::request::{Answer, AtMaster, bad, json, parameter, posted};
 
 const MAX_APP_BYTES: usize = 64 << 10;
 const MAX_PORTS: u32 = 64;
 
-fn parameter(uri: &Uri, key: &str) -> Option<String> {
-    let value =
-        uri.query()?.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))?;
-    Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
-}
-
-fn needed(uri: &Uri, key: &str) -> Result<String> {
+pub(crate) fn needed(uri: &Uri, key: &str) -> Result<String> {
     parameter(uri, key).ok_or_else(|| format!("?{key}= is missing"))
 }
 
@@ -40,7 +34,7 @@ pub(crate) async fn overview(master: AtMaster, uri: Uri) -> Answer {
 
 pub(crate) async fn addresses(master: AtMaster, uri: Uri) -> Answer {
     let name = needed(&uri, "name").map_err(bad)?;
-    master.look(move |cluster| json(&overview::addresses(cluster, &name))).await
+    master.look(move |cluster| json(&json!(overview::addresses(cluster, &name)))).await
 }
 
 pub(crate) async fn explain(master: AtMaster, uri: Uri) -> Answer {
@@ -90,6 +84,22 @@ pub(crate) async fn scale(master: AtMaster, request: Request) -> Answer {
     Ok(json(&json!({})))
 }
 
+/// Removes an app that has ended.
+pub(crate) async fn delete(master: AtMaster, request: Request) -> Answer {
+    let order = Order::Forget(posted_name(request, "name").await?);
+    master.change(|reply| Input::Order(reply, order)).await?;
+    Ok(json(&json!({})))
+}
+
+/// The name at `key` in the body of a `POST`.
+pub(crate) async fn posted_name<T: for<'a> From<&'a str>>(
+    request: Request,
+    key: &str,
+) -> Answer<T> {
+    let (_, body) = posted(request).await?;
+    Field("call", &body).at(key).name().map_err(bad)
+}
+
 /// The entries of an object, which may be missing.
 fn entries<'a, T>(
     object: Field<'a>,
@@ -105,11 +115,12 @@ fn entries<'a, T>(
         .collect()
 }
 
-fn read_app(app: Field<'_>) -> Result<AppSpec> {
+pub(crate) fn read_app(app: Field<'_>) -> Result<AppSpec> {
     if app.1.to_string().len() > MAX_APP_BYTES {
         return Err("the description of an app may have at most 64 KiB".into());
     }
     Launchable::read(app.at("task"))?;
+    check_task(app.at("task"), false)?;
     let scalars = entries(app.at("resources"), Field::thousandths)?;
     let spec = AppSpec {
         name: app.at("name").name()?,

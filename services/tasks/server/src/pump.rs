@@ -14,8 +14,9 @@ use synod_tasks::{DutyInput, Event, Link, Nodes, Replicated, ToAgent};
 use synod_tasks_client::now_ms;
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use crate::agents::{MAX_LINKS, Readers};
+use crate::agents::{AgentIps, MAX_LINKS, Readers};
 use crate::scheduler::Paces;
+use crate::watch::Watchers;
 
 /// Maximum queued inputs. Further senders wait.
 pub(crate) const MAX_INPUTS: usize = 256;
@@ -46,7 +47,9 @@ pub(crate) struct Front {
     inbox: mpsc::Sender<Input>,
     outlets: Mutex<HashMap<u64, Outlet>>,
     pub(crate) readers: Readers,
+    pub(crate) agent_ips: AgentIps,
     pub(crate) paces: Paces,
+    pub(crate) watchers: Watchers,
     pub(crate) links: Arc<Semaphore>,
     pub(crate) streams: Arc<Semaphore>,
     /// Limits how many views are rendered at once, however many clients poll.
@@ -88,7 +91,9 @@ impl Front {
             inbox,
             outlets: Mutex::default(),
             readers: Readers::default(),
+            agent_ips: AgentIps::default(),
             paces: Paces::default(),
+            watchers: Watchers::default(),
             links: Arc::new(Semaphore::new(MAX_LINKS)),
             streams: Arc::new(Semaphore::new(MAX_STREAMS)),
             renderers: Arc::new(Semaphore::new(2)),
@@ -130,6 +135,7 @@ impl Front {
         Nodes {
             members: members.collect(),
             draining: cluster.draining.clone(),
+            level: cluster.level,
             restarting: restarting.filter(|node| cluster.is_restarting(*node)).collect(),
         }
     }
@@ -265,6 +271,7 @@ fn weight(output: &Output) -> usize {
         }
         Output::Event(Event::Update { status, .. }) => status.more.as_deref().map_or(0, str::len),
         Output::Event(Event::Offers(offers)) => 256 * offers.len(),
+        Output::Event(Event::InverseOffers(offers)) => 128 * offers.len(),
         _ => 0,
     }
 }

@@ -8,9 +8,10 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, LOCATION};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{StreamExt, iter, unfold};
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use synod_node::{RequestContext, refuse};
 use synod_tasks::master::{Input, Output};
@@ -27,7 +28,12 @@ use crate::pump::{Front, Session};
 const HOLD: Duration = Duration::from_secs(3);
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_BODY_BYTES: usize = 4 << 20;
-pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
+/// Maximum interval between heartbeats. Mesos uses 15 s, but mesos-framework gives up after 10 s of
+/// silence.
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(5);
+/// Delay of the heartbeat that follows an event. mesoshttp reads lines, so it sees an event only
+/// when the next record begins. Without this heartbeat, its offers would expire unseen.
+const FLUSH_DELAY: Duration = Duration::from_millis(50);
 const JSON: &str = "application/json";
 
 /// A result whose error is an HTTP response.
@@ -93,12 +99,29 @@ pub(crate) async fn redirect(State(front): State<Arc<Front>>) -> Answer {
     ))
 }
 
+/// A parameter of the query, decoded.
+pub(crate) fn parameter(uri: &Uri, key: &str) -> Option<String> {
+    let value =
+        uri.query()?.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))?;
+    Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
+}
+
 pub(crate) fn json(value: &Value) -> Response {
     ([(CONTENT_TYPE, JSON)], value.to_string()).into_response()
 }
 
 pub(crate) fn bad(why: impl std::fmt::Display) -> Response {
     refuse(StatusCode::BAD_REQUEST, format!("{why}; nothing was changed"))
+}
+
+pub(crate) fn refused(refusal: Refusal) -> Response {
+    let code = match refusal {
+        Refusal::Invalid(_) => StatusCode::BAD_REQUEST,
+        Refusal::Unknown(_) => StatusCode::NOT_FOUND,
+        Refusal::NotSubscribed => StatusCode::FORBIDDEN,
+        Refusal::Conflict(_) => StatusCode::CONFLICT,
+    };
+    refuse(code, format!("{refusal}; nothing was changed"))
 }
 
 fn lost() -> Response {
@@ -147,15 +170,7 @@ impl AtMaster {
     /// Sends a change to the master and waits for the reply.
     pub(crate) async fn change(&self, input: impl FnOnce(Link) -> Input) -> Answer<()> {
         let Some(Output::Reply(result)) = self.0.ask(input).await else { return Err(lost()) };
-        result.map_err(|refusal| {
-            let code = match refusal {
-                Refusal::Invalid(_) => StatusCode::BAD_REQUEST,
-                Refusal::Unknown(_) => StatusCode::NOT_FOUND,
-                Refusal::NotSubscribed => StatusCode::FORBIDDEN,
-                Refusal::Conflict(_) => StatusCode::CONFLICT,
-            };
-            refuse(code, format!("{refusal}; nothing was changed"))
-        })
+        result.map_err(refused)
     }
 
     /// Evaluates `look` on the master's view, on a thread that may block.
@@ -205,6 +220,7 @@ impl AtMaster {
             let (event, has_failed) = tokio::select! {
                 output = session.next() => {
                     let output = output?;
+                    beat = beat.min(Instant::now() + FLUSH_DELAY);
                     (render(&output)?, matches!(output, Output::Event(Event::Error(_))))
                 }
                 () = sleep_until(beat) => {

@@ -1,6 +1,7 @@
 //! `/api/v1/scheduler`.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,10 +14,13 @@ use synod_node::refuse;
 use synod_tasks::master::{Input, Output};
 use synod_tasks::{Call, Event, FrameworkId, Link, Offer, Operation, Subscription};
 use synod_tasks_client::read::{Field, Result};
+use synod_tasks_client::unsupported::refuse_keys;
 use synod_tasks_client::write::{self, id, sparse, typed};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
+use crate::maintenance::{write_inverse_offer, write_unavailability};
+use crate::pump::Front;
 use crate::request::{Answer, AtMaster, HEARTBEAT, bad, closing, posted};
 use crate::state;
 
@@ -79,6 +83,7 @@ async fn answer(master: AtMaster, request: Request) -> Answer {
     let call = read_call(kind, body.at(&kind.to_lowercase())).map_err(bad)?;
     let tasks = match &call {
         Call::Accept { offers, operations, .. } => offers.len() + operations.len(),
+        Call::AnswerInverseOffers { offers, .. } => offers.len(),
         Call::Reconcile(tasks) => tasks.len(),
         _ => 0,
     };
@@ -113,9 +118,9 @@ async fn subscribe(master: &AtMaster, subscription: Subscription) -> Answer {
         // pymesos takes the head of the answer for SUBSCRIBED, so the two must arrive together.
         session.begin().await;
     }
-    let info = state::master_info(&master.0);
+    let front = master.0.clone();
     let events = master.stream(session, permit, None, move |output| match output {
-        Output::Event(event) => Some(write_event(event, &info, is_refined)),
+        Output::Event(event) => Some(write_event(event, &front, is_refined)),
         _ => None,
     });
     // In the shape of a UUID.
@@ -125,6 +130,7 @@ async fn subscribe(master: &AtMaster, subscription: Subscription) -> Answer {
 
 fn read_subscription(call: Field<'_>) -> Result<Subscription> {
     let body = call.at("subscribe").object()?;
+    refuse_keys(body, &["offer_constraints"])?;
     let id: Option<FrameworkId> = body.at("framework_info").at("id").maybe(Field::id)?;
     if call.at("framework_id").maybe(Field::id)? != id {
         return Err("'framework_id' differs from 'subscribe.framework_info.id'".into());
@@ -144,12 +150,19 @@ fn read_call(kind: &str, body: Field<'_>) -> Result<Call> {
             .maybe(Field::name)?
             .map_or_else(|| body.at("roles").roles(), |role| Ok(vec![role]))
     };
+    // Mesos uses the default for an invalid value here.
+    let refuse_ms = body.at("filters").at("refuse_seconds").thousandths().unwrap_or(REFUSE_MS);
+    refuse_keys(body, &["offer_constraints"])?;
     Ok(match kind {
         "ACCEPT" | "DECLINE" => Call::Accept {
             offers: body.object()?.at("offer_ids").each(Field::id)?,
             operations: body.at("operations").each(read_operation)?.into_iter().flatten().collect(),
-            // Mesos uses the default for an invalid value here.
-            refuse_ms: body.at("filters").at("refuse_seconds").thousandths().unwrap_or(REFUSE_MS),
+            refuse_ms,
+        },
+        "ACCEPT_INVERSE_OFFERS" | "DECLINE_INVERSE_OFFERS" => Call::AnswerInverseOffers {
+            offers: body.object()?.at("inverse_offer_ids").each(Field::id)?,
+            is_accepted: kind == "ACCEPT_INVERSE_OFFERS",
+            refuse_ms,
         },
         "REVIVE" => Call::Revive(roles()?),
         "SUPPRESS" => Call::Suppress(roles()?),
@@ -203,15 +216,18 @@ fn read_operation(operation: Field<'_>) -> Result<Vec<Operation>> {
             }
             Operation::LaunchGroup(executor, tasks)
         }
-        "RESERVE" => Operation::Reserve(operation.at("reserve").at("resources").resources()?),
+        "RESERVE" => Operation::Reserve(operation.at("reserve").reservation()?),
         "UNRESERVE" => Operation::Unreserve(operation.at("unreserve").at("resources").resources()?),
         kind => return Err(format!("operations of type {kind:.64} are not supported")),
     };
     Ok(vec![one])
 }
 
-pub(crate) fn write_offer(offer: &Offer, is_refined: bool) -> Value {
-    json!({
+/// `agent_ip` is the address from which the agent has connected.
+pub(crate) fn write_offer(offer: &Offer, agent_ip: Option<IpAddr>, is_refined: bool) -> Value {
+    // Agents listen on no port, but frameworks take the address of their tasks from this URL.
+    let address = state::address(&offer.agent_info.hostname, agent_ip, 0);
+    sparse(json!({
         "id": id(&offer.id),
         "framework_id": id(&offer.framework),
         "agent_id": id(&offer.agent),
@@ -219,22 +235,34 @@ pub(crate) fn write_offer(offer: &Offer, is_refined: bool) -> Value {
         "resources": write::resources(&offer.resources, Some(&offer.role), is_refined),
         "attributes": write::attributes(&offer.agent_info),
         "allocation_info": { "role": offer.role },
-    })
+        "url": { "scheme": "http", "address": address, "path": "/slave(1)" },
+        "executor_ids": Value::from_iter(offer.executors.iter().map(|executor| id(executor))),
+        "unavailability": offer.unavailability.map(write_unavailability),
+    }))
 }
 
-fn write_event(event: &Event, master: &Value, is_refined: bool) -> Value {
+fn write_event(event: &Event, front: &Front, is_refined: bool) -> Value {
     let (kind, body) = match event {
         Event::Subscribed(framework) => {
-            let seconds = HEARTBEAT.as_secs_f64();
+            let (seconds, master) = (HEARTBEAT.as_secs_f64(), state::master_info(front));
             (
                 "SUBSCRIBED",
                 json!({ "framework_id": id(framework), "heartbeat_interval_seconds": seconds, "master_info": master }),
             )
         }
-        Event::Offers(offers) => (
-            "OFFERS",
-            json!({ "offers": Value::from_iter(offers.iter().map(|offer| write_offer(offer, is_refined))) }),
-        ),
+        Event::Offers(offers) => {
+            let offers = offers
+                .iter()
+                .map(|offer| write_offer(offer, front.agent_ips.get(&offer.agent), is_refined));
+            ("OFFERS", json!({ "offers": Value::from_iter(offers) }))
+        }
+        Event::InverseOffers(offers) => {
+            let offers = offers.iter().map(|offer| write_inverse_offer(offer));
+            ("INVERSE_OFFERS", json!({ "inverse_offers": Value::from_iter(offers) }))
+        }
+        Event::RescindInverseOffer(offer) => {
+            ("RESCIND_INVERSE_OFFER", json!({ "inverse_offer_id": id(offer) }))
+        }
         Event::Rescind(offer) => ("RESCIND", json!({ "offer_id": id(offer) })),
         Event::Update { task, agent, executor, status } => (
             "UPDATE",

@@ -1,28 +1,44 @@
-//! The master's view as Mesos shows it: for the operator API, `/state` and `/metrics/snapshot`.
+//! The master's view as Mesos shows it: for the operator API and `/metrics/snapshot`.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use axum::{Extension, extract};
 use serde_json::{Value, json};
 use synod_node::RequestContext;
 use synod_tasks::{
-    AgentId, AgentView, Amount, BUILT_IN, Cluster, FrameworkId, FrameworkInfo, Report, Resources,
+    AgentId, AgentView, Amount, BUILT_IN, Cluster, FrameworkView, Offer, Report, Resources,
     Standing, State,
 };
-use synod_tasks_client::write::{self, id, merged, sparse, units};
+use synod_tasks_client::write::{self, id, sparse, units};
 
-use crate::VERSION;
 use crate::pump::Front;
 use crate::request::{Answer, AtMaster, json};
 use crate::scheduler::write_offer;
+use crate::{VERSION, maintenance};
+
+/// An `Address`. `ip` is used if `host` is a name.
+pub(crate) fn address(host: &str, ip: Option<IpAddr>, port: u16) -> Value {
+    let ip = host.trim_matches(['[', ']']).parse().ok().or(ip);
+    sparse(json!({ "hostname": host, "ip": ip.map(|ip| ip.to_string()), "port": port }))
+}
 
 pub(crate) fn master_info(front: &Front) -> Value {
-    let address = front.address(front.me).unwrap_or_default();
-    let (host, port) = address.rsplit_once(':').unwrap_or_default();
+    let own = front.address(front.me).unwrap_or_default();
+    let (host, port) = own.rsplit_once(':').unwrap_or_default();
     let port = port.parse::<u16>().unwrap_or_default();
-    let address = json!({ "hostname": host, "port": port });
-    json!({ "id": front.me.to_string(), "ip": 0, "port": port, "hostname": host, "version": VERSION, "address": address })
+    json!({
+        "id": front.me.to_string(),
+        // Mesos sends the four bytes in network order, read as a little-endian number.
+        "ip": host.parse::<Ipv4Addr>().map_or(0, |ip| u32::from_le_bytes(ip.octets())),
+        "port": port,
+        "pid": format!("master@{own}"),
+        "hostname": host,
+        "version": VERSION,
+        "address": address(host, None, port),
+        "capabilities": [{ "type": "AGENT_DRAINING" }, { "type": "QUOTA_V2" }],
+    })
 }
 
 pub(crate) fn status(agent: &AgentId, Report { task, status, .. }: &Report) -> Value {
@@ -43,12 +59,22 @@ pub(crate) fn task(agent: &AgentId, report: &Report) -> Value {
     }))
 }
 
-pub(crate) fn framework_info(framework: &FrameworkId, info: &FrameworkInfo) -> Value {
-    merged(&info.json, json!({ "id": id(framework) }))
+/// An entry of `GET_FRAMEWORKS`, for a framework that has subscribed with this master.
+pub(crate) fn framework(id: &str, info: &str, is_connected: bool) -> Value {
+    let info = write::framework_info(id, info);
+    json!({ "framework_info": info, "active": is_connected, "connected": is_connected, "recovered": false })
 }
 
-pub(crate) fn framework(id: &FrameworkId, info: &FrameworkInfo, is_connected: bool) -> Value {
-    json!({ "framework_info": framework_info(id, info), "active": is_connected, "connected": is_connected })
+pub(crate) fn offers<'a>(
+    cluster: &'a Cluster,
+    framework: &'a FrameworkView,
+) -> impl Iterator<Item = &'a Offer> {
+    framework.offers.iter().map(|(offer, agent)| &*cluster.agents[agent].offers[offer])
+}
+
+/// Whether the agent's resources may be offered.
+pub(crate) fn is_active(cluster: &Cluster, agent: &AgentId) -> bool {
+    cluster.agents[agent].link.is_some() && !maintenance::is_deactivated(cluster, agent)
 }
 
 pub(crate) fn sum<'a>(parts: impl Iterator<Item = &'a Resources>) -> Resources {
@@ -61,17 +87,19 @@ pub(crate) fn used(agent: &AgentView) -> Resources {
     sum(agent.uses().map(|(_, _, used)| used))
 }
 
-fn offered(agent: &AgentView) -> Resources {
+pub(crate) fn offered(agent: &AgentView) -> Resources {
     sum(agent.offers.values().map(|offer| &offer.resources))
 }
 
-fn admitted(cluster: &Cluster) -> impl Iterator<Item = (&AgentId, &AgentView)> {
+pub(crate) fn admitted(cluster: &Cluster) -> impl Iterator<Item = (&AgentId, &AgentView)> {
     let agents = cluster.agents.iter().map(|(id, agent)| (id, &**agent));
     agents.filter(|(id, _)| cluster.admission(id).standing == Standing::Admitted)
 }
 
 /// The tasks that run or may, those that are unreachable, and those that have ended, under the names of Mesos.
-fn by_list(cluster: &Cluster) -> impl Iterator<Item = (&'static str, &AgentId, &Report)> {
+pub(crate) fn by_list(
+    cluster: &Cluster,
+) -> impl Iterator<Item = (&'static str, &AgentId, &Report)> {
     let known = cluster.tasks().map(|(agent, report)| {
         (
             if report.status.state == State::Unreachable { "unreachable_tasks" } else { "tasks" },
@@ -82,7 +110,7 @@ fn by_list(cluster: &Cluster) -> impl Iterator<Item = (&'static str, &AgentId, &
     known.chain(cluster.ended.iter().map(|(agent, report)| ("completed_tasks", agent, report)))
 }
 
-fn push(list: &mut Value, one: Value) {
+pub(crate) fn push(list: &mut Value, one: Value) {
     list.as_array_mut().expect("it was made as a list").push(one);
 }
 
@@ -102,41 +130,42 @@ pub(crate) fn agents(cluster: &Cluster) -> Value {
         }
         let one = json!({
             "agent_info": info,
-            "active": agent.link.is_some(),
+            "active": is_active(cluster, id),
+            "deactivated": maintenance::is_deactivated(cluster, id),
+            "drain_info": maintenance::drain_info(cluster, id),
+            "registered_time": write::nanoseconds(cluster.admission(id).since_ms),
             "version": VERSION,
             "total_resources": write::resources(&agent.total, None, true),
             "allocated_resources": write::resources(&used(agent), None, true),
             "offered_resources": write::resources(&offered(agent), None, true),
         });
-        push(&mut lists["agents"], one);
+        push(&mut lists["agents"], sparse(one));
     }
     lists
 }
 
 pub(crate) fn frameworks(cluster: &Cluster) -> Value {
     let all = cluster.frameworks.iter().map(|(id, view)| {
-        let mut one = framework(id, cluster.info(id), view.link.is_some());
-        let offers = view.offers.iter().map(|(offer, agent)| &cluster.agents[agent].offers[offer]);
-        one["offers"] = offers.map(|offer| write_offer(offer, true)).collect();
+        let mut one = framework(id, &cluster.info(id).json, view.link.is_some());
+        one["recovered"] = view.is_recovered().into();
+        one["offers"] = offers(cluster, view).map(|offer| write_offer(offer, None, true)).collect();
+        let inverse = view.inverse_offers.values().filter(|status| status.is_outstanding);
+        one["inverse_offers"] =
+            inverse.map(|status| maintenance::write_inverse_offer(&status.offer)).collect();
         one
     });
-    let built_in = json!({ "id": id(BUILT_IN), "name": BUILT_IN, "user": "" });
-    let built_in = json!({ "framework_info": built_in, "active": true, "connected": true });
-    json!({ "frameworks": Value::from_iter(all.chain(has_apps(cluster).then_some(built_in))) })
+    let built_in = has_apps(cluster).then(|| framework(BUILT_IN, "{}", true));
+    json!({ "frameworks": Value::from_iter(all.chain(built_in)) })
 }
 
-fn has_apps(cluster: &Cluster) -> bool {
+pub(crate) fn has_apps(cluster: &Cluster) -> bool {
     !cluster.registry.apps.is_empty()
 }
 
 pub(crate) fn executors(cluster: &Cluster) -> Value {
     let all = cluster.agents.iter().flat_map(|(agent, view)| {
         view.containers.values().map(|container| {
-            let info = merged(
-                &container.executor.json,
-                json!({ "framework_id": id(&container.framework) }),
-            );
-            json!({ "executor_info": info, "agent_id": id(agent) })
+            json!({ "executor_info": write::executor_info(container), "agent_id": id(agent) })
         })
     });
     json!({ "executors": Value::from_iter(all) })
@@ -166,58 +195,6 @@ pub(crate) fn flat(resources: &Resources) -> Value {
     flat.collect()
 }
 
-pub(crate) async fn legacy(master: AtMaster) -> Answer {
-    let leader = master_info(&master.0);
-    master.look(move |cluster| json(&write_legacy(cluster, &leader))).await
-}
-
-fn write_legacy(cluster: &Cluster, leader: &Value) -> Value {
-    let lists = |id: &str, name: &str, is_active| json!({ "id": id, "name": name, "active": is_active, "tasks": [], "unreachable_tasks": [], "completed_tasks": [] });
-    let all = cluster
-        .frameworks
-        .iter()
-        .map(|(id, view)| (&**id, lists(id, &cluster.info(id).name, view.link.is_some())));
-    let built_in = has_apps(cluster).then(|| (BUILT_IN, lists(BUILT_IN, BUILT_IN, true)));
-    let mut frameworks: BTreeMap<_, _> = all.chain(built_in).collect();
-    for (list, agent, Report { task, status, .. }) in by_list(cluster) {
-        let Some(framework) = frameworks.get_mut(&*task.key.0) else { continue };
-        let one = json!({
-            "id": task.key.1,
-            "name": task.name,
-            "framework_id": task.key.0,
-            "executor_id": task.executor.as_deref().unwrap_or_default(),
-            "slave_id": agent,
-            "state": write::state(status.state),
-            "role": task.role,
-            "resources": flat(&task.resources),
-            "statuses": [sparse(json!({ "state": write::state(status.state), "timestamp": units(status.at_ms), "healthy": status.healthy }))],
-        });
-        push(&mut framework[list], one);
-    }
-    let slaves = admitted(cluster).map(|(id, agent)| {
-        let info = &cluster.admission(id).info;
-        json!({
-            "id": id,
-            "hostname": info.hostname,
-            "active": agent.link.is_some(),
-            "attributes": info.attributes,
-            "resources": flat(&agent.total),
-            "used_resources": flat(&used(agent)),
-            "offered_resources": flat(&offered(agent)),
-        })
-    });
-    let mut state = json!({
-        "version": VERSION,
-        "elected_time": units(cluster.since_ms),
-        "id": leader["id"],
-        "hostname": leader["hostname"],
-        "leader_info": leader,
-        "activated_slaves": cluster.agents.values().filter(|agent| agent.link.is_some()).count(),
-    });
-    (state["slaves"], state["frameworks"]) = (slaves.collect(), frameworks.into_values().collect());
-    state
-}
-
 /// The master's metrics, all of them gauges.
 pub(crate) fn metrics(cluster: &Cluster) -> BTreeMap<String, f64> {
     let connected = || cluster.agents.values().filter(|agent| agent.link.is_some());
@@ -226,7 +203,7 @@ pub(crate) fn metrics(cluster: &Cluster) -> BTreeMap<String, f64> {
     cluster.tasks().for_each(|(_, report)| states[report.status.state as usize] += 1);
     let counts = [
         ("elected", 1),
-        ("slaves_active", connected().count()),
+        ("slaves_active", cluster.agents.keys().filter(|id| is_active(cluster, id)).count()),
         ("slaves_connected", connected().count()),
         ("slaves_disconnected", admitted(cluster).count() - connected().count()),
         ("slaves_unreachable", cluster.agents.len() - admitted(cluster).count()),

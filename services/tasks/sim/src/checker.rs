@@ -11,6 +11,7 @@ use synod_tasks::{
 };
 
 use crate::Machine;
+use crate::availability::Availability;
 
 pub(crate) const RESOURCES_USED_ONCE: &str = "no resource is allocated twice";
 const DROPPED_NEVER_RAN: &str = "a task that is reported dropped never runs";
@@ -32,11 +33,17 @@ pub(crate) struct Checker {
     /// The latest stream of each framework.
     streams: BTreeMap<FrameworkId, Link>,
     gone: BTreeSet<AgentId>,
-    /// Machines that have been draining. A task there may overlap with its replacement.
+    /// Machines that have been draining below feature level 2, where the log does not show which
+    /// tasks overlap with their replacements.
     pub(crate) drained: BTreeSet<usize>,
+    pub(crate) availability: Availability,
 }
 
-fn require(holds: bool, invariant: &'static str, subject: impl Debug) -> Result<(), Violation> {
+pub(crate) fn require(
+    holds: bool,
+    invariant: &'static str,
+    subject: impl Debug,
+) -> Result<(), Violation> {
     if holds { Ok(()) } else { Err(Violation { invariant, detail: format!("{subject:?}") }) }
 }
 
@@ -53,9 +60,11 @@ impl Checker {
         let gone = registry.agents.iter().filter(|(_, agent)| agent.standing == Standing::Gone);
         self.gone.extend(gone.map(|(id, _)| id.clone()));
         match output {
-            Output::View(cluster) => cluster
-                .check()
-                .map_err(|detail| Violation { invariant: RESOURCES_USED_ONCE, detail }),
+            Output::View(cluster) => {
+                let overbooked = |detail| Violation { invariant: RESOURCES_USED_ONCE, detail };
+                cluster.check().map_err(overbooked)?;
+                self.availability.view_sent(cluster)
+            }
             Output::Event(Event::Subscribed(id)) => {
                 self.streams.insert(id.clone(), link);
                 let is_known =
@@ -107,6 +116,7 @@ impl Checker {
             .filter(|(number, _)| !self.drained.contains(number))
             .flat_map(|(_, machine)| machine.running())
             .filter(|task| instance(&task.key) == instance(key))
+            .filter(|task| !self.availability.overlapping.contains(&task.key))
             .filter(|task| !self.gone.contains(&self.launched[&task.key]));
         require(copies.count() <= 1, "an instance has at most one task", key)
     }

@@ -1,5 +1,5 @@
-//! The cluster manager in the lab: two masters, some agents, and either one scheduler that the user
-//! operates or two that compete for resources.
+//! The cluster manager in the lab: two masters, some agents, and one scheduler that the user
+//! operates, two that compete for resources, or none. The user can also apply versions of an app.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -9,13 +9,15 @@ use serde_json::{Value, json};
 use synod_engine::{NodeId, Token, Unchecked, Violation};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System};
 use synod_sim::Transport;
-use synod_tasks::{AgentId, Cluster, Operation, Policy, Standing, State, TaskId};
+use synod_tasks::master::Input;
+use synod_tasks::{AgentId, Cluster, Link, Operation, Order, Policy, Standing, State, TaskId};
 
+use crate::availability::{PROMISE_KEPT, UNLISTED_FIRST};
 use crate::checker::RESOURCES_USED_ONCE;
 use crate::narrate::{cpus, state_name};
 use crate::node::{Node, Packet, Request};
 use crate::world::{FIRST_MASTER, Host, Process, Role, SCHEDULERS, role};
-use crate::{Machine, Simulation, World, resources, task};
+use crate::{Machine, Program, Simulation, World, resources, settings, task};
 
 /// The system `tasks`.
 pub const LAB: Spec = Spec {
@@ -25,7 +27,7 @@ pub const LAB: Spec = Spec {
     picture: "tasks",
     settings: &[
         Setting::number("agents", "Agents", 1, 4, 2),
-        Setting::choice("schedulers", "Schedulers", &["manual", "competing"]),
+        Setting::choice("schedulers", "Schedulers", &["manual", "competing", "none"]),
     ],
     rules: synod_tasks::RULES,
     meanings: synod_tasks::MEANINGS,
@@ -42,18 +44,22 @@ pub const LAB: Spec = Spec {
             "A framework learns its id only after the replicated log has it.",
         ),
         ("a replaced scheduler changes nothing", "Calls on a replaced connection change nothing."),
+        (PROMISE_KEPT, "An update stops a healthy task only after its replacement is healthy."),
+        (UNLISTED_FIRST, "A task of an app leaves the address list before it is killed."),
     ],
     actions: &[
         Action::on_node("launch", "Accept this agent's offer").with("cpus", "2"),
         Action::on_node("decline", "Decline this agent's offer"),
         Action::on_node("complete", "Let a task finish"),
         Action::on_node("kill", "Kill a task"),
+        Action::global("apply", "Apply a new version of an app").with("program", "good"),
     ],
     scenarios: &[
         include_str!("../scenarios/normal.txt"),
         include_str!("../scenarios/new-master.txt"),
         include_str!("../scenarios/unreachable.txt"),
         include_str!("../scenarios/fairness.txt"),
+        include_str!("../scenarios/update.txt"),
     ],
     latency_ms: 50,
     ..Spec::of::<Manager>("tasks")
@@ -67,11 +73,14 @@ const TASK_MEMORY_MIB: u64 = 500;
 /// Maximum virtual time until all agents have registered.
 const PREPARATION: Duration = Duration::from_secs(60);
 const SHOWN_TASKS: usize = 12;
+const APP: &str = "web";
+const APP_INSTANCES: u32 = 2;
 
 struct Manager {
     world: Rc<RefCell<World>>,
-    has_competing_schedulers: bool,
+    schedulers: String,
     launches: u64,
+    builds: u64,
 }
 
 /// The view of the master that leads, if it is up and has started.
@@ -164,7 +173,8 @@ impl Manager {
         node: NodeId,
         size: Option<u64>,
     ) -> Result<String, String> {
-        let mut offers = self.world.borrow().schedulers[0].offers.clone();
+        let offers = self.world.borrow().schedulers.first().map(|first| first.offers.clone());
+        let mut offers = offers.ok_or("this cluster has no scheduler")?;
         offers.retain(|offer| offer.agent_info.node() == Some(node));
         let agent =
             offers.first().ok_or(format!("the scheduler has no offer for {node}"))?.agent.clone();
@@ -183,6 +193,26 @@ impl Manager {
         Ok(format!("The user placed {name} on {node}."))
     }
 
+    /// Applies the next version of the app.
+    fn apply(&mut self, sim: &mut SimOf<Self>, words: &[&str]) -> Result<String, String> {
+        let program = match words {
+            ["good"] => Program::Good,
+            ["crashing"] => Program::Crashing,
+            ["hanging"] => Program::Hanging,
+            _ => return Err("`apply` takes one program: good, crashing or hanging".into()),
+        };
+        let (world, leader) = (&self.world, self.world.borrow().log.leader);
+        leading(sim, &world.borrow()).ok_or("no master leads")?;
+        self.builds += 1;
+        let order =
+            Order::Apply(program.app(APP, APP_INSTANCES, self.builds).into(), settings(1, 0));
+        sim.with_app(leader, |_, context| {
+            let mut host = Host { context, world: &mut world.borrow_mut() };
+            host.send_to_master(vec![Input::Order(Link(0), order)]);
+        });
+        Ok(format!("The user applied a {} version of {APP}.", words[0]))
+    }
+
     /// Kills the oldest task of a machine, or lets it finish.
     fn end_task(
         &self,
@@ -197,7 +227,8 @@ impl Manager {
         let (framework, name) = task.key.clone();
         if is_kill {
             let owner = world.frameworks.iter().position(|other| other.id == framework);
-            let owner = owner.filter(|owner| world.schedulers[*owner].is_active);
+            let owner = owner.ok_or("the task belongs to an app, which has no scheduler")?;
+            let owner = Some(owner).filter(|owner| world.schedulers[*owner].is_active);
             let owner = owner.ok_or("the task's scheduler has no master")?;
             drop(world);
             self.as_scheduler(sim, |host| _ = host.kill(owner, name.clone()))?;
@@ -225,8 +256,8 @@ impl System for Manager {
         let plan = setup.plan(Transport::Sessions);
         let Simulation { sim, world } =
             Simulation::with_plan(plan, setup.rules(), POLICY, 2, &machines);
-        let has_competing_schedulers = setup.choice("schedulers") == "competing";
-        Ok((Self { world, has_competing_schedulers, launches: 0 }, sim))
+        let schedulers = setup.choice("schedulers").into();
+        Ok((Self { world, schedulers, launches: 0, builds: 0 }, sim))
     }
 
     /// Waits for the agents to register. The schedulers subscribe afterwards.
@@ -239,11 +270,11 @@ impl System for Manager {
                 && sim.in_flight().is_empty()
         });
         let mut world = self.world.borrow_mut();
-        if self.has_competing_schedulers {
+        if self.schedulers == "competing" {
             // The tasks of one framework need mostly CPU, and those of the other mostly memory.
             world.add_framework("a", Some(resources(1, 200)));
             world.add_framework("b", Some(resources(1, 1_500)));
-        } else {
+        } else if self.schedulers == "manual" {
             world.add_framework("*", None);
         }
     }
@@ -295,7 +326,16 @@ impl System for Manager {
             });
             json!({ "framework": framework.id, "cpus_percent": cpus, "memory_percent": memory })
         });
+        let app = cluster.and_then(|cluster| cluster.registry.apps.get(&APP.into()));
+        let rollout = cluster.zip(app).and_then(|(cluster, app)| cluster.rollout(app));
+        let listed = cluster.map(|cluster| {
+            cluster.tasks().filter(|(agent, report)| cluster.is_listed(agent, report)).count()
+        });
         json!({
+            "version": app.map(|app| app.version()),
+            "rollout": rollout.as_ref().map(|rollout| rollout.state.to_string()),
+            "updated": rollout.map(|rollout| rollout.updated),
+            "listed": listed,
             "leader": cluster.map(|_| world.log.leader),
             "running": world.machines.iter().flat_map(Machine::running).count(),
             "offered_cpus": offers.map(|offer| cpus(&offer.resources)).sum::<u64>(),
@@ -305,6 +345,7 @@ impl System for Manager {
 
     fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
         let (word, size) = match (name, words) {
+            ("apply", _) => return self.apply(sim, words),
             ("launch", [word, size]) => (word, Some(synod_lab::number(size)?)),
             ("launch", _) => return Err("`launch` takes an agent and a number of CPUs".into()),
             (_, [word]) => (word, None),

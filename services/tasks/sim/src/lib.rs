@@ -10,18 +10,22 @@
 //! | `world` | the state around the engines, and the dispatch of their events |
 //! | `master` | the master's duties on a replica, and the log |
 //! | `machine`, `scheduler` | models of the programs that users bring: executors and schedulers |
-//! | `checker` | the invariants of [`synod_tasks`] |
+//! | `program`, `operator` | the programs of apps, and an operator who updates and drains them |
+//! | `checker`, `availability` | the invariants of [`synod_tasks`] |
 //!
 //! The log is modelled by its contract: a proposal is committed late, out of order, after the next
 //! leader has begun, or never, and a deposed leader learns of its successor late. The logs have
 //! their own simulations.
 
+mod availability;
 mod checker;
 mod lab;
 mod machine;
 mod master;
 mod narrate;
 mod node;
+mod operator;
+mod program;
 mod scheduler;
 mod simulation;
 mod trial;
@@ -30,6 +34,7 @@ mod world;
 pub use lab::LAB;
 pub use machine::Machine;
 pub use node::Connection;
+pub use program::{Program, settings};
 pub use scheduler::{Framework, Scheduler, executor, task};
 pub use simulation::{POLICY, Simulation, app, resources};
 pub use synod_tasks::{MEANINGS, RULES};

@@ -11,6 +11,7 @@ use synod_tasks::{
     Task, TaskId, ToExecutor, node_attributes,
 };
 
+use crate::Program;
 use crate::node::Request;
 use crate::world::{EXECUTOR_ALARM, Host, World};
 
@@ -25,6 +26,10 @@ pub struct Machine {
     pub blocks_subscriptions: bool,
     /// Whether executors ignore kills and shutdowns.
     pub ignores_kills: bool,
+    /// Replaces the program of every task that has one, as on a broken machine.
+    pub fault: Option<Program>,
+    /// Ports that other processes hold. A program that gets one crashes.
+    pub occupied_ports: BTreeSet<u32>,
     info: Arc<AgentInfo>,
     /// All containers that were ever started. A real agent keeps a pid file for each.
     started: BTreeSet<ContainerId>,
@@ -38,6 +43,9 @@ pub(crate) struct Executor {
     container: Arc<Container>,
     link: Option<Link>,
     running: BTreeMap<TaskId, Arc<Task>>,
+    /// The program of the only task, if that has a health check.
+    program: Option<Program>,
+    is_healthy: bool,
     unacknowledged_tasks: BTreeSet<TaskId>,
     unacknowledged_updates: Vec<(TaskId, Status)>,
 }
@@ -45,7 +53,15 @@ pub(crate) struct Executor {
 impl Executor {
     fn new(container: Arc<Container>) -> Self {
         let (running, unacknowledged_tasks, unacknowledged_updates) = Default::default();
-        Self { container, link: None, running, unacknowledged_tasks, unacknowledged_updates }
+        Self {
+            container,
+            link: None,
+            running,
+            program: None,
+            is_healthy: false,
+            unacknowledged_tasks,
+            unacknowledged_updates,
+        }
     }
 
     /// The agent's input for this call, if the executor has a stream.
@@ -64,17 +80,26 @@ impl Machine {
                 .into_iter()
                 .chain([("rack".into(), number.to_string().into())])
                 .collect(),
-            isolation: "".into(),
+            isolation: "users".into(),
         };
         Self {
             blocks_subscriptions: false,
             ignores_kills: false,
+            fault: None,
+            occupied_ports: BTreeSet::new(),
             info: Arc::new(info),
             started: BTreeSet::new(),
             executors: BTreeMap::new(),
             in_flight: VecDeque::new(),
             is_disk_full: false,
         }
+    }
+
+    /// Sets the rack and the host name, before the agent starts.
+    pub(crate) fn move_to(&mut self, rack: &str, host: &str) {
+        let info = Arc::make_mut(&mut self.info);
+        info.hostname = host.into();
+        info.attributes.insert("rack".into(), rack.into());
     }
 
     /// The node of the machine with this number.
@@ -118,8 +143,14 @@ impl World {
         now_ms: u64,
     ) -> Option<Input> {
         let uuid = Some(self.new_id().into());
-        let status = Status { uuid, ..Status::new(state, Source::Executor, now_ms) };
         let executor = self.machines[machine].executors.get_mut(&task.container)?;
+        let healthy = executor.program.map(|_| executor.is_healthy);
+        let message = (state == State::Failed).then(|| "exit code 1".into());
+        let status =
+            Status { uuid, healthy, message, ..Status::new(state, Source::Executor, now_ms) };
+        if state == State::Running && healthy != Some(false) {
+            self.checker.availability.task_passed(&task.key);
+        }
         if state.is_terminal() {
             executor.running.remove(&task.key.1);
         }
@@ -173,11 +204,30 @@ impl Host<'_, '_> {
             return self.send_to_agent(machine, input);
         }
         let first = executor.running.values().next().cloned();
+        if let Some((task, program)) = first.as_ref().zip(executor.program) {
+            let is_healthy = executor.is_healthy;
+            return self.tick_program(machine, task, program, is_healthy);
+        }
         if let Some(task) = first.filter(|_| self.chance(8)) {
             let states = [State::Running, State::Finished, State::Failed];
             let state = states[self.context.rng().below(3) as usize];
             self.change_task(machine, &task, state);
         }
+    }
+
+    fn tick_program(&mut self, machine: usize, task: &Task, program: Program, is_healthy: bool) {
+        match program {
+            Program::Hanging => return,
+            Program::Crashing => return self.change_task(machine, task, State::Failed),
+            Program::Good if !is_healthy && !self.chance(40) => {}
+            Program::Good if is_healthy && self.chance(1) && self.chance(30) => {
+                self.world.checker.availability.have_failed.insert(task.key.clone());
+            }
+            Program::Good => return,
+        }
+        let executors = &mut self.world.machines[machine].executors;
+        executors.get_mut(&task.container).expect("the task runs").is_healthy = !is_healthy;
+        self.change_task(machine, task, State::Running);
     }
 
     fn change_task(&mut self, machine: usize, task: &Task, state: State) {
@@ -245,10 +295,15 @@ impl Host<'_, '_> {
             ToExecutor::Subscribed { .. } | ToExecutor::Message(_) => {}
             ToExecutor::Kill { .. } | ToExecutor::Shutdown if ignores_kills => {}
             ToExecutor::Launch { tasks, .. } => {
-                tasks.iter().for_each(|(task, _)| self.start_task(machine, agent, link, task));
+                for (task, json) in &tasks {
+                    self.start_task(machine, agent, link, task, Program::of(json));
+                }
             }
             ToExecutor::Kill { task, .. } => {
                 if let Some(task) = executor.running.get(&task).cloned() {
+                    let now_ms = self.now_ms();
+                    let result = self.world.checker.availability.task_terminated(&task.key, now_ms);
+                    self.check(result);
                     self.change_task(machine, &task, State::Killed);
                 }
             }
@@ -265,9 +320,20 @@ impl Host<'_, '_> {
         }
     }
 
-    fn start_task(&mut self, machine: usize, agent: &AgentId, link: Link, task: &Arc<Task>) {
+    fn start_task(
+        &mut self,
+        machine: usize,
+        agent: &AgentId,
+        link: Link,
+        task: &Arc<Task>,
+        program: Option<Program>,
+    ) {
         let World { machines, checker, .. } = &mut *self.world;
+        let Machine { fault, occupied_ports, .. } = &machines[machine];
+        let is_blocked = task.resources.ports().any(|port| occupied_ports.contains(&port));
+        let fault = is_blocked.then_some(Program::Crashing).or(*fault);
         let executor = machines[machine].subscriber(link).expect("the launch came on this link");
+        executor.program = program.map(|program| fault.unwrap_or(program));
         executor.unacknowledged_tasks.insert(task.key.1.clone());
         executor.running.insert(task.key.1.clone(), task.clone());
         let result = checker.task_started(&task.key, agent, machine, machines);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Event, Index, Payload, StateMachine};
 use synod_engine::{Instant, NodeId, Without};
+use synod_lifecycle::FeatureLevel;
 use synod_replica::{Callers, Effect, Outbox, Replica, Round, Run};
 use synod_tasks::master::{Input, Output};
 use synod_tasks::{Cluster, Duty, DutyInput, Link, Nodes, Order, Replicated};
@@ -25,7 +26,7 @@ pub(crate) struct Log {
     epoch: Epoch,
     /// The time of the leader's last tick.
     heartbeat_ms: u64,
-    commands: Vec<Bytes>,
+    pub(crate) commands: Vec<Bytes>,
 }
 
 impl Log {
@@ -98,7 +99,9 @@ impl World {
 
     /// Makes exactly these nodes drain.
     pub(crate) fn set_draining(&mut self, nodes: &[u64]) {
-        self.checker.drained.extend(nodes.iter().map(|node| *node as usize - 1));
+        if self.nodes.level < FeatureLevel::LEASES {
+            self.checker.drained.extend(nodes.iter().map(|node| *node as usize - 1));
+        }
         Arc::make_mut(&mut self.nodes).draining = nodes.iter().copied().map(NodeId).collect();
     }
 }
@@ -171,7 +174,6 @@ impl Host<'_, '_> {
             inputs.push(Input::Order(Link(0), Order::Run(app(APP, INSTANCES).into())));
             inputs.push(Input::Order(Link(0), Order::Scale(APP.into(), instances)));
         }
-        // Drains are rare, since a drained machine is exempt from the check for doubled instances.
         if self.world.nodes.draining.is_empty() && self.chance(1) && self.chance(40) {
             self.world.set_draining(&[1]);
             self.context.reached("a node drained");
@@ -181,7 +183,12 @@ impl Host<'_, '_> {
         if let Some(run) = self.master().run.filter(|_| self.chance(1)) {
             self.master().replica.restart_duties(run);
         }
-        self.send_to_master(inputs);
+        // Each order is its own batch, so that the checker sees the registry between them.
+        for input in inputs {
+            self.send_to_master(vec![input]);
+        }
+        let orders = self.random_orders().into_iter();
+        self.send_to_master(orders.map(|order| Input::Order(Link(0), order)).collect());
     }
 
     pub(crate) fn master_receives(&mut self, from: NodeId, input: Input) {
@@ -303,6 +310,7 @@ impl Host<'_, '_> {
         let is_current = epoch == Some(self.world.log.epoch);
         match request {
             LogRequest::Propose(command) => {
+                self.check_commit(&command);
                 self.world.log.commands.push(command);
                 if !is_current {
                     self.context.reached("a proposal was committed under a later leader");
@@ -317,6 +325,15 @@ impl Host<'_, '_> {
                     self.confirm(round);
                 }
             }
+        }
+    }
+
+    fn check_commit(&mut self, command: &[u8]) {
+        let now_ms = self.now_ms();
+        let World { checker, machines, .. } = &mut *self.world;
+        match checker.availability.commit(command, machines, now_ms) {
+            Ok(true) => self.context.reached("an old task stopped first to make room"),
+            result => self.check(result.map(drop)),
         }
     }
 

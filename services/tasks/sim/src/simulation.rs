@@ -6,8 +6,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use synod_consensus::Index;
 use synod_engine::{NodeId, Token, Unchecked, Without};
+use synod_lifecycle::FeatureLevel;
 use synod_sim::{ClientId, Mix, Plan, Sim, Span};
 use synod_tasks::master::{Input, Output};
 use synod_tasks::{
@@ -73,6 +75,7 @@ impl Simulation {
         masters: u64,
         machines: &[Resources],
     ) -> Self {
+        let level = FeatureLevel::SUPPORTED;
         let masters: Vec<_> = (FIRST_MASTER..FIRST_MASTER + masters).map(NodeId).collect();
         let members = (0..machines.len()).map(|number| (Machine::node(number), Some(INCARNATION)));
         let world = World {
@@ -84,7 +87,7 @@ impl Simulation {
                 .map(|_| MasterNode::new(Replicated::new(policy, rules), Index::ZERO))
                 .collect(),
             log: Log::new(masters[0]),
-            nodes: Arc::new(Nodes { members: members.collect(), ..Nodes::default() }),
+            nodes: Arc::new(Nodes { members: members.collect(), level, ..Nodes::default() }),
             checker: Checker::default(),
             is_random: false,
             replies: BTreeMap::new(),
@@ -106,8 +109,34 @@ impl Simulation {
     /// Like [`new`](Self::new), but the agents in `stopped` do not register until they are started.
     #[must_use]
     pub fn with_stopped_agents(machines: &[Resources], stopped: &[usize]) -> Self {
+        Self::scripted(machines, stopped, |_| {})
+    }
+
+    /// Like [`new`](Self::new), with one machine of four cores for each rack and host name.
+    #[must_use]
+    pub fn with_topology(places: &[(&str, &str)]) -> Self {
+        Self::scripted(&vec![resources(4, 4_000); places.len()], &[], |world| {
+            let machines = world.machines.iter_mut().zip(places);
+            machines.for_each(|(machine, (rack, host))| machine.move_to(rack, host));
+        })
+    }
+
+    /// Like [`new`](Self::new), in a cluster that still has members of an earlier release.
+    #[must_use]
+    pub fn with_old_members(machines: &[Resources]) -> Self {
+        Self::scripted(machines, &[], |world| {
+            Arc::make_mut(&mut world.nodes).level = FeatureLevel::LIFECYCLE;
+        })
+    }
+
+    fn scripted(
+        machines: &[Resources],
+        stopped: &[usize],
+        prepare: impl FnOnce(&mut World),
+    ) -> Self {
         let plan = Plan { seed: 1, mix: SCRIPTED, ..Plan::default() };
         let mut simulation = Self::with_plan(plan, Without::default(), POLICY, 1, machines);
+        prepare(&mut simulation.world_mut());
         // All nodes have started by then, and no agent has connected.
         simulation.pass(20);
         stopped.iter().for_each(|machine| simulation.kill_agent(*machine));
@@ -279,6 +308,18 @@ impl Simulation {
         let world = self.world();
         let tasks = world.machines.iter().flat_map(Machine::running);
         BTreeSet::from_iter(tasks.map(|task| task.key.1.to_string())).into_iter().collect()
+    }
+
+    /// The number of tasks that run on each machine.
+    #[must_use]
+    pub fn tasks_per_machine(&self) -> Vec<usize> {
+        self.world().machines.iter().map(|machine| machine.running().count()).collect()
+    }
+
+    /// The commands in the log.
+    #[must_use]
+    pub fn commands(&self) -> Vec<Bytes> {
+        self.world().log.commands.clone()
     }
 
     /// The number of tasks that executors have received so far.

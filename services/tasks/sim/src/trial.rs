@@ -1,17 +1,21 @@
-//! The run of one seed: two master nodes, three machines, two frameworks and an app.
+//! The run of one seed: two master nodes, three machines, two frameworks and two apps.
 //!
 //! The plan's mix breaks nodes, disks and links. The models add elections, drains, reboots, and
-//! executors and schedulers that die. Then all faults stop, and the cluster must recover.
+//! executors and schedulers that die. An operator updates, scales and rolls back one of the apps.
+//! Then all faults stop, and the cluster must recover and complete an update.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use synod_engine::Without;
 use synod_sim::{Mix, Plan, Run, Transport, Verdict};
 use synod_tasks::master::{Input, Output};
-use synod_tasks::{BUILT_IN, Order, Policy};
+use synod_tasks::{BUILT_IN, Cluster, MaintenanceOrder, Order, Policy, RolloutState};
 
+use crate::checker::require;
+use crate::operator::{SERVICE, SERVICE_INSTANCES, service};
 use crate::world::SCHEDULERS;
-use crate::{Simulation, app, resources};
+use crate::{Program, Simulation, app, resources, settings};
 
 /// The mixes of faults that the cluster manager survives.
 pub const MIXES: &[Mix] = &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::SLOW_DISKS];
@@ -32,6 +36,12 @@ pub const POINTS: &[&str] = &[
     "an update was repeated",
     "a reboot ended executors",
     "a node drained",
+    "an agent was drained by request",
+    "an app was scaled",
+    "an update was completed under faults",
+    "a failed update was rolled back",
+    "a new master continued an update",
+    "an old task stopped first to make room",
     "a deposed leader received an input",
     "a proposal was committed under a later leader",
     "crash between write and sync",
@@ -45,6 +55,9 @@ pub(crate) const APP: &str = "web";
 pub(crate) const INSTANCES: u32 = 2;
 /// Maximum seconds until all killed tasks have ended and the app is complete.
 const KILL_SECONDS: usize = 60;
+/// Maximum seconds for the last update.
+const UPDATE_SECONDS: usize = 60;
+pub(crate) const SURVIVES_BROKEN_MACHINE: &str = "one broken machine does not fail an update";
 
 /// Runs the plan's seed with these `rules`.
 #[must_use]
@@ -83,6 +96,7 @@ impl Simulation {
         self.sim.run_events();
         if self.sim.verdict().is_sound() {
             let missing = self.recover().and_then(|schedulers| self.kill_all(&schedulers));
+            let missing = missing.and_then(|()| self.update_beside_a_broken_machine());
             if let Err(missing) = missing
                 && self.sim.verdict().is_sound()
             {
@@ -112,6 +126,11 @@ impl Simulation {
         });
         // Clogged and late packets are still in flight, and agents may still time out.
         self.wait(8);
+        let view = self.look()?;
+        for agent in view.agents.keys().filter(|agent| view.is_deactivated(agent)) {
+            let order = Order::Maintenance(MaintenanceOrder::Reactivate(agent.clone()));
+            self.ask(&|link| Input::Order(link, order.clone()));
+        }
         let schedulers: Vec<_> =
             (0..frameworks).map(|index| self.world_mut().add_scheduler(index, false)).collect();
         // Long enough for the master to repeat all pending updates.
@@ -122,7 +141,7 @@ impl Simulation {
         self.wait(2);
         self.check_updates();
         let (world, mut running) = (self.world(), self.running());
-        running.retain(|task| !task.starts_with(APP));
+        running.retain(|task| !task.starts_with(APP) && !task.starts_with(SERVICE));
         let live = world.frameworks.iter().flat_map(|framework| framework.live.keys());
         let mut live: Vec<_> = live.map(ToString::to_string).collect();
         live.sort();
@@ -132,7 +151,7 @@ impl Simulation {
         }
     }
 
-    /// Kills all tasks of the frameworks. In the end, exactly the app's instances must run.
+    /// Kills all tasks of the frameworks. In the end, only the instances of apps may run.
     fn kill_all(&mut self, schedulers: &[usize]) -> Result<(), String> {
         // In some runs, the first agent dies before its kills take effect, and the kills are not
         // repeated.
@@ -166,12 +185,52 @@ impl Simulation {
         result
     }
 
+    /// Applies a good version while one machine breaks every task. The update must complete, and
+    /// leave exactly its own tasks.
+    fn update_beside_a_broken_machine(&mut self) -> Result<(), String> {
+        self.on(SCHEDULERS, |host| {
+            let draw = host.context.rng().below(6) as usize;
+            host.world.machines.iter_mut().for_each(|machine| machine.fault = None);
+            host.world.machines[draw / 2].fault =
+                Some([Program::Crashing, Program::Hanging][draw % 2]);
+        });
+        let spec = service(Program::Good, SERVICE_INSTANCES, u64::MAX, false);
+        let order = Order::Apply(spec.into(), settings(2, 0));
+        self.ask(&|link| Input::Order(link, order.clone()));
+        let mut missing = String::new();
+        for _ in 0..UPDATE_SECONDS {
+            self.wait(1);
+            let view = self.look()?;
+            let app = view.registry.apps.get(&SERVICE.into());
+            let rollout = app.and_then(|app| view.rollout(app)).ok_or("the apply was lost")?;
+            let mut running = self.running();
+            running.retain(|task| task.starts_with(SERVICE));
+            if rollout.state == RolloutState::Done && running.len() == SERVICE_INSTANCES as usize {
+                return Ok(());
+            }
+            missing = format!("the last update should end, but {running:?} run: {rollout:?}");
+            if let Some(reason) = rollout.reason {
+                let result = require(false, SURVIVES_BROKEN_MACHINE, reason);
+                self.on(SCHEDULERS, move |host| host.check(result));
+            }
+        }
+        Err(missing)
+    }
+
+    fn look(&mut self) -> Result<Arc<Cluster>, String> {
+        match self.ask(&Input::Look) {
+            Some(Output::View(view)) => Ok(view),
+            _ => Err("no master answers".into()),
+        }
+    }
+
+    /// Checks the tasks of everything but the service.
     fn check_only_app_runs(&mut self) -> Result<(), String> {
-        let Some(Output::View(view)) = self.ask(&Input::Look) else {
-            return Err("no master answers".into());
-        };
-        let known: Vec<_> = view.tasks().map(|(_, report)| &report.task.key).collect();
-        let running = self.running();
+        let view = self.look()?;
+        let known = view.tasks().map(|(_, report)| &report.task.key);
+        let known: Vec<_> = known.filter(|key| !key.1.starts_with(SERVICE)).collect();
+        let mut running = self.running();
+        running.retain(|task| !task.starts_with(SERVICE));
         let is_done = [known.len(), running.len()] == [INSTANCES as usize; 2]
             && known.iter().all(|key| &*key.0 == BUILT_IN)
             && running.iter().all(|task| task.starts_with(APP));

@@ -4,13 +4,14 @@
 //! executable. All of that goes into a temporary folder, which is removed with the specification.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, Read, Seek};
+use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use synod_archive::Destination;
+
 use super::command::words;
-use crate::input::Format;
 use crate::{Code, Spec, store};
 
 /// Starts the name of the temporary folder of a shipped file.
@@ -47,7 +48,9 @@ impl Spec {
             make_executable(&file)?;
         }
         if is_archive {
-            unpack(File::open(if is_local { path } else { file.as_path() })?, &unpacked)?;
+            let archive = File::open(if is_local { path } else { file.as_path() })?;
+            fs::create_dir(&unpacked)?;
+            Destination::new(&unpacked, u64::MAX).unpack(archive, Path::new(""))?;
             make_executable(&unpacked)?;
         }
         let staged = if is_archive { unpacked } else { file };
@@ -101,18 +104,4 @@ fn make_executable(path: &Path) -> io::Result<()> {
             .try_for_each(|entry| make_executable(entry))?;
     }
     Ok(())
-}
-
-/// Both libraries refuse or skip entries that would land outside of `folder`.
-fn unpack(mut archive: File, folder: &Path) -> io::Result<()> {
-    let mut head = Vec::new();
-    (&archive).take(16).read_to_end(&mut head)?;
-    archive.rewind()?;
-    fs::create_dir(folder)?;
-    if head.starts_with(b"PK") {
-        return Ok(zip::ZipArchive::new(archive)?.extract(folder)?);
-    }
-    let unpacked = tar::Archive::new(Format::of_head(&head).decompress(archive)).unpack(folder);
-    unpacked
-        .map_err(|error| io::Error::other(format!("not a valid zip, jar or tar archive: {error}")))
 }

@@ -9,7 +9,6 @@
 //! ```
 
 mod chunks;
-mod compression;
 mod detect;
 mod find;
 pub(crate) mod pattern;
@@ -26,9 +25,9 @@ use serde::{Deserialize, Serialize};
 use crate::remote::Remote;
 use crate::{Code, Spec};
 
-pub(crate) use compression::Format;
 pub(crate) use find::find;
 pub(crate) use read::Reader;
+pub(crate) use synod_archive::Format;
 pub(crate) use text::BYTE_ORDER_MARK;
 
 /// An open file, local or remote.

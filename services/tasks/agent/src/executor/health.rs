@@ -1,14 +1,13 @@
 //! Health checks.
 
 use std::io;
-use std::process::Stdio;
 
 use synod_tasks_client::command::{HealthCheck, Probe};
 use synod_tasks_client::http::{Ask, ask_local};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::task::{TaskContext, spawn_group};
+use super::task::TaskContext;
 
 pub(super) const REASON: &str = "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED";
 
@@ -50,9 +49,8 @@ async fn probe(task: &TaskContext, probe: &Probe) -> io::Result<()> {
     };
     let failure = match probe {
         Probe::Command(command) => {
-            let mut process = task.process(command);
-            process.stdout(Stdio::null()).stderr(Stdio::null());
-            let ended = spawn_group(process)?.wait().await?;
+            let group = task.spawn(command, true).map_err(io::Error::other)?;
+            let ended = group.wait().await;
             (!ended.success()).then(|| ended.to_string())
         }
         Probe::Http(at, path) => {

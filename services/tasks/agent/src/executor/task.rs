@@ -1,31 +1,33 @@
 //! One command, from its start to the end of all its processes.
 
-use std::io;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, setrlimit};
 use serde_json::Value;
-use synod_io::process::{Child, Signal, describe_exit};
+use synod_io::process::describe_exit;
 use synod_tasks::agent::GRACE_MS;
 use synod_tasks::{Resources, Source, State, Status, TaskId};
-use synod_tasks_client::command::Launchable;
+use synod_tasks_client::command::{Command, Launchable};
 use synod_tasks_client::now_ms;
 use synod_tasks_client::read::Field;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::{RLIMIT, health};
+use super::children::Group;
+use super::{Shared, health};
+use crate::container::limit_bytes;
+use crate::fetch;
 
 /// Environment variable with the command's working directory. If the agent's machine lacks that
-/// directory, the command runs in its sandbox.
+/// directory, or the command has files, it runs in its sandbox.
 const WORKDIR: &str = "SYNOD_WORKDIR";
 const YEAR_MS: u64 = 365 * 86_400_000;
+const FAILED: &str = "REASON_COMMAND_EXECUTOR_FAILED";
 
 /// Channel to the executor, which outlives its tasks.
 type Changes = mpsc::Sender<(TaskId, Status)>;
+type Kills = watch::Receiver<Option<Kill>>;
 
 /// A request to kill a task.
 #[derive(Clone, Copy)]
@@ -36,13 +38,9 @@ pub(super) enum Kill {
     Within(u64),
 }
 
-/// Starts a process group, which is killed when the result is dropped.
-pub(super) fn spawn_group(command: Command) -> io::Result<Child> {
-    Child::spawn_group(tokio::process::Command::from(command).stdin(Stdio::null()))
-}
-
 /// The launch parameters of a task, also used for its health checks.
 pub(super) struct TaskContext {
+    shared: Arc<Shared>,
     id: TaskId,
     changes: Changes,
     spec: Launchable,
@@ -60,20 +58,35 @@ impl TaskContext {
         self.report(Status { healthy: Some(is_healthy), ..status }).await;
     }
 
-    /// A process in the task's directory and environment.
-    pub(super) fn process(&self, command: &synod_tasks_client::command::Command) -> Command {
-        let (mut process, own) = (command.process(), &self.spec.command.environment);
-        process.env_remove(RLIMIT).env("MESOS_TASK_ID", &*self.id);
+    /// Starts the task's command or a health check, with the task's user, directory and environment.
+    pub(super) fn spawn(&self, command: &Command, is_check: bool) -> Result<Group, String> {
+        let (mut process, own) = (self.shared.process(command), &self.spec.command.environment);
+        process.env("MESOS_TASK_ID", &*self.id);
         let ports = self.resources.ports().take(64);
         process.envs(ports.enumerate().map(|(at, port)| (format!("PORT{at}"), port.to_string())));
         process.envs(self.resources.ports().next().map(|port| ("PORT", port.to_string())));
-        process.envs(own.iter().chain(&command.environment).cloned());
-        if let Some((_, dir)) =
-            own.iter().find(|(name, dir)| name == WORKDIR && Path::new(dir).is_dir())
+        if let Some(bytes) = limit_bytes(&self.resources, "mem")
+            && !self.shared.setup.has_memory_cgroup
         {
-            process.current_dir(dir);
+            // A JVM would size its heap from the machine's memory, and collect garbage too late.
+            process.env("JAVA_TOOL_OPTIONS", format!("-XX:MaxRAM={}m", bytes >> 20));
         }
-        process
+        process.envs(own.iter().chain(&command.environment).cloned());
+        let workdir = own.iter().find(|(name, _)| name == WORKDIR).map(|(_, dir)| Path::new(dir));
+        let workdir = workdir.filter(|_| self.spec.command.uris.is_empty());
+        let variable = (!is_check).then(|| format!("MESOS_TASK_ID={}", self.id));
+        self.shared.spawn(process, workdir, variable)
+    }
+
+    /// The time at which the task gets KILL if it gets TERM now.
+    fn deadline(&self, killed: &Kills) -> Instant {
+        let own_ms = self.spec.grace_ms.unwrap_or(GRACE_MS);
+        let grace_ms = match *killed.borrow() {
+            None => own_ms,
+            Some(Kill::Asked(grace_ms)) => grace_ms.unwrap_or(own_ms),
+            Some(Kill::Within(most_ms)) => own_ms.min(most_ms),
+        };
+        Instant::now() + Duration::from_millis(grace_ms.min(YEAR_MS))
     }
 }
 
@@ -82,92 +95,94 @@ fn status(state: State) -> Status {
 }
 
 pub(super) async fn run(
+    shared: Arc<Shared>,
     id: TaskId,
     info: Value,
-    killed: watch::Receiver<Option<Kill>>,
+    mut killed: Kills,
     changes: Changes,
 ) {
-    let end = match start(&id, Field("task", &info), changes.clone()) {
+    let task = Field("task", &info);
+    let started = fetch_files(&shared, task, &mut killed).await.and_then(|()| {
+        let started = start(&shared, &id, task, changes.clone());
+        started.map_err(|why| status(State::Failed).because(FAILED, &why))
+    });
+    let end = match started {
         Ok((context, group)) => watch(&context, group, killed).await,
-        Err(why) => status(State::Failed).because("REASON_COMMAND_EXECUTOR_FAILED", &why),
+        Err(end) => end,
     };
+    shared.flush_logs();
     changes.send((id, end)).await.ok();
 }
 
-fn start(id: &TaskId, info: Field<'_>, changes: Changes) -> Result<(TaskContext, Child), String> {
+/// Fetches the task's files, unless it is killed first. An error is its final status.
+async fn fetch_files(shared: &Shared, task: Field<'_>, killed: &mut Kills) -> Result<(), Status> {
+    let resources = task.at("resources").resources().unwrap_or_default();
+    let fetch = fetch::into_sandbox(shared, &task.1["command"], limit_bytes(&resources, "disk"));
+    tokio::select! {
+        biased;
+        fetched = fetch => fetched.map_err(|why| status(State::Failed).because(fetch::REASON, &why)),
+        Ok(()) = killed.changed() => {
+            let why = "it was killed while its files were fetched";
+            Err(status(State::Killed).because("REASON_TASK_KILLED_DURING_LAUNCH", why))
+        }
+    }
+}
+
+fn start(
+    shared: &Arc<Shared>,
+    id: &TaskId,
+    info: Field<'_>,
+    changes: Changes,
+) -> Result<(TaskContext, Group), String> {
+    shared.check_users(info.1)?;
     let context = TaskContext {
+        shared: shared.clone(),
         id: id.clone(),
         changes,
         spec: Launchable::read(info)?,
         resources: info.at("resources").resources()?,
     };
-    let (mut process, mem) =
-        (context.process(&context.spec.command), context.resources.scalar("mem"));
-    if mem > 0 && std::env::var_os(RLIMIT).is_some() {
-        limit_memory(&mut process, mem.div_ceil(1_000).saturating_mul(1 << 20));
-    }
-    let group = spawn_group(process)
-        .map_err(|error| format!("cannot run {}: {error}", context.spec.command.program))?;
+    let group = context.spawn(&context.spec.command, false)?;
     Ok((context, group))
 }
 
-/// Limits the private, writable memory that each process of the task may map.
-#[expect(
-    unsafe_code,
-    reason = "a limit that is set after the start could come too late for the task's children"
-)]
-fn limit_memory(process: &mut Command, bytes: u64) {
-    let limit = Rlimit { current: Some(bytes), maximum: Some(bytes) };
-    // SAFETY: between fork and exec this makes one system call, and neither allocates nor locks.
-    unsafe { process.pre_exec(move || Ok(setrlimit(Resource::Data, limit)?)) };
+/// Waits for the end of the command, and then of all its processes. Returns the final status.
+async fn watch(context: &TaskContext, group: Group, mut killed: Kills) -> Status {
+    // A task with a health check is unhealthy until the check has passed.
+    let healthy = context.spec.health.as_ref().map(|_| false);
+    context.report(Status { healthy, ..status(State::Running) }).await;
+    let own_end = tokio::select! {
+        exit = group.wait() => Some(match exit.success() {
+            true => Status { message: Some("exit code 0".into()), ..status(State::Finished) },
+            false => status(State::Failed).because(FAILED, &describe_exit(exit)),
+        }),
+        Ok(()) = killed.changed() => None,
+        why = health::until_failed(context, context.spec.health.as_ref()) => {
+            Some(Status { healthy: Some(false), ..status(State::Killed) }.because(health::REASON, &why))
+        }
+    };
+    let how = match end_processes(context, &group, killed).await {
+        true => "it was killed",
+        false => "it ignored TERM, and was killed after its grace period",
+    };
+    let end = own_end.unwrap_or(Status { message: Some(how.into()), ..status(State::Killed) });
+    Status { at_ms: now_ms(), ..end }
 }
 
-async fn watch(
-    context: &TaskContext,
-    mut group: Child,
-    mut killed: watch::Receiver<Option<Kill>>,
-) -> Status {
-    // A task with a health check is unhealthy until the check has passed.
-    context
-        .report(Status {
-            healthy: context.spec.health.as_ref().map(|_| false),
-            ..status(State::Running)
-        })
-        .await;
-    let own_ms = context.spec.grace_ms.unwrap_or(GRACE_MS);
-    let deadline = |kill| {
-        let grace_ms = match kill {
-            Kill::Asked(grace_ms) => grace_ms.unwrap_or(own_ms),
-            Kill::Within(most_ms) => own_ms.min(most_ms),
-        };
-        Instant::now() + Duration::from_millis(grace_ms.min(YEAR_MS))
-    };
-    let health_failure = tokio::select! {
-        ended = group.wait() => return match ended {
-            Ok(exit) if exit.success() => Status { message: Some("exit code 0".into()), ..status(State::Finished) },
-            Ok(exit) => status(State::Failed).because("REASON_COMMAND_EXECUTOR_FAILED", &describe_exit(exit)),
-            Err(error) => status(State::Failed).because("REASON_COMMAND_EXECUTOR_FAILED", &error.to_string()),
-        },
-        _ = killed.changed() => None,
-        why = health::until_failed(context, context.spec.health.as_ref()) => Some(why),
-    };
-    let mut by = deadline(killed.borrow().unwrap_or(Kill::Asked(None)));
-    group.signal(Signal::TERM);
-    let how = loop {
+/// Sends TERM to the task's processes, and KILL after the grace period. Returns whether TERM was
+/// enough.
+async fn end_processes(context: &TaskContext, group: &Group, mut killed: Kills) -> bool {
+    let (children, mut deadline) = (&context.shared.children, context.deadline(&killed));
+    children.terminate(Some(group));
+    loop {
         tokio::select! {
-            _ = group.wait() => break "it was killed",
-            // A later kill may shorten the grace.
-            Ok(()) = killed.changed() => by = by.min(deadline(killed.borrow().unwrap_or(Kill::Asked(None)))),
-            () = sleep_until(by) => {
-                group.kill().await.ok();
-                break "it ignored TERM, and was killed after its grace period";
-            }
+            biased;
+            () = children.ended(Some(group)) => return true,
+            // A later kill may shorten the grace period.
+            Ok(()) = killed.changed() => deadline = deadline.min(context.deadline(&killed)),
+            () = sleep_until(deadline) => break,
         }
-    };
-    match health_failure {
-        Some(why) => {
-            Status { healthy: Some(false), ..status(State::Killed) }.because(health::REASON, &why)
-        }
-        None => Status { message: Some(how.into()), ..status(State::Killed) },
     }
+    children.kill(Some(group)).await;
+    false
 }

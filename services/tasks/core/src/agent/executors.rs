@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use super::journal::{Change, TaskState};
 use super::{Agent, Cause, Effect, ExecutorCall};
 use crate::{
-    Container, ContainerId, ExecutorId, ExecutorKind, FrameworkId, Link, Refusal, Rules, State,
-    Status, TaskId, TaskKey, ToExecutor, ToMaster,
+    Container, ContainerId, ExecutorId, ExecutorKind, FrameworkId, Json, Link, Refusal, Rules,
+    State, Status, TaskId, TaskKey, ToExecutor, ToMaster,
 };
 
 /// Time without a stream after which an executor is ended. pymesos pauses up to 15 s between
@@ -75,6 +75,12 @@ impl<R: Rules> Agent<R> {
                 container.framework == *framework && container.executor.id == *executor
             })
             .map(|container| container.id)
+    }
+
+    /// The `FrameworkInfo` of a container, and the `TaskInfo` of its first live task.
+    pub fn infos(&self, id: ContainerId) -> Option<(Json, Option<Json>)> {
+        let (_, framework) = self.state.containers.get(&id)?;
+        Some((framework.clone(), self.state.live_in(id).next().map(|entry| entry.json.clone())))
     }
 
     pub(super) fn call(
@@ -177,6 +183,20 @@ impl<R: Rules> Agent<R> {
         }
         self.send_to_executor(id, ToExecutor::Acknowledged { task: key.1, uuid });
         Ok(())
+    }
+
+    /// A framework's executor cannot subscribe before its files have arrived, and cannot be asked to
+    /// kill its tasks. So its timeout starts again, and it is destroyed once all tasks are killed.
+    pub(super) fn fetching(&mut self, id: ContainerId) {
+        let is_waiting = |run: &&mut Run| run.link.is_none() && run.takes_tasks();
+        let Some(run) = self.runs.get_mut(&id).filter(is_waiting) else { return };
+        run.disconnected_ms = self.now_ms;
+        let is_killed =
+            |entry: &TaskState| entry.kill.is_some() && entry.status.state == State::Staging;
+        if self.state.live_in(id).all(is_killed) {
+            let why = "it was killed while its files were fetched";
+            self.destroy(id, ("REASON_TASK_KILLED_DURING_LAUNCH", why.into()));
+        }
     }
 
     pub(super) fn lose_executor(&mut self, link: Link) {

@@ -43,7 +43,8 @@ impl<R: Rules> Master<R> {
                 self.store_report(id, Report { task, status: unreachable.clone(), pending: None });
             }
         }
-        let slots = registry.apps.values().flat_map(|app| app.slots.values());
+        let slots =
+            registry.apps.values().flat_map(|app| app.slots.values().chain(app.previous.values()));
         for slot in slots.filter(|slot| slot.end.is_none()) {
             if self
                 .cluster
@@ -107,6 +108,10 @@ impl<R: Rules> Master<R> {
             return refused("its directory belongs to another cluster".into());
         }
         match self.cluster.registry.agents.get(id) {
+            // `ToAgent::Gone` would make the agent return under a new id and take tasks again.
+            Some(_) if self.cluster.is_retired(id) => {
+                refused(format!("it was drained for good; reactivate agent {id} to let it return"))
+            }
             Some(admission) if admission.standing == Standing::Gone => Some(ToAgent::Gone),
             // The agent was admitted once but is no longer recorded, so it was declared gone long
             // ago.
@@ -266,11 +271,19 @@ impl<R: Rules> Master<R> {
             }
             Some(_) => {}
         }
-        self.agent(id).tasks.insert(key, report)
+        let now_ms = self.cluster.now_ms;
+        let agent = self.agent(id);
+        if &*key.0 == BUILT_IN && report.is_healthy() {
+            agent.healthy_since_ms.entry(key.clone()).or_insert(now_ms);
+        } else {
+            agent.healthy_since_ms.remove(&key);
+        }
+        agent.tasks.insert(key, report)
     }
 
     fn forget(&mut self, id: &AgentId, key: &TaskKey) {
         self.agent(id).kills.remove(key);
+        self.agent(id).stopping.remove(key);
         let Some(report) = self.agent(id).tasks.remove(key) else { return };
         self.task_agents.remove(&(key.clone(), id.clone()));
         let ended = Arc::make_mut(&mut self.cluster.ended);
@@ -319,7 +332,9 @@ impl<R: Rules> Master<R> {
                 self.last_received_ms.insert(id, now_ms);
             } else if admission.standing == Standing::Admitted {
                 self.mark(&id, Standing::Unreachable);
-            } else if now_ms >= admission.since_ms.saturating_add(policy.gone_ms) {
+            } else if now_ms >= admission.since_ms.saturating_add(policy.gone_ms)
+                && !self.cluster.is_drained(&id)
+            {
                 self.mark(&id, Standing::Gone);
             }
         }

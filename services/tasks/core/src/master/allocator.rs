@@ -1,6 +1,6 @@
 //! Allocates free resources to the role with the lowest weighted dominant share, and within it to
 //! the framework with the lowest (Ghodsi et al., algorithm 1). Runs at the end of each batch of inputs, over
-//! the agents that changed.
+//! the agents that changed. When it is an app's turn, `Spread` chooses the agent.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -11,6 +11,7 @@ use core::mem::{replace, take};
 use super::Master;
 use super::apps::Waiting;
 use crate::cluster::Holdings;
+use crate::spread::Spread;
 use crate::{
     AgentId, AppName, BUILT_IN, Event, FrameworkId, Obstacle, Offer, OfferId, Resources, Role,
     Rules,
@@ -60,36 +61,61 @@ impl<R: Rules> Master<R> {
         changed.iter().for_each(|id| self.count(id));
         // Resources released at one agent free quota that the role may use at any agent.
         self.needs_allocation |= !changed.is_empty() && !self.cluster.registry.quotas.is_empty();
-        let mut agents: Vec<_> = match take(&mut self.needs_allocation) {
-            true => self.cluster.agents.keys().cloned().collect(),
-            false => changed.into_iter().collect(),
+        let candidates: Vec<_> = if take(&mut self.needs_allocation) {
+            self.waiting = self.find_waiting();
+            self.cluster.agents.keys().cloned().collect()
+        } else {
+            changed.into_iter().collect()
         };
-        if agents.is_empty() {
-            return;
-        }
-        let (mut waiting, mut offers) = (self.waiting(), BTreeMap::<_, Vec<_>>::new());
-        // Granting once per agent and round, emptiest agent first, spreads the instances of an app.
+        let (mut agents, mut waiting) = (candidates.clone(), take(&mut self.waiting));
+        let (mut spreads, mut offers) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
         while !agents.is_empty() {
             agents.sort_by_cached_key(|id| self.cluster.agents[id].tasks.len());
             agents.retain(|agent| {
-                let Some((taker, resources)) = self.next_taker(agent, &waiting) else {
-                    return false;
-                };
-                match taker {
-                    Taker::App(name) => self.place(&name, &mut waiting, agent, resources),
-                    Taker::Framework(id, role) => {
+                match self.next_taker(agent, &waiting) {
+                    None => return false,
+                    Some((Taker::App(name), _)) => {
+                        self.serve_app(&name, &mut waiting, &mut spreads, &candidates);
+                    }
+                    Some((Taker::Framework(id, role), resources)) => {
                         let offer = self.offer(&id, role, agent, resources);
                         offers.entry(id).or_default().push(offer);
+                        self.count(agent);
                     }
                 }
-                self.count(agent);
                 true
             });
         }
+        self.waiting.append(&mut waiting);
         self.changed.clear();
         offers
             .into_iter()
             .for_each(|(id, batch)| self.send_to_scheduler(&id, Event::Offers(batch)));
+    }
+
+    /// Places the next instance of an app on the best of the `candidates`. If the app prefers to
+    /// wait, it leaves `waiting` until the next allocation.
+    fn serve_app(
+        &mut self,
+        name: &AppName,
+        waiting: &mut Waiting,
+        spreads: &mut BTreeMap<AppName, Spread>,
+        candidates: &[AgentId],
+    ) {
+        let (cluster, avoids_failures) = (&self.cluster, self.rules.failed_machines_are_avoided());
+        let app = &cluster.registry.apps[name];
+        let mut instances = waiting.remove(name).expect("the app waits");
+        let spread = spreads
+            .entry(name.clone())
+            .or_insert_with(|| Spread::new(cluster, app, &instances, candidates, avoids_failures));
+        let Some((agent, resources)) = spread.choose(cluster, &app.spec) else {
+            self.waiting.insert(name.clone(), instances);
+            return;
+        };
+        let instance = instances.pop_front().expect("the app has a waiting instance");
+        waiting.extend((!instances.is_empty()).then(|| (name.clone(), instances)));
+        self.place(name, instance, &agent, resources);
+        self.count(&agent);
     }
 
     fn next_taker(&self, agent: &AgentId, waiting: &Waiting) -> Option<(Taker, Resources)> {
@@ -127,6 +153,8 @@ impl<R: Rules> Master<R> {
         resources: Resources,
     ) -> Arc<Offer> {
         self.grants += 1;
+        let containers = self.cluster.agents[agent].containers.values();
+        let own = containers.filter(|container| container.framework == *id);
         let offer = Arc::new(Offer {
             id: format!("{:016x}-O{}", self.incarnation, self.grants).into(),
             framework: id.clone(),
@@ -135,6 +163,8 @@ impl<R: Rules> Master<R> {
             agent_info: self.cluster.admission(agent).info.clone(),
             resources,
             since_ms: self.cluster.now_ms,
+            executors: own.map(|container| container.executor.id.clone()).collect(),
+            unavailability: self.cluster.unavailability(agent),
         });
         self.framework(id).served = self.grants;
         self.framework(id).offers.insert(offer.id.clone(), agent.clone());
@@ -182,8 +212,7 @@ impl<R: Rules> Master<R> {
 
     pub(super) fn watch_offers(&mut self) {
         let (now_ms, offer_ms) = (self.cluster.now_ms, self.cluster.policy.offer_ms);
-        let waiting = self.waiting();
-        self.needs_allocation |= !waiting.is_empty();
+        let waiting: Vec<_> = self.waiting.keys().cloned().collect();
         for id in self.cluster.frameworks.keys().cloned().collect::<Vec<_>>() {
             if self.cluster.frameworks[&id]
                 .filters
@@ -199,7 +228,7 @@ impl<R: Rules> Master<R> {
                     self.cluster.placeable(spec, &offer.agent) == Err(Obstacle::Offered)
                 };
                 let age_ms = now_ms - offer.since_ms;
-                if age_ms >= offer_ms || age_ms >= CONTESTED_MS && waiting.keys().any(blocks) {
+                if age_ms >= offer_ms || age_ms >= CONTESTED_MS && waiting.iter().any(blocks) {
                     self.rescind(&offer);
                     self.filter(&offer, self.cluster.agents[&offer.agent].total.clone(), offer_ms);
                     self.framework(&id).is_unresponsive = true;

@@ -4,98 +4,95 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use super::Master;
+use crate::app::Phase;
 use crate::registry::Change;
 use crate::{
-    AgentId, AppName, AppSpec, BUILT_IN, Refusal, Resources, Rules, Slot, Status, TaskKey, TaskSpec,
+    AgentId, App, AppName, AppSpec, BUILT_IN, Refusal, Resources, Rules, Slot, State, Status,
+    TaskKey, TaskSpec,
 };
-
-const MAX_APPS: usize = 1_000;
-/// Maximum instances of all apps together.
-const MAX_INSTANCES: u64 = 10_000;
 
 /// The instances of each app that need a task now.
 pub(super) type Waiting = BTreeMap<AppName, VecDeque<u32>>;
 
 impl<R: Rules> Master<R> {
+    pub(super) fn app(&self, name: &AppName) -> Result<&App, Refusal> {
+        let app = self.cluster.registry.apps.get(name);
+        app.map(|app| &**app).ok_or_else(|| Refusal::Unknown(format!("there is no app {name}")))
+    }
+
     pub(super) fn run(&mut self, spec: &Arc<AppSpec>) -> Result<(), Refusal> {
-        let (name, apps) = (&spec.name, &self.cluster.registry.apps);
-        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
-        if !(1..=63).contains(&name.len()) || !name.chars().all(is_plain) {
-            return Err(Refusal::Invalid("a name has 1 to 63 letters, digits, - and _".into()));
-        }
-        self.check_instances(name, spec.instances)?;
-        match apps.get(name) {
-            Some(app) if app.spec == *spec => return Ok(()),
+        self.cluster.check_app(spec)?;
+        match self.cluster.registry.apps.get(&spec.name) {
+            // The client has repeated its request.
+            Some(app) if app.spec == *spec => Ok(()),
             Some(app) if !app.is_over() => {
-                return Err(Refusal::Conflict(format!("{name} runs already; stop it first")));
+                let is_same = app.spec.has_same_tasks(spec) && app.instances == spec.instances;
+                is_same.then_some(()).ok_or_else(|| {
+                    Refusal::Conflict(format!("{} runs already; stop it first", spec.name))
+                })
             }
-            None if apps.len() >= MAX_APPS => {
-                let over = apps.values().find(|app| app.is_over());
-                let over = over.ok_or_else(|| Refusal::Conflict(format!("{MAX_APPS} apps run")))?;
-                self.record(Change::ForgetApp(over.spec.name.clone()));
-            }
-            Some(_) | None => {}
+            Some(_) | None => self.create(spec),
         }
+    }
+
+    /// Records an app without tasks or history, in place of any ended app with its name.
+    pub(super) fn create(&mut self, spec: &Arc<AppSpec>) -> Result<(), Refusal> {
+        if let Some(over) = self.cluster.app_to_forget(&spec.name)? {
+            self.forget_app(&over)?;
+        }
+        self.cluster.penalties.remove(&spec.name);
         self.record(Change::Run(spec.clone()));
-        self.needs_allocation = true;
         Ok(())
     }
 
-    fn check_instances(&self, name: &AppName, instances: u32) -> Result<(), Refusal> {
-        let others = self
-            .cluster
-            .registry
-            .apps
-            .iter()
-            .filter(|(other, app)| *other != name && !app.is_over());
-        let others: u64 = others.map(|(_, app)| u64::from(app.instances)).sum();
-        if others + u64::from(instances) > MAX_INSTANCES {
-            return Err(Refusal::Conflict(format!("all apps may have {MAX_INSTANCES} instances")));
+    pub(super) fn forget_app(&mut self, name: &AppName) -> Result<(), Refusal> {
+        if !self.app(name)?.is_over() {
+            return Err(Refusal::Conflict(format!("{name} still runs; stop it first")));
         }
+        self.progress_ms.remove(name);
+        self.record(Change::ForgetApp(name.clone()));
         Ok(())
     }
 
     pub(super) fn scale(&mut self, name: &AppName, instances: u32) -> Result<(), Refusal> {
-        let app = self.cluster.registry.apps.get(name).cloned();
-        let app = app.ok_or_else(|| Refusal::Unknown(format!("there is no app {name}")))?;
-        self.check_instances(name, instances)?;
-        self.record(Change::Scale(name.clone(), instances));
-        for (_, slot) in app.slots.range(instances..).filter(|(_, slot)| slot.end.is_none()) {
-            self.kill(&slot.task.key, Some(&slot.agent), None);
+        let before = self.app(name)?.instances;
+        self.cluster.check_instances(name, instances)?;
+        if instances != before {
+            // The previous master may have logged a smaller count without the stops that follow.
+            self.advance_instances(name);
+            self.record(Change::Scale(name.clone(), instances));
+            self.advance_instances(name);
+            self.note_progress(name);
         }
-        self.drain();
-        self.needs_allocation = true;
         Ok(())
     }
 
-    pub(super) fn waiting(&self) -> Waiting {
-        let apps = self.cluster.registry.apps.iter().map(|(name, app)| {
-            let is_due = |instance: &u32| self.cluster.needs_task(app, *instance);
-            (name.clone(), (0..app.instances).filter(is_due).collect::<VecDeque<_>>())
-        });
-        apps.filter(|(_, instances)| !instances.is_empty()).collect()
+    pub(super) fn find_waiting(&self) -> Waiting {
+        let apps = self.cluster.registry.apps.iter();
+        let apps = apps.map(|(name, app)| (name, self.cluster.waiting_instances(app)));
+        apps.filter(|(_, instances)| !instances.is_empty())
+            .map(|(name, instances)| (name.clone(), instances.into()))
+            .collect()
     }
 
-    /// Launches the next instance of an app that waits.
+    /// Launches a task for an instance. A task that still runs becomes the instance's previous one.
     pub(super) fn place(
         &mut self,
         name: &AppName,
-        waiting: &mut Waiting,
+        instance: u32,
         agent: &AgentId,
         resources: Resources,
     ) {
-        let instance = waiting
-            .get_mut(name)
-            .and_then(VecDeque::pop_front)
-            .expect("the app has a waiting instance");
-        waiting.retain(|_, instances| !instances.is_empty());
         let registry = &self.cluster.registry;
-        let (spec, before) =
-            (registry.apps[name].spec.clone(), registry.apps[name].slots.get(&instance));
+        let app = &registry.apps[name];
+        let (spec, version) = (app.spec.clone(), app.version());
+        let before = app.slots.get(&instance).filter(|slot| slot.version == version);
         let failures =
             before.and_then(|slot| Some(slot.failures_after(slot.end.as_ref()?))).unwrap_or(0);
+        let previous = app.replaceable(instance).or(app.previous.get(&instance)).cloned();
         let task = TaskSpec {
             id: format!("{name}.{instance}.{}", registry.launches + 1).into(),
             name: (**name).into(),
@@ -108,26 +105,100 @@ impl<R: Rules> Master<R> {
         let launch = self.launch(&BUILT_IN.into(), &spec.role, agent, None, &[task], false);
         let (task, agent, since_ms) =
             (launch.tasks[0].0.clone(), agent.clone(), self.cluster.now_ms);
-        let slot = Slot { task, agent, since_ms, failures, end: None };
-        self.record(Change::Slot(name.clone(), instance, slot));
+        let phase = Phase::Starting;
+        let slot = Slot { task, agent, since_ms, failures, end: None, version, phase };
+        self.set_instance(name, instance, slot, previous);
     }
 
-    /// Handles the status of an app's task: records its end, or kills it if it is not wanted.
+    /// Handles the status of an app's task: records its end or its failing health check, or stops it
+    /// if it is not wanted.
     pub(super) fn handle_app_status(&mut self, agent: &AgentId, key: &TaskKey, status: &Status) {
-        if !status.state.is_terminal() {
-            if !self.cluster.is_wanted(agent, key) {
-                self.kill(key, Some(agent), None);
+        let is_over = status.state.is_terminal();
+        if !is_over && self.cluster.wanted_slot(key).is_none() {
+            if !self.adopt(agent, key) {
+                self.stop_task(agent, key);
             }
-        } else if let Some(((app, instance), slot)) =
-            self.cluster.instance_of(key).zip(self.cluster.slot_of(key))
-        {
-            // Pauses are measured on the clock of the master.
-            let end = Some(Arc::new(Status { at_ms: self.cluster.now_ms, ..status.brief() }));
-            self.record(Change::Slot(
-                app.spec.name.clone(),
-                instance,
-                Slot { end, ..slot.clone() },
-            ));
+            return;
         }
+        let Some((app, instance)) = self.cluster.instance_of(key) else { return };
+        let Some(slot) = app.slots.get(&instance).cloned() else { return };
+        let (name, previous) = (app.spec.name.clone(), app.previous.get(&instance).cloned());
+        if slot.task.key != *key || slot.end.is_some() {
+            if is_over && previous.is_some_and(|previous| previous.task.key == *key) {
+                self.set_instance(&name, instance, slot, None);
+            }
+        } else if is_over {
+            self.end_task(&name, instance, status);
+        } else if slot.phase == Phase::Ready && status.healthy == Some(false) {
+            self.set_instance(&name, instance, Slot { phase: Phase::Unhealthy, ..slot }, previous);
+        }
+    }
+
+    /// Records the end of an instance's latest task.
+    pub(super) fn end_task(&mut self, name: &AppName, instance: u32, status: &Status) {
+        let app = &self.cluster.registry.apps[name];
+        // Pauses are measured on the clock of the master.
+        let end = Some(Arc::new(Status { at_ms: self.cluster.now_ms, ..status.brief() }));
+        let slot = Slot { end, ..app.slots[&instance].clone() };
+        let (phase, previous) = (slot.phase, app.previous.get(&instance).cloned());
+        self.set_instance(name, instance, slot, previous);
+        if phase == Phase::Stopping {
+            self.note_progress(name);
+        } else if self.penalize(name, instance) {
+            self.judge_failure(name, instance);
+        }
+    }
+
+    /// Penalizes the machine and ports of an instance's last task, if that task failed early.
+    /// Returns whether it did.
+    fn penalize(&mut self, name: &AppName, instance: u32) -> bool {
+        let app = &self.cluster.registry.apps[name];
+        let slot = &app.slots[&instance];
+        let Some(end) = &slot.end else { return false };
+        let is_failure = match end.state {
+            State::Failed | State::Killed | State::Error => true,
+            State::Finished => app.due_ms(instance).is_some(),
+            _ => false,
+        };
+        let is_early = slot.phase == Phase::Starting || slot.failures_after(end) > 0;
+        let is_relevant = slot.version == app.version() && slot.phase != Phase::Stopping;
+        let Some(admission) = self.cluster.registry.agents.get(&slot.agent) else { return false };
+        if !(is_failure && is_early && is_relevant) {
+            return false;
+        }
+        let penalties = Arc::make_mut(self.cluster.penalties.entry(name.clone()).or_default());
+        let penalty = penalties.entry(admission.info.hostname.clone()).or_default();
+        if penalty.add(slot, end.at_ms, app.settings().deadline_ms) {
+            // The next attempt goes to another machine, and gets the full deadline there.
+            self.note_progress(name);
+        }
+        true
+    }
+
+    /// Restores the penalties of a new master from the ends in the registry.
+    pub(super) fn load_penalties(&mut self) {
+        for (name, app) in &self.cluster.registry.clone().apps {
+            for instance in app.slots.range(..app.instances).map(|(instance, _)| *instance) {
+                self.penalize(name, instance);
+            }
+        }
+    }
+
+    /// Takes the next step for every app.
+    pub(super) fn watch_apps(&mut self) {
+        let now_ms = self.cluster.now_ms;
+        self.cluster.penalties.retain(|_, penalties| {
+            if penalties.values().any(|penalty| penalty.until_ms <= now_ms) {
+                Arc::make_mut(penalties).retain(|_, penalty| penalty.until_ms > now_ms);
+            }
+            !penalties.is_empty()
+        });
+        for name in self.cluster.registry.apps.keys().cloned().collect::<Vec<_>>() {
+            self.advance_instances(&name);
+            self.watch_rollout(&name);
+        }
+        self.waiting = self.find_waiting();
+        self.needs_allocation |= !self.waiting.is_empty();
+        self.waiting.clone().iter().for_each(|(name, waiting)| self.make_room(name, waiting));
     }
 }

@@ -51,7 +51,10 @@ impl<R: Rules> Master<R> {
             self.dismiss(old, "Framework failed over");
         }
         self.describe(id, &subscription.info, &subscription.suppressed);
+        self.renew_inverse_offers(id);
+        let now_ms = self.cluster.now_ms;
         let framework = self.framework(id);
+        framework.subscribed_ms.get_or_insert(now_ms);
         (framework.link, framework.is_unresponsive) = (Some(link), false);
         self.peers.insert(link, Peer::Scheduler(id.clone()));
         self.send(link, Output::Event(Event::Subscribed(id.clone())));
@@ -165,6 +168,9 @@ impl<R: Rules> Master<R> {
         match call {
             Call::Accept { offers, operations, refuse_ms } => {
                 self.accept(id, offers, operations, *refuse_ms);
+            }
+            Call::AnswerInverseOffers { offers, is_accepted, refuse_ms } => {
+                self.answer_inverse_offers(id, offers, *is_accepted, *refuse_ms);
             }
             Call::Revive(roles) => {
                 let framework = self.framework(id);

@@ -86,6 +86,10 @@ impl<R: Rules> Master<R> {
             }
             Order::Run(spec) => self.run(spec)?,
             Order::Scale(name, instances) => self.scale(name, *instances)?,
+            Order::Apply(spec, settings) => self.apply(spec, *settings)?,
+            Order::Rollback(name) => self.roll_back(name)?,
+            Order::Forget(name) => self.forget_app(name)?,
+            Order::Maintenance(order) => self.order_maintenance(order)?,
         }
         self.needs_allocation = true;
         Ok(())

@@ -17,10 +17,6 @@ fn running(spec: AppSpec) -> Simulation {
     sim
 }
 
-fn tasks_per_machine(sim: &Simulation) -> Vec<usize> {
-    sim.world().machines.iter().map(|machine| machine.running().count()).collect()
-}
-
 fn progress(sim: &mut Simulation) -> (u64, String) {
     let departure = sim.view().departure(FIRST);
     (departure.pending, departure.progress)
@@ -40,11 +36,11 @@ fn a_drained_task_runs_until_its_replacement_does_under_any_master() {
     sim.pass(2_000);
     sim.change_master();
     sim.pass(2_000);
-    assert_eq!(tasks_per_machine(&sim), [2, 0]);
+    assert_eq!(sim.tasks_per_machine(), [2, 0]);
     assert!(progress(&mut sim).1.contains("not running and healthy yet"));
     sim.world_mut().machines[1].blocks_subscriptions = false;
-    sim.pass(2_000);
-    assert_eq!(tasks_per_machine(&sim), [0, 2]);
+    sim.pass(6_000);
+    assert_eq!(sim.tasks_per_machine(), [0, 2]);
     assert_eq!((progress(&mut sim).0, problems(&mut sim)), (0, vec![]));
 }
 
@@ -59,8 +55,8 @@ fn stopping_an_app_or_cancelling_the_drain_leaves_no_second_task() {
             _ => sim.drain(&[]),
         }
         sim.world_mut().machines[1].blocks_subscriptions = false;
-        sim.pass(2_000);
-        assert_eq!(tasks_per_machine(&sim), [0, instances]);
+        sim.pass(3_000);
+        assert_eq!(sim.tasks_per_machine(), [instances, 0]);
     }
 }
 
@@ -76,7 +72,7 @@ fn a_task_that_cannot_move_keeps_running_and_blocks_the_drain() {
         let (pending, text) = progress(&mut sim);
         assert!(pending == 1 && text.contains(why), "{text}");
         sim.order(&Order::Scale("web".into(), 0)).unwrap();
-        sim.pass(1_000);
+        sim.pass(3_000);
         assert_eq!(progress(&mut sim).0, 0);
     }
 }
@@ -86,11 +82,11 @@ fn at_its_quota_an_app_moves_one_instance_at_a_time() {
     let mut sim = running(app("web", 3));
     sim.order(&Order::Quotas(vec![("*".into(), vec![("cpus".into(), 3_000)])])).unwrap();
     sim.drain(&[1]);
-    for _ in 0..40 {
+    for _ in 0..80 {
         sim.pass(250);
         assert!(sim.running().len() >= 2, "{:?}", sim.running());
     }
-    assert_eq!(tasks_per_machine(&sim), [0, 3]);
+    assert_eq!(sim.tasks_per_machine(), [0, 3]);
 }
 
 #[test]
@@ -114,7 +110,7 @@ fn the_drain_of_a_dead_node_ends_when_its_agent_is_unreachable() {
     sim.drain(&[1]);
     assert!(progress(&mut sim).1.contains("not connected"));
     sim.pass(POLICY.unreachable_ms + 1_000);
-    assert_eq!(tasks_per_machine(&sim), [0, 1]);
+    assert_eq!(sim.tasks_per_machine(), [0, 1]);
     assert_eq!((progress(&mut sim).0, problems(&mut sim)), (0, vec![]));
 }
 
@@ -130,7 +126,7 @@ fn the_agent_of_a_removed_or_replaced_node_runs_nothing_more() {
         sim.change_master();
         sim.order(&Order::Scale("web".into(), 4)).unwrap();
         sim.pass(3_000);
-        assert_eq!(tasks_per_machine(&sim), [0, 4]);
+        assert_eq!(sim.tasks_per_machine(), [0, 4]);
         assert_eq!((sim.view().agents.len(), problems(&mut sim)), (1, vec![]));
     }
 }

@@ -5,8 +5,13 @@
 
 mod allocation;
 mod duties;
+mod files;
 mod lab;
 mod lifecycle;
+mod maintenance;
 mod partitions;
+mod placement;
 mod recovery;
 mod swarm;
+mod updates;
+mod upgrades;

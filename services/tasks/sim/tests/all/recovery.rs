@@ -235,7 +235,7 @@ fn an_app_is_started_again_ever_more_slowly_and_stays_stopped() {
     sim.order(&Order::Scale("web".into(), 0)).unwrap();
     sim.change_master();
     sim.start_agent(0);
-    sim.pass(2_000);
+    sim.pass(4_000);
     assert_eq!(sim.running().len(), 0);
 }
 

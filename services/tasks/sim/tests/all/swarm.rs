@@ -22,6 +22,15 @@ fn runs_under_faults_are_sound_and_reach_every_point() {
     }
 }
 
+/// An update once waited forever for an instance with two unhealthy tasks of older versions.
+#[test]
+fn seeds_that_once_failed_are_sound() {
+    for seed in [1, 96] {
+        let report = run(plan(seed), Without::default()).report;
+        assert!(report.verdict.is_sound(), "{report}");
+    }
+}
+
 #[test]
 fn a_seed_or_its_recording_gives_the_same_run() {
     let first = run(Plan { chance: Chance::Recorded, ..plan(7) }, Without::default());
@@ -49,6 +58,13 @@ fn each_missing_rule_is_found() {
         ("outputs_wait_for_the_log", "a subscribed framework is in the registry"),
         ("updates_are_kept", "every update arrives"),
         ("known_tasks_are_not_launched", "a task is launched at most once"),
+        ("replacements_are_awaited", "an app keeps its promised number of healthy instances"),
+        (
+            "unavailable_instances_are_counted",
+            "an app keeps its promised number of healthy instances",
+        ),
+        ("unlisting_precedes_term", "a task leaves the address list before it gets TERM"),
+        ("failed_machines_are_avoided", "one broken machine does not fail an update"),
     ];
     assert_eq!(bugs.map(|(rule, _)| rule), RULES);
     for (rule, invariant) in bugs {

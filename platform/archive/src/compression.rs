@@ -2,15 +2,13 @@
 //!
 //! Every decoder reads concatenated streams to the last one, and reports a truncated file.
 
-use std::io::{self, BufRead, BufReader, Read, SeekFrom};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 
 use bzip2::bufread::MultiBzDecoder;
 use flate2::bufread::GzDecoder;
 use lzma_rust2::XzReader;
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use serde::{Deserialize, Serialize};
-
-use super::{Source, Stream, invalid_data, read_up_to};
 
 const BUFFER_BYTES: usize = 256 << 10;
 /// Memory limit of the xz decoder. `xz -9` needs 65 MiB.
@@ -24,7 +22,8 @@ const MAX_LEADING_FRAMES: usize = 16;
 
 /// The compression of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Format {
+#[expect(missing_docs, reason = "the variants are the names of formats")]
+pub enum Format {
     Plain,
     Gzip,
     Zstd,
@@ -35,7 +34,8 @@ pub(crate) enum Format {
 
 impl Format {
     /// The format whose signature `head` starts with.
-    pub(crate) fn of_head(head: &[u8]) -> Self {
+    #[must_use]
+    pub fn of_head(head: &[u8]) -> Self {
         match head {
             [0x1f, 0x8b, 8, ..] => Self::Gzip,
             [0x28, 0xb5, 0x2f, 0xfd, ..] => Self::Zstd,
@@ -53,7 +53,10 @@ impl Format {
     }
 
     /// The format of a file. Both zstd and lz4 may start with skippable frames, as `pzstd` writes.
-    pub(super) fn of_file(file: &mut impl Source) -> io::Result<Self> {
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn of_file(file: &mut (impl Read + Seek)) -> io::Result<Self> {
         let mut offset = 0;
         for _ in 0..MAX_LEADING_FRAMES {
             file.seek(SeekFrom::Start(offset))?;
@@ -67,7 +70,9 @@ impl Format {
         Ok(Self::Zstd)
     }
 
-    pub(super) fn name(self) -> &'static str {
+    /// The name of the format, for messages.
+    #[must_use]
+    pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "plain",
             Self::Gzip => "gzip",
@@ -78,7 +83,8 @@ impl Format {
         }
     }
 
-    pub(crate) fn decompress<'a>(self, stored: impl Read + Send + 'a) -> Stream<'a> {
+    /// Returns a reader of the decompressed contents.
+    pub fn decompress<'a>(self, stored: impl Read + Send + 'a) -> Box<dyn Read + Send + 'a> {
         let buffered = |stored| BufReader::with_capacity(BUFFER_BYTES, stored);
         match self {
             Self::Plain => Box::new(stored),
@@ -118,6 +124,19 @@ fn next_frame(source: &mut impl BufRead) -> io::Result<Option<u8>> {
             return Err(truncated());
         }
     }
+}
+
+/// Reads up to `bytes` bytes, fewer only at the end of the stream.
+pub(crate) fn read_up_to(source: impl Read, bytes: u64) -> io::Result<Vec<u8>> {
+    let mut head = Vec::new();
+    source.take(bytes).read_to_end(&mut head)?;
+    Ok(head)
+}
+
+pub(crate) fn invalid_data(
+    error: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 fn truncated() -> io::Error {

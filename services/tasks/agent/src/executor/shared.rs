@@ -1,0 +1,140 @@
+//! The state of a container's first process that all its tasks share.
+
+use std::io;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+
+use serde_json::Value;
+use synod_tasks::ContainerId;
+use synod_tasks_client::command;
+
+use super::children::{Children, Group};
+use super::output::Output;
+use crate::logs::Log;
+use crate::record::{End, Record, Setup};
+use crate::user::{self, User};
+
+pub(crate) struct Shared {
+    /// The agent's directory.
+    pub(crate) home: PathBuf,
+    pub(crate) id: ContainerId,
+    pub(crate) sandbox: PathBuf,
+    /// The agent's port.
+    pub(crate) port: u16,
+    pub(crate) setup: Setup,
+    pub(super) children: Arc<Children>,
+    /// The outermost directory above the sandbox that the tasks' user may not pass through.
+    closed: Option<PathBuf>,
+    stdout: Arc<Output>,
+    stderr: Arc<Output>,
+}
+
+impl Shared {
+    /// Reads the record of the container with this sandbox, and starts copying its output.
+    pub(super) fn new(sandbox: PathBuf, port: u16) -> io::Result<Self> {
+        let id = sandbox.file_name().and_then(crate::sandbox::id);
+        let Some((id, home)) = id.zip(sandbox.ancestors().nth(2).map(Path::to_owned)) else {
+            return Err(io::Error::other("MESOS_SANDBOX is not the path of a sandbox"));
+        };
+        let record = Record::read(&home, id);
+        let record = record.ok_or_else(|| io::Error::other("the container has no record"))?;
+        let setup = record.setup.unwrap_or_default();
+        let closed = setup.user.as_ref().map(|user| user.closed_ancestor(&sandbox));
+        Ok(Self {
+            closed: closed.transpose()?.flatten(),
+            stdout: Output::start(Log::new(&home, id, "stdout"), io::stdout().as_fd(), &setup)?,
+            stderr: Output::start(Log::new(&home, id, "stderr"), io::stderr().as_fd(), &setup)?,
+            children: Arc::default(),
+            home,
+            id,
+            sandbox,
+            port,
+            setup,
+        })
+    }
+
+    /// Refuses a `TaskInfo` whose command or health check is for another user than the container.
+    pub(super) fn check_users(&self, task: &Value) -> Result<(), String> {
+        let Some(names) = &self.setup.user_names else { return Ok(()) };
+        let own = user::named_in(&task["command"]).unwrap_or(&names.default);
+        let of_check = user::named_in(&task["health_check"]["command"]);
+        match [own].into_iter().chain(of_check).find(|name| !self.is_user(name)) {
+            None => Ok(()),
+            Some(name) => Err(format!(
+                "it names the user {name:?}, but its container runs as {:?}; the tasks and health \
+                 checks of one executor must have the same user",
+                names.chosen
+            )),
+        }
+    }
+
+    fn is_user(&self, name: &str) -> bool {
+        let uid = |user: Option<&User>| user.map(|user| user.uid);
+        self.setup.user_names.as_ref().is_some_and(|names| names.chosen == name)
+            || User::find(name)
+                .is_ok_and(|user| uid(user.as_ref()) == uid(self.setup.user.as_ref()))
+    }
+
+    /// A process for `command`, with the variables that describe its user.
+    pub(super) fn process(&self, command: &command::Command) -> Command {
+        let mut process = command.process();
+        if let Some(user) = &self.setup.user {
+            user.set_environment(&mut process);
+            process.envs(command.environment.iter().cloned());
+        }
+        process
+    }
+
+    /// Starts a process as the container's user: in `workdir` if that is possible, and otherwise in
+    /// the sandbox. For `variable`, see [`Children::spawn`]. The output of a health check is dropped.
+    pub(super) fn spawn(
+        &self,
+        mut process: Command,
+        workdir: Option<&Path>,
+        variable: Option<String>,
+    ) -> Result<Group, String> {
+        let program = process.get_program().to_owned();
+        let spawn = || {
+            process.stdin(Stdio::null());
+            match variable {
+                Some(_) => process.stdout(self.stdout.writer()?).stderr(self.stderr.writer()?),
+                None => process.stdout(Stdio::null()).stderr(Stdio::null()),
+            };
+            if let Some(user) = &self.setup.user {
+                user.apply(&mut process, &self.sandbox, self.closed.as_deref(), workdir)?;
+            } else if let Some(dir) = workdir.filter(|dir| dir.is_dir()) {
+                process.current_dir(dir);
+            }
+            self.children.spawn(process, variable)
+        };
+        spawn().map_err(|error| {
+            let user = self.setup.user.as_ref().map(|user| format!(" as {}", user.name));
+            let mut why =
+                format!("cannot run {}{}: {error}", program.display(), user.unwrap_or_default());
+            if let Some(closed) = &self.closed
+                && error.kind() == io::ErrorKind::PermissionDenied
+            {
+                why += &format!(
+                    "; the sandbox is in {}, which is closed to that user: `chmod o+x` it if the \
+                     agent may not make mount namespaces",
+                    closed.display()
+                );
+            }
+            why
+        })
+    }
+
+    pub(super) fn flush_logs(&self) {
+        self.stdout.flush();
+        self.stderr.flush();
+    }
+
+    /// Tells the agent how the container has ended. Call this when all descendants have exited.
+    pub(super) fn finish(&self, end: &End) {
+        self.flush_logs();
+        // Without the file, the agent looks for remaining processes itself.
+        end.write(&self.home, self.id).ok();
+    }
+}

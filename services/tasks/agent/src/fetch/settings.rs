@@ -1,0 +1,47 @@
+//! The table `[files]` of `tasks.toml`.
+
+use std::path::PathBuf;
+
+use serde::Deserialize;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// The settings for the delivery of files; `docs/reference/tasks.md` explains each.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct FileSettings {
+    /// Maximum size of all submitted files while this node is the master. Every node holds them in memory.
+    pub stored_bytes: u64,
+    /// Time after its upload for which a file is kept although no app refers to it.
+    pub unused_ms: u64,
+    /// Maximum size of the agent's cache.
+    pub(crate) cache_bytes: u64,
+    /// Time without data after which an attempt at a download fails.
+    pub(crate) stall_ms: u64,
+    /// The authorities that are trusted for HTTPS, instead of the system's.
+    pub(crate) ca: Option<PathBuf>,
+}
+
+impl Default for FileSettings {
+    fn default() -> Self {
+        Self {
+            stored_bytes: 2 << 30,
+            unused_ms: 60_000,
+            cache_bytes: 2 << 30,
+            stall_ms: 60_000,
+            ca: None,
+        }
+    }
+}
+
+impl FileSettings {
+    pub(crate) fn check(&self) -> Result<(), String> {
+        for (key, value) in [("unused_ms", self.unused_ms), ("stall_ms", self.stall_ms)] {
+            if !(100..=DAY_MS).contains(&value) {
+                return Err(format!("{key} must be from 100 to {DAY_MS}"));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,91 @@
+//! Limits memory without cgroups, by sampling what the processes of each container use.
+//!
+//! One pass over `/proc` serves all containers. The sum of a container's resident sizes is cheap
+//! to read, and is an upper bound. Only a container whose sum exceeds its limit is measured exactly.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+use synod_tasks::agent::Input;
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::access::Containers;
+use crate::container::Monitor;
+use crate::process::{Stat, Table};
+use crate::system;
+
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// The pause is this multiple of a sample's processor time, so sampling takes 2% of one core.
+const PAUSE_FACTOR: u32 = 50;
+/// Delay before an excess is confirmed. Pages count twice while a `vfork` child shares them.
+const CONFIRM_PAUSE: Duration = Duration::from_millis(20);
+
+/// Notifies the agent of each container that exceeds its limit. Never returns.
+pub(crate) async fn enforce(containers: Arc<Containers>, inputs: mpsc::Sender<Input>) {
+    let mut pause = MIN_PAUSE;
+    loop {
+        sleep(pause).await;
+        let monitors = containers.all();
+        let sampled = spawn_blocking(move || {
+            let begin = processor_time();
+            let mut exceeding = sample(monitors);
+            if !exceeding.is_empty() {
+                std::thread::sleep(CONFIRM_PAUSE);
+                exceeding = sample(exceeding.into_iter().map(|(monitor, _)| monitor).collect());
+            }
+            (exceeding, processor_time().saturating_sub(begin))
+        });
+        let Ok((exceeding, cost)) = sampled.await else { return };
+        for (monitor, used_bytes) in exceeding {
+            let cause = monitor.exceed_memory(Some(used_bytes));
+            inputs.send(Input::Exceeded(monitor.container.id, cause)).await.ok();
+        }
+        pause = (cost * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE);
+    }
+}
+
+fn processor_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
+/// The containers that exceed their limit, each with its use in bytes.
+fn sample(monitors: Vec<Arc<Monitor>>) -> Vec<(Arc<Monitor>, u64)> {
+    if monitors.is_empty() {
+        return Vec::new();
+    }
+    let table = Table::read();
+    let excess = |monitor: Arc<Monitor>| {
+        let (processes, max_bytes) = (monitor.observe(&table)?, monitor.sampled_limit_bytes()?);
+        let resident_pages: u64 = processes.iter().map(|stat| stat.resident_pages).sum();
+        if resident_pages * system::page_bytes() <= max_bytes {
+            return None;
+        }
+        let used_bytes: u64 = processes.iter().map(used_bytes).sum();
+        (used_bytes > max_bytes).then_some((monitor, used_bytes))
+    };
+    monitors.into_iter().filter_map(excess).collect()
+}
+
+/// The memory of a process that no file backs. A page that several processes share is divided
+/// among them. Mapped files do not count, since the kernel can drop their pages.
+fn used_bytes(process: &Stat) -> u64 {
+    let sum = |file: &str, keys: &[&str]| {
+        let text = fs::read_to_string(format!("/proc/{}/{file}", process.pid)).ok()?;
+        let kib = |key: &&str| {
+            let value = text.lines().find_map(|line| line.strip_prefix(*key))?;
+            value.split_whitespace().next()?.parse::<u64>().ok()
+        };
+        keys.iter().map(kib).sum::<Option<u64>>()
+    };
+    let kib = sum("smaps_rollup", &["Pss_Anon:", "Pss_Shmem:"])
+        // Kernels before 5.3 report only the total.
+        .or_else(|| sum("smaps_rollup", &["Pss:"]))
+        // Only root may read the mappings of a process that has disabled core dumps.
+        .or_else(|| sum("status", &["RssAnon:", "RssShmem:"]));
+    kib.unwrap_or(0) << 10
+}

@@ -1,0 +1,307 @@
+//! Reads `app.toml`. Every error names the file and the line.
+
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use synod_cli::exit::{self, Failure};
+use synod_cli::input::read_bytes;
+use synod_io::duration;
+use synod_tasks::{UpdateSettings, check_name};
+use toml::Spanned;
+use toml::de::{DeString, DeTable, DeValue, ValueDeserializer};
+
+use crate::definition::{self, Definition, Program, RESTART_POLICIES, milliseconds};
+use crate::files::FileSpec;
+
+const KEYS: [&str; 18] = [
+    "name",
+    "command",
+    "instances",
+    "cpus",
+    "mem",
+    "disk",
+    "ports",
+    "restart",
+    "role",
+    "on",
+    "env",
+    "user",
+    "files",
+    "grace",
+    "health_command",
+    "health_http",
+    "health_interval",
+    "update",
+];
+const UPDATE_KEYS: [&str; 5] = ["parallel", "max_unavailable", "min_healthy", "deadline", "unlist"];
+/// Keys of Nomad, Marathon and Kubernetes, each with the key that has the same purpose here.
+const SYNONYMS: [(&str, &str); 14] = [
+    ("id", "name"),
+    ("cmd", "command"),
+    ("args", "command"),
+    ("count", "instances"),
+    ("replicas", "instances"),
+    ("memory", "mem"),
+    ("constraints", "on"),
+    ("environment", "env"),
+    ("artifact", "files"),
+    ("uris", "files"),
+    ("kill_timeout", "grace"),
+    ("max_parallel", "parallel"),
+    ("healthy_deadline", "deadline"),
+    ("shutdown_delay", "unlist"),
+];
+/// The Jaro-Winkler similarity from which a known key is suggested.
+const SIMILAR: f64 = 0.8;
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// The contents of an `app.toml`.
+#[derive(Debug)]
+pub(crate) struct AppFile {
+    pub(crate) name: String,
+    pub(crate) program: Program,
+    pub(crate) definition: Definition,
+    /// The `update` of the request to the master.
+    pub(crate) update: Value,
+}
+
+/// An error in the file.
+struct Mistake {
+    /// The byte offset of the error; `None` if something is missing.
+    offset: Option<usize>,
+    what: String,
+}
+
+type Result<T> = std::result::Result<T, Mistake>;
+
+impl AppFile {
+    pub(crate) fn read(path: &Path) -> exit::Result<Self> {
+        let refuse = |line: String, what: &str| {
+            Failure::usage(format!("{}{line}: {what}; nothing was changed", path.display()))
+        };
+        let text = String::from_utf8(read_bytes(path)?).ok().filter(|text| !text.contains('\0'));
+        let text = text.ok_or_else(|| refuse(String::new(), "save the file as UTF-8"))?;
+        // A checkout on Windows must give the same definition, also inside multi-line strings.
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        Self::parse(&text).map_err(|Mistake { offset, what }| {
+            let line = |offset| text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
+            refuse(offset.map(|offset| format!(":{}", line(offset))).unwrap_or_default(), &what)
+        })
+    }
+
+    fn parse(text: &str) -> Result<Self> {
+        let table = DeTable::parse(text).map_err(|error| Mistake {
+            offset: error.span().map(|span| span.start),
+            what: error.message().trim_end().to_owned(),
+        })?;
+        let (mut name, mut program, mut update) = (None, None, json!({}));
+        let mut app = Definition::default();
+        for entry in entries(table.get_ref()) {
+            match entry.key() {
+                "name" => name = Some(entry.parsed(app_name)?),
+                "command" => program = Some(entry.program()?),
+                "instances" => app.instances = entry.count(1..=10_000)?,
+                "cpus" => app.cpus = entry.parsed(definition::cores)?,
+                "mem" => app.mem = entry.parsed(definition::mebibytes)?,
+                "disk" => app.disk = Some(entry.parsed(definition::mebibytes)?),
+                "ports" => app.ports = entry.count(0..=64)?,
+                "restart" => app.restart = Some(entry.parsed(restart_policy)?),
+                "role" => app.role = entry.parsed(label)?,
+                "on" => app.on = entry.pairs(label)?,
+                "env" => app.env = entry.pairs(|text| Ok(text.into()))?,
+                "user" => app.user = Some(entry.parsed(label)?),
+                "files" => app.files = entry.files()?,
+                "grace" => app.grace = entry.parsed(up_to_a_day)?,
+                "health_command" => app.health_command = Some(entry.string()?),
+                "health_http" => app.health_http = Some(entry.parsed(url_path)?),
+                "health_interval" => app.health_interval = entry.parsed(interval)?,
+                "update" => update = entry.update()?,
+                _ => return Err(entry.unknown(&KEYS)),
+            }
+            if app.health_command.is_some() && app.health_http.is_some() {
+                return Err(entry.mistake("an app has health_command or health_http, not both"));
+            }
+        }
+        let missing = |line| Mistake { offset: None, what: format!("add a line such as {line}") };
+        Ok(Self {
+            name: name.ok_or_else(|| missing(r#"name = "web""#))?,
+            program: program.ok_or_else(|| missing(r#"command = ["./server", "--verbose"]"#))?,
+            definition: app,
+            update,
+        })
+    }
+}
+
+/// A key with its value.
+struct Entry<'a> {
+    key: &'a Spanned<DeString<'a>>,
+    value: &'a Spanned<DeValue<'a>>,
+}
+
+/// The entries of a table, in the order of the file.
+fn entries<'a>(table: &'a DeTable<'a>) -> Vec<Entry<'a>> {
+    let mut entries: Vec<_> = table.iter().map(|(key, value)| Entry { key, value }).collect();
+    entries.sort_by_key(|entry| entry.key.span().start);
+    entries
+}
+
+impl<'a> Entry<'a> {
+    fn key(&self) -> &str {
+        self.key.get_ref()
+    }
+
+    fn mistake(&self, what: impl Display) -> Mistake {
+        let what = format!("{}: {what}", self.key().escape_debug());
+        Mistake { offset: Some(self.value.span().start), what }
+    }
+
+    fn unknown(&self, known: &[&str]) -> Mistake {
+        let key = self.key().to_lowercase();
+        let synonym = SYNONYMS.iter().find(|(other, own)| *other == key && known.contains(own));
+        let scores = known.iter().map(|own| (strsim::jaro_winkler(&key, own), *own));
+        let closest =
+            scores.filter(|(score, _)| *score >= SIMILAR).max_by(|a, b| a.0.total_cmp(&b.0));
+        let advice = match synonym.map(|(_, own)| *own).or(closest.map(|(_, own)| own)) {
+            _ if KEYS.contains(&self.key()) => "move it above the first [table]".into(),
+            _ if UPDATE_KEYS.contains(&self.key()) => "move it below [update]".into(),
+            Some(own) => format!("did you mean `{own}`?"),
+            None => format!("the keys are {}", known.join(", ")),
+        };
+        let what = format!("unknown key `{}`; {advice}", self.key().escape_debug());
+        Mistake { offset: Some(self.key.span().start), what }
+    }
+
+    fn string(&self) -> Result<String> {
+        let text = self.value.get_ref().as_str().filter(|text| !text.trim().is_empty());
+        text.map(str::to_owned).ok_or_else(|| self.mistake("expected a string that is not empty"))
+    }
+
+    /// Parses a string, a number or a boolean like the text after a flag.
+    fn parsed<T>(&self, parse: impl Fn(&str) -> std::result::Result<T, String>) -> Result<T> {
+        let text = match self.value.get_ref() {
+            DeValue::String(text) if text.contains('\0') => Err("a value cannot have NUL".into()),
+            DeValue::String(text) => Ok(text.to_string()),
+            DeValue::Integer(number) => Ok(number.to_string()),
+            DeValue::Float(number) => Ok(number.to_string()),
+            DeValue::Boolean(flag) => Ok(flag.to_string()),
+            other => Err(format!("expected a string or a number, not this {}", other.type_str())),
+        };
+        text.and_then(|text| parse(&text)).map_err(|why| self.mistake(why))
+    }
+
+    fn count(&self, range: RangeInclusive<u32>) -> Result<u32> {
+        let count = self.parsed(|text| Ok(text.parse().ok())).ok().flatten();
+        count.filter(|count| range.contains(count)).ok_or_else(|| {
+            self.mistake(format!("expected a count from {} to {}", range.start(), range.end()))
+        })
+    }
+
+    fn table(&self) -> Result<Vec<Entry<'a>>> {
+        let example =
+            || format!("expected a table, such as {} = {{ KEY = \"VALUE\" }}", self.key());
+        self.value.get_ref().as_table().map(entries).ok_or_else(|| self.mistake(example()))
+    }
+
+    /// The entries of a table, sorted, so that reordering the file changes nothing.
+    fn pairs(
+        &self,
+        parse: fn(&str) -> std::result::Result<String, String>,
+    ) -> Result<Vec<(String, String)>> {
+        let pair = |entry: Entry<'_>| {
+            let key = entry.key();
+            // In TOML, a line that is appended to a file belongs to the file's last table.
+            if self.key() == "env" && KEYS.contains(&key) && entry.key.span().len() == key.len() {
+                return Err(entry.mistake(
+                    "move this setting above [env], or put its name in quotes if it is a variable",
+                ));
+            }
+            check_name("a key", key).map_err(|why| entry.mistake(why))?;
+            if key.contains('=') {
+                return Err(entry.mistake("a key cannot have ="));
+            }
+            Ok((key.to_owned(), entry.parsed(parse)?))
+        };
+        let mut pairs = self.table()?.into_iter().map(pair).collect::<Result<Vec<_>>>()?;
+        pairs.sort();
+        Ok(pairs)
+    }
+
+    fn program(&self) -> Result<Program> {
+        match self.value.get_ref() {
+            DeValue::String(_) => self.string().map(Program::Shell),
+            DeValue::Array(words) if !words.is_empty() => {
+                let word = |value| Entry { key: self.key, value }.parsed(|text| Ok(text.into()));
+                words.iter().map(word).collect::<Result<_>>().map(Program::Arguments)
+            }
+            _ => Err(self.mistake(r#"expected ["PROGRAM", "ARGUMENT"], or a string for a shell"#)),
+        }
+    }
+
+    fn files(&self) -> Result<Vec<FileSpec>> {
+        let files = self.value.get_ref().as_array();
+        let files = files.ok_or_else(|| self.mistake(r#"expected a list, such as ["app.jar"]"#))?;
+        let file = |value: &'a Spanned<DeValue<'a>>| {
+            FileSpec::deserialize(ValueDeserializer::from(value.clone()))
+                .map_err(|error| Entry { key: self.key, value }.mistake(error.message()))
+        };
+        files.iter().map(file).collect()
+    }
+
+    fn update(&self) -> Result<Value> {
+        let mut update = UpdateSettings::default();
+        for entry in self.table()? {
+            let time_ms = || entry.parsed(up_to_a_day).map(milliseconds);
+            match entry.key() {
+                "parallel" => update.parallel = entry.count(1..=10_000)?,
+                "max_unavailable" => update.max_unavailable = entry.count(0..=10_000)?,
+                "min_healthy" => update.min_healthy_ms = time_ms()?,
+                "deadline" => update.deadline_ms = time_ms()?,
+                "unlist" => update.unlist_ms = time_ms()?,
+                _ => return Err(entry.unknown(&UPDATE_KEYS)),
+            }
+        }
+        if update.deadline_ms <= update.min_healthy_ms {
+            return Err(self.mistake("deadline must be longer than min_healthy"));
+        }
+        Ok(json!({
+            "parallel": update.parallel,
+            "max_unavailable": update.max_unavailable,
+            "min_healthy_ms": update.min_healthy_ms,
+            "deadline_ms": update.deadline_ms,
+            "unlist_ms": update.unlist_ms,
+        }))
+    }
+}
+
+fn app_name(text: &str) -> std::result::Result<String, String> {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
+    let is_valid = (1..=63).contains(&text.len()) && text.chars().all(is_allowed);
+    is_valid.then(|| text.into()).ok_or_else(|| "expected 1 to 63 letters, digits, - and _".into())
+}
+
+fn label(text: &str) -> std::result::Result<String, String> {
+    check_name("the value", text).map(|()| text.into())
+}
+
+fn restart_policy(text: &str) -> std::result::Result<String, String> {
+    let policy = RESTART_POLICIES.contains(&text).then(|| text.into());
+    policy.ok_or_else(|| format!("expected one of {}", RESTART_POLICIES.join(", ")))
+}
+
+fn url_path(text: &str) -> std::result::Result<String, String> {
+    let is_valid = text.starts_with('/') && text.bytes().all(|byte| byte.is_ascii_graphic());
+    is_valid.then(|| text.into()).ok_or_else(|| r#"expected a path, such as "/health""#.into())
+}
+
+fn up_to_a_day(text: &str) -> std::result::Result<Duration, String> {
+    let duration = duration::parse(text)?;
+    (duration <= DAY).then_some(duration).ok_or_else(|| "the maximum is 24h".into())
+}
+
+fn interval(text: &str) -> std::result::Result<Duration, String> {
+    duration::parse_nonzero(text).and_then(|_| up_to_a_day(text))
+}

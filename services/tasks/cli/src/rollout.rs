@@ -1,0 +1,171 @@
+//! `apply` and `rollback`: start a rollout, follow it, and report its outcome.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::outln;
+use synod_cli::output::print_json;
+
+use crate::app_file::AppFile;
+use crate::apps::{log_route, pause};
+use crate::args::{Apply, Follow};
+use crate::files;
+use crate::master::Master;
+use crate::progress::{Progress, interrupted};
+use crate::show::{self, list, text};
+
+/// Number of bytes, and of lines among them, that are shown from each log of a failed task.
+const TAIL_BYTES: i64 = 4_096;
+const TAIL_LINES: usize = 15;
+
+pub(crate) async fn apply(
+    master: &mut Master,
+    file: &AppFile,
+    args: &Apply,
+    json: bool,
+) -> Result<Exit> {
+    let AppFile { name, program, definition, update } = file;
+    let folder = args.file.parent().unwrap_or(Path::new(""));
+    let uris =
+        files::submit(&master.nodes, master.timeout, &definition.files, folder, args.dry_run).await;
+    let uris = uris.map_err(|failure| {
+        Failure::new(failure.exit, format!("{}: files: {}", args.file.display(), failure.what))
+    })?;
+    let mut body = definition.body(name, program, uris);
+    (body["update"], body["dry_run"]) = (update.clone(), args.dry_run.into());
+    let plan = master.post("apply", &body).await?;
+    if !json {
+        print_plan(&plan);
+    }
+    let detach = args.follow.detach || args.dry_run;
+    conclude(master, name, plan, Follow { detach, ..args.follow }, json).await
+}
+
+pub(crate) async fn rollback(
+    master: &mut Master,
+    name: &str,
+    follow: Follow,
+    json: bool,
+) -> Result<Exit> {
+    let plan = master.post("rollback", &json!({ "name": name })).await?;
+    if !json {
+        outln!("{name}: returning to version {}", plan["version"]);
+    }
+    conclude(master, name, plan, follow, json).await
+}
+
+fn print_plan(plan: &Value) {
+    let (name, version) = (text(&plan["name"]), &plan["version"]);
+    match plan["action"].as_str() {
+        Some("create") => outln!("{name}: new app"),
+        Some("update") => outln!("{name}: update to version {version}"),
+        Some("adjust") => outln!("{name}: change of version {version} without restarts"),
+        _ => outln!("{name}: unchanged, version {version}"),
+    }
+    for change in list(&plan["changes"]) {
+        let [key, old, new] = ["key", "old", "new"].map(|field| text(&change[field]));
+        match (change["old"].is_null(), change["new"].is_null()) {
+            (true, _) => outln!("  + {key} = {new}"),
+            (_, true) => outln!("  - {key} = {old}"),
+            _ => outln!("  ~ {key} = {old} -> {new}"),
+        }
+    }
+    if plan["dry_run"] == true {
+        outln!("dry run: nothing was changed");
+    }
+}
+
+/// Follows the rollout that the master has announced in `plan`, unless the command detaches.
+async fn conclude(
+    master: &mut Master,
+    name: &str,
+    mut plan: Value,
+    follow: Follow,
+    json: bool,
+) -> Result<Exit> {
+    if !follow.detach {
+        plan["rollout"] = await_rollout(master, name, &plan, follow, json).await?;
+    }
+    if json {
+        print_json(&plan);
+    }
+    Ok(Exit::Done)
+}
+
+/// Waits until all instances are ready with the planned version, and the replaced tasks have ended.
+/// Returns the final rollout.
+async fn await_rollout(
+    master: &mut Master,
+    name: &str,
+    plan: &Value,
+    follow: Follow,
+    json: bool,
+) -> Result<Value> {
+    let (version, mut progress) = (&plan["version"], Progress::new(follow, json));
+    loop {
+        let overview = master.overview(Some(name)).await.map_err(interrupted)?;
+        let app = &overview["apps"][0];
+        let (rollout, state) = (&app["rollout"], text(&app["rollout"]["state"]));
+        let is_abandoned = app["version"] != *version;
+        if is_abandoned && rollout["version"] != *version || app["instances"] == 0 {
+            let what = format!("{name} was stopped or changed by another command");
+            return Err(Failure::new(Exit::NotDone, what));
+        }
+        // An app of `run` has no rollout.
+        let ready = if rollout.is_null() { &app["tasks"] } else { &rollout["updated"] };
+        let is_settled = matches!(&*state, "" | "done" | "rolled_back");
+        let stopping = list(&overview["tasks"]).iter().filter(|task| is_ending(task)).count();
+        let is_complete = is_settled && stopping == 0 && *ready == app["instances"];
+        if state == "failed" || is_abandoned && is_settled {
+            return Err(failure(master, app).await);
+        }
+        // A repeated `apply` follows only a rollout that is under way.
+        if is_settled && plan["action"] == "none" && progress.is_new() {
+            return Ok(rollout.clone());
+        }
+        let is_stalled = progress.report(&show::rollout(app), stopping)?;
+        if is_complete {
+            return Ok(rollout.clone());
+        }
+        if is_stalled && app["tasks"].as_u64() < app["instances"].as_u64() {
+            progress.explain(&master.about("explain", name).await.unwrap_or_default());
+        }
+        pause(progress.begin).await;
+    }
+}
+
+/// Whether a task is being stopped by an agent that can report its end.
+fn is_ending(task: &Value) -> bool {
+    task["is_stopping"] == true && task["state"] != "unreachable"
+}
+
+/// Describes a failed update, with the last output of the task that caused it.
+async fn failure(master: &mut Master, app: &Value) -> Failure {
+    let (name, rollout) = (text(&app["name"]), &app["rollout"]);
+    let (exit, outcome) = match rollout["state"] == "failed" {
+        true => (
+            Exit::No,
+            format!(
+                "there is no earlier version to return to; `synod tasks stop {name}` ends the attempts"
+            ),
+        ),
+        false => (Exit::NotDone, format!("{name} was rolled back to version {}", app["version"])),
+    };
+    let reason = text(&rollout["reason"]);
+    let mut lines = vec![format!("version {} of {name} failed: {reason}", rollout["version"])];
+    if let Some(id) = rollout["failed_task"].as_str() {
+        let overview = master.overview(Some(id)).await.unwrap_or_default();
+        for file in ["stdout", "stderr"] {
+            let Some(task) = list(&overview["tasks"]).first() else { break };
+            let tail = master.read(&log_route(task, file, -TAIL_BYTES)).await.unwrap_or_default();
+            let tail = String::from_utf8_lossy(&tail);
+            let skipped = tail.lines().count().saturating_sub(TAIL_LINES);
+            lines.extend((!tail.is_empty()).then(|| format!("last lines of {file} of {id}:")));
+            lines
+                .extend(tail.lines().skip(skipped).map(|line| format!("  {}", text(&line.into()))));
+        }
+    }
+    lines.push(outcome);
+    Failure::new(exit, lines.join("\n"))
+}

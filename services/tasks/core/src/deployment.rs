@@ -1,0 +1,318 @@
+//! The versions of an app, its update settings, and the state of its latest update.
+//!
+//! ```text
+//!  apply ─▶ Updating ──all instances ready──▶ Done ──rollback──▶ RollingBack ─▶ RolledBack
+//!              ├──the version fails, or rollback────────────────────▲
+//!              └──it fails, and no earlier version is good──▶ Failed ──all ready──▶ Done
+//! ```
+
+use alloc::format;
+use alloc::sync::Arc;
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+use synod_lifecycle::{ClusterState, FeatureLevel};
+
+use crate::{App, AppName, AppSpec, Cluster, Refusal, Restart, TaskId, Text};
+
+const MAX_APPS: usize = 1_000;
+/// Maximum instances of all apps together.
+const MAX_INSTANCES: u64 = 10_000;
+/// Upper bound for each time in [`UpdateSettings`].
+const DAY_MS: u64 = 86_400_000;
+
+/// The version of an app that was never updated.
+pub(crate) fn first_version() -> u32 {
+    1
+}
+
+/// Controls how the tasks of an app are replaced and stopped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UpdateSettings {
+    /// Number of instances that an update replaces at a time.
+    pub parallel: u32,
+    /// Number of instances whose old task may stop first, if there is no room for the new one.
+    pub max_unavailable: u32,
+    /// Time for which a new task must be healthy before it is ready and the old one stops.
+    pub min_healthy_ms: u64,
+    /// Time that a new task gets to become healthy, and that an update may go without progress.
+    pub deadline_ms: u64,
+    /// Time from leaving the address list to TERM.
+    pub unlist_ms: u64,
+}
+
+impl Default for UpdateSettings {
+    fn default() -> Self {
+        Self {
+            parallel: 1,
+            max_unavailable: 0,
+            // Long enough for most programs to fail on a bad flag or an occupied port.
+            min_healthy_ms: 2_000,
+            deadline_ms: 120_000,
+            // Enough for a client that reads the address list once per second.
+            unlist_ms: 2_000,
+        }
+    }
+}
+
+impl UpdateSettings {
+    fn check(&self) -> Result<(), Refusal> {
+        let why = if self.parallel == 0 {
+            "an update must replace at least 1 instance at a time"
+        } else if self.deadline_ms <= self.min_healthy_ms {
+            "the deadline of an update must be longer than its minimum healthy time"
+        } else if self.deadline_ms.max(self.unlist_ms) > DAY_MS {
+            "the times of an update may be one day at most"
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::Invalid(why.into()))
+    }
+}
+
+/// The state of an app's latest update.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RolloutState {
+    /// Instances are being started or replaced.
+    Updating,
+    /// The app was stopped during the update, which continues when the app is scaled up.
+    Paused,
+    /// All instances have been ready with the new version.
+    Done,
+    /// Instances are returning to the last good version.
+    RollingBack,
+    /// All instances have returned to the last good version.
+    RolledBack,
+    /// The version has failed, and there is no good one to return to. It is still retried.
+    Failed,
+}
+
+impl fmt::Display for RolloutState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Updating => "updating",
+            Self::Paused => "paused",
+            Self::Done => "done",
+            Self::RollingBack => "rolling back",
+            Self::RolledBack => "rolled back",
+            Self::Failed => "failed",
+        })
+    }
+}
+
+/// An earlier version that an app can return to.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Fallback {
+    pub(crate) version: u32,
+    pub(crate) spec: Arc<AppSpec>,
+    pub(crate) settings: UpdateSettings,
+}
+
+/// The reason why an update was given up.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Setback {
+    pub(crate) reason: Text,
+    pub(crate) task: Option<TaskId>,
+    /// The setting of the abandoned update. Its rollback may need as much to find room.
+    pub(crate) max_unavailable: u32,
+}
+
+/// The replicated state of an app that was created or changed by `apply`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Deployment {
+    /// The version that all instances should run.
+    pub(crate) version: u32,
+    /// The version of the latest update. It differs from `version` after a rollback.
+    pub(crate) applied: u32,
+    /// The highest version so far.
+    pub(crate) highest: u32,
+    pub(crate) settings: UpdateSettings,
+    pub(crate) fallback: Option<Fallback>,
+    /// Never `Paused`, which follows from the number of instances.
+    pub(crate) state: RolloutState,
+    /// The start of the update, or of its rollback.
+    pub(crate) since_ms: u64,
+    pub(crate) setback: Option<Setback>,
+}
+
+/// A read-only view of an app's latest update.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Rollout {
+    /// The update's state.
+    pub state: RolloutState,
+    /// The version that was applied. After a rollback, the app runs [`App::version`] instead.
+    pub version: u32,
+    /// The last good version, to which the app would return or has returned.
+    pub fallback: Option<u32>,
+    /// The start of the update, or of its rollback.
+    pub since_ms: u64,
+    /// Number of instances that are ready with [`App::version`], or have finished with it.
+    pub updated: u32,
+    /// Number of instances that have a healthy task of any version.
+    pub healthy: u32,
+    /// The master stops no healthy task if fewer healthy instances than this would remain.
+    pub promised: u32,
+    /// The reason why the update was given up.
+    pub reason: Option<Text>,
+    /// The task whose failure ended the update.
+    pub failed_task: Option<TaskId>,
+}
+
+/// The effect that applying a definition would have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Plan {
+    /// The app is new.
+    Create,
+    /// The app already has this definition.
+    Unchanged,
+    /// Only the number of instances or the update settings change. No task restarts.
+    Adjust,
+    /// All instances are replaced.
+    Update {
+        /// The version that replaces them.
+        version: u32,
+    },
+}
+
+impl AppSpec {
+    /// Whether both specifications start the same tasks, whatever their number.
+    pub(crate) fn has_same_tasks(&self, other: &Self) -> bool {
+        *self == Self { request: self.request, instances: self.instances, ..other.clone() }
+    }
+}
+
+impl App {
+    /// The version that all instances should run.
+    #[must_use]
+    pub fn version(&self) -> u32 {
+        self.deployment.as_ref().map_or_else(first_version, |deployment| deployment.version)
+    }
+
+    /// The update settings. An app of `run` has the defaults.
+    #[must_use]
+    pub fn settings(&self) -> UpdateSettings {
+        self.deployment.as_ref().map(|deployment| deployment.settings).unwrap_or_default()
+    }
+
+    /// The specifications from which tasks may still be started: the current one and the fallback.
+    pub fn specs(&self) -> impl Iterator<Item = &Arc<AppSpec>> {
+        [&self.spec].into_iter().chain(self.fallback().map(|fallback| &fallback.spec))
+    }
+
+    pub(crate) fn fallback(&self) -> Option<&Fallback> {
+        self.deployment.as_ref()?.fallback.as_ref()
+    }
+
+    pub(crate) fn is_in(&self, state: RolloutState) -> bool {
+        self.deployment.as_ref().is_some_and(|deployment| deployment.state == state)
+    }
+
+    /// The number of instances whose healthy task may stop before its replacement is ready.
+    pub(crate) fn max_unavailable(&self) -> u32 {
+        let setback = self.deployment.as_ref().and_then(|deployment| deployment.setback.as_ref());
+        let inherited = setback.filter(|_| self.is_in(RolloutState::RollingBack));
+        self.settings().max_unavailable.max(inherited.map_or(0, |setback| setback.max_unavailable))
+    }
+
+    /// The number of healthy instances that updates and drains keep.
+    #[must_use]
+    pub fn promised(&self) -> u32 {
+        self.instances.saturating_sub(self.max_unavailable())
+    }
+}
+
+impl Cluster {
+    /// The latest update of an app; `None` if the app was only ever `run`.
+    #[must_use]
+    pub fn rollout(&self, app: &App) -> Option<Rollout> {
+        let Deployment { version, applied, state, since_ms, setback, .. } =
+            app.deployment.as_deref()?;
+        let count = |holds: &dyn Fn(u32) -> bool| {
+            (0..app.instances).filter(|instance| holds(*instance)).count() as u32
+        };
+        let is_paused = *state == RolloutState::Updating && app.instances == 0;
+        let returned = (version != applied).then_some(*version);
+        Some(Rollout {
+            state: if is_paused { RolloutState::Paused } else { *state },
+            version: *applied,
+            fallback: returned.or(app.fallback().map(|fallback| fallback.version)),
+            since_ms: *since_ms,
+            updated: count(&|instance| app.is_updated(instance)),
+            healthy: count(&|instance| app.tasks_of(instance).any(|slot| self.is_serving(slot))),
+            promised: app.promised(),
+            reason: setback.as_ref().map(|setback| setback.reason.clone()),
+            failed_task: setback.as_ref().and_then(|setback| setback.task.clone()),
+        })
+    }
+
+    /// The effect of [`Order::Apply`](crate::Order::Apply), without any change.
+    ///
+    /// # Errors
+    /// The refusal that the order would get.
+    pub fn plan(&self, spec: &AppSpec, settings: &UpdateSettings) -> Result<Plan, Refusal> {
+        settings.check()?;
+        self.check_app(spec)?;
+        self.require_level_2()?;
+        let Some(app) = self.registry.apps.get(&spec.name) else { return Ok(Plan::Create) };
+        if app.spec.has_same_tasks(spec) {
+            let is_same = (app.instances, app.settings()) == (spec.instances, *settings);
+            return Ok(if is_same { Plan::Unchanged } else { Plan::Adjust });
+        }
+        if !app.is_over() && [app.spec.restart, spec.restart].contains(&Restart::Never) {
+            return Err(Refusal::Conflict(format!(
+                "a task that is never restarted cannot be replaced; stop {} first",
+                spec.name
+            )));
+        }
+        // Returning to the fallback in the middle of an update keeps the tasks that still run it.
+        let resumed = app.fallback().filter(|fallback| {
+            app.is_in(RolloutState::Updating) && fallback.spec.has_same_tasks(spec)
+        });
+        let highest = app.deployment.as_ref().map_or(app.version(), |known| known.highest);
+        Ok(Plan::Update { version: resumed.map_or(highest + 1, |fallback| fallback.version) })
+    }
+
+    /// Refuses a request whose log commands some member may be unable to read.
+    pub(crate) fn require_level_2(&self) -> Result<(), Refusal> {
+        if self.registry.is_extended {
+            return Ok(());
+        }
+        let mut cluster = ClusterState::default();
+        cluster.level = self.nodes.level;
+        cluster.require(FeatureLevel::LEASES).map_err(|why| Refusal::Conflict(format!("{why}")))
+    }
+
+    /// Checks the name of an app, and the limits on apps and instances.
+    pub(crate) fn check_app(&self, spec: &AppSpec) -> Result<(), Refusal> {
+        let name = &spec.name;
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
+        if !(1..=63).contains(&name.len()) || !name.chars().all(is_plain) {
+            return Err(Refusal::Invalid("a name has 1 to 63 letters, digits, - and _".into()));
+        }
+        self.check_instances(name, spec.instances)?;
+        self.app_to_forget(name).map(drop)
+    }
+
+    pub(crate) fn check_instances(&self, name: &AppName, instances: u32) -> Result<(), Refusal> {
+        let apps = self.registry.apps.iter();
+        let others = apps.filter(|(other, app)| *other != name && !app.is_over());
+        let others: u64 = others.map(|(_, app)| u64::from(app.instances)).sum();
+        if others + u64::from(instances) > MAX_INSTANCES {
+            return Err(Refusal::Conflict(format!("all apps may have {MAX_INSTANCES} instances")));
+        }
+        Ok(())
+    }
+
+    /// The ended app that must make room in the registry for `name`, if the registry is full.
+    pub(crate) fn app_to_forget(&self, name: &AppName) -> Result<Option<AppName>, Refusal> {
+        let apps = &self.registry.apps;
+        if apps.len() < MAX_APPS || apps.contains_key(name) {
+            return Ok(None);
+        }
+        let over = apps.values().find(|app| app.is_over());
+        let over = over.ok_or_else(|| Refusal::Conflict(format!("{MAX_APPS} apps run")))?;
+        Ok(Some(over.spec.name.clone()))
+    }
+}

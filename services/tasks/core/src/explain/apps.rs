@@ -1,0 +1,120 @@
+//! Explains an app: its update, where its instances run, where they have failed, and why some wait.
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use super::NAMED;
+use crate::{App, AppSpec, Cluster, Obstacle, RolloutState};
+
+fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+impl Cluster {
+    pub(super) fn explain_app(&self, app: &App) -> Vec<String> {
+        let AppSpec { name, resources, .. } = &*app.spec;
+        let live = app.slots.values().filter(|slot| slot.end.is_none()).count();
+        let mut lines =
+            Vec::from([format!("{name}: {live} of {} instances have a task", app.instances)]);
+        lines.extend(self.explain_rollout(app));
+        lines.extend(self.explain_spread(app));
+        let ends = app.slots.iter().filter_map(|(number, slot)| Some((number, slot.end.as_ref()?)));
+        for (number, end) in ends.take(NAMED) {
+            let again = match app.due_ms(*number).map(|due| due.saturating_sub(self.now_ms)) {
+                Some(wait_ms @ 1..) => {
+                    format!("; it starts again in {} s", wait_ms.div_ceil(1_000))
+                }
+                Some(0) | None => String::new(),
+            };
+            let why = end.message.as_deref().unwrap_or("no reason was given");
+            lines.push(format!("instance {number} ended: {why}{again}"));
+        }
+        lines.extend(self.explain_penalties(app));
+        if !self.waiting_instances(app).is_empty() {
+            lines.push(format!("an instance waits for {resources}"));
+            lines.extend(self.obstacles(|agent| self.placeable(&app.spec, agent)));
+            lines.extend(self.advice_for_room(app).map(String::from));
+        }
+        lines
+    }
+
+    fn explain_rollout(&self, app: &App) -> Vec<String> {
+        let Some(rollout) = self.rollout(app) else { return Vec::new() };
+        let mut lines = Vec::from_iter(
+            rollout.reason.map(|why| format!("version {} was given up: {why}", rollout.version)),
+        );
+        lines.push(format!(
+            "{}: {} of {} instances are ready with version {}; {} healthy, {} promised",
+            rollout.state,
+            rollout.updated,
+            app.instances,
+            app.version(),
+            rollout.healthy,
+            rollout.promised
+        ));
+        let replaced = app.previous.iter().take(NAMED);
+        lines.extend(replaced.map(|(number, slot)| {
+            format!("{} runs until a new task of instance {number} is ready", slot.task.key.1)
+        }));
+        lines
+    }
+
+    fn explain_spread(&self, app: &App) -> Option<String> {
+        let tasks = (0..app.instances).flat_map(|instance| app.tasks_of(instance));
+        let used: BTreeSet<_> = tasks.map(|slot| &slot.agent).collect();
+        if used.is_empty() || app.instances < 2 {
+            return None;
+        }
+        let all: BTreeSet<_> = self.eligible_agents(&app.spec).chain(used.clone()).collect();
+        let [(hosts, racks), (all_hosts, all_racks)] = [used, all].map(|agents| {
+            let hosts = agents.iter().map(|agent| &self.admission(agent).info.hostname);
+            let racks = agents.iter().map(|agent| self.rack(agent));
+            (BTreeSet::from_iter(hosts).len(), BTreeSet::from_iter(racks).len())
+        });
+        let racks = match all_racks {
+            1 => String::new(),
+            _ => format!(" in {racks} of {all_racks} racks"),
+        };
+        Some(format!("they are spread over {hosts} of {}{racks}", count(all_hosts, "machine")))
+    }
+
+    fn explain_penalties(&self, app: &App) -> Vec<String> {
+        let penalties = self.penalties.get(&app.spec.name).filter(|_| !app.is_over());
+        let penalties = penalties.into_iter().flat_map(|penalties| penalties.iter()).take(NAMED);
+        let lines = penalties.map(|(host, penalty)| {
+            let failures = count(penalty.failures() as usize, "recent failure");
+            let seconds = penalty.until_ms.saturating_sub(self.now_ms).div_ceil(1_000);
+            let ports = match penalty.ports.is_empty() {
+                true => String::new(),
+                false => format!(", and so are its {}", penalty.ports),
+            };
+            format!("{host} is the last choice for {seconds} s after {failures}{ports}")
+        });
+        lines.collect()
+    }
+
+    /// The setting that would let an update or drain go on without spare resources.
+    fn advice_for_room(&self, app: &App) -> Option<&'static str> {
+        let is_full = |agent| {
+            matches!(self.placeable(&app.spec, agent), Err(Obstacle::Used | Obstacle::Quota(_)))
+        };
+        let is_replacing = [RolloutState::Updating, RolloutState::RollingBack]
+            .iter()
+            .any(|state| app.is_in(*state))
+            && app.slots.values().any(|slot| slot.is_wanted() && slot.version != app.version());
+        (is_replacing && app.max_unavailable() == 0 && self.agents.keys().any(is_full)).then_some(
+            "a new task starts before the old one stops; max_unavailable = 1 reverses that",
+        )
+    }
+
+    /// The reasons why no agent takes a task of an app, on one line.
+    pub(crate) fn describe_lack_of_room(&self, app: &App) -> String {
+        let obstacles = self.obstacles(|agent| self.placeable(&app.spec, agent));
+        let mut parts = Vec::from([format!("there was no room for {}", app.spec.resources)]);
+        parts.extend(obstacles.iter().take(NAMED).map(|line| line.trim_start().to_string()));
+        parts.extend(self.advice_for_room(app).map(String::from));
+        parts.join("; ")
+    }
+}

@@ -1,0 +1,219 @@
+//! The files that users have submitted for their apps. They are part of the replicated state, so the
+//! log copies them to every node and into backups.
+//!
+//! A file is a list of pieces, and files share equal pieces. An upload first declares the list, which
+//! reserves the space, and then adds the missing pieces. The server computes all digests.
+//!
+//! A snapshot of the store is a sequence of the commands that rebuild it.
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+use core::str::FromStr;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use synod_codec::{decode, encode};
+
+/// Starts every command and snapshot chunk of the store. It is no valid variable-length integer, so
+/// nothing else in the log or in a snapshot starts with it.
+const PREFIX: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xfffiles";
+/// The memory that a file, and each of its references to a piece, counts as.
+const ENTRY_BYTES: u64 = 256;
+
+/// A SHA-256 digest. Its text form is 64 hexadecimal digits.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct Digest(pub [u8; 32]);
+
+impl fmt::Display for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl FromStr for Digest {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let digits: Option<Vec<u32>> = text.chars().map(|digit| digit.to_digit(16)).collect();
+        let digits = digits.filter(|digits| digits.len() == 64);
+        let digits = digits.ok_or("a SHA-256 checksum must be 64 hexadecimal digits")?;
+        Ok(Self(core::array::from_fn(|at| (16 * digits[2 * at] + digits[2 * at + 1]) as u8)))
+    }
+}
+
+/// Identifies a part of a file.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct PieceId {
+    /// The digest of the contents.
+    pub digest: Digest,
+    /// The length of the contents.
+    pub bytes: u32,
+}
+
+/// A change of the [`FileStore`]. Applying one twice has the same effect as applying it once.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "fields are named after what they hold")]
+pub enum FileCommand {
+    /// Adds a file, unless the store would exceed `limit_bytes`. For a known file it only sets the
+    /// time of its last use.
+    Declare { file: Digest, pieces: Arc<[PieceId]>, at_ms: u64, limit_bytes: u64 },
+    /// Supplies the contents of a declared piece, and sets the time of the file's last use.
+    Fill { file: Option<Digest>, piece: PieceId, at_ms: u64 },
+    /// Removes a file, unless it was used again after the leader saw `used_ms`.
+    Remove { file: Digest, used_ms: u64 },
+}
+
+impl FileCommand {
+    /// The log entry for the command. `contents` is empty except for [`Fill`](Self::Fill).
+    #[must_use]
+    pub fn encoded(&self, contents: &[u8]) -> Bytes {
+        let mut head = Vec::new();
+        encode(self, &mut head);
+        [PREFIX, &(head.len() as u32).to_le_bytes(), &head, contents].concat().into()
+    }
+
+    /// The command and its contents; `None` if the bytes are something else.
+    pub(crate) fn decoded(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let (length, rest) = bytes.strip_prefix(PREFIX)?.split_first_chunk()?;
+        let (head, contents) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        Some((decode(head).ok()?, contents))
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct StoredFile {
+    pieces: Arc<[PieceId]>,
+    used_ms: u64,
+}
+
+#[derive(Clone, Default, PartialEq, Eq)]
+struct Piece {
+    references: u32,
+    contents: Option<Bytes>,
+}
+
+/// The submitted files, by the digest of their contents.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct FileStore {
+    files: BTreeMap<Digest, StoredFile>,
+    pieces: BTreeMap<PieceId, Piece>,
+    used_bytes: u64,
+}
+
+impl FileStore {
+    /// The memory of all files, including the pieces that have not arrived yet.
+    #[must_use]
+    pub fn used_bytes(&self) -> u64 {
+        self.used_bytes
+    }
+
+    /// All files, each with the time of the last step of an upload.
+    pub fn files(&self) -> impl Iterator<Item = (Digest, u64)> {
+        self.files.iter().map(|(digest, file)| (*digest, file.used_ms))
+    }
+
+    /// The pieces that a file still lacks; `None` if it is not declared.
+    #[must_use]
+    pub fn missing(&self, file: &Digest) -> Option<Vec<PieceId>> {
+        let pieces = self.files.get(file)?.pieces.iter().copied();
+        Some(pieces.filter(|piece| self.pieces[piece].contents.is_none()).collect())
+    }
+
+    /// The contents of a complete file.
+    #[must_use]
+    pub fn contents(&self, file: &Digest) -> Option<Vec<Bytes>> {
+        let pieces = self.files.get(file)?.pieces.iter();
+        pieces.map(|piece| self.pieces[piece].contents.clone()).collect()
+    }
+
+    pub(crate) fn apply(&mut self, command: FileCommand, contents: &[u8]) {
+        match command {
+            FileCommand::Declare { file, pieces, at_ms, limit_bytes } => {
+                if !self.files.contains_key(&file) {
+                    self.add(file, StoredFile { pieces, used_ms: at_ms });
+                    if self.used_bytes > limit_bytes {
+                        self.remove(&file);
+                    }
+                }
+                self.touch(&file, at_ms);
+            }
+            FileCommand::Fill { file, piece, at_ms } => {
+                if let Some(piece) = self.pieces.get_mut(&piece) {
+                    piece.contents.get_or_insert_with(|| Bytes::copy_from_slice(contents));
+                }
+                if let Some(file) = file {
+                    self.touch(&file, at_ms);
+                }
+            }
+            FileCommand::Remove { file, used_ms } => {
+                if self.files.get(&file).is_some_and(|file| file.used_ms == used_ms) {
+                    self.remove(&file);
+                }
+            }
+        }
+    }
+
+    /// The chunks of a snapshot. An empty store has none, so older programs can read the snapshot.
+    pub(crate) fn chunks(&self) -> impl Iterator<Item = Bytes> {
+        let files = self.files.iter().map(|(digest, file)| {
+            let (pieces, at_ms) = (file.pieces.clone(), file.used_ms);
+            FileCommand::Declare { file: *digest, pieces, at_ms, limit_bytes: u64::MAX }
+                .encoded(&[])
+        });
+        files.chain(self.pieces.iter().filter_map(|(id, piece)| {
+            let command = FileCommand::Fill { file: None, piece: *id, at_ms: 0 };
+            Some(command.encoded(piece.contents.as_ref()?))
+        }))
+    }
+
+    /// Rebuilds a store from the first chunks of a snapshot, and leaves the others.
+    pub(crate) fn restore(chunks: &mut core::iter::Peekable<impl Iterator<Item = Bytes>>) -> Self {
+        let mut store = Self::default();
+        while let Some((command, contents)) =
+            chunks.peek().and_then(|chunk| FileCommand::decoded(chunk))
+        {
+            store.apply(command, contents);
+            chunks.next();
+        }
+        store
+    }
+
+    fn touch(&mut self, file: &Digest, at_ms: u64) {
+        if let Some(file) = self.files.get_mut(file) {
+            file.used_ms = at_ms;
+        }
+    }
+
+    fn add(&mut self, digest: Digest, file: StoredFile) {
+        self.used_bytes += ENTRY_BYTES * (1 + file.pieces.len() as u64);
+        for id in file.pieces.iter() {
+            let piece = self.pieces.entry(*id).or_default();
+            piece.references += 1;
+            if piece.references == 1 {
+                self.used_bytes += u64::from(id.bytes);
+            }
+        }
+        self.files.insert(digest, file);
+    }
+
+    fn remove(&mut self, digest: &Digest) {
+        let Some(file) = self.files.remove(digest) else { return };
+        self.used_bytes -= ENTRY_BYTES * (1 + file.pieces.len() as u64);
+        for id in file.pieces.iter() {
+            let piece = self.pieces.get_mut(id).expect("every piece of a file has an entry");
+            piece.references -= 1;
+            if piece.references == 0 {
+                self.pieces.remove(id);
+                self.used_bytes -= u64::from(id.bytes);
+            }
+        }
+    }
+}
+
+impl fmt::Debug for FileStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} files in {} bytes", self.files.len(), self.used_bytes)
+    }
+}

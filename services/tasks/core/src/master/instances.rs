@@ -1,0 +1,285 @@
+//! The steps of one instance. An instance has its latest task, and possibly a previous one that the
+//! latest replaces. Updates, rollbacks and drains all use these steps.
+
+use alloc::collections::VecDeque;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::Master;
+use crate::app::{OVERDUE, Phase};
+use crate::registry::{Change, Instance};
+use crate::{AgentId, App, AppName, Obstacle, Restart, RolloutState, Rules, Slot, State, TaskKey};
+
+enum Step {
+    /// The latest task has been healthy for long enough. The previous one stops.
+    Promote,
+    /// The replacement is abandoned, and the previous task becomes the latest again.
+    Restore,
+    /// The previous task stops.
+    Retire,
+    /// Both tasks stop.
+    Stop,
+    /// The latest task has missed its deadline.
+    TimeOut,
+    /// The latest task must stop, but its agent is unreachable. The update goes on without it.
+    Abandon,
+}
+
+impl<R: Rules> Master<R> {
+    /// Records the tasks of an instance, and stops those that are no longer wanted.
+    pub(super) fn set_instance(
+        &mut self,
+        name: &AppName,
+        instance: u32,
+        latest: Slot,
+        previous: Option<Slot>,
+    ) {
+        let app = &self.cluster.registry.apps[name];
+        let before = app.slots.get(&instance);
+        let is_news = before.is_none_or(|old| (&old.task, &old.end) != (&latest.task, &latest.end));
+        let tasks = before.into_iter().chain(app.previous.get(&instance));
+        let tasks: Vec<_> = tasks.map(|slot| (slot.agent.clone(), slot.task.key.clone())).collect();
+        let change = Instance::new(&latest, previous.as_ref());
+        let change = Change::Instance(name.clone(), instance, change.into());
+        if self.cluster.registry.is_extended {
+            self.record(change);
+        } else {
+            // Members of an earlier release read only slots. The rest stays with this master.
+            self.apply_locally(change);
+            self.changes.extend(is_news.then(|| Change::Slot(name.clone(), instance, latest)));
+        }
+        for (agent, key) in tasks {
+            if self.cluster.wanted_slot(&key).is_none() {
+                self.stop_task(&agent, &key);
+            }
+        }
+    }
+
+    /// Makes a task on a draining agent the previous task of its instance, and returns whether it
+    /// did. Below feature level 2, a new master learns of such tasks only from their agents.
+    pub(super) fn adopt(&mut self, agent: &AgentId, key: &TaskKey) -> bool {
+        let cluster = &self.cluster;
+        let Some((app, instance)) = cluster.instance_of(key) else { return false };
+        let Some(latest) = app.slots.get(&instance).cloned() else { return false };
+        let is_needed = !cluster.registry.is_extended
+            && cluster.is_draining(agent)
+            && !cluster.is_stopping(agent, key)
+            && instance < app.instances
+            && latest.task.key != *key
+            && latest.phase == Phase::Starting
+            && !app.previous.contains_key(&instance);
+        if is_needed {
+            let task = cluster.agents[agent].tasks[key].task.clone();
+            let previous = Slot { task, agent: agent.clone(), end: None, ..latest.clone() };
+            self.set_instance(&app.spec.name.clone(), instance, latest, Some(previous));
+        }
+        is_needed
+    }
+
+    /// Takes the next step of each instance of an app.
+    pub(super) fn advance_instances(&mut self, name: &AppName) {
+        let app = &self.cluster.registry.apps[name];
+        let version = app.version();
+        let steps = app.slots.iter().filter_map(|(instance, slot)| {
+            Some((*instance, self.next_step(app, *instance, slot)?))
+        });
+        for (instance, step) in steps.collect::<Vec<_>>() {
+            // A step may start a rollback, which takes its own steps.
+            if self.cluster.registry.apps[name].version() == version {
+                self.take_step(name, instance, &step);
+            }
+        }
+    }
+
+    fn next_step(&self, app: &App, instance: u32, slot: &Slot) -> Option<Step> {
+        let previous = app.previous.get(&instance);
+        if instance >= app.instances {
+            return (slot.is_wanted() || previous.is_some()).then_some(Step::Stop);
+        }
+        if let Some(previous) = previous {
+            if self.should_restore(app, slot, previous) {
+                return Some(Step::Restore);
+            }
+            if slot.end.is_some() && app.due_ms(instance).is_none() {
+                return Some(Step::Retire);
+            }
+        }
+        match slot.phase {
+            _ if slot.end.is_some() => None,
+            Phase::Ready => None,
+            Phase::Starting | Phase::Unhealthy if self.has_proved_healthy(app, slot) => {
+                Some(Step::Promote)
+            }
+            Phase::Starting => self.is_overdue(app, slot).then_some(Step::TimeOut),
+            Phase::Unhealthy => None,
+            Phase::Stopping => {
+                let state = self.cluster.report_of(slot)?.status.state;
+                (slot.version != app.version() && state == State::Unreachable)
+                    .then_some(Step::Abandon)
+            }
+        }
+    }
+
+    fn take_step(&mut self, name: &AppName, instance: u32, step: &Step) {
+        let app = &self.cluster.registry.apps[name];
+        let slot = app.slots[&instance].clone();
+        let latest = match step {
+            Step::Promote => {
+                self.note_progress(name);
+                Slot { phase: Phase::Ready, ..slot }
+            }
+            Step::Restore => app.previous[&instance].clone(),
+            Step::Stop if slot.end.is_none() => Slot { phase: Phase::Stopping, ..slot },
+            Step::Stop | Step::Retire => slot,
+            Step::TimeOut => return self.time_out(name, instance),
+            Step::Abandon => {
+                let why = "its agent became unreachable while it was being stopped";
+                let status = self.status(State::Killed, "REASON_AGENT_REMOVED", why);
+                return self.end_task(name, instance, &status);
+            }
+        };
+        self.set_instance(name, instance, latest, None);
+    }
+
+    /// Whether a replacement has become pointless: the update or the drain was cancelled, or the
+    /// new task would itself have to be replaced.
+    fn should_restore(&self, app: &App, latest: &Slot, previous: &Slot) -> bool {
+        let is_outdated = |slot: &Slot| slot.version != app.version();
+        let may_stay = |slot: &Slot| !is_outdated(slot) && !self.cluster.must_move(app, slot);
+        match latest.end {
+            Some(_) => may_stay(previous) || is_outdated(latest),
+            None => {
+                // A healthy task is not given up for one that is not.
+                let may_serve =
+                    self.cluster.is_serving(latest) || self.cluster.awaits(&latest.agent);
+                (may_stay(previous) || !may_stay(latest))
+                    && (self.cluster.is_serving(previous) || !may_serve)
+            }
+        }
+    }
+
+    /// Whether the task's agent has confirmed that it was healthy for the minimum time. Silence
+    /// proves nothing, since the machine may have died.
+    fn has_proved_healthy(&self, app: &App, slot: &Slot) -> bool {
+        let confirmed_ms = || {
+            let agent = self.cluster.agents.get(&slot.agent).filter(|view| view.link.is_some())?;
+            let since_ms = agent.healthy_since_ms.get(&slot.task.key)?;
+            self.last_received_ms.get(&slot.agent)?.checked_sub(*since_ms)
+        };
+        !self.rules.replacements_are_awaited()
+            || confirmed_ms().is_some_and(|ms| ms >= app.settings().min_healthy_ms)
+    }
+
+    /// Whether a starting task has missed its deadline. Apps of `run` have none.
+    fn is_overdue(&self, app: &App, slot: &Slot) -> bool {
+        let cluster = &self.cluster;
+        app.deployment.is_some()
+            && cluster.now_ms >= slot.since_ms.max(cluster.since_ms) + app.settings().deadline_ms
+            && app.spec.restart != Restart::Never
+            && slot.version == app.version()
+            && !cluster.is_serving(slot)
+            && !cluster.awaits(&slot.agent)
+            && !cluster.is_restarting(&slot.agent)
+    }
+
+    /// Gives up a task that is not healthy in time, and tries another agent. If there is no other,
+    /// the update fails, and the task may keep starting.
+    fn time_out(&mut self, name: &AppName, instance: u32) {
+        let app = &self.cluster.registry.apps[name];
+        let slot = &app.slots[&instance];
+        let why = format!("it was not healthy within {}", duration(app.settings().deadline_ms));
+        if self.cluster.eligible_agents(&app.spec).any(|agent| *agent != slot.agent) {
+            self.end_task(name, instance, &self.status(State::Failed, OVERDUE, &why));
+        } else if app.is_in(RolloutState::Updating) {
+            let task = slot.task.key.1.clone();
+            self.fail_update(name, &format!("{task} missed its deadline: {why}"), Some(task));
+        }
+    }
+
+    /// Stops one old task before its replacement starts, if only that makes room and the app
+    /// allows it.
+    pub(super) fn make_room(&mut self, name: &AppName, waiting: &VecDeque<u32>) {
+        let Some(instance) = self.instance_to_vacate(&self.cluster.registry.apps[name], waiting)
+        else {
+            return;
+        };
+        self.take_step(name, instance, &Step::Stop);
+    }
+
+    fn instance_to_vacate(&self, app: &App, waiting: &VecDeque<u32>) -> Option<u32> {
+        let (cluster, spec) = (&self.cluster, &app.spec);
+        let old_task = |instance: u32| app.tasks_of(instance).next();
+        if cluster.awaited > 0 || !waiting.iter().any(|instance| old_task(*instance).is_some()) {
+            return None;
+        }
+        let (mut fewest_failures, mut is_at_quota) = (None, false);
+        for agent in cluster.agents.keys() {
+            match cluster.placeable(spec, agent) {
+                Ok(_) | Err(Obstacle::Offered) => {
+                    let failures = cluster.failures_at(&spec.name, agent);
+                    if fewest_failures.is_none_or(|fewest| failures < fewest) {
+                        fewest_failures = Some(failures);
+                    }
+                }
+                Err(obstacle) => is_at_quota |= matches!(obstacle, Obstacle::Quota(_)),
+            }
+        }
+        if fewest_failures == Some((0, 0)) || self.is_releasing_resources(app) {
+            return None;
+        }
+        let makes_room = |slot: &Slot| {
+            let failures = cluster.failures_at(&spec.name, &slot.agent);
+            is_at_quota && fewest_failures.is_none()
+                || fewest_failures.is_none_or(|fewest| failures < fewest)
+                    && cluster.fits_instead_of(spec, slot)
+        };
+        let may_stop = self.may_lose_an_instance(app, is_at_quota);
+        // Another instance of the update may be on an agent where the new task fits.
+        let is_outdated = |instance: &u32| {
+            app.replaceable(*instance).is_some_and(|slot| slot.version != app.version())
+        };
+        let others = (0..app.instances).filter(is_outdated);
+        let others = waiting.iter().any(is_outdated).then_some(others).into_iter().flatten();
+        waiting.iter().copied().chain(others).find(|instance| {
+            old_task(*instance)
+                .is_some_and(|slot| (may_stop || cluster.is_failing(slot)) && makes_room(slot))
+        })
+    }
+
+    /// Whether the app keeps its promised number of instances if one more healthy task stops.
+    fn may_lose_an_instance(&self, app: &App, is_at_quota: bool) -> bool {
+        // An app of `run` has no settings, and a quota must not block its drain for good.
+        let allowed = match app.deployment {
+            Some(_) => app.max_unavailable(),
+            None => u32::from(is_at_quota),
+        };
+        let is_available = |instance: &u32| match app.slots.get(instance) {
+            // A new version that exits at once must not take all instances down.
+            Some(slot) if slot.end.is_some() && app.due_ms(*instance).is_none() => {
+                slot.phase == Phase::Ready || !app.is_in(RolloutState::Updating)
+            }
+            _ => app
+                .tasks_of(*instance)
+                .any(|slot| slot.phase == Phase::Ready && self.cluster.is_serving(slot)),
+        };
+        let unavailable = match self.rules.unavailable_instances_are_counted() {
+            true => (0..app.instances).filter(|instance| !is_available(instance)).count(),
+            false => 0,
+        };
+        unavailable < allowed as usize
+    }
+
+    /// Whether a task of the app is being stopped, which will free its resources soon.
+    fn is_releasing_resources(&self, app: &App) -> bool {
+        let connected = self.cluster.agents.values().filter(|agent| agent.link.is_some());
+        connected
+            .flat_map(|agent| agent.stopping.iter().filter_map(|key| agent.tasks.get(key)))
+            .any(|report| report.is_live() && *report.task.name == *app.spec.name)
+    }
+}
+
+/// A duration for messages.
+pub(super) fn duration(ms: u64) -> String {
+    if ms.is_multiple_of(1_000) { format!("{} s", ms / 1_000) } else { format!("{ms} ms") }
+}

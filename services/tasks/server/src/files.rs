@@ -1,0 +1,175 @@
+//! `/tasks/files/…`: uploads and downloads of submitted files, and the removal of unused ones.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{Path, Request, State};
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use axum::{Extension, Router};
+use bytes::Bytes;
+use futures_util::stream::iter;
+use serde_json::json;
+use synod_agent::FileSettings;
+use synod_consensus::Outcome;
+use synod_io::{clock, size};
+use synod_lifecycle::FeatureLevel;
+use synod_node::refuse;
+use synod_tasks::{Digest, FileCommand, FileStore, PieceId, Registry};
+use synod_tasks_client::files::{
+    DECLARE_ROUTE, DOWNLOAD_ROUTE, Hasher, MAX_FILE_BYTES, MAX_PIECE_BYTES, MIN_PIECE_BYTES,
+    PIECE_ROUTE, read_digest, stored_in,
+};
+use synod_tasks_client::read::{self, Field};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use crate::pump::Front;
+use crate::request::{Answer, AtMaster, bad, json, posted};
+
+/// Maximum pieces on their way into the log. It bounds memory, and the delay of the master's own writes.
+const MAX_PIECES_IN_FLIGHT: usize = 8;
+/// Maximum time for the body of a piece.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_PIECES: usize = MAX_FILE_BYTES as usize / MIN_PIECE_BYTES + 1;
+
+/// State shared by the uploads.
+struct Uploads {
+    limit_bytes: u64,
+    slots: Semaphore,
+}
+
+/// Starts the removal of unused files, and returns the routes.
+pub(crate) fn start(front: &Arc<Front>, settings: &FileSettings) -> Router {
+    tokio::spawn(collect(front.clone(), settings.unused_ms));
+    let slots = Semaphore::new(MAX_PIECES_IN_FLIGHT);
+    Router::new()
+        .route(DECLARE_ROUTE, post(declare))
+        .route(&format!("{PIECE_ROUTE}/{{file}}"), post(fill))
+        .route(DOWNLOAD_ROUTE, post(download))
+        .layer(Extension(Arc::new(Uploads { limit_bytes: settings.stored_bytes, slots })))
+        .with_state(front.clone())
+}
+
+fn unavailable(why: impl std::fmt::Display) -> Response {
+    refuse(StatusCode::SERVICE_UNAVAILABLE, why.to_string())
+}
+
+async fn store(front: &Front) -> Answer<Arc<FileStore>> {
+    let store = front.group.look(|state| state.files().clone()).await;
+    store.ok_or_else(|| unavailable("the node is busy or stops"))
+}
+
+async fn write(front: &Front, command: &FileCommand, contents: &[u8]) -> Answer<()> {
+    let level = front.cluster.borrow().require(FeatureLevel::LEASES);
+    level.map_err(|why| unavailable(format!("files cannot be submitted: {why}")))?;
+    match front.group.write(command.encoded(contents)).await {
+        Outcome::Done(()) => Ok(()),
+        Outcome::Refused(why) => Err(unavailable(why)),
+        Outcome::Unknown => Err(unavailable("the master has changed")),
+    }
+}
+
+fn read_pieces(pieces: Field<'_>) -> read::Result<Arc<[PieceId]>> {
+    let pieces = pieces.each(|piece| {
+        let digest = read_digest(Field("pieces", &piece.1[0]))?;
+        Ok(PieceId { digest, bytes: Field("pieces", &piece.1[1]).count()? })
+    })?;
+    let is_valid = pieces.len() <= MAX_PIECES
+        && pieces.iter().all(|piece| piece.bytes as usize <= MAX_PIECE_BYTES)
+        && pieces.iter().map(|piece| u64::from(piece.bytes)).sum::<u64>() <= MAX_FILE_BYTES;
+    is_valid.then(|| pieces.into()).ok_or_else(|| "the file or its pieces are too large".into())
+}
+
+async fn declare(
+    AtMaster(front, _): AtMaster,
+    Extension(uploads): Extension<Arc<Uploads>>,
+    request: Request,
+) -> Answer {
+    let (_, body) = posted(request).await?;
+    let file = read_digest(Field("sha256", &body["sha256"])).map_err(bad)?;
+    let pieces = read_pieces(Field("pieces", &body["pieces"])).map_err(bad)?;
+    let (at_ms, limit_bytes) = (clock::now_ms(), uploads.limit_bytes);
+    write(&front, &FileCommand::Declare { file, pieces, at_ms, limit_bytes }, &[]).await?;
+    let store = store(&front).await?;
+    let Some(missing) = store.missing(&file) else {
+        let [used, limit] = [store.used_bytes(), limit_bytes].map(size::format);
+        let why = format!(
+            "it does not fit: submitted files use {used} of {limit}; remove stopped apps with `synod \
+             tasks delete`, raise stored_bytes in tasks.toml, or serve the file by HTTP"
+        );
+        return Err(refuse(StatusCode::CONFLICT, why));
+    };
+    let missing = Vec::from_iter(missing.iter().map(|piece| piece.digest.to_string()));
+    Ok(json(&json!({ "missing": missing })))
+}
+
+async fn fill(
+    AtMaster(front, _): AtMaster,
+    Extension(uploads): Extension<Arc<Uploads>>,
+    Path(file): Path<String>,
+    body: Body,
+) -> Answer {
+    let file: Digest = file.parse().map_err(bad)?;
+    let _slot = uploads.slots.acquire().await;
+    let contents = timeout(BODY_TIMEOUT, to_bytes(body, MAX_PIECE_BYTES)).await;
+    let contents = contents.map_err(unavailable)?.map_err(bad)?;
+    let piece = PieceId { digest: Hasher::digest(&contents), bytes: contents.len() as u32 };
+    let command = FileCommand::Fill { file: Some(file), piece, at_ms: clock::now_ms() };
+    write(&front, &command, &contents).await?;
+    Ok(json(&json!({})))
+}
+
+/// Any node that has the file sends it. Only the master can tell that there is no such file.
+async fn download(State(front): State<Arc<Front>>, request: Request) -> Answer {
+    let (_, body) = posted(request).await?;
+    let file = read_digest(Field("sha256", &body["sha256"])).map_err(bad)?;
+    let is_leading = *front.leading.borrow();
+    let Some(pieces) = store(&front).await?.contents(&file) else {
+        return Err(match is_leading {
+            true => refuse(StatusCode::NOT_FOUND, "the cluster does not have this file"),
+            false => unavailable("this node does not have the file"),
+        });
+    };
+    let length = [(CONTENT_LENGTH, pieces.iter().map(Bytes::len).sum::<usize>())];
+    let body = Body::from_stream(iter(pieces.into_iter().map(Ok::<_, Infallible>)));
+    Ok(([(CONTENT_TYPE, "application/octet-stream")], length, body).into_response())
+}
+
+/// While this node leads, removes the files that no kept version of an app refers to and that nobody has
+/// uploaded for `unused_ms`. A client declares its files just before it submits an app, which voids a
+/// removal that is on its way.
+async fn collect(front: Arc<Front>, unused_ms: u64) {
+    loop {
+        sleep(Duration::from_millis(unused_ms / 4)).await;
+        if !*front.leading.borrow() {
+            continue;
+        }
+        let state = front.group.look(|state| {
+            let has_files = state.files().used_bytes() > 0;
+            has_files.then(|| (state.files().clone(), state.registry().clone()))
+        });
+        let Some((store, registry)) = state.await.flatten() else { continue };
+        let before_ms = clock::now_ms().saturating_sub(unused_ms);
+        let removals = spawn_blocking(move || unused(&store, &registry, before_ms)).await;
+        for removal in removals.unwrap_or_default() {
+            if write(&front, &removal, &[]).await.is_err() {
+                break;
+            }
+        }
+    }
+}
+
+fn unused(store: &FileStore, registry: &Registry, before_ms: u64) -> Vec<FileCommand> {
+    let specs = registry.apps.values().flat_map(|app| app.specs());
+    let needed: BTreeSet<_> = specs.flat_map(|spec| stored_in(&spec.json)).collect();
+    let files =
+        store.files().filter(|(file, used_ms)| *used_ms < before_ms && !needed.contains(file));
+    files.map(|(file, used_ms)| FileCommand::Remove { file, used_ms }).collect()
+}

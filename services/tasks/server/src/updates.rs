@@ -1,0 +1,145 @@
+//! The routes that update apps and drain agents.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::Uri;
+use serde_json::json;
+use synod_lifecycle::FeatureLevel;
+use synod_tasks::master::Input;
+use synod_tasks::{
+    AgentId, App, AppName, Cluster, DrainConfig, DrainState, MaintenanceOrder, Order, Plan,
+    Refusal, UpdateSettings,
+};
+use synod_tasks_client::read::{Field, Result};
+use tokio::time::timeout;
+
+use crate::changes::changes;
+use crate::people::{needed, posted_name, read_app};
+use crate::request::{Answer, AtMaster, bad, json, posted, refused};
+
+/// Maximum wait for the feature level. A new cluster reaches it shortly after its first election.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Waits until the cluster can store updates and drains. If it cannot, the master refuses them.
+async fn await_level(master: &AtMaster) {
+    let mut cluster = master.0.cluster.subscribe();
+    let reached = cluster.wait_for(|cluster| cluster.require(FeatureLevel::LEASES).is_ok());
+    timeout(LEVEL_TIMEOUT, reached).await.ok();
+}
+
+fn read_settings(update: Field<'_>) -> Result<UpdateSettings> {
+    let mut settings = UpdateSettings::default();
+    let object = update.maybe(Field::object)?.and_then(|field| field.1.as_object());
+    for (key, value) in object.into_iter().flatten() {
+        let field = Field(key, value);
+        match key.as_str() {
+            "parallel" => settings.parallel = field.count()?,
+            "max_unavailable" => settings.max_unavailable = field.count()?,
+            "min_healthy_ms" => settings.min_healthy_ms = field.count()?,
+            "deadline_ms" => settings.deadline_ms = field.count()?,
+            "unlist_ms" => settings.unlist_ms = field.count()?,
+            _ => return Err(format!("'{key}' in 'update' is not supported")),
+        }
+    }
+    Ok(settings)
+}
+
+/// Creates or updates an app. Responds with the changes, and the version that the app should run.
+pub(crate) async fn apply(master: AtMaster, request: Request) -> Answer {
+    let (_, body) = posted(request).await?;
+    let body = Field("app", &body);
+    let spec = Arc::new(read_app(body).map_err(bad)?);
+    let settings = read_settings(body.at("update")).map_err(bad)?;
+    let is_dry_run = body.at("dry_run").flag(false).map_err(bad)?;
+    await_level(&master).await;
+    let planned = spec.clone();
+    let plan = move |cluster: &Cluster| {
+        let app = cluster.registry.apps.get(&planned.name).map(|app| &**app);
+        let current = app.map_or(1, App::version);
+        let (action, version) = match cluster.plan(&planned, &settings)? {
+            Plan::Create => ("create", current),
+            Plan::Unchanged => ("none", current),
+            Plan::Adjust => ("adjust", current),
+            Plan::Update { version } => ("update", version),
+        };
+        Ok(json!({
+            "name": planned.name,
+            "action": action,
+            "version": version,
+            "changes": changes(app, &planned, settings),
+            "dry_run": is_dry_run,
+        }))
+    };
+    let plan = master.look(plan).await?.map_err(refused)?;
+    if !is_dry_run {
+        master.change(|reply| Input::Order(reply, Order::Apply(spec, settings))).await?;
+    }
+    Ok(json(&plan))
+}
+
+/// Returns an app to its last good version, and responds with that version.
+pub(crate) async fn rollback(master: AtMaster, request: Request) -> Answer {
+    let name: AppName = posted_name(request, "name").await?;
+    master.change(|reply| Input::Order(reply, Order::Rollback(name.clone()))).await?;
+    let describe = move |cluster: &Cluster| {
+        let version = cluster.registry.apps.get(&name).map(|app| app.version());
+        json(&json!({ "name": name, "action": "rollback", "version": version }))
+    };
+    master.look(describe).await
+}
+
+pub(crate) async fn drain(master: AtMaster, request: Request) -> Answer {
+    let name: String = posted_name(request, "agent").await?;
+    await_level(&master).await;
+    let id = master.look(move |cluster| cluster.find_agent(&name)).await?.map_err(refused)?;
+    let order = MaintenanceOrder::Drain(id.clone(), DrainConfig::default());
+    master.change(|reply| Input::Order(reply, Order::Maintenance(order))).await?;
+    progress_of(&master, id).await
+}
+
+/// Ends a drain. An agent that has none is left as it is.
+pub(crate) async fn undrain(master: AtMaster, request: Request) -> Answer {
+    let name: String = posted_name(request, "agent").await?;
+    let find = move |cluster: &Cluster| {
+        let id = cluster.find_agent(&name)?;
+        match (cluster.is_deactivated(&id), cluster.is_draining(&id)) {
+            (false, true) => Err(Refusal::Conflict(format!(
+                "the node of {name} is draining: use `synod members drain NODE --cancel`"
+            ))),
+            (is_deactivated, _) => Ok((id, is_deactivated)),
+        }
+    };
+    let (id, is_deactivated) = master.look(find).await?.map_err(refused)?;
+    if is_deactivated {
+        let order = Order::Maintenance(MaintenanceOrder::Reactivate(id.clone()));
+        master.change(|reply| Input::Order(reply, order)).await?;
+    }
+    progress_of(&master, id).await
+}
+
+pub(crate) async fn drain_progress(master: AtMaster, uri: Uri) -> Answer {
+    let name = needed(&uri, "name").map_err(bad)?;
+    let id = master.look(move |cluster| cluster.find_agent(&name)).await?.map_err(refused)?;
+    progress_of(&master, id).await
+}
+
+async fn progress_of(master: &AtMaster, id: AgentId) -> Answer {
+    let describe = move |cluster: &Cluster| {
+        let (mode, name) = (mode(cluster, &id), cluster.agent_name(&id));
+        let progress = (mode == "draining").then(|| cluster.drain_progress(&id).progress);
+        json(&json!({ "id": id, "name": name, "mode": mode, "progress": progress }))
+    };
+    master.look(describe).await
+}
+
+/// Whether an agent takes tasks, in one word.
+pub(crate) fn mode(cluster: &Cluster, id: &AgentId) -> &'static str {
+    match cluster.drain_state(id) {
+        Some(DrainState::Draining) => "draining",
+        Some(DrainState::Drained) => "drained",
+        None if cluster.is_deactivated(id) => "deactivated",
+        None => "active",
+    }
+}

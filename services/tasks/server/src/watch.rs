@@ -1,0 +1,66 @@
+//! `/tasks/watch`: holds a request until the address list of an app differs from the one that the
+//! client has seen.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::Uri;
+use serde_json::json;
+use synod_tasks::Cluster;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{Instant, sleep};
+
+use crate::overview;
+use crate::people::needed;
+use crate::request::{Answer, AtMaster, bad, json, parameter};
+
+/// Interval between looks at the list. A change reaches a client within twice this time.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum time that a request is held. Clients give up after 5 s.
+const HOLD: Duration = Duration::from_secs(3);
+/// Maximum held requests, so that the node keeps slots for others. Further ones are answered at once.
+const MAX_HELD: usize = 256;
+
+/// State shared by all held requests.
+pub(crate) struct Watchers {
+    permits: Semaphore,
+    /// The latest view, with a time at which it had not been taken yet.
+    latest: Mutex<Option<(Instant, Arc<Cluster>)>>,
+}
+
+impl Default for Watchers {
+    fn default() -> Self {
+        Self { permits: Semaphore::new(MAX_HELD), latest: Mutex::default() }
+    }
+}
+
+/// A view that was taken after `since`. Requests share views, so their number does not load the master.
+async fn view_after(master: &AtMaster, since: Instant) -> Answer<Arc<Cluster>> {
+    let mut latest = master.0.watchers.latest.lock().await;
+    if let Some((_, view)) = latest.as_ref().filter(|(taken, _)| *taken >= since) {
+        return Ok(view.clone());
+    }
+    let (now, view) = (Instant::now(), master.look(|cluster| Arc::new(cluster.clone())).await?);
+    *latest = Some((now, view.clone()));
+    Ok(view)
+}
+
+pub(crate) async fn watch(master: AtMaster, uri: Uri) -> Answer {
+    let (name, seen) = (needed(&uri, "name").map_err(bad)?, parameter(&uri, "seen"));
+    let permit = master.0.watchers.permits.try_acquire();
+    let begin = Instant::now();
+    let mut since = begin;
+    loop {
+        let mut addresses = overview::addresses(&*view_after(&master, since).await?, &name);
+        addresses.sort_unstable();
+        let mut hasher = DefaultHasher::new();
+        addresses.hash(&mut hasher);
+        let digest = format!("{:016x}", hasher.finish());
+        if seen.as_ref() != Some(&digest) || permit.is_err() || begin.elapsed() >= HOLD {
+            return Ok(json(&json!({ "addresses": addresses, "digest": digest })));
+        }
+        since = Instant::now();
+        sleep(INTERVAL).await;
+    }
+}
