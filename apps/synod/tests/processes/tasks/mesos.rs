@@ -1,5 +1,13 @@
-//! The v1 APIs of Mesos, request by request, on one node. `benches/tasks/clients` runs a real client.
+//! The v1 APIs of Mesos, request by request. Every event and response is checked against `schema`.
 
+mod clients;
+mod executors;
+mod maintenance;
+mod messages;
+mod schema;
+mod uris;
+
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -33,42 +41,100 @@ fn request(
 
 fn operate(address: &str, call: &Value) -> (u16, Value) {
     let (code, _, body) = request(address, "POST /api/v1", JSON, &call.to_string());
-    (code, serde_json::from_reader(body).unwrap_or_default())
+    let response: Value = serde_json::from_reader(body).unwrap_or_default();
+    if code == 200 && call["type"].as_str().unwrap().starts_with("GET_") {
+        schema::assert_valid("Response", &response);
+    }
+    (code, response)
+}
+
+/// Calls the operator API. Returns the status and the payload.
+fn ask(address: &str, kind: &str, body: Value) -> (u16, Value) {
+    let mut call = json!({ "type": kind });
+    call[kind.to_lowercase()] = body;
+    let (code, mut answer) = operate(address, &call);
+    (code, answer[kind.to_lowercase()].take())
+}
+
+fn get(address: &str, path: &str) -> Value {
+    serde_json::from_reader(request(address, &format!("GET {path}"), "", "").2).unwrap()
+}
+
+/// Waits for the feature level of maintenance, which a new cluster reaches shortly after its start.
+async fn await_maintenance(address: &str) {
+    let clear = || ask(address, "UPDATE_MAINTENANCE_SCHEDULE", json!({ "schedule": {} })).0;
+    crate::cluster::until("maintenance is possible", async || (clear() == 200).then_some(())).await;
+}
+
+/// A stream of events, whose kind is a message of `schema`.
+struct Events {
+    message: &'static str,
+    reader: BufReader<TcpStream>,
+    seen: BTreeSet<String>,
+    since: Instant,
+}
+
+impl Events {
+    fn new(message: &'static str, reader: BufReader<TcpStream>) -> Self {
+        Self { message, reader, seen: BTreeSet::new(), since: Instant::now() }
+    }
+
+    /// The payload of the next event of this type.
+    fn next(&mut self, kind: &str) -> Value {
+        loop {
+            assert!(self.since.elapsed() < 3 * TIMEOUT, "waited in vain for {kind}");
+            let mut length = String::new();
+            self.reader.read_line(&mut length).unwrap();
+            let record = (&mut self.reader).take(length.trim().parse().unwrap());
+            let mut event: Value = serde_json::from_reader(record).unwrap();
+            schema::assert_valid(self.message, &event);
+            self.seen.insert(event["type"].as_str().unwrap().into());
+            if event["type"] == kind {
+                return event[kind.to_lowercase()].take();
+            }
+        }
+    }
+
+    /// Reads until each of these types has occurred since the start of the stream.
+    fn see(&mut self, kinds: &str) {
+        for kind in kinds.split(' ') {
+            if !self.seen.contains(kind) {
+                self.next(kind);
+            }
+        }
+    }
 }
 
 struct Scheduler {
     address: String,
     name: &'static str,
     stream: String,
-    events: BufReader<TcpStream>,
-    since: Instant,
+    events: Events,
 }
 
 impl Scheduler {
     fn subscribe(address: &str, name: &'static str, standby: bool) -> Self {
+        Self::subscribe_as(address, name, standby, "")
+    }
+
+    fn subscribe_as(address: &str, name: &'static str, standby: bool, user: &str) -> Self {
         let id = json!({ "value": name });
-        let info = json!({ "id": id, "name": name, "user": "", "role": name, "unheard_of": 1 });
+        let info = json!({ "id": id, "name": name, "user": user, "role": name, "unheard_of": 1 });
         let call = json!({ "type": "SUBSCRIBE", "framework_id": id, "subscribe": { "framework_info": info, "standby": standby } });
         let (code, head, events) =
             request(address, &format!("POST {SCHEDULER}"), JSON, &call.to_string());
         assert_eq!(code, 200);
         let stream = head.lines().find(|it| it.starts_with("mesos-stream-id")).unwrap().to_owned();
-        Self { address: address.into(), name, stream, events, since: Instant::now() }
+        Self {
+            address: address.into(),
+            name,
+            stream,
+            events: Events::new("SchedulerEvent", events),
+        }
     }
 
-    /// The body of the next event of this type.
     fn next(&mut self, kind: &str) -> Value {
-        loop {
-            assert!(self.since.elapsed() < 3 * TIMEOUT, "waited in vain for {kind}");
-            let mut length = String::new();
-            self.events.read_line(&mut length).unwrap();
-            let mut event: Value =
-                serde_json::from_reader((&mut self.events).take(length.trim().parse().unwrap()))
-                    .unwrap();
-            if event["type"] == kind {
-                return event[kind.to_lowercase()].take();
-            }
-        }
+        self.events.next(kind)
     }
 
     fn call(&self, kind: &str, body: Value) -> u16 {
@@ -113,6 +179,12 @@ fn task(id: &str, offer: &Value, command: &str) -> Value {
     json!({ "name": id, "task_id": { "value": id }, "agent_id": offer["agent_id"], "resources": resources, "command": { "value": command } })
 }
 
+fn launch(scheduler: &Scheduler, offer: &Value, tasks: &[Value]) {
+    let launch = json!({ "type": "LAUNCH", "launch": { "task_infos": tasks } });
+    let accept = json!({ "offer_ids": [offer["id"]], "operations": [launch] });
+    assert_eq!(scheduler.call("ACCEPT", accept), 202);
+}
+
 #[tokio::test]
 async fn a_framework_runs_commands_and_groups_and_fails_over() {
     let cluster = start(1, "").await;
@@ -120,7 +192,7 @@ async fn a_framework_runs_commands_and_groups_and_fails_over() {
     let mut first = Scheduler::subscribe(address, "f", false);
     let offer = first.next("OFFERS")["offers"][0].take();
     let mut fetches = task("fetches", &offer, "true");
-    fetches["command"]["uris"] = json!([{ "value": "file" }]);
+    fetches["command"]["uris"] = json!([{ "value": "ftp://127.0.0.1/file" }]);
     let group =
         json!({ "tasks": [task("fails", &offer, "exit 1"), task("follows", &offer, "sleep 600")] });
     let operations = json!([
@@ -169,12 +241,7 @@ async fn a_framework_runs_commands_and_groups_and_fails_over() {
 #[tokio::test]
 async fn operators_set_weights_quotas_and_reservations() {
     let cluster = start(1, "").await;
-    let ask = |kind: &str, body: Value| {
-        let mut call = json!({ "type": kind });
-        call[kind.to_lowercase()] = body;
-        let (code, mut answer) = operate(&cluster.https[0], &call);
-        (code, answer[kind.to_lowercase()].take())
-    };
+    let ask = |kind: &str, body: Value| ask(&cluster.https[0], kind, body);
     let weights = json!({ "weight_infos": [{ "role": "f", "weight": 2.5 }] });
     let quotas = json!([{ "role": "f", "limits": { "cpus": { "value": 1.5 } } }]);
     assert_eq!(
@@ -263,7 +330,7 @@ async fn an_update_that_found_no_room_comes_later() {
     f.call("ACCEPT", json!({ "offer_ids": [offer["id"]], "operations": [launch] }));
     let is_settled = async || (std::fs::read(&file).ok()?.len() > 64).then_some(());
     crate::cluster::until("its health has settled", is_settled).await;
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = BTreeSet::new();
     while seen.len() < 65 {
         let status = f.next("UPDATE")["status"].take();
         seen.insert(status["uuid"].to_string());
