@@ -67,7 +67,8 @@ impl Log {
 
     fn rotate(&self, file: &mut File, length: u64) -> io::Result<()> {
         let mut options = File::options();
-        let lock = options.read(true).write(true).create(true).open(&self.offset_file)?;
+        options.read(true).write(true).create(true).truncate(false);
+        let lock = options.open(&self.offset_file)?;
         lock.lock()?;
         lock.write_all_at(&(stored_offset(&lock) + length).to_le_bytes(), 0)?;
         // The task may have removed the log, or put a directory in the place of either file.

@@ -96,5 +96,6 @@ fn checked(code: libc::c_int) -> io::Result<()> {
 #[expect(unsafe_code, reason = "std has no call for the page size")]
 pub(crate) fn page_bytes() -> u64 {
     // SAFETY: the call takes no pointer.
-    unsafe { libc::sysconf(libc::_SC_PAGESIZE) }.unsigned_abs().into()
+    let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
+    bytes as u64
 }
