@@ -68,8 +68,8 @@ function scheduler({ name, master, tasks }, share) {
 export default {
   title: "Resources",
   draw(frame) {
-    /** @type {{leader: number | null, shares: Share[]}} */
-    const { leader, shares } = frame.overview;
+    /** @type {{leader: number | null, shares: Share[], rollout: string | null, version: number, listed: number}} */
+    const { leader, shares, rollout, version, listed } = frame.overview;
     const master = frame.nodes.find(({ id }) => id === leader);
     const rows = frame.nodes.filter(({ view }) => view.cpus).map((node) => row(node, master?.view.agents));
     /** @type {Framework[]} */
@@ -84,6 +84,8 @@ export default {
         [chip("offer", { color: 4, dashed: true }), "reserves them until it is answered"],
       ]),
       !master && notice("warn", "No master leads. Tasks keep running, but nothing is offered."),
+      rollout !== null &&
+        section("The app web", chips([chip(`version ${version}: ${rollout}`), chip(`${listed} listed`, {})])),
       schedulers.length > 0 && section("As the scheduler knows it", boxes(schedulers)),
     ];
   },
