@@ -1,4 +1,4 @@
-// An app can be run, followed and stopped from a node that is not the master.
+// An app can be run, followed and stopped from a node that is not the master. Updates and drains are shown.
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -29,4 +29,30 @@ export default async function ({ page, cluster }) {
   await press(page, "Stop");
   await press(page, "Stop");
   await page.getByText("Killed", { exact: true }).waitFor();
+
+  // The second version never passes its health check, so its update stays in progress.
+  const apply = (lines, ...flags) =>
+    cluster.feed(`name = "shop"\ncommand = "sleep 600"\n${lines}`, "tasks", "apply", "-", ...flags);
+  await apply(`update.min_healthy = "0s"`);
+  await apply(`health_command = "false"`, "--detach");
+  await page.goto(`${cluster.url}/#/tasks?app=shop`);
+  await page.getByText("0 of 1 ready on version 2").waitFor();
+  await page
+    .getByRole("cell", { name: /^node\d$/ })
+    .first()
+    .waitFor();
+  await press(page, "Roll back");
+  await press(page, "Roll back");
+  await page.getByText("Version 2 was given up").waitFor();
+  await page.getByText("Rolled back", { exact: true }).waitFor();
+
+  await page.goto(`${cluster.url}/#/tasks`);
+  const agent = page.getByRole("row", { name: "node1 127.0.0.1" });
+  await agent.getByRole("button", { name: "Drain" }).click();
+  await press(page, "Drain");
+  await agent.getByText("Drained", { exact: true }).waitFor();
+  await agent.getByRole("button", { name: "Undrain" }).click();
+  await press(page, "Undrain");
+  await agent.getByText("Connected", { exact: true }).waitFor();
+  await cluster.run("tasks", "stop", "shop", "--timeout-ms", "60000");
 }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use crate::{AgentId, AgentInfo, Cluster, Refusal};
 
-/// Number of characters of an id that tell the agents of one host apart.
+/// Number of characters of an id that distinguish the agents of one host.
 const ID_PREFIX: usize = 8;
 /// Maximum number of agents that a refusal names.
 const NAMED: usize = 5;
