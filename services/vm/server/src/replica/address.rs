@@ -1,0 +1,36 @@
+//! The replica's calls to the front end of a guest with its own address.
+
+use synod_engine::Engine;
+use synod_vm::{Request, Standing};
+
+use super::Replica;
+use crate::address::Front;
+
+/// Waits for frames and handles them. A primary that asks the arbiter may have been replaced, so it
+/// stays silent and leaves the address to its successor.
+pub(super) async fn receive(front: Option<&mut Front>, is_claiming: bool) {
+    match front.filter(|_| !is_claiming) {
+        Some(front) => front.receive().await,
+        None => std::future::pending().await,
+    }
+}
+
+impl Replica {
+    /// Begins to serve the address. Only a backup's takeover leads to an epoch above 0.
+    pub(super) fn take_address(&mut self) {
+        let is_first =
+            matches!(self.driver.engine().view().standing, Standing::Primary { epoch: 0, .. });
+        if let Some(Err(error)) = self.front.as_mut().map(|front| front.go_live(!is_first)) {
+            self.driver.request(Request::Halt(error.to_string()));
+        }
+    }
+
+    /// Sends the frames that are due, and hands the clients' input to the guest.
+    pub(super) fn flush_front(&mut self) {
+        let inputs = self.front.as_mut().map(Front::flush).unwrap_or_default();
+        if !inputs.is_empty() {
+            inputs.into_iter().for_each(|input| self.driver.request(Request::Input(input)));
+            self.driver.flush().into_iter().for_each(|action| self.perform(action));
+        }
+    }
+}
