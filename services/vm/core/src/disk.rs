@@ -4,9 +4,10 @@
 //! the log and writes need not wait for the backup: the paper's configuration with disks that are not shared.
 
 mod changes;
+mod dirty;
 mod names;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Errno;
 
+use dirty::Dirty;
 pub(crate) use names::Resolved;
 
 /// The disk space charged for each directory entry, in addition to its content.
@@ -22,11 +24,18 @@ pub const INODE_BYTES: u64 = 512;
 /// Numbers below this are the cookies of `.` and `..`.
 const FIRST_NUMBER: u64 = 3;
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Disk {
     inodes: BTreeMap<u64, Inode>,
-    /// The inode of each folder, and the digest of each path in it at the start.
-    folders: Vec<(u64, BTreeMap<String, u64>)>,
+    /// Every name of every inode, as inode, directory and cookie.
+    names: BTreeSet<(u64, u64, u64)>,
+    /// The inode of each folder.
+    roots: Vec<u64>,
+    /// The paths, by folder, that came from the host or may have been written to it.
+    on_host: BTreeSet<(usize, String)>,
+    dirty: Dirty,
+    /// Whether the current call must write the changes back before it returns.
+    pub(crate) is_sync_due: bool,
     /// The next inode number or directory cookie.
     next_number: u64,
     used_bytes: u64,
@@ -42,6 +51,10 @@ pub(crate) struct Inode {
     descriptors: u32,
     pub(crate) accessed_ns: u64,
     pub(crate) modified_ns: u64,
+    /// The permission bits on the host. The guest cannot see them.
+    mode: Option<u32>,
+    /// Whether the guest has ever synced the inode. Renaming or removing it then counts as a sync.
+    is_synced: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,6 +73,12 @@ pub(crate) struct Directory {
     pub(crate) entries: BTreeMap<u64, (String, u64)>,
 }
 
+impl Directory {
+    fn get(&self, name: &str) -> Option<u64> {
+        self.cookies.get(name).map(|cookie| self.entries[cookie].1)
+    }
+}
+
 impl Body {
     pub(crate) fn size_bytes(&self) -> u64 {
         match self {
@@ -72,15 +91,14 @@ impl Body {
 
 impl Disk {
     pub(crate) fn new(limit_bytes: u64) -> Self {
-        let (inodes, folders) = (BTreeMap::new(), Vec::new());
-        Self { inodes, folders, next_number: FIRST_NUMBER, used_bytes: 0, limit_bytes, now_ns: 0 }
+        Self { next_number: FIRST_NUMBER, limit_bytes, ..Self::default() }
     }
 
     pub(crate) fn inode(&self, number: u64) -> &Inode {
         &self.inodes[&number]
     }
 
-    pub(crate) fn inode_mut(&mut self, number: u64) -> &mut Inode {
+    fn inode_mut(&mut self, number: u64) -> &mut Inode {
         self.inodes.get_mut(&number).expect("an inode with a name or a descriptor exists")
     }
 
@@ -99,11 +117,24 @@ impl Disk {
         }
     }
 
+    pub(crate) fn set_times(&mut self, number: u64, accessed_ns: u64, modified_ns: u64) {
+        self.mark(number);
+        let inode = self.inode_mut(number);
+        (inode.accessed_ns, inode.modified_ns) = (accessed_ns, modified_ns);
+    }
+
+    /// Requests a write-back. Like a journaling file system, it includes all other changes too.
+    pub(crate) fn sync(&mut self, number: u64) {
+        self.inode_mut(number).is_synced = true;
+        self.is_sync_due = true;
+    }
+
     /// Resizes a file, and returns its bytes for writing.
     pub(crate) fn resize(&mut self, number: u64, size: u64) -> Result<&mut [u8], Errno> {
         let before = self.content(number)?.len() as u64;
         self.check_room(size.saturating_sub(before))?;
         self.used_bytes = self.used_bytes - before + size;
+        self.mark(number).resize(size);
         let now_ns = self.now_ns;
         let inode = self.inode_mut(number);
         inode.modified_ns = now_ns;
@@ -120,6 +151,7 @@ impl Disk {
             let end = offset.checked_add(data.len() as u64).ok_or(Errno::Fbig)?;
             let size = end.max(self.content(number)?.len() as u64);
             self.resize(number, size)?[offset as usize..end as usize].copy_from_slice(data);
+            self.mark(number).write(offset..end);
         }
         Ok(())
     }
@@ -146,8 +178,15 @@ impl Disk {
     fn allocate(&mut self, body: Body) -> u64 {
         let (number, now_ns) = (self.number(), self.now_ns);
         self.used_bytes += body.size_bytes();
-        let inode =
-            Inode { body, links: 0, descriptors: 0, accessed_ns: now_ns, modified_ns: now_ns };
+        let inode = Inode {
+            body,
+            links: 0,
+            descriptors: 0,
+            accessed_ns: now_ns,
+            modified_ns: now_ns,
+            mode: None,
+            is_synced: false,
+        };
         self.inodes.insert(number, inode);
         number
     }
@@ -156,5 +195,6 @@ impl Disk {
         let Inode { body, links: 0, descriptors: 0, .. } = self.inode(number) else { return };
         self.used_bytes -= body.size_bytes();
         self.inodes.remove(&number);
+        self.dirty.inodes.remove(&number);
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Function, Inbound};
 
-/// The size at which an entry or message accepts no more inputs or outputs.
+/// The size at which an entry accepts no more inputs.
 pub(crate) const BATCH_BYTES: usize = 1 << 20;
 
 /// A log entry: all nondeterministic input to one call.
@@ -65,8 +65,33 @@ pub struct Position {
     pub entries: u64,
     /// Number of inputs in these entries.
     pub inputs: u64,
-    /// Number of outputs produced.
+    /// Number of outputs produced for relays.
     pub outputs: u64,
+    /// The id of the relay that the guest is attached to.
+    pub relay: u64,
+    /// Number of inputs from that relay.
+    pub relayed: u64,
+}
+
+/// The reason why a replica has stopped storing its log. Its guest runs on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum LogStop {
+    /// The log has reached its size limit, in MiB.
+    Limit(u64),
+    /// The log's disk has too little free space.
+    DiskFull,
+    /// A write or a sync of the log's file failed.
+    WriteFailed,
+}
+
+impl fmt::Display for LogStop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Limit(mib) => write!(f, "the log has reached its limit of {mib} MiB (--log-mib)"),
+            Self::DiskFull => write!(f, "the log's disk is nearly full"),
+            Self::WriteFailed => write!(f, "the log could not be written"),
+        }
+    }
 }
 
 /// A replayed guest behaved differently from the logged one.

@@ -102,6 +102,13 @@ impl Program {
         Ok(Self { linked, memory_bytes: image.memory_bytes })
     }
 
+    pub(crate) fn imports(&self, dialect: Dialect) -> bool {
+        self.linked
+            .module()
+            .imports()
+            .any(|import| Dialect::named(import.module()) == Some(dialect))
+    }
+
     pub(crate) fn instantiate(&self, host: Host) -> Result<Instance> {
         let limit =
             Limit { memory_bytes: self.memory_bytes, was_reached: false, table_elements: 0 };

@@ -19,6 +19,10 @@ impl Program {
         Err(Error::NoEngine)
     }
 
+    pub(crate) fn imports(&self, _: synod_vm::Dialect) -> bool {
+        match self.0 {}
+    }
+
     pub(crate) fn instantiate(&self, _: Host) -> Result<Instance> {
         match self.0 {}
     }

@@ -1,16 +1,20 @@
-//! Folders of the host: read before the guest starts, and brought up to date when it has ended.
+//! Folders of the host: read before the guest starts, and brought up to date whenever it syncs and
+//! when it has ended.
 
-use std::collections::BTreeSet;
+mod apply;
+mod writer;
+
 use std::fs;
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, symlink};
-use std::path::{Component, Path, PathBuf};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
-use synod_io::file::{DEFAULT_MODE, Replacement};
-use synod_vm::{Change, Folder, INODE_BYTES, Item};
+use synod_vm::{Folder, INODE_BYTES, Item};
 
 use crate::error::cannot;
 use crate::{Error, Result};
+
+pub use apply::write;
+pub(crate) use writer::{Writer, forget_written_entries, written_entries};
 
 /// Reads everything below `root`, and subtracts its size from `room_bytes`. Symbolic links are
 /// copied, not followed. Devices, sockets and pipes are skipped, as are names that are not UTF-8,
@@ -43,134 +47,25 @@ pub fn read(root: &Path, name: &str, room_bytes: &mut u64) -> Result<Folder> {
             } else {
                 continue;
             };
-            let seconds = u64::try_from(metadata.mtime()).unwrap_or(0);
-            let modified_ns =
-                seconds.saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec() as u64);
-            folder.items.insert(path, (item, modified_ns));
+            if !metadata.is_symlink() {
+                folder.modes.insert(path.clone(), mode(&metadata));
+            }
+            folder.items.insert(path, (item, modified_ns(&metadata)));
         }
     }
     Ok(folder)
-}
-
-/// Applies changes below these roots. Writes as much as possible, and returns the first error. A
-/// removed path may have been renamed, so it is removed only after all writes succeed, unless it is
-/// in the way.
-pub fn write(roots: &[PathBuf], changes: &[Change]) -> Result<()> {
-    // Some file systems take `a` and `A` for one name, and Apple's the two ways to write an accent.
-    let folded = |change: &Change| PathBuf::from(change.path.to_lowercase());
-    let made = changes.iter().filter(|change| change.item.is_some());
-    let made: BTreeSet<_> = made.map(|change| (change.folder, folded(change))).collect();
-    let (first, last): (Vec<_>, Vec<_>) = changes.iter().partition(|change| {
-        let is_made = |path: &Path| made.contains(&(change.folder, path.to_owned()));
-        folded(change).ancestors().any(is_made)
-            || cfg!(target_vendor = "apple") && !change.path.is_ascii()
-    });
-    let make = |changes: Vec<&Change>| {
-        let results = changes.into_iter().filter_map(|change| {
-            let root = roots.get(change.folder)?;
-            Some(apply(root, change).map_err(cannot("write", &root.join(&change.path))))
-        });
-        results.fold(Ok(()), Result::and)
-    };
-    make(first).and_then(|()| make(last))
 }
 
 pub(crate) fn too_many_changes() -> Error {
     Error::File("the guest's folders were not written: with every hard link counted as a file, they exceed twice the size of its disk".into())
 }
 
-fn apply(root: &Path, Change { path, item, .. }: &Change) -> io::Result<()> {
-    let mut target = root.to_owned();
-    for part in Path::new(path).components() {
-        // A link that the guest made, or found, must not lead a change out of the folder.
-        if !matches!(part, Component::Normal(_)) || target != root && target.is_symlink() {
-            return Err(io::Error::other("the path leads out of its folder"));
-        }
-        target.push(part);
-    }
-    let old = fs::symlink_metadata(&target).ok();
-    match (old.map(|old| old.is_dir()), item) {
-        (Some(true), Some(Item::Directory)) => return Ok(()),
-        (Some(true), _) => fs::remove_dir(&target)?,
-        (None, _) | (Some(false), Some(Item::File(_))) => {}
-        (Some(false), _) => fs::remove_file(&target)?,
-    }
-    match item {
-        None => Ok(()),
-        Some(Item::Directory) => fs::create_dir(&target),
-        Some(Item::File(bytes)) => replace(&target, bytes),
-        Some(Item::Symlink(to)) => symlink(to, &target),
-    }
+fn modified_ns(metadata: &fs::Metadata) -> u64 {
+    let seconds = u64::try_from(metadata.mtime()).unwrap_or(0);
+    seconds.saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec() as u64)
 }
 
-/// Replaces a user's file durably, and keeps its permissions.
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut replacement = Replacement::create_unique(path, DEFAULT_MODE)?;
-    if let Some(old) = fs::symlink_metadata(path).ok().filter(fs::Metadata::is_file) {
-        replacement.file().set_permissions(old.permissions())?;
-    }
-    replacement.write_all(bytes)?;
-    replacement.commit().map(drop)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn change(path: &str, item: Item) -> Change {
-        Change { folder: 0, path: path.into(), item: Some(item) }
-    }
-
-    #[test]
-    fn no_change_leaves_its_folder_and_the_others_are_made() {
-        let outer = tempfile::tempdir().unwrap();
-        let (root, secret) = (outer.path().join("root"), outer.path().join("secret"));
-        fs::create_dir(&root).unwrap();
-        fs::write(&secret, "kept").unwrap();
-        let file = || Item::File("new".into());
-        let roots = [root.clone()];
-        write(&roots, &[change("up", Item::Symlink("..".into()))]).unwrap();
-        for path in ["up/secret", "../secret", secret.to_str().unwrap()] {
-            let error = write(&roots, &[change(path, file()), change("fine", file())]).unwrap_err();
-            assert!(error.to_string().contains("leads out"), "{error}");
-        }
-        write(&roots, &[change("link", Item::Symlink("../secret".into())), change("link", file())])
-            .unwrap();
-        assert_eq!(fs::read_to_string(secret).unwrap(), "kept");
-        let folder = read(&root, "/", &mut (1 << 20)).unwrap();
-        assert_eq!(folder.items.keys().collect::<Vec<_>>(), ["fine", "link", "up"]);
-        assert_eq!(folder.items["link"].0, file());
-        assert!(read(&root, "/", &mut 1_000).unwrap_err().to_string().contains("does not fit"));
-    }
-
-    #[test]
-    fn a_file_keeps_its_old_name_until_the_new_one_is_written() {
-        let root = tempfile::tempdir().unwrap();
-        let (roots, old) = ([root.path().into()], root.path().join("old"));
-        fs::write(&old, "kept").unwrap();
-        let gone = Change { folder: 0, path: "old".into(), item: None };
-        let rename = [gone, change("lacking/new", Item::File("kept".into()))];
-        write(&roots, &rename).unwrap_err();
-        assert_eq!(fs::read_to_string(&old).unwrap(), "kept");
-        fs::create_dir(root.path().join("lacking")).unwrap();
-        write(&roots, &rename).unwrap();
-        assert!(!old.exists());
-    }
-
-    #[test]
-    fn a_directory_makes_way_for_a_file_of_its_name() {
-        let root = tempfile::tempdir().unwrap();
-        fs::create_dir_all(root.path().join("a/b")).unwrap();
-        let gone = Change { folder: 0, path: "a/b".into(), item: None };
-        write(&[root.path().into()], &[gone, change("a", Item::File("new".into()))]).unwrap();
-        assert_eq!(fs::read_to_string(root.path().join("a")).unwrap(), "new");
-    }
-
-    /// A guest cannot make one, but it can rename one that it found.
-    #[test]
-    fn a_link_to_an_absolute_path_is_kept() {
-        let root = tempfile::tempdir().unwrap();
-        write(&[root.path().into()], &[change("new", Item::Symlink("/far".into()))]).unwrap();
-        assert_eq!(fs::read_link(root.path().join("new")).unwrap(), Path::new("/far"));
-    }
+/// The permission bits to keep. A file that a guest can change loses set-user-id and set-group-id.
+fn mode(metadata: &fs::Metadata) -> u32 {
+    metadata.mode() & if metadata.is_dir() { 0o7777 } else { 0o777 }
 }

@@ -17,6 +17,12 @@ pub(crate) trait Source: Send {
     /// Blocks until the world has consumed an entry.
     fn serve(&mut self, world: &mut World, need: Need) -> std::result::Result<(), Interrupt>;
 
+    /// Called before each call. A guest that computes may need no entry for a long time, so this is
+    /// a second place for a snapshot.
+    fn calling(&mut self, _: &mut World) -> std::result::Result<(), Interrupt> {
+        Ok(())
+    }
+
     /// Called after a call has returned, or after the guest's final outputs.
     fn returned(&mut self, world: &mut World) -> std::result::Result<(), Interrupt>;
 
@@ -50,6 +56,7 @@ impl Host {
         args: &[u64],
         memory: &mut [u8],
     ) -> std::result::Result<Errno, Interrupt> {
+        self.source.calling(&mut self.world)?;
         loop {
             match self.world.call(dialect, function, args, memory) {
                 Step::Return(errno) => {

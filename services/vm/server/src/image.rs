@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_vm::Setup;
+use synod_vm::{Dialect, Setup};
 
 use crate::engine::Program;
 use crate::error::cannot;
@@ -15,13 +15,15 @@ use crate::{Error, Result, asyncify};
 const MAX_MODULE_BYTES: u64 = 256 << 20;
 
 /// A guest's module, initial state and memory limit.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Image {
     pub(crate) module: Bytes,
     pub(crate) setup: Setup,
     pub(crate) memory_bytes: u64,
     /// Whether the module was rewritten so that snapshots can be taken.
     pub(crate) takes_snapshots: bool,
+    /// Maximum size of the entries in a stored log.
+    pub(crate) log_limit_bytes: Option<u64>,
 }
 
 impl Image {
@@ -54,8 +56,20 @@ impl Image {
         if takes_snapshots {
             module = asyncify::rewrite(&module, busy).map_err(named)?;
         }
-        let image = Self { module: module.into(), setup, memory_bytes, takes_snapshots };
-        Program::load(&image, busy).map_err(named)?;
+        let module = module.into();
+        let mut image =
+            Self { module, setup, memory_bytes, takes_snapshots, log_limit_bytes: None };
+        let program = Program::load(&image, busy).map_err(named)?;
+        // The C library from the time of `wasi_unstable` exits if the environment is empty.
+        if image.setup.env.is_empty() && program.imports(Dialect::Unstable) {
+            image.setup.env.push("LISTEN_FD=".into());
+        }
         Ok(image)
+    }
+
+    /// Makes stored logs stop when their entries reach this size. Snapshots keep a log short
+    /// instead, so a guest that takes them has no limit.
+    pub fn limit_log(&mut self, limit_bytes: u64) {
+        self.log_limit_bytes = (!self.takes_snapshots).then_some(limit_bytes);
     }
 }

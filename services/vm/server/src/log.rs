@@ -1,45 +1,81 @@
-//! The stored log of a replica: the image, the snapshot that its guest began with if there was one, then entries.
+//! The stored log of a replica: a header with the image and perhaps a snapshot, then records.
 //!
-//! New backups are brought up from the log, and a replay needs nothing else. Entries are written before the outputs
-//! that depend on them are sent, so the log survives its process. The file is synced only at a cut and at the end.
+//! New backups are brought up from the log, and a replay or a restart needs nothing else. Entries are written before
+//! the outputs that depend on them are sent, so the log survives its process. It survives a power loss up to its last
+//! sync: when the guest syncs, when the replica's role changes, at a cut and at the end.
 //!
 //! The log is no `synod_io::journal`: it can be larger than memory, one value can span many frames,
 //! and entries are read by number while it is written.
 //!
-//! A log that cannot be written *stops*: an empty batch marks its end, and it takes no more entries.
+//! A log that is too large or cannot be written *stops*: a record marks its end, and it takes no more entries.
+
+mod reader;
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
 use rustix::fs::fstatvfs;
-use serde::de::DeserializeOwned;
-use synod_net::Framed;
-use synod_vm::Entry;
+use serde::{Deserialize, Serialize};
+use synod_io::file::sync_dir;
+use synod_vm::{Entry, LogStop};
 
 use crate::error::cannot;
 use crate::wire::{Decoder, VALUE_BYTES, put};
 use crate::{Error, Image, Result};
+
+pub(crate) use reader::Reader;
 
 /// Distance between marks, and so the size of one read. Free space is checked at each mark.
 const STRETCH_BYTES: u64 = 256 << 10;
 /// Disk space that logs leave free for the arbiter's claims and the guest's folders; at most a tenth of the disk.
 const RESERVE_BYTES: u64 = 32 << 20;
 
+/// The first value of a log.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Header<I = Image> {
+    /// The random id of the virtual machine. A restart keeps it.
+    pub(crate) machine: u64,
+    /// The number of the first entry.
+    pub(crate) first: u64,
+    pub(crate) image: I,
+    pub(crate) snapshot: Option<Bytes>,
+}
+
+/// A value after the header.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Record<E = Vec<Entry>> {
+    Entries(E),
+    Role(Role),
+    /// The last record of a log whose guest ran on.
+    Stop(LogStop),
+}
+
+/// A replica's role from this point of its log on. A restart chooses among logs by it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Role {
+    pub(crate) replica: u64,
+    pub(crate) epoch: u64,
+    pub(crate) is_primary: bool,
+}
+
 pub(crate) struct Log {
     path: PathBuf,
     file: File,
-    /// The size of the image and the snapshot.
     header_bytes: u64,
     size_bytes: u64,
+    /// Maximum size of the records.
+    limit_bytes: Option<u64>,
     reserve_bytes: u64,
     /// The number of the next entry.
     end: u64,
     /// An index of the file: entry numbers, and the offsets of their batches.
     marks: Vec<(u64, u64)>,
-    is_stopped: bool,
+    stop: Option<LogStop>,
+    /// Whether the file's directory was synced since the file got its name.
+    is_name_synced: bool,
 }
 
 /// The file that is written during a cut, and then replaces the log at `path`.
@@ -53,17 +89,20 @@ pub fn remove_log(path: &Path) {
     fs::remove_file(draft_path(path)).ok();
 }
 
+/// Removes a stored log, unless a replica has it open.
+pub(crate) fn remove_if_unused(path: &Path) {
+    if File::open(path).is_ok_and(|file| file.try_lock().is_ok()) {
+        remove_log(path);
+    }
+}
+
 impl Log {
-    /// A log whose first entry will have this number.
-    pub(crate) fn create(
-        path: &Path,
-        image: &Image,
-        snapshot: Option<&Bytes>,
-        first: u64,
-    ) -> Result<Self> {
+    pub(crate) fn create(path: &Path, header: &Header<&Image>) -> Result<Self> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true).mode(0o600);
         let file = options.open(path).map_err(cannot("create", path))?;
+        // The lock is for `remove_if_unused`, which removes nothing where locks do not work.
+        file.try_lock_shared().ok();
         let disk_bytes = fstatvfs(&file).map_or(0, |disk| disk.f_blocks * disk.f_frsize);
         let mut log = Self {
             path: path.to_owned(),
@@ -71,11 +110,13 @@ impl Log {
             header_bytes: 0,
             size_bytes: 0,
             reserve_bytes: RESERVE_BYTES.min(disk_bytes / 10),
-            end: first,
+            limit_bytes: header.image.log_limit_bytes,
+            end: header.first,
             marks: Vec::new(),
-            is_stopped: false,
+            stop: None,
+            is_name_synced: false,
         };
-        log.write(&(image, snapshot)).map_err(cannot("write", path))?;
+        log.write(&encoded(header)).map_err(cannot("write", path))?;
         log.header_bytes = log.size_bytes;
         Ok(log)
     }
@@ -93,8 +134,9 @@ impl Log {
         self.size_bytes - self.header_bytes
     }
 
-    pub(crate) fn is_stopped(&self) -> bool {
-        self.is_stopped
+    /// The reason why the log has stopped, if it has.
+    pub(crate) fn stop_reason(&self) -> Option<LogStop> {
+        self.stop
     }
 
     /// `None` if the file system reports no size.
@@ -109,57 +151,80 @@ impl Log {
         free_bytes.is_none_or(|free| free.saturating_sub(size_bytes) >= self.reserve_bytes)
     }
 
-    fn check_reserve(&self) -> io::Result<()> {
-        match self.free_bytes().filter(|free| *free < self.reserve_bytes) {
-            Some(free) => {
-                Err(io::Error::other(format!("its disk has only {} MiB free", free >> 20)))
-            }
-            None => Ok(()),
-        }
-    }
-
-    fn write(&mut self, value: &impl serde::Serialize) -> io::Result<()> {
-        let mut bytes = Vec::new();
-        put(value, &mut bytes);
-        self.file.write_all(&bytes)?;
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all(bytes)?;
         self.size_bytes += bytes.len() as u64;
         Ok(())
     }
 
     /// An error stops the log. The earlier entries stay readable.
     pub(crate) fn append(&mut self, entries: &[Entry]) -> Result<()> {
-        assert!(!self.is_stopped, "a log has no gaps");
         if entries.is_empty() {
             return Ok(());
         }
-        let at = self.size_bytes;
-        let needs_mark = self.marks.last().is_none_or(|(_, mark)| at - mark >= STRETCH_BYTES);
-        let has_space = if needs_mark { self.check_reserve() } else { Ok(()) };
-        if let Err(error) = has_space.and_then(|()| self.write(&entries)) {
-            self.stop();
-            return Err(cannot("write", &self.path)(error));
+        let (at, bytes) = (self.size_bytes, encoded(&Record::Entries(entries)));
+        let entry_bytes = self.entry_bytes() + bytes.len() as u64;
+        if let Some(limit_bytes) = self.limit_bytes.filter(|limit| entry_bytes > *limit) {
+            return Err(self.stop(LogStop::Limit(limit_bytes >> 20), None));
         }
+        let needs_mark = self.marks.last().is_none_or(|(_, mark)| at - mark >= STRETCH_BYTES);
+        if needs_mark && self.free_bytes().is_some_and(|free| free < self.reserve_bytes) {
+            return Err(self.stop(LogStop::DiskFull, None));
+        }
+        self.append_bytes(&bytes)?;
         self.marks.extend(needs_mark.then_some((self.end, at)));
         self.end += entries.len() as u64;
         Ok(())
     }
 
-    /// Replaces a partly written batch by the end marker, if the disk has room for that.
-    fn stop(&mut self) {
-        self.is_stopped = true;
-        let mut marker = Vec::new();
-        put(&Vec::<Entry>::new(), &mut marker);
+    /// An error stops the log.
+    pub(crate) fn append_role(&mut self, role: Role) -> Result<()> {
+        self.append_bytes(&encoded(&Record::<()>::Role(role)))
+    }
+
+    fn append_bytes(&mut self, bytes: &[u8]) -> Result<()> {
+        assert!(self.stop.is_none(), "a log has no gaps");
+        self.write(bytes).map_err(|error| self.stop(LogStop::WriteFailed, Some(error)))
+    }
+
+    /// Replaces a partly written record by the end marker, if the disk has room for that. Returns
+    /// the error to report.
+    pub(crate) fn stop(&mut self, reason: LogStop, cause: Option<io::Error>) -> Error {
+        self.stop = Some(reason);
+        let marker = encoded(&Record::<()>::Stop(reason));
         let truncated = self.file.set_len(self.size_bytes);
         truncated.and_then(|()| self.file.write_all_at(&marker, self.size_bytes)).ok();
+        cause.map_or_else(|| Error::File(reason.to_string()), cannot("write", &self.path))
     }
 
-    pub(crate) fn sync(&self) -> Result<()> {
-        self.file.sync_data().map_err(cannot("write", &self.path))
+    /// Returns a function that makes the log durable as far as it is written, for another thread.
+    pub(crate) fn sync_later(&mut self) -> impl FnOnce() -> io::Result<()> + use<> {
+        let (file, path) = (self.file.try_clone(), self.path.clone());
+        let is_name_synced = std::mem::replace(&mut self.is_name_synced, true);
+        move || {
+            let file = file?;
+            // A device or a pipe cannot be synced.
+            if !file.metadata()?.is_file() {
+                return Ok(());
+            }
+            file.sync_data()?;
+            if is_name_synced {
+                return Ok(());
+            }
+            fs::canonicalize(path)?.parent().map_or(Ok(()), sync_dir)
+        }
     }
 
-    pub(crate) fn rename(&mut self, path: &Path) -> io::Result<()> {
-        fs::rename(&self.path, path)?;
+    pub(crate) fn sync(&mut self) -> Result<()> {
+        self.sync_later()().map_err(cannot("write", &self.path))
+    }
+
+    /// Syncs the log, and moves it to `path`. The next sync makes the new name durable.
+    pub(crate) fn rename(&mut self, path: &Path) -> Result<()> {
+        let renamed = self.file.sync_data().and_then(|()| fs::rename(&self.path, path));
+        renamed.map_err(cannot("replace", path))?;
         path.clone_into(&mut self.path);
+        self.is_name_synced = false;
         Ok(())
     }
 
@@ -174,9 +239,11 @@ impl Log {
         let mut buffer = BytesMut::zeroed((end - at) as usize);
         let failed = cannot("read", &self.path);
         self.file.read_exact_at(&mut buffer, at).map_err(&failed)?;
-        let mut next_batch = || decoder.take::<Vec<Entry>>(&mut buffer, VALUE_BYTES);
-        while let Some(batch) = next_batch().map_err(io::Error::other).map_err(&failed)? {
-            entries.extend(batch);
+        let mut next_record = || decoder.take::<Record>(&mut buffer, VALUE_BYTES);
+        while let Some(record) = next_record().map_err(io::Error::other).map_err(&failed)? {
+            if let Record::Entries(batch) = record {
+                entries.extend(batch);
+            }
         }
         Ok(entries.split_off((first - number) as usize))
     }
@@ -187,36 +254,10 @@ impl Log {
     }
 }
 
-/// A sequential reader of a stored log. A truncated last batch is ignored.
-pub(crate) struct Reader {
-    path: PathBuf,
-    file: Framed<File>,
-    decoder: Decoder,
-}
-
-impl Reader {
-    pub(crate) fn open(path: &Path) -> Result<(Self, Image, Option<Bytes>)> {
-        let file = Framed::new(File::open(path).map_err(cannot("read", path))?);
-        let mut reader = Self { path: path.to_owned(), file, decoder: Decoder::default() };
-        let why = match reader.value() {
-            Ok(Some((image, snapshot))) => return Ok((reader, image, snapshot)),
-            Ok(None) => "the file is too short".to_owned(),
-            Err(error) => error.to_string(),
-        };
-        Err(Error::File(format!("{} is not a log of a virtual machine: {why}", path.display())))
-    }
-
-    /// The next batch. An empty one marks the end of a log that has stopped.
-    pub(crate) fn batch(&mut self) -> Result<Option<Vec<Entry>>> {
-        self.value().map_err(cannot("read", &self.path))
-    }
-
-    fn value<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
-        match self.file.receive_blocking(|buffer| self.decoder.take(buffer, VALUE_BYTES)) {
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
-            result => result.map(Some),
-        }
-    }
+fn encoded(value: &impl Serialize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    put(value, &mut bytes);
+    bytes
 }
 
 #[cfg(test)]
@@ -227,13 +268,16 @@ pub(crate) mod tests {
 
     use super::*;
 
-    pub(crate) fn image() -> Image {
-        Image {
+    /// Creates the log of machine 7.
+    pub(crate) fn create(path: &Path, first: u64, log_limit_bytes: Option<u64>) -> Log {
+        let image = Image {
             module: "m".into(),
             setup: Setup::default(),
             memory_bytes: 1,
             takes_snapshots: false,
-        }
+            log_limit_bytes,
+        };
+        Log::create(path, &Header { machine: 7, first, image: &image, snapshot: None }).unwrap()
     }
 
     pub(crate) fn entries(numbers: Range<u64>, size_bytes: usize) -> Vec<Entry> {
@@ -248,16 +292,52 @@ pub(crate) mod tests {
 
     /// The entries in a file, and whether the end marker follows them.
     pub(crate) fn read_all(path: &Path) -> (Vec<Entry>, bool) {
-        let (mut reader, ..) = Reader::open(path).unwrap();
+        let (mut reader, _) = Reader::open(path).unwrap();
         let batches: Vec<_> = std::iter::from_fn(|| reader.batch().unwrap()).collect();
-        (batches.concat(), batches.last().is_some_and(Vec::is_empty))
+        (batches.concat(), reader.stop.is_some())
+    }
+
+    #[test]
+    fn a_log_stops_at_its_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let mut log = create(&path, 0, Some(1 << 20));
+        log.append(&entries(0..1, 600_000)).unwrap();
+        let error = log.append(&entries(1..2, 600_000)).unwrap_err();
+        assert!(error.to_string().contains("limit of 1 MiB"), "{error}");
+        assert!(read_all(&path) == (entries(0..1, 600_000), true));
+    }
+
+    #[test]
+    fn garbage_at_the_end_is_a_torn_write_and_garbage_before_a_record_is_damage() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let mut log = create(&path, 0, None);
+        log.append(&entries(0..1, 100)).unwrap();
+        let second_at = log.size_bytes;
+        (1..3).for_each(|number| log.append(&entries(number..number + 1, 100)).unwrap());
+        let intact = fs::read(&path).unwrap();
+        for filler in [0, 0xff] {
+            fs::write(&path, [&intact[..], &[filler; 5_000]].concat()).unwrap();
+            assert!(read_all(&path) == (entries(0..3, 100), false));
+        }
+        // In the length of a frame, and in its payload.
+        for offset in [1, 50] {
+            let mut damaged = intact.clone();
+            damaged[second_at as usize + offset] ^= 0x10;
+            fs::write(&path, damaged).unwrap();
+            let (mut reader, _) = Reader::open(&path).unwrap();
+            reader.batch().unwrap();
+            let error = reader.batch().unwrap_err().to_string();
+            assert!(error.contains(&format!("is damaged at byte {second_at}")), "{error}");
+        }
     }
 
     #[test]
     fn entries_come_back_from_anywhere_and_a_torn_end_is_left_out() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
-        let mut log = Log::create(&path, &image(), None, 100).unwrap();
+        let mut log = create(&path, 100, None);
         let entries = entries(100..400, 4_000);
         entries.chunks(3).for_each(|batch| log.append(batch).unwrap());
         assert!(read_all(&path).0 == entries, "nothing waits in a buffer");

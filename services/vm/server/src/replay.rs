@@ -12,7 +12,7 @@ use crate::engine::Program;
 use crate::error::cannot;
 use crate::guest::{FinalState, Guest, Interrupt, Source};
 use crate::home::create_private_dir;
-use crate::log::Reader;
+use crate::log::{Header, Reader};
 use crate::{Error, Image, Result, folders};
 
 /// The options of a replay.
@@ -60,9 +60,8 @@ impl Source for Stored {
     fn serve(&mut self, world: &mut World, _: Need) -> std::result::Result<(), Interrupt> {
         self.returned(world)?;
         if self.batch.is_empty() {
-            self.batch =
-                self.reader.batch().map_err(Interrupt::Failed)?.ok_or(Interrupt::Break)?.into();
-            self.is_log_stopped.store(self.batch.is_empty(), Ordering::Relaxed);
+            self.batch = self.reader.batch().map_err(Interrupt::Failed)?.unwrap_or_default().into();
+            self.is_log_stopped.store(self.reader.stop.is_some(), Ordering::Relaxed);
         }
         let entry = self.batch.pop_front().ok_or(Interrupt::Break)?;
         world.take_in(&entry).map_err(|divergence| Interrupt::Failed(divergence.into()))
@@ -81,7 +80,7 @@ impl Source for Stored {
 /// Replays a log. Reports each slow step to `busy`.
 pub fn run(log: &Path, options: Options, busy: &dyn Fn(&str)) -> Result<Moment> {
     let Options { until, module, save, written } = options;
-    let (reader, mut image, snapshot) = Reader::open(log)?;
+    let (reader, Header { mut image, snapshot, .. }) = Reader::open(log)?;
     if let Some(dir) = save.as_ref().filter(|dir| dir.exists()) {
         return Err(Error::Usage(format!("{} exists; name a new directory", dir.display())));
     }
@@ -130,16 +129,8 @@ fn write(dir: &Path, image: &Image, world: &World, memory: &[u8]) -> Result<()> 
     create_private_dir(dir)
         .and_then(|()| fs::write(dir.join("memory"), memory))
         .map_err(&failed)?;
-    let (mut roots, mut changes) = (Vec::new(), Vec::new());
-    for (folder, initial) in image.setup.folders.iter().enumerate() {
-        roots.push(dir.join(format!("dir-{}", folder + 1)));
-        fs::create_dir(&roots[folder]).map_err(&failed)?;
-        changes.extend(initial.items.iter().map(|(path, (item, _))| synod_vm::Change {
-            folder,
-            path: path.clone(),
-            item: Some(item.clone()),
-        }));
-    }
-    changes.extend(world.changes().ok_or_else(folders::too_many_changes)?);
-    folders::write(&roots, &changes)
+    let numbers = 1..=image.setup.folders.len();
+    let roots: Vec<_> = numbers.map(|number| dir.join(format!("dir-{number}"))).collect();
+    roots.iter().try_for_each(fs::create_dir).map_err(&failed)?;
+    folders::write(&roots, &world.changes().ok_or_else(folders::too_many_changes)?)
 }

@@ -64,7 +64,7 @@ impl Disk {
                 _ if part.len() > MAX_NAME_BYTES => return Err(Errno::Nametoolong),
                 _ => {}
             }
-            let inode = directory.cookies.get(part).map(|cookie| directory.entries[cookie].1);
+            let inode = directory.get(part);
             let is_last = rest.is_empty();
             match inode.map(|inode| &self.inode(inode).body) {
                 Some(Body::Symlink(target)) if !is_last || follow || wants_directory => {
@@ -107,6 +107,9 @@ impl Disk {
         if self.directory(inode).is_ok() {
             return Err(Errno::Perm);
         }
+        if resolved.wants_directory {
+            return Err(Errno::Noent);
+        }
         self.check_name(directory, 0)?;
         self.attach(directory, name, inode);
         Ok(())
@@ -139,8 +142,11 @@ impl Disk {
         if ancestor == inode {
             return Err(Errno::Inval);
         }
-        if to.inode.is_some() {
+        if let Some(replaced) = to.inode {
+            let replaced_mode = self.inode(replaced).mode;
             self.remove(to, self.directory(inode).is_ok())?;
+            // A guest cannot set a mode, so a new version of a private file would become public.
+            self.inode_mut(inode).mode = self.inode(inode).mode.or(replaced_mode);
         }
         self.attach(new.0, new.1, inode);
         self.detach(old.0, old.1);
@@ -160,6 +166,8 @@ impl Disk {
         let directory = self.modify(parent);
         directory.cookies.insert(name.to_string(), cookie);
         directory.entries.insert(cookie, (name.to_string(), number));
+        self.names.insert((number, parent, cookie));
+        self.dirty.add_name(parent, name);
         self.used_bytes += INODE_BYTES;
         let inode = self.inode_mut(number);
         inode.links += 1;
@@ -170,15 +178,20 @@ impl Disk {
 
     fn detach(&mut self, parent: u64, name: &str) {
         let directory = self.modify(parent);
-        let entry =
-            directory.cookies.remove(name).and_then(|cookie| directory.entries.remove(&cookie));
-        let (_, number) = entry.expect("the name was just resolved");
+        let cookie = directory.cookies.remove(name).expect("the name was just resolved");
+        let (_, number) = directory.entries.remove(&cookie).expect("each cookie has an entry");
+        self.names.remove(&(number, parent, cookie));
+        self.dirty.remove_name(parent, name);
+        // SQLite commits by removing its journal, and many programs rename a synced file into
+        // place. Neither needs to sync the directory for the host to see the result.
+        self.is_sync_due |= self.inode(number).is_synced;
         self.used_bytes -= INODE_BYTES;
         self.inode_mut(number).links -= 1;
         self.reclaim(number);
     }
 
     fn modify(&mut self, number: u64) -> &mut Directory {
+        self.mark(number);
         let now_ns = self.now_ns;
         let inode = self.inode_mut(number);
         inode.modified_ns = now_ns;

@@ -101,7 +101,7 @@ functions! {
 }
 
 /// The result code of a call.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "they are POSIX's, with WASI's numbers")]
 pub enum Errno {
     Success = 0,
@@ -139,7 +139,9 @@ pub(super) mod filetype {
 
 pub(super) mod fdflags {
     pub(crate) const APPEND: u16 = 1;
+    pub(crate) const DSYNC: u16 = 2;
     pub(crate) const NONBLOCK: u16 = 4;
+    pub(crate) const SYNC: u16 = 16;
 }
 
 pub(super) mod rights {
@@ -147,5 +149,10 @@ pub(super) mod rights {
     pub(crate) const SEEK: u64 = 1 << 2;
     pub(crate) const TELL: u64 = 1 << 5;
     pub(crate) const WRITE: u64 = 1 << 6;
+    const ALLOCATE: u64 = 1 << 8;
+    const PATH_SET_SIZE: u64 = 1 << 19;
+    const SET_SIZE: u64 = 1 << 22;
     pub(crate) const ALL: u64 = (1 << 30) - 1;
+    /// The rights that a directory does not report. Preview 1 has no call that sets a size by path.
+    pub(crate) const OF_FILES: u64 = SEEK | TELL | WRITE | ALLOCATE | SET_SIZE | PATH_SET_SIZE;
 }

@@ -149,7 +149,7 @@ impl World {
             // The C library takes a character device that cannot seek for a terminal.
             Target::Stream(_) | Target::Listener(_) => rights::SEEK | rights::TELL,
             Target::File { rights, .. } => !rights & (rights::READ | rights::WRITE),
-            Target::Directory { .. } => 0,
+            Target::Directory { .. } => rights::OF_FILES,
         };
         let head = filetype | u64::from(*flags) << 16;
         memory.write_words(at, &[head, rights::ALL & !lacking, rights::ALL])
@@ -207,13 +207,20 @@ impl World {
         let old = self.disk.inode(inode);
         let accessed_ns = choose(flags, accessed_ns, old.accessed_ns)?;
         let modified_ns = choose(flags >> 2, modified_ns, old.modified_ns)?;
-        let inode = self.disk.inode_mut(inode);
-        (inode.accessed_ns, inode.modified_ns) = (accessed_ns, modified_ns);
+        self.disk.set_times(inode, accessed_ns, modified_ns);
         Ok(())
     }
 
     pub(super) fn truncate(&mut self, fd: u64, size: u64) -> Result<(), Errno> {
-        self.disk.resize(self.file(fd, rights::WRITE)?.0, size).map(drop)
+        self.disk.resize(self.file(fd, rights::WRITE)?.0, size)?;
+        self.sync_if_flagged(fd)
+    }
+
+    fn sync_if_flagged(&mut self, fd: u64) -> Result<(), Errno> {
+        if self.descriptor(fd)?.flags & (fdflags::SYNC | fdflags::DSYNC) != 0 {
+            self.disk.sync(self.inode(fd)?);
+        }
+        Ok(())
     }
 
     pub(super) fn grow(&mut self, fd: u64, size: u64) -> Result<(), Errno> {
@@ -289,6 +296,7 @@ impl World {
             }
         }
         self.move_to(fd, position.map_or(start + size, |_| offset))?;
+        self.sync_if_flagged(fd)?;
         Ok(memory.write_u32(size_at, size)?)
     }
 }

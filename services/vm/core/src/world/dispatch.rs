@@ -39,9 +39,10 @@ impl World {
             Function::SchedYield => Ok(()),
             Function::ProcExit => unreachable!("`World::call` handles proc_exit"),
             Function::ProcRaise | Function::FdFdstatSetRights => Err(Errno::Notsup),
-            // Syncing is a no-op: writes reach the virtual disk at once, and it is as durable as
-            // the guest.
-            Function::FdAdvise | Function::FdDatasync | Function::FdSync => self.inode(a).map(drop),
+            Function::FdAdvise => self.inode(a).map(drop),
+            Function::FdDatasync | Function::FdSync => {
+                self.inode(a).map(|inode| self.disk.sync(inode))
+            }
             Function::FdAllocate => self.grow(a, b.saturating_add(c)),
             Function::FdClose => self.close(a),
             Function::FdFdstatGet => self.fdstat(m, a, b),

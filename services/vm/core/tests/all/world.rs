@@ -22,7 +22,7 @@ struct Live {
 fn setup() -> Setup {
     let items = [("f".to_owned(), (Item::File("0123456789".into()), 77))].into();
     Setup {
-        folders: vec![Folder { name: "/".into(), items }],
+        folders: vec![Folder { name: "/".into(), items, ..Folder::default() }],
         listeners: 1,
         disk_bytes: 1 << 20,
         ..Setup::default()

@@ -1,16 +1,16 @@
-//! The two ends of a new logging channel, and the start of a guest or of a log.
+//! The two ends of a new logging channel, and the start of a guest.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_engine::NodeId;
 use synod_vm::Position;
 
-use super::{Context, TaskEvent};
-use crate::guest::Guest;
-use crate::log::Log;
+use super::{Context, TaskEvent, resume};
+use crate::guest::{self, Guest};
+use crate::log::{Header, Log};
+use crate::restart::Summary;
 use crate::wire::{Connection, Hello, Start, with_port};
 use crate::{Error, Result};
 
@@ -23,11 +23,21 @@ pub(super) struct Peer {
     pub(super) log_reader: Option<Arc<()>>,
 }
 
-/// Starts the guest: as the backup of this primary, or as the first primary.
+/// Starts the guest: as the backup of this primary, or as the first primary. The first primary
+/// of a restart continues `old_log`.
 pub(super) async fn boot(
     context: Arc<Context>,
     primary: Option<(NodeId, SocketAddr)>,
+    old_log: Option<Summary>,
 ) -> Result<TaskEvent> {
+    if let (None, Some(restart)) = (primary, context.welcome.restart) {
+        let old_log = old_log.expect("the relay appoints a replica that has reported a log");
+        let shared = context.clone();
+        let resumed = tokio::task::spawn_blocking(move || resume::resume(&shared, &old_log));
+        let (log, position) = resumed.await.expect("a panic ends the process")?;
+        context.welcome.claim_restart(restart).await?;
+        return Ok(TaskEvent::Booted { log, position, peer: None });
+    }
     let (mut peer, mut snapshot) = (None, None);
     if let Some((id, address)) = primary {
         let hello =
@@ -44,35 +54,34 @@ pub(super) async fn boot(
         (peer, snapshot) =
             (Some(Peer { id, connection, heartbeats, log_reader: None }), start.snapshot);
     }
-    let started = tokio::task::spawn_blocking(move || start(&context, snapshot.as_ref()));
+    let started = tokio::task::spawn_blocking(move || start(&context, snapshot));
     let (log, position) = started.await.expect("a panic ends the process")?;
     Ok(TaskEvent::Booted { log, position, peer })
 }
 
-fn start(context: &Context, snapshot: Option<&Bytes>) -> Result<(Log, Position)> {
-    let image = &context.welcome.image;
-    let guest = Guest::new(image, snapshot)?;
+fn start(context: &Context, snapshot: Option<Bytes>) -> Result<(Log, Position)> {
+    let (machine, image) = (context.welcome.machine, &context.welcome.image);
+    let guest = Guest::new(image, snapshot.as_ref())?;
     let position = guest.world.position();
-    let log = Log::create(&context.log, image, snapshot, position.entries)?;
-    let task_events = context.task_events.clone();
-    guest.spawn(context.program.clone(), context.channel.clone(), move |state| {
-        if let Err(error) = state {
-            task_events.blocking_send(TaskEvent::Failed(error)).ok();
-        }
-    })?;
+    let log =
+        Log::create(&context.log, &Header { machine, first: position.entries, image, snapshot })?;
+    spawn(context, guest, context.channel.clone())?;
     Ok((log, position))
 }
 
-/// Creates a log at `path` that begins with a new snapshot of the guest.
-pub(super) async fn snapshot_log(context: Arc<Context>, path: PathBuf) -> Result<Log> {
-    let snapshot = context.channel.snapshot().await;
-    let (snapshot, position) =
-        snapshot.map_err(|_| Error::Refused("the guest has ended".into()))?;
-    let created = tokio::task::spawn_blocking(move || {
-        let log = Log::create(&path, &context.welcome.image, Some(&snapshot), position.entries)?;
-        log.sync().map(|()| log)
+/// Runs the guest on its own thread. The replica halts if the guest fails.
+pub(super) fn spawn(
+    context: &Context,
+    guest: Guest,
+    source: impl guest::Source + 'static,
+) -> Result<()> {
+    let task_events = context.task_events.clone();
+    let thread = guest.spawn(context.program.clone(), source, move |state| {
+        if let Err(error) = state {
+            task_events.blocking_send(TaskEvent::Failed(error)).ok();
+        }
     });
-    created.await.expect("a panic ends the process")
+    thread.map(drop)
 }
 
 /// Answers a new backup.

@@ -1,0 +1,123 @@
+//! Chooses the stored log from which a guest starts again.
+
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use synod_engine::NodeId;
+use synod_vm::{Entry, Inbound};
+
+use crate::Result;
+use crate::log::{Reader, Role};
+
+/// A summary of one stored log.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Summary {
+    pub(crate) path: PathBuf,
+    /// `None` for a backup that never caught up.
+    role: Option<Role>,
+    /// The number after the last usable entry.
+    pub(crate) end: u64,
+    /// The reason why the log ends before its guest did.
+    flaw: Option<String>,
+}
+
+impl Summary {
+    /// Reads a whole log. `None` if it belongs to another machine.
+    pub(crate) fn read(path: &Path, machine: u64) -> Result<Option<Self>> {
+        let (mut reader, header) = Reader::open(path)?;
+        if header.machine != machine {
+            return Ok(None);
+        }
+        let mut end = header.first;
+        let flaw = loop {
+            let entries = match reader.batch() {
+                Ok(Some(entries)) => entries,
+                Ok(None) => {
+                    break reader.stop.map(|why| format!("{} stops early: {why}", path.display()));
+                }
+                Err(error) => break Some(error.to_string()),
+            };
+            // A guest makes no call after it was switched off, so it can continue from just before.
+            let stop =
+                entries.iter().position(|entry: &Entry| entry.inputs.contains(&Inbound::Stop));
+            end += stop.unwrap_or(entries.len()) as u64;
+            if stop.is_some() {
+                break None;
+            }
+        };
+        Ok(Some(Self { path: path.to_owned(), role: reader.role, end, flaw }))
+    }
+
+    pub(crate) fn epoch(&self) -> Option<u64> {
+        self.role.map(|role| role.epoch)
+    }
+
+    /// Orders logs by how advanced they are. The epoch comes first, because a deposed primary may
+    /// have logged entries that never took effect.
+    pub(crate) fn rank(&self) -> (Option<u64>, u64) {
+        (self.epoch(), self.end)
+    }
+}
+
+/// The record of a guest's progress outside its logs.
+pub(crate) struct Evidence {
+    /// The arbiter's last epoch.
+    pub(crate) epoch: u64,
+    /// The winner of that epoch.
+    pub(crate) winner: NodeId,
+    /// The number of log entries on which the files in the host's folders depend.
+    pub(crate) written_entries: u64,
+}
+
+impl Evidence {
+    /// The reason why these logs may lack something that clients have seen, if there is one.
+    pub(crate) fn objection(&self, logs: &[&Summary]) -> Option<String> {
+        let is_winner_before_claim =
+            |role: Role| (role.epoch + 1, role.replica) == (self.epoch, self.winner.0);
+        // A winner that has not stored its new role has released no output of its own.
+        let has_gone_live = !logs.iter().any(|log| log.role.is_some_and(is_winner_before_claim));
+        let epoch = if has_gone_live { self.epoch } else { self.epoch - 1 };
+        let is_last_primary = |role: Role| role.is_primary && role.epoch >= epoch;
+        let primary = logs.iter().filter(|log| log.role.is_some_and(is_last_primary));
+        let Some(primary) = primary.max_by_key(|log| log.rank()) else {
+            return Some("the log of its last primary is missing".into());
+        };
+        let best = logs.iter().max_by_key(|log| log.rank())?;
+        // The last of these entries only begins the transfer, and may not be synced.
+        let is_behind = best.end + 1 < self.written_entries;
+        let behind =
+            || format!("its folders have files from after the end of {}", best.path.display());
+        primary.flaw.clone().or_else(|| is_behind.then(behind))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn log(replica: u64, epoch: u64, is_primary: bool, end: u64) -> Summary {
+        Summary {
+            path: "log".into(),
+            role: Some(Role { replica, epoch, is_primary }),
+            end,
+            flaw: None,
+        }
+    }
+
+    #[test]
+    fn only_the_complete_log_of_the_last_primary_proves_that_nothing_is_lost() {
+        let evidence = Evidence { epoch: 1, winner: NodeId(2), written_entries: 50 };
+        let objection = |logs: &[&Summary]| evidence.objection(logs).unwrap_or_default();
+        let (deposed, primary) = (log(1, 0, true, 900), log(2, 1, true, 70));
+        assert!(primary.rank() > deposed.rank());
+        assert_eq!(objection(&[&deposed, &primary]), "");
+        assert!(objection(&[&deposed, &log(3, 1, false, 70)]).contains("is missing"));
+        assert!(objection(&[&log(2, 1, true, 40)]).contains("folders have files from after"));
+        let damaged = Summary { flaw: Some("damaged".into()), ..primary };
+        assert_eq!(objection(&[&damaged, &log(3, 1, false, 80)]), "damaged");
+
+        let winner_before_going_live = log(2, 0, false, 60);
+        assert_eq!(objection(&[&deposed, &winner_before_going_live]), "");
+        assert!(objection(&[&winner_before_going_live]).contains("is missing"));
+    }
+}
