@@ -1,19 +1,29 @@
 //! The arguments of `synod vm`.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
+use clap::builder::ArgPredicate;
 use clap::{Args, Subcommand, value_parser};
 use synod_cli::absent::AbsentArgs;
 use synod_vm::Config;
 use synod_vm_server::Ticket;
+use synod_vm_server::address::Cidr;
 use synod_vm_server::relay::TICKET;
+
+const MAX_LOG_MIB: u64 = 1 << 30;
 
 /// The subcommands of `synod vm`.
 #[derive(Subcommand, Debug)]
 pub enum Vm {
     /// Run a WASI program on a primary and a backup; exits with its exit code, or with 134 if it traps
     Run(Box<RunArgs>),
-    /// List the running and ended virtual machines of this host
+    /// Start a guest again from its stored memory and files, after all its processes have stopped
+    #[command(visible_alias = "start", alias = "resume")]
+    Restart(RestartArgs),
+    /// Start a new relay for a running guest; it replaces the previous relay. Ctrl-C leaves the guest running
+    Relay(RelayArgs),
+    /// List the running and ended virtual machines that this host knows
     #[command(visible_aliases = ["list", "ls", "status"])]
     Ps {
         /// Show only this machine; exit code 1 if there is none
@@ -65,7 +75,7 @@ pub enum Vm {
     },
     /// Run a guest again from its log, exactly as it ran, up to any call
     Replay(ReplayArgs),
-    /// Run a primary or backup on this host for a `run --listen` on another
+    /// Run a primary or backup on this host for a `run --listen` on another, until the guest ends
     Join {
         /// The ticket that `run --listen` printed
         #[arg(env = TICKET, hide_env_values = true)]
@@ -73,19 +83,22 @@ pub enum Vm {
         /// Keep the stored log in this file. By default it is removed once the guest's folders are written back
         #[arg(long, value_name = "FILE")]
         log: Option<PathBuf>,
+        /// This host's interface for the guest's own address; by default the one that `run` named
+        #[arg(long, value_name = "NAME")]
+        interface: Option<String>,
     },
     /// Run as a replica; started by `run` and `join`
     #[command(hide = true)]
     Replica {
-        /// The relay's key and address
+        /// The machine's key and addresses
         #[arg(long, env = TICKET)]
         ticket: Ticket,
-        /// The file for the stored log
+        /// The file for the stored log; without it, the machine runs on this host alone
         #[arg(long)]
-        log: PathBuf,
-        /// The replica's id, if the relay started it
+        log: Option<PathBuf>,
+        /// This host's interface for the guest's own address
         #[arg(long)]
-        id: Option<u64>,
+        interface: Option<String>,
     },
 }
 
@@ -101,7 +114,7 @@ pub struct RunArgs {
     /// Like --tcplisten, in wasmtime's syntax
     #[arg(short = 'S', value_name = "tcplisten=HOST:PORT", value_parser = tcplisten)]
     pub(crate) wasi: Vec<String>,
-    /// Copy a folder onto the guest's disk; its changes are written back when it ends
+    /// Copy a folder onto the guest's disk; its changes are written back when it syncs or ends
     #[arg(long, value_name = "HOST[::GUEST]")]
     pub(crate) dir: Vec<String>,
     /// Set a variable of the guest's environment; without a value, inherit it
@@ -122,11 +135,15 @@ pub struct RunArgs {
     /// Start new backups from a snapshot, and keep the stored log short; needs wasm-opt, and slows the guest
     #[arg(long)]
     pub(crate) snapshots: bool,
+    /// Size at which the stored log stops; the guest runs on, but gets no new backup
+    #[arg(long, default_value_t = 1024, value_parser = value_parser!(u64).range(1..=MAX_LOG_MIB), conflicts_with = "snapshots")]
+    pub(crate) log_mib: u64,
     /// Run the guest without a backup
     #[arg(long)]
     pub(crate) no_backup: bool,
-    /// Time for which a replica may be silent before its peer continues alone
+    /// Time for which a replica may be silent before its peer continues alone; 300 with --address
     #[arg(long, default_value_t = Config::default().timeout_ms)]
+    #[arg(default_value_if("address", ArgPredicate::IsPresent, "300"))]
     pub(crate) timeout_ms: u64,
     /// Maximum lag of the backup before the primary waits for it
     #[arg(long, default_value_t = Config::default().max_lag_ms)]
@@ -140,6 +157,45 @@ pub struct RunArgs {
     /// Start no replicas here, but wait at this address for machines that `join`
     #[arg(long, value_name = "HOST:PORT", requires = "arbiter")]
     pub(crate) listen: Option<String>,
+    /// Give the guest its own IPv4 address, which moves to the backup with all open connections; needs Linux and root
+    #[arg(long, value_name = "IP/PREFIX", requires = "interface")]
+    pub(crate) address: Option<Cidr>,
+    /// The Ethernet interface that leads to the network of --address
+    #[arg(long, value_name = "NAME", requires = "address")]
+    pub(crate) interface: Option<String>,
+    /// The router for clients outside the network of --address
+    #[arg(long, value_name = "IP", requires = "address")]
+    pub(crate) gateway: Option<IpAddr>,
+}
+
+/// The arguments of `synod vm restart`.
+#[derive(Args, Debug)]
+pub struct RestartArgs {
+    /// The machine's name on the host where it was started
+    pub(crate) name: String,
+    /// Run in the background, and print the name
+    #[arg(long, short)]
+    pub(crate) detach: bool,
+    /// Start from the best log even if it lacks what clients have seen
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// A new size at which the stored log stops
+    #[arg(long, value_parser = value_parser!(u64).range(1..=MAX_LOG_MIB))]
+    pub(crate) log_mib: Option<u64>,
+}
+
+/// The arguments of `synod vm relay`.
+#[derive(Args, Debug)]
+pub struct RelayArgs {
+    /// The name of a machine that this host knows, or its ticket
+    #[arg(value_name = "NAME|TICKET", env = TICKET, hide_env_values = true)]
+    pub(crate) machine: String,
+    /// Listen here for clients, once for each of the guest's sockets; by default where the last relay of this host did
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) tcplisten: Vec<String>,
+    /// Run in the background, and print the name
+    #[arg(long, short)]
+    pub(crate) detach: bool,
 }
 
 fn tcplisten(option: &str) -> Result<String, &'static str> {

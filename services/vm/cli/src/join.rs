@@ -1,4 +1,4 @@
-//! `synod vm join`: runs replicas for a relay on another machine.
+//! `synod vm join`: runs replicas for a machine that was started on another host.
 //!
 //! The guest's folders exist only in its replicas until the relay writes them back. The stored log is therefore removed
 //! only after the relay has confirmed that they are written.
@@ -13,6 +13,8 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::note;
 use synod_cli::program::program;
+use synod_vm_server::address::Address;
+use synod_vm_server::control::{self, NotFound, Report};
 use synod_vm_server::relay::{backoff, launch};
 use synod_vm_server::replica::End;
 use synod_vm_server::{Home, Ticket, remove_log};
@@ -20,25 +22,29 @@ use tokio::time::{Instant, sleep};
 
 use crate::failure;
 
+/// Interval between searches while no other host answers.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 /// A replica that has run for this long resets the backoff.
-const STABLE_AFTER: Duration = Duration::from_secs(30);
+const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(
     ticket: &Ticket,
     named_log: Option<PathBuf>,
-    replica: &[OsString],
+    interface: Option<String>,
+    mut replica: Vec<OsString>,
 ) -> Result<Exit> {
+    replica.extend(interface.iter().map(|name| format!("--interface={name}").into()));
     let is_named = named_log.is_some();
-    let log = named_log.map_or_else(Home::joined_log, Ok).map_err(failure)?;
+    let log = named_log.map_or_else(|| Home::joined_log(ticket), Ok).map_err(failure)?;
     // This file keeps the next `join --log` from overwriting the log.
     let unsaved_marker = log.with_added_extension("unsaved");
-    if unsaved_marker.exists() && log.is_file() {
+    if unsaved_marker.exists() && log.is_file() && !continues_elsewhere(ticket).await {
         return Err(Failure::usage(format!("{}; nothing was changed", recovery_advice(&log))));
     }
     let modified = || fs::metadata(&log).ok().filter(fs::Metadata::is_file)?.modified().ok();
     let (modified_before, mut stop) = (modified(), Stop::listen()?);
     let end = tokio::select! {
-        end = serve(ticket, &log, replica) => end,
+        end = serve(ticket, &log, interface.as_deref(), &replica) => end,
         () = stop.requested() => Ok(End::Disconnected),
     };
     if matches!(end, Ok(End::Saved)) {
@@ -58,15 +64,57 @@ pub(crate) async fn run(
 fn recovery_advice(log: &Path) -> String {
     let (program, log) = (program(), log.display());
     format!(
-        "{log} may hold the last copy of a guest's files; `{program} vm replay {log} --save DIR` recovers them. \
+        "{log} may hold the last copy of a guest's files; `{program} vm replay {log} --save DIR` recovers them, \
+         and `{program} vm restart` on the guest's first host needs it. \
          Delete the log if the guest runs on elsewhere, or when you no longer need it"
     )
 }
 
-/// Runs one replica after another, until the guest has ended or the relay is gone.
-async fn serve(ticket: &Ticket, log: &Path, replica: &[OsString]) -> Result<End> {
+/// Whether the guest that this host has run before still runs or restarts. This host's log is then
+/// overwritten only when a primary has a newer one.
+async fn continues_elsewhere(ticket: &Ticket) -> bool {
+    let found = control::find(&ticket.with_known_members()).await;
+    Home::with_ticket(ticket).is_some() && found.is_ok()
+}
+
+/// Waits until a member of the machine answers. A host that has been a member waits for as long as
+/// another host is silent, because the guest may run there.
+async fn search(ticket: &Ticket) -> std::result::Result<Report, NotFound> {
+    let mut has_warned = false;
+    loop {
+        match control::find(&ticket.with_known_members()).await {
+            Err(NotFound::Silent(why)) if Home::with_ticket(ticket).is_some() => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    note!("synod vm: no other machine answers ({why}); still trying");
+                }
+                sleep(SEARCH_INTERVAL).await;
+            }
+            found => return found.map(|found| found.report),
+        }
+    }
+}
+
+/// Runs one replica after another, until the guest has ended or all other members are gone.
+async fn serve(
+    ticket: &Ticket,
+    log: &Path,
+    interface: Option<&str>,
+    replica: &[OsString],
+) -> Result<End> {
     let (mut failures, mut has_served) = (0, false);
     loop {
+        match search(ticket).await {
+            Ok(_) if has_served => {}
+            Ok(report) => {
+                let address = Address::on_this_machine(report.address.as_ref(), interface);
+                address
+                    .and_then(|address| address.iter().try_for_each(Address::check))
+                    .map_err(failure)?;
+                has_served = true;
+            }
+            Err(_) if has_served => return Ok(End::Disconnected),
+            Err(why) => return Err(failure(why.into())),
+        }
         let began = Instant::now();
         let output = launch(replica, ticket, log).stderr(Stdio::piped()).output().await;
         let output = output.map_err(|error| {
@@ -74,18 +122,14 @@ async fn serve(ticket: &Ticket, log: &Path, replica: &[OsString]) -> Result<End>
         })?;
         let stderr = String::from_utf8_lossy(&output.stderr);
         let stderr = stderr.trim().trim_start_matches("error: ");
-        if output.status.success() {
-            return Ok(End::Saved);
+        match output.status.code() {
+            Some(0) => return Ok(End::Saved),
+            Some(code) if code == Exit::Unknown as i32 => return Ok(End::Disconnected),
+            _ if stderr.is_empty() => {}
+            _ => note!("synod vm: {stderr}"),
         }
-        match output.status.code() == Some(Exit::Unreachable as i32) {
-            true if has_served => return Ok(End::Disconnected),
-            true => return Err(Failure::new(Exit::Unreachable, stderr)),
-            false if stderr.is_empty() => {}
-            false => note!("synod vm: {stderr}"),
-        }
-        has_served = true;
-        failures =
-            if began.elapsed() > STABLE_AFTER || stderr.is_empty() { 1 } else { failures + 1 };
+        let was_stable = began.elapsed() > STABLE_AFTER || stderr.is_empty();
+        failures = if was_stable { 1 } else { failures + 1 };
         sleep(backoff(failures)).await;
     }
 }

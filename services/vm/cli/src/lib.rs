@@ -4,6 +4,8 @@
 mod args;
 mod join;
 mod operate;
+mod relay;
+mod restart;
 mod show;
 mod start;
 
@@ -14,7 +16,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_vm_server::control::Command;
 use synod_vm_server::{Error, HAS_ENGINE, replica};
 
-pub use args::{ReplayArgs, RunArgs, Vm};
+pub use args::{RelayArgs, ReplayArgs, RestartArgs, RunArgs, Vm};
 
 /// Runs `synod vm`. `prefix` holds the arguments between the program's name and these subcommands.
 pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {
@@ -27,6 +29,8 @@ pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {
     let replica: Vec<_> = std::iter::once(program.into()).chain(words).collect();
     match command {
         Vm::Run(args) => start::run(&args, replica),
+        Vm::Restart(args) => restart::run(&args, replica),
+        Vm::Relay(args) => relay::run(&args),
         Vm::Ps { name, json } => {
             block_on(show::list(name.as_deref(), json)).map_err(|failure| failure.in_json(json))
         }
@@ -43,15 +47,20 @@ pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {
             absent.apply(killed, json).map_err(|failure| failure.in_json(json))
         }
         Vm::Replay(args) => show::replay(&args).map_err(|failure| failure.in_json(args.json)),
-        Vm::Join { ticket, log } => block_on(join::run(&ticket, log, &replica)),
-        Vm::Replica { ticket, log, id } => {
+        Vm::Join { ticket, log, interface } => {
+            block_on(join::run(&ticket, log, interface, replica))
+        }
+        Vm::Replica { ticket, log, interface } => {
             // A guest whose thread has died would leave a replica that sends heartbeats and nothing else.
             let report_panic = std::panic::take_hook();
             std::panic::set_hook(Box::new(move |panic| {
                 report_panic(panic);
                 std::process::exit(Exit::Fatal as i32);
             }));
-            match block_on(async { replica::serve(&ticket, id, log).await.map_err(failure) })? {
+            let place = log.map_or(replica::Place::Local(replica), replica::Place::Joined);
+            match block_on(async {
+                replica::serve(&ticket, place, interface.as_deref()).await.map_err(failure)
+            })? {
                 replica::End::Saved => Ok(Exit::Done),
                 replica::End::Disconnected => Ok(Exit::Unknown),
             }

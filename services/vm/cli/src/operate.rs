@@ -7,8 +7,9 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::print_json;
 use synod_cli::{note, outln};
-use synod_vm_server::Home;
-use synod_vm_server::control::{self, Command, Report};
+use synod_vm_server::control::{self, Command, NotFound, Report};
+use synod_vm_server::relay::{Ports, Relay, Settings};
+use synod_vm_server::{Home, Ticket};
 use tokio::time::{Instant, sleep};
 
 use crate::failure;
@@ -46,19 +47,18 @@ pub(crate) async fn attach(name: &str) -> Result<Exit> {
         ended = control::attach(&home, control::typed(), print) => ended.map_err(failure)?,
         () = stop.requested() => return Ok(Exit::Done),
     }
-    note!("synod vm: {name} {}", ending(&home));
+    match home.outcome().is_none() && control::ask(&home, Command::Report).await.is_ok() {
+        true => note!("synod vm: the relay of {name} has ended; the guest continues"),
+        false => note!("synod vm: {name} {}", ending(&home)),
+    }
     Ok(Exit::Done)
 }
 
 /// Removes the primary or the backup, and waits until the other replica continues without it.
 pub(crate) async fn fail_over(name: &str, command: Command, json: bool) -> Result<Exit> {
     let home = find(name)?;
-    let epoch = |report: &Report| match report.primary()?.status.standing {
-        synod_vm::Standing::Primary { epoch, .. } => Some(epoch),
-        _ => None,
-    };
-    let before = epoch(&control::ask(&home, command).await.map_err(failure)?);
-    let report = wait_until(&home, |report| epoch(report) > before).await?;
+    let before = control::ask(&home, command).await.map_err(failure)?.epoch();
+    let report = wait_until(&home, |report| report.epoch() > before).await?;
     let primary = report.primary().expect("only a primary has an epoch");
     let (id, pid, host) = (primary.id, primary.pid, primary.address.ip());
     Ok(print_state(name, &format!("runs on replica {id} (process {pid} on {host})"), json))
@@ -66,18 +66,14 @@ pub(crate) async fn fail_over(name: &str, command: Command, json: bool) -> Resul
 
 pub(crate) async fn kill(name: &str, json: bool) -> Result<Exit> {
     let home = find(name)?;
-    if !home.is_running() {
-        home.remove().map_err(failure)?;
-        return Ok(print_state(name, "had ended; its log is removed", json));
+    if !home.has_relay() {
+        return Ok(print_state(name, &kill_without_local_relay(&home).await?, json));
     }
     control::ask(&home, Command::Stop).await.map_err(failure)?;
     let deadline = Instant::now() + 2 * TIMEOUT;
-    while home.is_running() {
+    while home.has_relay() {
         if Instant::now() > deadline {
-            return Err(Failure::new(
-                Exit::Unknown,
-                format!("{name} is stopping, but has not ended yet"),
-            ));
+            return Err(still_stopping(name));
         }
         sleep(POLL).await;
     }
@@ -85,6 +81,54 @@ pub(crate) async fn kill(name: &str, json: bool) -> Result<Exit> {
         return Err(Failure::new(Exit::Fatal, unsaved(&home)));
     }
     Ok(print_state(name, &ending(&home), json))
+}
+
+/// Stops a machine whose relay is dead or on another host, or removes one that has ended. Returns
+/// its state.
+async fn kill_without_local_relay(home: &Home) -> Result<String> {
+    let removed =
+        || home.remove().map_err(failure).map(|()| "had ended; its log is removed".into());
+    let Some(members) = home.members() else { return removed() };
+    let report = match control::find(&members).await {
+        Ok(found) => found.report,
+        Err(NotFound::Gone(_)) => return removed(),
+        Err(why) if home.is_running() => return Err(failure(why.into())),
+        Err(why) => {
+            home.remove().map_err(failure)?;
+            let what = format!("{} may still run ({why}); this host has forgotten it", home.name);
+            return Err(Failure::new(Exit::Unknown, what));
+        }
+    };
+    // Only a relay on this host can write this host's folders.
+    let has_folders = Settings::read(home).is_some_and(|settings| !settings.folders.is_empty());
+    if report.relay.is_none() || has_folders {
+        return stop_as_relay(&members).await;
+    }
+    control::ask(home, Command::Stop).await.map_err(failure)?;
+    let deadline = Instant::now() + 2 * TIMEOUT;
+    while control::find(&members).await.is_ok() {
+        if Instant::now() > deadline {
+            return Err(still_stopping(&home.name));
+        }
+        sleep(POLL).await;
+    }
+    Ok("was stopped".into())
+}
+
+/// Becomes the machine's relay for as long as it takes to stop the guest.
+async fn stop_as_relay(members: &Ticket) -> Result<String> {
+    let (relay, _lock) = Relay::resume(members, Ports::Closed, true).await.map_err(failure)?;
+    let mut has_asked = false;
+    let once = async || {
+        if std::mem::replace(&mut has_asked, true) {
+            std::future::pending::<()>().await;
+        }
+    };
+    Ok(relay.serve(once).await.map_err(failure)?.ending.to_string())
+}
+
+fn still_stopping(name: &str) -> Failure {
+    Failure::new(Exit::Unknown, format!("{name} is stopping, but has not ended yet"))
 }
 
 fn print_state(name: &str, state: &str, json: bool) -> Exit {

@@ -9,7 +9,8 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{is_lost, print_json, table, write_raw};
 use synod_cli::{note, outln};
 use synod_vm::{Metrics, Standing, StreamId};
-use synod_vm_server::control::{self, Command, Replica, Report};
+use synod_vm_server::control::{self, NotFound, Replica, Report};
+use synod_vm_server::relay::Settings;
 use synod_vm_server::{Home, replay};
 
 use crate::operate::find;
@@ -37,14 +38,42 @@ pub(crate) fn ending(home: &Home) -> String {
 /// Recovery advice for a machine that [`Home::is_unsaved`].
 pub(crate) fn unsaved(Home { name, .. }: &Home) -> String {
     format!(
-        "{name} has ended without writing its folders back; `synod vm replay {name} --save DIR` recovers them, \
-         `synod vm kill {name}` discards them"
+        "{name} has ended without writing its folders back; `synod vm restart {name}` starts it again, \
+         `synod vm replay {name} --save DIR` recovers them, `synod vm kill {name}` discards them"
     )
 }
 
-fn state(home: &Home, report: Option<&Report>) -> String {
-    let Some(report) = report else {
-        return if home.is_running() { "does not answer".to_owned() } else { ending(home) };
+/// The answer of a machine to `ps`.
+enum Answer {
+    Report(Box<Report>),
+    /// Some of its processes may be alive.
+    Silent,
+    Ended,
+}
+
+impl Answer {
+    async fn of(home: &Home) -> Self {
+        let found = match home.members() {
+            Some(members) => Some(control::find(&members).await),
+            None => None,
+        };
+        match found {
+            Some(Ok(found)) => Self::Report(Box::new(found.report)),
+            None | Some(Err(NotFound::Gone(_))) if !home.is_running() => Self::Ended,
+            _ => Self::Silent,
+        }
+    }
+
+    fn report(&self) -> Option<&Report> {
+        if let Self::Report(report) = self { Some(report) } else { None }
+    }
+}
+
+fn state(home: &Home, answer: &Answer) -> String {
+    let report = match answer {
+        Answer::Report(report) => report,
+        Answer::Silent => return "does not answer".to_owned(),
+        Answer::Ended => return ending(home),
     };
     let has = |is: fn(&Replica) -> bool| report.replicas.iter().any(is);
     let state = match (report.primary(), report.backup()) {
@@ -55,9 +84,25 @@ fn state(home: &Home, report: Option<&Report>) -> String {
         }
         (Some(_), None) => "no backup",
         (None, Some(_)) => "fails over",
+        (None, None) if report.has_had_primary => "no primary",
         (None, None) => "starts",
     };
-    state.to_owned()
+    let has_ended = report.primary().is_some_and(|primary| primary.status.has_ended);
+    let trouble = match report.relay {
+        None if has_ended => return "has ended, waits for a relay".to_owned(),
+        _ if report.has_own_address => return state.to_owned(),
+        _ if report.is_primary_cut_off => "relay cannot reach the primary",
+        _ if report.is_backup_cut_off => "relay cannot reach the backup",
+        None => "no relay",
+        Some(_) => return state.to_owned(),
+    };
+    // Clients get no service, now or after a failover, so the state must not say "protected".
+    if state == "protected" { trouble.to_owned() } else { format!("{trouble}, {state}") }
+}
+
+/// The reason why the primary cannot bring up a new backup.
+fn log_stop(answer: &Answer) -> Option<String> {
+    Some(answer.report()?.primary()?.status.log_stop?.to_string())
 }
 
 fn metrics(report: &Report) -> Option<Metrics> {
@@ -65,17 +110,21 @@ fn metrics(report: &Report) -> Option<Metrics> {
     Some(metrics)
 }
 
-fn as_json(home: &Home, report: Option<&Report>) -> Value {
+fn as_json(home: &Home, answer: &Answer) -> Value {
+    let report = answer.report();
+    let relay = report.and_then(|report| report.relay);
     let replica = |replica: &Replica| json!({ "id": replica.id, "host": replica.address.ip().to_string(), "pid": replica.pid, "entries": replica.status.position.entries });
     let outcome = home.outcome();
     json!({
         "name": home.name,
-        "state": state(home, report),
-        "pid": report.map(|report| report.pid),
+        "state": state(home, answer),
+        "pid": relay.map(|relay| relay.pid),
+        "relay": relay.map(|relay| json!({ "id": relay.id, "host": relay.address.ip().to_string(), "pid": relay.pid })),
         "primary": report.and_then(Report::primary).map(replica),
         "backup": report.and_then(Report::backup).map(replica),
+        "new_backup_impossible": log_stop(answer),
         "listeners": report.map(|report| report.listeners.iter().map(ToString::to_string).collect::<Vec<_>>()),
-        "connections": report.map(|report| report.connections),
+        "connections": report.filter(|report| report.is_from_relay() && !report.has_own_address).map(|report| report.connections),
         "metrics": report.and_then(metrics),
         "calls": outcome.as_ref().map(|outcome| outcome.calls),
         "hash": outcome.map(|outcome| format!("{:016x}", outcome.hash)),
@@ -83,11 +132,12 @@ fn as_json(home: &Home, report: Option<&Report>) -> Value {
     })
 }
 
-fn as_row(home: &Home, report: Option<&Report>) -> Vec<String> {
+fn as_row(home: &Home, answer: &Answer) -> Vec<String> {
     // Omit the details of a trap. `replay` shows them.
-    let state = state(home, report).split(':').take(1).collect();
+    let mut state: String = state(home, answer).split(':').take(1).collect();
+    state.extend(log_stop(answer).map(|why| format!("; a new backup is impossible: {why}")));
     let mut row = vec![home.name.clone(), state];
-    let Some(report) = report else { return row };
+    let Some(report) = answer.report() else { return row };
     let describe = |replica: Option<&Replica>| {
         replica.map_or("-".to_owned(), |replica| {
             format!("pid {} on {}", replica.pid, replica.address.ip())
@@ -110,11 +160,11 @@ pub(crate) async fn list(name: Option<&str>, json: bool) -> Result<Exit> {
         None => Home::all().map_err(failure)?,
     };
     for home in homes {
-        let report = control::ask(&home, Command::Report).await.ok();
+        let answer = Answer::of(&home).await;
         if json {
-            print_json(&as_json(&home, report.as_ref()));
+            print_json(&as_json(&home, &answer));
         } else {
-            table.add_row(as_row(&home, report.as_ref()));
+            table.add_row(as_row(&home, &answer));
         }
     }
     if !json {
@@ -126,6 +176,9 @@ pub(crate) async fn list(name: Option<&str>, json: bool) -> Result<Exit> {
 pub(crate) fn logs(name: &str, follow: bool) -> Result<Exit> {
     let home = find(name)?;
     let mut output = File::open(home.output()).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound if Settings::read(&home).is_none() => {
+            Failure::new(Exit::No, format!("the output of {name} is on the host of its relay"))
+        }
         io::ErrorKind::NotFound => Failure::new(
             Exit::No,
             format!(
@@ -170,7 +223,7 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<Exit> {
     } = moment;
     if is_log_stopped {
         note!(
-            "synod vm: warning: the log stopped after call {calls} because it could not be written; what the guest did later is missing"
+            "synod vm: warning: the log stopped after call {calls} because it was too large or could not be written; what the guest did later is missing"
         );
     }
     let ending = outcome.map(|outcome| outcome.ending.to_string());

@@ -1,79 +1,105 @@
 //! `synod vm run`.
 
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufRead, BufReader, IsTerminal, Write};
-use std::os::unix::process::CommandExt;
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::interrupt::Stop;
-use synod_cli::program::program;
 use synod_cli::target::ClusterArgs;
-use synod_cli::{block_on, note, outln};
-use synod_vm::{Config, Ending, Setup};
-use synod_vm_server::relay::{Plan, Relay, Replicas};
-use synod_vm_server::{Arbiter, Home, Image, folders};
+use synod_cli::{block_on, note};
+use synod_vm::{Config, Setup};
+use synod_vm_server::address::Address;
+use synod_vm_server::control::{self, NotFound, Report};
+use synod_vm_server::relay::{Plan, Ports, Relay, Replicas, Settings};
+use synod_vm_server::{Arbiter, Home, Image, Ticket, folders};
 
-use crate::operate::wait_until;
+use crate::relay::{Signals, detach, must_detach, serve};
 use crate::show::unsaved;
 use crate::{RunArgs, failure};
 
-/// An environment variable that marks the background process of `--detach`.
-const DETACHED: &str = "SYNOD_VM_DETACHED";
-/// Prefix of the background process's last line to its parent. The machine's name follows.
-const READY: &str = "synod vm: detached as ";
-/// The exit code after a trap: that of an aborted process, as with `wasmtime run`.
-const TRAPPED: i32 = 134;
-
 pub(crate) fn run(args: &RunArgs, replica: Vec<OsString>) -> Result<Exit> {
-    if args.detach && std::env::var_os(DETACHED).is_none() {
-        return detach(args);
+    if must_detach(args.detach) {
+        let has_backup: fn(&Report) -> bool = |report| report.backup().is_some();
+        return detach((args.listen.is_none() && !args.no_backup).then_some(has_backup));
+    }
+    let signals = match args.listen {
+        Some(_) => Signals::InterruptStopsGuest,
+        None => Signals::StopGuest,
+    };
+    if let Some(ticket) = abandoned_machine(args)? {
+        return block_on(async {
+            let resumed = Relay::resume(&ticket, Ports::Previous, args.detach).await;
+            let (relay, _lock) = resumed.map_err(failure)?;
+            note!("synod vm: {} still runs; this command becomes its relay", relay.home().name);
+            serve(relay, signals, args.detach).await
+        });
     }
     let (plan, _lock) = plan(args, replica)?;
-    let home = plan.home.clone();
-    let outcome = block_on(async {
-        let mut stop = Stop::listen()?;
-        let relay = Relay::open(plan).await.inspect_err(|_| drop(fs::remove_dir_all(&home.dir)));
-        let relay = relay.map_err(failure)?;
-        for address in relay.listeners() {
-            note!("synod vm: {} listens on {address}", home.name);
-        }
-        if args.listen.is_some() {
-            let ticket = relay.ticket();
-            note!("synod vm: {} waits for its replicas; on each of their machines:", home.name);
-            note!("    synod vm join {ticket}");
-        }
-        if args.detach {
-            note!("{READY}{}", home.name);
-        }
-        relay.serve(async || stop.requested().await).await.map_err(failure)
-    });
-    if let (true, Err(failure)) = (args.detach, &outcome) {
-        let output = OpenOptions::new().append(true).open(home.output());
-        output.and_then(|mut output| writeln!(output, "error: {}", failure.what)).ok();
+    let dir = plan.home.dir.clone();
+    block_on(async {
+        let relay = Relay::open(plan).await.inspect_err(|_| drop(fs::remove_dir_all(dir)));
+        serve(relay.map_err(failure)?, signals, args.detach).await
+    })
+}
+
+/// Identifies the command: its working directory and its words.
+fn command_digest() -> u64 {
+    let mut hasher = DefaultHasher::new();
+    std::env::current_dir().ok().hash(&mut hasher);
+    std::env::args_os().skip(1).for_each(|word| word.hash(&mut hasher));
+    hasher.finish()
+}
+
+/// Whether a machine without a relay on this host has replicas that run, here or elsewhere.
+fn is_alive(home: &Home) -> Result<bool> {
+    let Some(members) = home.members() else { return Ok(false) };
+    match block_on(async { Ok(control::find(&members).await) })? {
+        Ok(_) => Ok(true),
+        Err(NotFound::Gone(_)) => Ok(false),
+        Err(why) => Err(Failure::new(
+            Exit::Unreachable,
+            format!(
+                "{0} may still run on other machines ({why}); try again, or give it up with `synod vm kill {0}`",
+                home.name
+            ),
+        )),
     }
-    match outcome?.ending {
-        Ending::Exited(0) | Ending::Stopped => Ok(Exit::Done),
-        Ending::Exited(code) => std::process::exit(code.min(255) as i32),
-        trapped @ Ending::Trapped(_) => {
-            note!("synod vm: the guest {trapped}");
-            note!("synod vm: to replay it: {} vm replay {}", program(), home.name);
-            std::process::exit(TRAPPED)
+}
+
+/// The ticket of a running machine that this same command has started, and that has lost its relay.
+/// A foreground command for one host always starts a new guest.
+fn abandoned_machine(args: &RunArgs) -> Result<Option<Ticket>> {
+    if args.listen.is_none() && !args.detach {
+        return Ok(None);
+    }
+    let digest = Some(command_digest());
+    for home in Home::all().map_err(failure)? {
+        let is_own = Settings::read(&home).is_some_and(|stored| stored.command_digest == digest);
+        if is_own && !home.has_relay() && is_alive(&home)? {
+            return Ok(home.members());
         }
     }
+    Ok(None)
 }
 
 fn plan(args: &RunArgs, replica: Vec<OsString>) -> Result<(Plan, File)> {
     let RunArgs { timeout_ms, max_lag_ms, .. } = *args;
-    let config =
-        Config { replicated: !args.no_backup, timeout_ms, max_lag_ms, ..Config::default() };
+    let config = Config {
+        replicated: !args.no_backup,
+        timeout_ms,
+        max_lag_ms,
+        has_own_address: args.address.is_some(),
+        ..Config::default()
+    };
     config.check().map_err(Failure::usage)?;
     let named = args.name.as_deref().map(Home::named).transpose().map_err(failure)?;
     let arbiter = arbiter(args)?;
     let ports = [&args.tcplisten[..], &args.wasi].concat();
+    let address = own_address(args, &ports).map_err(failure)?;
     let (setup, folders) = setup(args, ports.len())?;
+    let ports = if address.is_some() { Vec::new() } else { ports };
     let module = Path::new(&args.command[0]);
     // Small modules compile quickly and need no progress message.
     let is_large = fs::metadata(module).is_ok_and(|file| file.len() > 1 << 20);
@@ -82,15 +108,33 @@ fn plan(args: &RunArgs, replica: Vec<OsString>) -> Result<(Plan, File)> {
             note!("synod vm: {} is not cached yet; {what}", module.display());
         }
     };
-    let image =
+    let mut image =
         Image::new(module, setup, args.memory_mib << 20, args.snapshots, &busy).map_err(failure)?;
+    image.limit_log(args.log_mib << 20);
     let (home, lock) = take(named, module)?;
     let arbiter = arbiter.unwrap_or_else(|| Arbiter::Directory(home.dir.clone()));
     let replicas = args.listen.clone().map_or(Replicas::Here(replica), Replicas::Joining);
-    Ok((
-        Plan { home, image, config, arbiter, ports, folders, replicas, is_detached: args.detach },
-        lock,
-    ))
+    let (is_detached, command_digest) = (args.detach, command_digest());
+    let plan = Plan {
+        home,
+        image,
+        config,
+        arbiter,
+        ports,
+        folders,
+        replicas,
+        is_detached,
+        command_digest,
+        address,
+    };
+    Ok((plan, lock))
+}
+
+/// The settings of `--address`, checked against this host.
+fn own_address(args: &RunArgs, ports: &[String]) -> synod_vm_server::Result<Option<Address>> {
+    let Some((cidr, interface)) = args.address.zip(args.interface.clone()) else { return Ok(None) };
+    let address = Address::new(cidr, interface, args.gateway, ports)?;
+    address.check().map(|()| Some(address))
 }
 
 fn arbiter(args: &RunArgs) -> Result<Option<Arbiter>> {
@@ -143,20 +187,24 @@ fn setup(args: &RunArgs, listeners: usize) -> Result<(Setup, Vec<PathBuf>)> {
             (None, Err(_)) => {}
         }
     }
-    // Set even without listeners: old builds of the C library exit if the environment is empty.
-    let descriptors = (3 + roots.len()..).take(listeners).map(|fd| fd.to_string());
-    setup.env.push(format!("LISTEN_FD={}", descriptors.collect::<Vec<_>>().join(",")));
+    if listeners > 0 {
+        let descriptors = (3 + roots.len()..).take(listeners).map(|fd| fd.to_string());
+        setup.env.push(format!("LISTEN_FD={}", descriptors.collect::<Vec<_>>().join(",")));
+    }
     Ok((setup, roots))
 }
 
 /// Locks the named home, or the first free one that is named after the module.
 fn take(named: Option<Home>, module: &Path) -> Result<(Home, File)> {
     if let Some(home) = named {
+        let running =
+            || Failure::usage(format!("{} is already running; nothing was changed", home.name));
+        if home.is_running() || is_alive(&home)? {
+            return Err(running());
+        }
         if home.is_unsaved() {
             return Err(Failure::usage(unsaved(&home)));
         }
-        let running =
-            || Failure::usage(format!("{} is already running; nothing was changed", home.name));
         let lock = home.take().map_err(failure)?.ok_or_else(running)?;
         return Ok((home, lock));
     }
@@ -166,40 +214,15 @@ fn take(named: Option<Home>, module: &Path) -> Result<(Home, File)> {
     loop {
         let name = if number == 1 { stem.to_owned() } else { format!("{stem}-{number}") };
         let home = Home::named(&name).map_err(failure)?;
-        if !home.is_unsaved()
+        if !home.has_relay() && is_alive(&home).unwrap_or(true) {
+            note!(
+                "synod vm: {name} has no relay on this host, but may still run; see `synod vm ps`"
+            );
+        } else if !home.is_unsaved()
             && let Some(lock) = home.take().map_err(failure)?
         {
             return Ok((home, lock));
         }
         number += 1;
     }
-}
-
-/// Runs the same command in the background, and forwards its messages until it is ready.
-fn detach(args: &RunArgs) -> Result<Exit> {
-    let spawn = || {
-        let (stderr, pipe) = io::pipe()?;
-        let mut relay = Command::new(std::env::current_exe()?);
-        relay.args(std::env::args_os().skip(1)).env(DETACHED, "1").process_group(0);
-        io::Result::Ok((
-            stderr,
-            relay.stdin(Stdio::null()).stdout(Stdio::null()).stderr(pipe).spawn()?,
-        ))
-    };
-    let fatal = |error| Failure::new(Exit::Fatal, format!("cannot run in the background: {error}"));
-    let (stderr, mut relay) = spawn().map_err(fatal)?;
-    for line in BufReader::new(stderr).lines().map_while(io::Result::ok) {
-        let Some(name) = line.strip_prefix(READY) else {
-            note!("{line}");
-            continue;
-        };
-        if args.listen.is_none() && !args.no_backup {
-            let home = Home::named(name).map_err(failure)?;
-            // A guest that has ended by now has nothing to wait for.
-            block_on(wait_until(&home, |report| report.backup().is_some())).ok();
-        }
-        outln!("{name}");
-        return Ok(Exit::Done);
-    }
-    std::process::exit(relay.wait().map_err(fatal)?.code().unwrap_or(Exit::Fatal as i32))
 }

@@ -35,6 +35,8 @@ pub struct Progress {
     pub outputs: Vec<Outbound>,
     /// The guest's position after these entries and outputs.
     pub position: Position,
+    /// Whether the guest has synced. The driver then syncs the stored log before it reports this.
+    pub has_synced: bool,
 }
 
 /// The result of serving a need.
@@ -98,6 +100,10 @@ impl<R: Rules + Default> Buffer<R> {
 
     /// Moves the world's new outputs into the buffer.
     pub fn collect(&mut self, world: &mut World) {
+        if world.take_sync() {
+            self.progress.has_synced = true;
+            self.progress_bytes += 1;
+        }
         for output in world.take_outputs() {
             self.progress_bytes += output.size_bytes();
             self.progress.outputs.push(output);
@@ -132,7 +138,8 @@ impl<R: Rules + Default> Buffer<R> {
         world.take_in(&entry)?;
         self.progress_bytes += entry.size_bytes();
         self.progress.entries.push(entry);
-        self.progress.position = world.position();
+        // An input can cause outputs, which the position already counts.
+        self.collect(world);
         Ok(Served::Entry)
     }
 

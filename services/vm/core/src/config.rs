@@ -22,11 +22,20 @@ pub struct Config {
     pub max_lag_ms: u64,
     /// Maximum size of the backup's unreplayed log before the primary's guest waits.
     pub buffer_bytes: u64,
+    /// Whether clients reach the guest without a relay. The relay then causes no handover, and the
+    /// guest never waits for an absent relay to take its standard output.
+    pub has_own_address: bool,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        Self { replicated: true, timeout_ms: 500, max_lag_ms: 250, buffer_bytes: 8 << 20 }
+        Self {
+            replicated: true,
+            timeout_ms: 500,
+            max_lag_ms: 250,
+            buffer_bytes: 8 << 20,
+            has_own_address: false,
+        }
     }
 }
 

@@ -6,7 +6,8 @@
 //! buffers, the virtual disk) is a deterministic machine. Whenever a call needs outside input (the
 //! time, random bytes, data from clients), the world consumes one [`Entry`]. The primary produces
 //! these entries as its log, and the backup reads them. Clients are connected to a *relay*, which
-//! outlives both.
+//! hides a failover from them. The replicas do not depend on it: a primary recruits its own backup,
+//! and a new relay can replace the old one at any time.
 //!
 //! ```text
 //!                      inputs, numbered                 log
@@ -30,6 +31,7 @@
 //! 3. **Exactly once.** The guest consumes each input, and the relay delivers each output, once and
 //!    in order.
 //! 4. **Monotonic clocks.** No clock of the guest runs backwards.
+//! 5. **One relay.** The guest never returns to a relay that a newer one has replaced.
 //!
 //! [`Checks`] verifies the first two at every step; clients can observe the others. [`Rules`] names
 //! the safety rules behind them.
@@ -37,7 +39,7 @@
 //! # Not implemented
 //!
 //! Asynchronous events: a WASI program has neither threads nor signals, so the log needs no count
-//! of instructions. More than one backup. A relay that survives the failure of its own machine.
+//! of instructions. More than one backup. More than one relay at a time.
 
 #![no_std]
 
@@ -49,20 +51,22 @@ mod disk;
 mod entry;
 mod folder;
 mod invariants;
+mod members;
 mod message;
 mod narrate;
 mod node;
 mod role;
 mod rules;
 mod stream;
+pub mod tcp;
 mod view;
 mod world;
 
 pub use buffer::{Buffer, Order, Progress, Served};
 pub use config::Config;
 pub use disk::INODE_BYTES;
-pub use entry::{Divergence, Entry, Need, Position, Time};
-pub use folder::{Change, Folder, Item};
+pub use entry::{Divergence, Entry, LogStop, Need, Position, Time};
+pub use folder::{Attributes, Change, Folder, Item, Patch, Piece, Update, WriterReply};
 pub use invariants::Checks;
 pub use message::{Done, Event, Message, Request, Task};
 pub use node::Vm;

@@ -9,22 +9,26 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use synod_engine::{Class, NodeId};
 
-use crate::{Entry, Inbound, Notice, Order, Outbound, Position, Progress, Status};
+use crate::{Entry, Inbound, LogStop, Notice, Order, Outbound, Position, Progress, Status};
 
 /// A message between two nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// Replica to relay, at every tick and whenever its standing changes.
+    /// To all, at every tick and whenever the sender's standing changes. A spare only answers the
+    /// status of a primary or relay with its own.
     Status(Status),
     /// Replica to relay: a notice for the user.
     Notice(Notice),
-    /// Relay to a spare: be the first primary.
+    /// First relay to a spare: be the first primary.
     Appoint,
-    /// Relay to a spare: become the backup of this primary.
+    /// Primary to a spare: become the backup of this primary.
     Follow(NodeId),
-    /// Relay to the backup: act as if the primary had failed.
+    /// To the backup, for the user: act as if the primary had failed.
     TakeOver,
-    /// Relay to primary. Each input is kept, and sent to each new primary, until it is stable.
+    /// Relay to the backup: the primary cannot be reached from here, so take over.
+    Unreachable,
+    /// Relay to primary. Each relay numbers its inputs from 0. It keeps each input, and sends it to
+    /// each new primary, until it is stable.
     Inputs {
         /// The number of the first input.
         first: u64,
@@ -43,6 +47,8 @@ pub enum Message {
         outputs: Vec<Outbound>,
         /// Any replica that goes live has all inputs before this number in its log.
         stable: u64,
+        /// Relays have confirmed all outputs before this number. A new relay begins here.
+        confirmed: u64,
     },
     /// New backup to primary: the position of its guest, which is the start or that of a snapshot.
     Join(Position),
@@ -56,6 +62,14 @@ pub enum Message {
         delivered: u64,
         /// Set once the output rule holds. The backup may then claim the epoch after this one.
         epoch: Option<u64>,
+    },
+    /// Primary to a backup that began with a snapshot, on the logging channel: the outputs from
+    /// before the snapshot that no relay has confirmed.
+    Backlog {
+        /// The number of the first output.
+        first: u64,
+        /// Consecutive outputs, numbered from `first`.
+        outputs: Vec<Outbound>,
     },
     /// Backup to primary, on the logging channel.
     Ack {
@@ -71,6 +85,23 @@ pub enum Message {
     Heartbeat,
     /// To a peer that can never go live: halt.
     Dismiss,
+    /// Primary to a relay: a newer relay serves the guest.
+    Replaced,
+}
+
+impl Message {
+    /// Whether the message travels on the logging channel, between a primary and its backup.
+    #[must_use]
+    pub fn is_on_logging_channel(&self) -> bool {
+        matches!(
+            self,
+            Self::Join(_)
+                | Self::Log { .. }
+                | Self::Backlog { .. }
+                | Self::Ack { .. }
+                | Self::Dismiss
+        )
+    }
 }
 
 impl synod_engine::Message for Message {
@@ -85,6 +116,7 @@ impl fmt::Display for Message {
             Self::Inputs { first, inputs, .. } => write!(f, "inputs {first}+{}", inputs.len()),
             Self::Outputs { first, outputs, .. } => write!(f, "outputs {first}+{}", outputs.len()),
             Self::Log { first, entries, .. } => write!(f, "log {first}+{}", entries.len()),
+            Self::Backlog { first, outputs } => write!(f, "backlog {first}+{}", outputs.len()),
             brief => write!(f, "{brief:?}"),
         }
     }
@@ -93,30 +125,34 @@ impl fmt::Display for Message {
 /// A request from the driver to the engine.
 #[derive(Clone, Debug)]
 pub enum Request {
-    /// At the relay: pass this on to the guest.
+    /// At a relay: pass this on to the guest. At a primary: the same, for an input that is not
+    /// [relayed](Inbound::is_relayed).
     Input(Inbound),
     /// At the relay: let the backup take over.
     Move,
     /// At a replica: the guest's progress. Its entries are already in the stored log.
     Ran(Progress),
-    /// At a replica: halt, for this reason.
+    /// At a spare: become a relay. It replaces all relays with lower ids.
+    Relay,
+    /// At a replica: its stored log has stopped, or has resumed.
+    LogStop(Option<LogStop>),
+    /// Halt, for this reason.
     Halt(String),
 }
 
 /// An event from the engine to the driver.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// At the relay: the next output of the guest.
+    /// At a relay: the next output of the guest. At a primary: the next released output that is not
+    /// [relayed](Outbound::is_relayed).
     Output(Outbound),
     /// At the relay: a replica's notice for the user.
     Notice(NodeId, Notice),
-    /// At the relay: this replica no longer has a role, whether or not it knows.
-    Retired(NodeId),
-    /// At the relay: no link is open to a replica that has the guest.
-    Lost,
+    /// At a primary: this many of its own [inputs](Request::Input) survive a failover.
+    Stable(u64),
     /// At a replica: for the guest's [`Buffer`](crate::Buffer).
     Order(Order),
-    /// At a replica: the replica has halted, for this reason.
+    /// The node has halted, for this reason. A relay halts when it is replaced.
     Halted(String),
 }
 

@@ -38,6 +38,7 @@ fn ran<R: Rules>(scene: &Scene<'_, Vm<R>>) -> Option<String> {
 
 fn performed<R: Rules>(scene: &Scene<'_, Vm<R>>, effect: &Effect<Vm<R>>) -> Option<String> {
     let (to, message) = match effect {
+        Effect::Send { message: Message::Notice(notice), .. } => return Some(noticed(notice)),
         Effect::Send { to: To::Node(to), message, .. } => (to, message),
         Effect::Emit { event: Event::Output(_), .. } => {
             return Some("passed an output to its client".into());
@@ -55,7 +56,9 @@ fn performed<R: Rules>(scene: &Scene<'_, Vm<R>>, effect: &Effect<Vm<R>>) -> Opti
     };
     Some(match message {
         Message::Appoint => format!("appointed {to} as the first primary"),
-        Message::Follow(primary) => format!("asked {to} to become the backup of {primary}"),
+        Message::Follow(_) => format!("asked {to} to become its backup"),
+        Message::Unreachable => format!("asked {to} to take over from an unreachable primary"),
+        Message::Replaced => format!("refused {to}, which a newer relay has replaced"),
         Message::TakeOver => format!("asked {to} to take over"),
         Message::Inputs { inputs, .. } if !inputs.is_empty() => format!("passed input on to {to}"),
         Message::Log { first, entries, .. } if !entries.is_empty() => {
@@ -64,14 +67,19 @@ fn performed<R: Rules>(scene: &Scene<'_, Vm<R>>, effect: &Effect<Vm<R>>) -> Opti
         Message::Outputs { first, outputs, .. } if !outputs.is_empty() => {
             format!("released {}", span("output", first + 1, outputs.len()))
         }
-        Message::Notice(Notice::Protects) => "caught up and became the backup".into(),
-        Message::Notice(Notice::Suspects(peer, why)) => format!("gave up on {peer} because {why}"),
-        Message::Notice(Notice::NoArbiter(_)) => "got no answer from the arbiter".into(),
-        Message::Notice(Notice::Live) => "continued as the primary, without a backup".into(),
-        Message::Notice(Notice::Slowed(backup)) => format!("slowed its guest down for {backup}"),
-        Message::Notice(Notice::Halts(why)) => format!("halted because {why}"),
         _ => return None,
     })
+}
+
+fn noticed(notice: &Notice) -> String {
+    match notice {
+        Notice::Protects => "caught up and became the backup".into(),
+        Notice::Suspects(peer, why) => format!("gave up on {peer} because {why}"),
+        Notice::NoArbiter(_) => "got no answer from the arbiter".into(),
+        Notice::Live => "continued as the primary, without a backup".into(),
+        Notice::Slowed(backup) => format!("slowed its guest down for {backup}"),
+        Notice::Halts(why) => format!("halted because {why}"),
+    }
 }
 
 /// Names `count` consecutive items: "entry 3", or "entries 3 to 5".

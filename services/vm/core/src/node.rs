@@ -7,13 +7,17 @@ use core::hash::{Hash, Hasher};
 use core::mem;
 
 use synod_engine::{
-    Context, Corrupt, Engine, Input, Instant, Narrative, NoRecord, NodeId, Scene, Sound, TaskId,
+    Context, Corrupt, Engine, Input, Instant, LinkState, Narrative, NoRecord, NodeId, Scene, Sound,
+    TaskId,
 };
 
+use crate::members::Members;
 use crate::role::{Backup, Ledger, Next, Primary, Relay};
-use crate::{Config, Done, Event, Message, Notice, Request, Rules, Standing, Status, Task};
+use crate::{
+    Config, Done, Event, LogStop, Message, Notice, Request, Rules, Standing, Status, Task,
+};
 
-/// A node of a virtual machine: its relay, or one of its replicas.
+/// A node of a virtual machine: a relay, or one of its replicas.
 #[derive(Clone, Debug)]
 pub struct Vm<R = Sound> {
     core: Core<R>,
@@ -26,6 +30,8 @@ pub(crate) struct Core<R> {
     pub(crate) id: NodeId,
     pub(crate) config: Config,
     pub(crate) rules: R,
+    pub(crate) members: Members,
+    pub(crate) log_stop: Option<LogStop>,
     tasks: u64,
 }
 
@@ -42,9 +48,6 @@ enum Role {
 
 pub(crate) type Cx<'a, R> = Context<'a, Vm<R>>;
 
-/// The node that is the relay.
-pub(crate) const RELAY: NodeId = NodeId(0);
-
 impl<R: Rules> Core<R> {
     pub(crate) fn start(&mut self, cx: &mut Cx<'_, R>, task: Task) {
         self.tasks += 1;
@@ -53,27 +56,58 @@ impl<R: Rules> Core<R> {
 }
 
 pub(crate) fn notify<R: Rules>(cx: &mut Cx<'_, R>, notice: Notice) {
-    cx.send(RELAY, Message::Notice(notice));
+    cx.send_others(Message::Notice(notice));
 }
 
 impl Vm {
-    /// The node that is the relay; all others are replicas.
-    pub const RELAY: NodeId = RELAY;
+    /// The first relay, which appoints the first primary. All other nodes begin as spares.
+    pub const RELAY: NodeId = NodeId(0);
 }
 
 impl<R: Rules> Vm<R> {
-    /// At the relay: the known replicas, each with its last status.
+    /// The other nodes that this node has heard within the failure timeout, each with its last
+    /// status.
+    pub fn members(&self) -> impl Iterator<Item = (NodeId, Status)> {
+        self.core.members.responsive()
+    }
+
+    /// Like [`members`](Self::members), but without relays.
     pub fn replicas(&self) -> impl Iterator<Item = (NodeId, Status)> {
-        let relay = if let Role::Relay(relay) = &self.role { Some(relay) } else { None };
-        relay.into_iter().flat_map(Relay::replicas)
+        self.members().filter(|(_, status)| status.standing != Standing::Relay)
+    }
+
+    /// Updates the state that all roles share, and sends this node's status to a peer that needs it.
+    fn observe(&mut self, cx: &mut Cx<'_, R>, input: &Input<Self>) {
+        match *input {
+            Input::Timer(()) => self.core.members.tick(),
+            Input::Message { from, message: Message::Status(status) } => {
+                self.core.members.update(from, status);
+                if matches!(self.role, Role::Spare)
+                    && matches!(status.standing, Standing::Primary { .. } | Standing::Relay)
+                {
+                    cx.send(from, Message::Status(self.view()));
+                }
+            }
+            Input::Message { from, message: Message::Inputs { .. } | Message::Outputs { .. } } => {
+                self.core.members.refresh(from);
+            }
+            Input::Link { peer, state: LinkState::Opened } => {
+                cx.send(peer, Message::Status(self.view()));
+            }
+            Input::Link { peer, state: LinkState::Closed } => self.core.members.disconnect(peer),
+            Input::Request { request: Request::LogStop(log_stop), .. } => {
+                self.core.log_stop = log_stop;
+            }
+            _ => {}
+        }
     }
 
     fn dispatch(&mut self, cx: &mut Cx<'_, R>, input: Input<Self>) -> Next {
         let core = &mut self.core;
         match (&mut self.role, input) {
-            (Role::Relay(relay), input) => relay.step(core, cx, input),
             (Role::Halted, _) => {}
             (_, Input::Request { request: Request::Halt(why), .. }) => return Next::Halt(why),
+            (Role::Relay(relay), input) => return relay.step(core, cx, input),
             (Role::Primary(primary), input) => return primary.step(core, cx, input),
             (Role::Backup(backup), input) => return backup.step(core, cx, input),
             (Role::Spare, Input::Message { message: Message::Appoint, .. }) => {
@@ -81,6 +115,12 @@ impl<R: Rules> Vm<R> {
             }
             (Role::Spare, Input::Message { message: Message::Follow(primary), .. }) => {
                 return Next::Boot(Some(primary));
+            }
+            (Role::Spare, Input::Request { request: Request::Relay, .. }) => return Next::Relay,
+            (Role::Booting(Some(primary)), Input::Timer(()))
+                if !core.members.contains(*primary) =>
+            {
+                return Next::Halt("it lost the primary before it had started".into());
             }
             (Role::Booting(_), Input::TaskDone { output: Done::Booted(position), .. }) => {
                 return Next::Run(Ledger::at(position));
@@ -93,6 +133,7 @@ impl<R: Rules> Vm<R> {
     fn change(&mut self, cx: &mut Cx<'_, R>, next: Next) {
         self.role = match (mem::replace(&mut self.role, Role::Halted), next) {
             (_, Next::Halt(why)) => halt(cx, why),
+            (Role::Spare, Next::Relay) => Role::Relay(Relay::default()),
             (Role::Spare, Next::Boot(primary)) => {
                 self.core.start(cx, Task::Boot(primary));
                 Role::Booting(primary)
@@ -111,12 +152,12 @@ impl<R: Rules> Vm<R> {
         };
     }
 
-    /// The parts of the status whose changes are sent to the relay at once.
+    /// The parts of the status whose changes are sent at once.
     fn urgent_status(&self) -> impl PartialEq + use<R> {
-        let Status { standing, has_ended, is_claiming, .. } = self.view();
+        let Status { standing, has_ended, is_claiming, log_stop, .. } = self.view();
         let follower =
             if let Standing::Primary { follower, .. } = standing { follower } else { None };
-        (mem::discriminant(&standing), follower, has_ended, is_claiming)
+        (mem::discriminant(&standing), follower, has_ended, is_claiming, log_stop)
     }
 }
 
@@ -141,8 +182,9 @@ impl<R: Rules> Engine for Vm<R> {
 
     fn new(config: Self::Config) -> Self {
         let (id, config, rules) = config;
-        let role = if id == RELAY { Role::Relay(Relay::default()) } else { Role::Spare };
-        Self { core: Core { id, config, rules, tasks: 0 }, role }
+        let role = if id == Vm::RELAY { Role::Relay(Relay::default()) } else { Role::Spare };
+        let members = Members::default();
+        Self { core: Core { id, config, rules, members, log_stop: None, tasks: 0 }, role }
     }
 
     fn replay(&mut self, record: NoRecord) -> Result<(), Corrupt> {
@@ -155,29 +197,31 @@ impl<R: Rules> Engine for Vm<R> {
             cx.set_timer((), self.core.config.tick());
         }
         let before = self.urgent_status();
+        self.observe(cx, &input);
         match self.dispatch(cx, input) {
             Next::Stay => {}
             next => self.change(cx, next),
         }
-        if self.core.id != RELAY && (is_tick || self.urgent_status() != before) {
-            cx.send(RELAY, Message::Status(self.view()));
+        if is_tick && !matches!(self.role, Role::Spare) || self.urgent_status() != before {
+            cx.send_others(Message::Status(self.view()));
         }
     }
 
     fn fingerprint<H: Hasher>(&self, _: Instant, hasher: &mut H) {
-        format!("{:?}", self.role).hash(hasher);
+        format!("{:?}", (&self.role, &self.core.members)).hash(hasher);
     }
 
     fn view(&self) -> Status {
-        let standing = match &self.role {
-            Role::Primary(primary) => return primary.status(),
-            Role::Backup(backup) => return backup.status(),
-            Role::Relay(_) => Standing::Relay,
-            Role::Spare => Standing::Spare,
-            Role::Booting(_) => Standing::Joining,
-            Role::Halted => Standing::Halted,
+        let idle = |standing| Status { standing, ..Status::default() };
+        let status = match &self.role {
+            Role::Primary(primary) => primary.status(),
+            Role::Backup(backup) => backup.status(),
+            Role::Relay(_) => idle(Standing::Relay),
+            Role::Spare => idle(Standing::Spare),
+            Role::Booting(_) => idle(Standing::Joining),
+            Role::Halted => idle(Standing::Halted),
         };
-        Status { standing, ..Status::default() }
+        Status { log_stop: self.core.log_stop, ..status }
     }
 
     fn narrate_step(scene: &Scene<'_, Self>, narrative: &mut Narrative) {

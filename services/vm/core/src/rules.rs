@@ -12,5 +12,9 @@ synod_engine::rules! {
         fn clocks_go_on_from_the_log;
         /// Only the winner of the test-and-set continues without its peer.
         fn only_the_winner_goes_live;
+        /// A primary never returns to a relay that a newer one has replaced.
+        fn replaced_relay_is_refused;
+        /// A guest with its own address acknowledges a client's bytes only after the backup has them.
+        fn acknowledgement_waits_for_the_backup;
     }
 }

@@ -4,16 +4,20 @@
 //! of what the receiver has passed on, so every queue between a client and the guest is bounded,
 //! and one slow client holds up no other.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use core::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use synod_engine::NodeId;
+
+use crate::tcp;
 
 /// Maximum number of bytes that a stream's sender may be ahead of its receiver.
 pub const WINDOW_BYTES: u32 = 256 << 10;
 
-/// A standard stream or a client's connection. The relay numbers connections, and never uses a number twice.
+/// A standard stream or a client's connection. No number is used twice.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct StreamId(pub u64);
 
@@ -25,11 +29,19 @@ impl StreamId {
     pub const STDOUT: Self = Self(1);
     /// Standard error.
     pub const STDERR: Self = Self(2);
-    /// The guest's folder changes, sent after it has ended: an encoded list of
-    /// [`Change`](crate::Change)s.
+    /// The write-back of the guest's folders. Each output is an encoded [`Piece`](crate::Piece),
+    /// and each input a [`WriterReply`](crate::WriterReply).
     pub const CHANGES: Self = Self(3);
     /// The first connection.
     pub const FIRST_CONNECTION: Self = Self(4);
+    /// The first connection that a replica holds itself, without a relay.
+    pub const FIRST_DIRECT: Self = Self(1 << 63);
+
+    /// The first connection of a relay. Each relay has its own range of 2^40 numbers.
+    #[must_use]
+    pub fn first_of(relay: NodeId) -> Self {
+        Self((relay.0 << 40) % Self::FIRST_DIRECT.0 + Self::FIRST_CONNECTION.0)
+    }
 }
 
 /// An input of the guest.
@@ -47,6 +59,14 @@ pub enum Inbound {
     Credit(StreamId, u32),
     /// The machine is switched off.
     Stop,
+    /// This relay replaces the previous one, whose connections end.
+    Attached(NodeId),
+    /// The relay has been silent for so long that its connections end.
+    HangUp,
+    /// Whether standard output and error are dropped when their window is full.
+    Unattended(bool),
+    /// An observation at the guest's own address.
+    Tcp(tcp::Input),
 }
 
 /// An output of the guest.
@@ -62,18 +82,53 @@ pub enum Outbound {
     Credit(StreamId, u32),
     /// The guest has ended. This is the last output.
     Exit(Outcome),
+    /// The guest has switched to this relay. Earlier credit was meant for its predecessors.
+    Attached(NodeId),
+    /// The connections at the guest's own address, for a new primary.
+    Journal(Box<tcp::Journal>),
 }
 
 /// The estimated size of an input or output without its data.
 const OVERHEAD_BYTES: usize = 8;
 
 impl Inbound {
+    /// Whether the input comes from a relay, which numbers it and sends it again after a failover.
+    #[must_use]
+    pub fn is_relayed(&self) -> bool {
+        match self {
+            Self::Connected(id, _)
+            | Self::Data(id, _)
+            | Self::End(id)
+            | Self::Broken(id)
+            | Self::Credit(id, _) => *id < StreamId::FIRST_DIRECT,
+            Self::Stop => true,
+            Self::Attached(_) | Self::HangUp | Self::Unattended(_) | Self::Tcp(_) => false,
+        }
+    }
+
     pub(crate) fn size_bytes(&self) -> usize {
-        OVERHEAD_BYTES + if let Self::Data(_, data) = self { data.len() } else { 0 }
+        match self {
+            Self::Data(_, data) | Self::Tcp(tcp::Input::Data(_, data)) => {
+                OVERHEAD_BYTES + data.len()
+            }
+            _ => OVERHEAD_BYTES,
+        }
     }
 }
 
 impl Outbound {
+    /// Whether the output goes to a relay. Only these outputs are numbered, and kept until delivery.
+    #[must_use]
+    pub fn is_relayed(&self) -> bool {
+        match self {
+            Self::Data(id, _) | Self::End(id) | Self::Close(id) | Self::Credit(id, _) => {
+                *id < StreamId::FIRST_DIRECT
+            }
+            Self::Exit(_) | Self::Attached(_) => true,
+            Self::Journal(_) => false,
+        }
+    }
+
     pub(crate) fn size_bytes(&self) -> usize {
         OVERHEAD_BYTES + if let Self::Data(_, data) = self { data.len() } else { 0 }
     }
@@ -86,7 +141,7 @@ pub struct Outcome {
     pub ending: Ending,
     /// Number of calls that the guest made.
     pub calls: u64,
-    /// The rolling hash of all calls, the final memory and the disk changes.
+    /// The rolling hash of all calls and the final memory.
     pub hash: u64,
 }
 

@@ -6,7 +6,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
-use crate::Position;
+use crate::{LogStop, Position};
 
 /// The status of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -19,12 +19,14 @@ pub struct Status {
     pub has_ended: bool,
     /// Whether the node waits for the arbiter.
     pub is_claiming: bool,
+    /// Set while the replica's stored log has stopped, so that it cannot bring up a new backup.
+    pub log_stop: Option<LogStop>,
 }
 
 /// The role of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum Standing {
-    /// The node that holds the clients' connections.
+    /// A node that holds clients' connections and the standard streams.
     Relay,
     /// A replica that waits for a role.
     #[default]
@@ -81,6 +83,8 @@ pub enum Suspicion {
     TooSlow,
     /// The user asked for it.
     Moved,
+    /// The relay reaches the backup, but not the primary.
+    Unreachable,
 }
 
 impl fmt::Display for Suspicion {
@@ -91,6 +95,7 @@ impl fmt::Display for Suspicion {
             Self::LogSilent => "its heartbeats come, but the logging channel is silent",
             Self::TooSlow => "it is too slow to follow",
             Self::Moved => "the user asked to move the guest",
+            Self::Unreachable => "the relay cannot reach it",
         })
     }
 }

@@ -6,11 +6,14 @@
 
 mod abi;
 mod descriptors;
+mod direct;
 mod dispatch;
 mod memory;
 mod paths;
 mod poll;
+mod relay;
 mod streams;
+mod write_back;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
@@ -19,12 +22,13 @@ use core::mem;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_codec::{encode, hash_chained};
+use synod_codec::hash_chained;
 
 pub use abi::{Dialect, Errno, Function};
 use descriptors::{Descriptor, Target};
 use memory::Memory;
 use streams::Stream;
+use write_back::WriteBack;
 
 use crate::disk::Disk;
 use crate::{
@@ -86,6 +90,7 @@ pub struct World {
     streams: BTreeMap<StreamId, Stream>,
     /// For each listener, the connections that were not accepted yet; `None` once it is closed.
     backlogs: Vec<Option<VecDeque<StreamId>>>,
+    tcp: crate::tcp::Journal,
     time: Time,
     is_stopped: bool,
     attempt: Attempt,
@@ -95,8 +100,9 @@ pub struct World {
     unchecked: Vec<(Option<Function>, u32)>,
     position: Position,
     outputs: Vec<Outbound>,
-    /// Once the guest has ended: its outcome, and the unsent part of its changes.
-    final_outputs: Option<(Outcome, Bytes)>,
+    write_back: WriteBack,
+    /// The guest's outcome, once it has ended.
+    outcome: Option<Outcome>,
 }
 
 /// The state of the current call, kept across its repetitions.
@@ -108,6 +114,8 @@ struct Attempt {
     /// Number of bytes written so far.
     done: u64,
     random: Bytes,
+    /// The code and the memory digest of a call that has run, and waits only for its sync.
+    result: Option<(Errno, u64)>,
 }
 
 impl World {
@@ -123,7 +131,6 @@ impl World {
             targets.push(Target::Directory { inode, preopened_as: Some(folder.name.clone()) });
         }
         targets.extend((0..setup.listeners).map(Target::Listener));
-        let streams = standard.into_iter().chain([StreamId::CHANGES]);
         Self {
             args: setup.args.clone(),
             env: setup.env.clone(),
@@ -133,8 +140,9 @@ impl World {
                 .into_iter()
                 .map(|target| Some(Descriptor::new(target, 0)))
                 .collect(),
-            streams: streams.map(|id| (id, Stream::new(id))).collect(),
+            streams: standard.map(|id| (id, Stream::new(id))).into(),
             backlogs: (0..setup.listeners).map(|_| Some(VecDeque::new())).collect(),
+            tcp: crate::tcp::Journal::default(),
             // Go's runtime takes a monotonic clock at zero for a broken one.
             time: Time { wall_ns: 0, monotonic_ns: 1_000_000_000 },
             is_stopped: false,
@@ -144,7 +152,8 @@ impl World {
             unchecked: Vec::new(),
             position: Position::default(),
             outputs: Vec::new(),
-            final_outputs: None,
+            write_back: WriteBack::default(),
+            outcome: None,
         }
     }
 
@@ -170,20 +179,42 @@ impl World {
         if function == Function::ProcExit {
             return Step::End(Ending::Exited(args[0] as u32));
         }
+        let (errno, digest) = match self.execute(dialect, function, args, memory) {
+            Ok(result) => result,
+            Err(need) => return Step::Need(need),
+        };
+        args.iter().for_each(|arg| self.mix(*arg));
+        self.mix((function as u64) << 16 | errno as u64);
+        self.mix(digest);
+        self.calls += 1;
+        self.complete(Some(function));
+        Step::Return(errno)
+    }
+
+    /// Runs a call and the sync that it asks for. Returns its code and its memory digest.
+    fn execute(
+        &mut self,
+        dialect: Dialect,
+        function: Function,
+        args: &[u64],
+        memory: &mut [u8],
+    ) -> Result<(Errno, u64), Need> {
+        // The disk must not change during a transfer, which an input can begin at any call.
+        self.write_back()?;
+        if let Some(result) = self.attempt.result {
+            return Ok(result);
+        }
         let mut memory = Memory::new(memory);
         let mut padded = [0; 9];
         padded[..args.len()].copy_from_slice(args);
         let errno = match self.dispatch(dialect, function, padded, &mut memory) {
             Ok(()) => Errno::Success,
             Err(Stop::Error(errno)) => errno,
-            Err(Stop::Need(need)) => return Step::Need(need),
+            Err(Stop::Need(need)) => return Err(need),
         };
-        args.iter().for_each(|arg| self.mix(*arg));
-        self.mix((function as u64) << 16 | errno as u64);
-        self.mix(memory.digest);
-        self.calls += 1;
-        self.complete(Some(function));
-        Step::Return(errno)
+        self.attempt.result = Some((errno, memory.digest));
+        self.schedule_sync();
+        self.write_back().map(|()| (errno, memory.digest))
     }
 
     /// Ends the run: has the final state compared, then sends the disk changes and the outcome.
@@ -192,27 +223,22 @@ impl World {
     /// # Errors
     /// The [`Need`], while it is not done.
     pub fn finish(&mut self, ending: &Ending, memory: &[u8]) -> Result<Outcome, Need> {
-        if self.final_outputs.is_none() {
-            let mut changes = Vec::new();
-            encode(&self.disk.changes(), &mut changes);
-            self.hash = hash_chained(hash_chained(self.hash, memory), &changes);
+        if self.outcome.is_none() {
+            self.hash = hash_chained(self.hash, memory);
             self.mix(if let Ending::Exited(code) = ending { u64::from(*code) } else { u64::MAX });
             self.complete(None);
             let outcome = Outcome { ending: ending.clone(), calls: self.calls, hash: self.hash };
-            self.final_outputs = Some((outcome, changes.into()));
+            self.outcome = Some(outcome);
+            self.schedule_final_transfer();
         }
         if !self.attempt.has_entry {
             return Err(Need::Now);
         }
-        let (outcome, mut changes) =
-            self.final_outputs.take().expect("the final outputs were set above");
-        let room = self.streams[&StreamId::CHANGES].room().min(changes.len() as u64);
-        self.send(StreamId::CHANGES, changes.split_to(room as usize));
-        let is_done = changes.is_empty();
-        self.final_outputs = Some((outcome.clone(), changes));
-        if !is_done {
+        if !self.drain_direct_streams() {
             return Err(Need::Input { until_ns: None });
         }
+        self.write_back()?;
+        let outcome = self.outcome.clone().expect("the outcome was set above");
         self.emit(Outbound::Exit(outcome.clone()));
         Ok(outcome)
     }
@@ -244,7 +270,13 @@ impl World {
     /// Whether there are outputs to [take](Self::take_outputs).
     #[must_use]
     pub fn has_outputs(&self) -> bool {
-        !self.outputs.is_empty()
+        self.write_back.must_sync_log || !self.outputs.is_empty()
+    }
+
+    /// Whether the guest has synced since the last call. The log up to here must then reach the
+    /// disk before later outputs are released.
+    pub(crate) fn take_sync(&mut self) -> bool {
+        mem::take(&mut self.write_back.must_sync_log)
     }
 
     /// Takes the outputs produced since the last call.
@@ -277,11 +309,11 @@ impl World {
         self.time
     }
 
-    /// The guest's changes to its folders. `None` if the folders exceed twice the size of the disk
-    /// when written out.
+    /// The changes that fill empty folders with the guest's files. `None` if they exceed twice the
+    /// size of the disk.
     #[must_use]
     pub fn changes(&self) -> Option<Vec<Change>> {
-        self.disk.changes()
+        self.disk.contents()
     }
 
     /// The check values for the next entry, one per call since the last.
@@ -301,7 +333,8 @@ impl World {
     }
 
     fn emit(&mut self, output: Outbound) {
-        self.position.outputs += 1;
+        self.position.outputs += u64::from(output.is_relayed());
+        self.tcp.send(&output);
         self.outputs.push(output);
     }
 

@@ -52,6 +52,30 @@ impl Arbiter {
         winner.await.map_err(|error| error.to_string())
     }
 
+    /// The last epoch that was claimed, and its winner. Epoch 0 if there was no failover.
+    pub(crate) async fn last_claim(&self, machine: u64) -> Result<(u64, NodeId), String> {
+        let last = async {
+            let clerk = match self {
+                Self::Directory(dir) => fs::read_dir(dir).map(|_| None)?,
+                Self::Store(addresses, cluster) => Some(connect(addresses, *cluster).await?),
+            };
+            let mut last = (0, NodeId(0));
+            loop {
+                let key = format!("{}{}", prefix(machine), last.0 + 1);
+                let winner = match (self, &clerk) {
+                    (Self::Directory(dir), _) if dir.join(&key).try_exists()? => {
+                        Some(fs::read(dir.join(key))?)
+                    }
+                    (_, Some(clerk)) => clerk.get(key).await?.map(|claim| claim.value.to_vec()),
+                    _ => None,
+                };
+                let Some(winner) = winner else { return Ok::<_, Failure>(last) };
+                last = (last.0 + 1, NodeId(String::from_utf8(winner)?.parse()?));
+            }
+        };
+        last.await.map_err(|error| error.to_string())
+    }
+
     /// Removes the claims of a machine that has ended, as far as that can be done at once.
     pub(crate) async fn forget(&self, machine: u64) {
         let prefix = prefix(machine);

@@ -1,4 +1,6 @@
-//! The client for the relay of a local machine.
+//! The client for a running machine. Any of its members reports on it and passes commands on.
+
+mod search;
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,13 +8,15 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_vm::{Standing, Status, StreamId};
+use tokio::net::ToSocketAddrs;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::wire::{Connection, Hello, TIMEOUT};
+use crate::wire::{Connection, Hello, TIMEOUT, with_zone_of};
 use crate::{Error, Home, Result};
+pub use search::{Found, NotFound, find};
 
-/// A command to a relay. Each is answered by a [`Report`] of the state before it.
+/// A command to a machine. Each is answered by a [`Report`] of the state before it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// Only return the report.
@@ -32,22 +36,38 @@ pub enum Command {
 /// The state of a machine.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// The relay's process id.
+    /// The process id of the member that reports.
     pub pid: u32,
+    /// The id of the member that reports.
+    pub member: u64,
+    /// The machine's name on the host where it was started.
+    pub name: String,
+    /// The newest relay that the member hears.
+    pub relay: Option<Replica>,
     /// The addresses to which the guest's clients connect.
     pub listeners: Vec<SocketAddr>,
-    /// Number of connected clients.
+    /// Number of connected clients, if the relay reports.
     pub connections: usize,
-    /// The replicas connected to the relay.
+    /// The replicas that the member hears.
     pub replicas: Vec<Replica>,
+    /// Whether the member knows that the machine has had a primary.
+    pub has_had_primary: bool,
+    /// Whether clients reach the guest without a relay.
+    pub has_own_address: bool,
+    /// The settings of that address.
+    pub address: Option<crate::address::Address>,
+    /// Whether the relay answers, but does not hear the primary that other members hear.
+    pub is_primary_cut_off: bool,
+    /// Whether the relay answers, but does not hear the backup that other members hear.
+    pub is_backup_cut_off: bool,
 }
 
-/// A replica, as the relay knows it.
+/// A replica or a relay, as another member knows it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Replica {
     /// The replica's id, assigned in order of arrival.
     pub id: u64,
-    /// The address at which the replica listens for backups.
+    /// The address at which the replica listens for other members.
     pub address: SocketAddr,
     /// The process id on the replica's machine.
     pub pid: u32,
@@ -56,6 +76,19 @@ pub struct Replica {
 }
 
 impl Report {
+    /// Whether the member that reports is the relay.
+    #[must_use]
+    pub fn is_from_relay(&self) -> bool {
+        self.relay.is_some_and(|relay| relay.id == self.member)
+    }
+
+    /// The primary's epoch.
+    #[must_use]
+    pub fn epoch(&self) -> Option<u64> {
+        let Standing::Primary { epoch, .. } = self.primary()?.status.standing else { return None };
+        Some(epoch)
+    }
+
     /// The replica that is live.
     #[must_use]
     pub fn primary(&self) -> Option<&Replica> {
@@ -74,27 +107,46 @@ impl Report {
 /// The report, or why the command is refused.
 pub(crate) type Reply = std::result::Result<Report, String>;
 
-async fn open(home: &Home, command: Command) -> Result<(Report, Connection)> {
+async fn call(
+    address: impl ToSocketAddrs,
+    key: u128,
+    command: Command,
+) -> io::Result<(Reply, Connection)> {
+    let mut connection = Connection::open(address).await?;
+    connection.greet(key, Hello::Command(command)).await?;
+    Ok((timeout(TIMEOUT, connection.reader.receive()).await??, connection))
+}
+
+/// Finds a member of the machine in `home`. Also returns the machine's key.
+async fn locate(home: &Home) -> Result<(Found, u128)> {
     let name = &home.name;
-    let ticket = home.ticket().filter(|_| home.is_running());
+    let ticket = home.members();
     let ticket = ticket.ok_or_else(|| Error::Unreachable(format!("{name} is not running")))?;
-    let asked = async {
-        let mut connection = ticket.connect().await?;
-        connection.greet(ticket.key, Hello::Command(command)).await?;
-        io::Result::Ok((timeout(TIMEOUT, connection.reader.receive::<Reply>()).await??, connection))
-    };
-    match asked.await {
+    let found = find(&ticket).await;
+    let found =
+        found.map_err(|why| Error::Unreachable(format!("{name} does not answer: {why}")))?;
+    Ok((found, ticket.key))
+}
+
+async fn open(home: &Home, command: Command) -> Result<(Report, Connection)> {
+    let (name, (Found { report, mut address }, key)) = (&home.name, locate(home).await?);
+    if matches!(command, Command::Stop | Command::Attach) && !report.is_from_relay() {
+        let no_relay = format!("{name} has no relay; `synod vm relay {name}` starts one");
+        address = with_zone_of(report.relay.ok_or(Error::Refused(no_relay))?.address, address);
+    }
+    match call(address, key, command).await {
         Ok((Ok(report), connection)) => Ok((report, connection)),
         Ok((Err(why), _)) => Err(Error::Refused(format!("{name} {why}; nothing was changed"))),
-        Err(error) => {
-            Err(Error::Unreachable(format!("the relay of {name} does not answer: {error}")))
-        }
+        Err(error) => Err(Error::Unreachable(format!("{name} does not answer: {error}"))),
     }
 }
 
-/// Sends a command to a machine's relay and returns its report.
+/// Sends a command to a machine and returns its report.
 pub async fn ask(home: &Home, command: Command) -> Result<Report> {
-    Ok(open(home, command).await?.0)
+    match command {
+        Command::Report => Ok(locate(home).await?.0.report),
+        _ => Ok(open(home, command).await?.0),
+    }
 }
 
 /// Sends `input` to the guest, and passes its output to `written` until it ends.

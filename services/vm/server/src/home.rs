@@ -1,12 +1,18 @@
-//! The directory of one virtual machine on the machine of its relay.
+//! The directory of one virtual machine on a host that runs its relay or a replica.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `lock` | held by the relay while it runs |
-//! | `ticket` | the relay's address and key |
+//! | `replicas.lock` | held, shared, by each replica on this host |
+//! | `ticket` | the key, and the address of the first relay |
+//! | `members` | the ticket with the addresses that were seen last, until the machine has ended |
+//! | `relay` | the settings of the last relay on this host |
 //! | `replica-N.log` | the stored log of a replica on this machine; `log` is a link to the primary's |
+//! | `machine` | the settings that a restart needs; `written` tells how far the folders are written |
 //! | `output` | the output of a detached guest |
 //! | `outcome` | the guest's exit code or trap |
+
+mod members;
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -57,15 +63,37 @@ pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
+fn joined_prefix(key: u128) -> String {
+    format!("joined-{:08x}-", Ticket { key, addresses: Vec::new() }.digest())
+}
+
+fn logs_in(dir: &Path, prefix: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let is_log = |name: &str| name.starts_with(prefix) && name.ends_with(".log");
+    let logs = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_log));
+    logs.map(|entry| entry.path()).collect()
+}
+
 impl Home {
     /// The directory that holds all homes.
     pub fn base() -> Result<PathBuf> {
         xdg("XDG_STATE_HOME", ".local/state")
     }
 
-    /// A new path for the stored log of a replica whose relay is elsewhere.
-    pub fn joined_log() -> Result<PathBuf> {
-        Ok(Self::base()?.join(format!("joined-{:08x}.log", random::u64() as u32)))
+    /// A new path for the stored log of `join`, with a name by which a restart finds it.
+    pub fn joined_log(ticket: &Ticket) -> Result<PathBuf> {
+        let name = format!("{}{:08x}.log", joined_prefix(ticket.key), random::u64() as u32);
+        Ok(Self::base()?.join(name))
+    }
+
+    /// The logs that `join` has stored on this host for the machine with this key.
+    pub(crate) fn joined_logs(&self, key: u128) -> Vec<PathBuf> {
+        self.dir.parent().map_or_else(Vec::new, |base| logs_in(base, &joined_prefix(key)))
+    }
+
+    /// The logs of a machine that runs on one host.
+    pub(crate) fn replica_logs(&self) -> Vec<PathBuf> {
+        logs_in(&self.dir, "replica-")
     }
 
     /// The home with this name, whether or not it exists.
@@ -97,25 +125,36 @@ impl Home {
         self.dir.join("lock").exists()
     }
 
-    /// Whether the machine's relay is running.
+    /// Whether the machine has a relay or a replica on this host.
     #[must_use]
     pub fn is_running(&self) -> bool {
+        self.has_relay() || self.has_replicas() && self.members().is_some()
+    }
+
+    /// Whether a relay of the machine runs on this host.
+    #[must_use]
+    pub fn has_relay(&self) -> bool {
         File::open(self.dir.join("lock")).is_ok_and(|lock| lock.try_lock_shared().is_err())
     }
 
-    /// Locks the home for a new run, and removes the last run's files. `None` if the machine is
-    /// running.
-    pub fn take(&self) -> Result<Option<File>> {
+    /// Locks the home for a relay. `None` if it has one.
+    pub fn lock(&self) -> Result<Option<File>> {
         let failed = cannot("use", &self.dir);
         create_private_dir(&self.dir).map_err(&failed)?;
         let lock = File::create(self.dir.join("lock")).map_err(&failed)?;
-        // Retry, because `is_running` holds the lock briefly.
+        // Retry, because `has_relay` holds the lock briefly.
         let is_taken = (0..5).any(|_| {
             lock.try_lock().map_err(|_| std::thread::sleep(Duration::from_millis(5))).is_ok()
         });
-        if !is_taken {
-            return Ok(None);
-        }
+        Ok(is_taken.then_some(lock))
+    }
+
+    /// Locks the home for a new run, and removes the last run's files. `None` if the machine is
+    /// running on this host.
+    pub fn take(&self) -> Result<Option<File>> {
+        let failed = cannot("use", &self.dir);
+        let is_free = !(self.has_replicas() && self.members().is_some());
+        let Some(lock) = self.lock()?.filter(|_| is_free) else { return Ok(None) };
         for entry in fs::read_dir(&self.dir).map_err(&failed)?.flatten() {
             if entry.file_name() != "lock" {
                 fs::remove_file(entry.path()).map_err(&failed)?;
@@ -149,6 +188,11 @@ impl Home {
         synod_codec::decode(&fs::read(self.dir.join("outcome")).ok()?).ok()
     }
 
+    /// Forgets the outcome of a stopped guest that starts again.
+    pub(crate) fn remove_outcome(&self) -> Result<()> {
+        self.remove_file("outcome")
+    }
+
     /// Whether the machine ended without writing its folders back, so that only its log has the
     /// guest's changes.
     #[must_use]
@@ -160,7 +204,11 @@ impl Home {
         if is_unsaved {
             return self.write(UNSAVED, b"");
         }
-        let path = self.dir.join(UNSAVED);
+        self.remove_file(UNSAVED)
+    }
+
+    fn remove_file(&self, name: &str) -> Result<()> {
+        let path = self.dir.join(name);
         match path.exists() {
             true => fs::remove_file(&path).map_err(cannot("remove", &path)),
             false => Ok(()),

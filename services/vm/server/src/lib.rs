@@ -2,15 +2,19 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`relay`] | the process that clients are connected to; on one machine it also starts the replicas |
+//! | [`relay`] | the process that clients are connected to; it can be replaced while the guest runs |
 //! | [`replica`] | a process that runs the guest, as primary or as backup |
 //! | [`replay`] | runs a guest again from a stored log |
-//! | [`control`] | queries a relay and sends it commands |
+//! | [`restart`] | starts a guest again from the best stored log |
+//! | [`control`] | finds a machine's relay and replicas, and sends them commands |
+//! | [`address`] | serves a guest's own address on the primary |
+//! | `mesh` | the links between all of these processes, and the admission of new ones |
 //! | [`Home`], [`Image`], [`Arbiter`] | a machine's directory, its guest, and the test-and-set that selects the live replica |
 //!
 //! Only `engine.rs` names wasmtime, and only with the feature `engine`. Without it, every operation that needs a guest fails with
 //! [`Error::NoEngine`].
 
+pub mod address;
 mod arbiter;
 #[cfg(feature = "engine")]
 mod asyncify;
@@ -27,10 +31,13 @@ mod guest;
 mod home;
 mod image;
 mod log;
+mod mesh;
 pub mod relay;
 pub mod replay;
 pub mod replica;
+pub mod restart;
 mod snapshot;
+mod ticket;
 mod timer;
 mod wire;
 
@@ -42,7 +49,7 @@ pub use error::{Error, Result};
 pub use home::Home;
 pub use image::Image;
 pub use log::remove_log;
-pub use wire::Ticket;
+pub use ticket::Ticket;
 
 /// Whether this build can run guests.
 pub const HAS_ENGINE: bool = cfg!(feature = "engine");

@@ -1,203 +1,86 @@
-//! The relay: the process that holds the clients' connections and the standard streams, whichever replica is live.
+//! The relay: the process that holds the clients' connections and the standard streams, whichever
+//! replica is live. The guest outlives it, and a new relay can replace it at any time.
 
 mod clients;
 mod console;
-mod pool;
+mod launch;
+mod open;
 
-use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::fs::File;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use synod_engine::{Engine, Input, LinkState, NodeId, Sound, To};
 use synod_io::driver::{Action, Driver};
-use synod_io::random;
-use synod_tls::address::resolvable;
-use synod_vm::{Config, Event, Inbound, Message, Notice, Outbound, Outcome, Request, StreamId, Vm};
-use tokio::net::TcpListener;
+use synod_vm::{
+    Event, Inbound, Message, Notice, Outbound, Outcome, Request, Standing, StreamId, Vm,
+};
+use tokio::process::Child;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::control::{Command, Replica, Reply, Report};
-use crate::error::cannot;
+use crate::control::{Command, Report};
+use crate::folders::{self, Writer};
+use crate::mesh::{Inbox, Mesh, MeshEvent};
+use crate::restart::Election;
 use crate::timer::until;
-use crate::wire::{Connection, Hello, Link, LinkEvent, LinkMessage, TIMEOUT, Welcome, admit};
-use crate::{Arbiter, Error, Home, Image, Result, Ticket, folders};
+use crate::wire::{Connection, Hello, LinkEvent, LinkMessage, TIMEOUT};
+use crate::{Error, Home, Result, Ticket};
 use clients::{Accepted, Clients};
 use console::Console;
-use pool::ReplicaPool;
-pub use pool::{TICKET, backoff, launch};
+pub(crate) use launch::spawn_local;
+pub use launch::{TICKET, backoff, launch};
+pub use open::{Plan, Ports, Replicas, Settings};
 
 /// Time for a guest to notice that it is switched off, and for the backup to reach the end after
 /// the guest has.
 const GRACE: Duration = Duration::from_secs(5);
-/// Number of replica failures before the start at which the machine gives up.
-const MAX_FAILED_STARTS: u32 = 5;
-
-/// The settings of a virtual machine to run.
-pub struct Plan {
-    /// The machine's directory, which the caller has [taken](Home::take).
-    pub home: Home,
-    /// The guest to run.
-    pub image: Image,
-    /// The replication settings.
-    pub config: Config,
-    /// The arbiter that decides which replica is live.
-    pub arbiter: Arbiter,
-    /// The addresses to listen on for the guest's clients.
-    pub ports: Vec<String>,
-    /// The host paths of the image's folders.
-    pub folders: Vec<PathBuf>,
-    /// The source of replicas.
-    pub replicas: Replicas,
-    /// Whether the guest prints into the home's output file, and reads only from attached clients.
-    pub is_detached: bool,
-}
-
-/// The source of a machine's replicas.
-pub enum Replicas {
-    /// Started locally by this command: see [`launch`].
-    Here(Vec<OsString>),
-    /// Started elsewhere. They connect to this address.
-    Joining(String),
-}
+/// Consecutive rounds without a replica that has the guest, after which the guest counts as lost.
+const LOST_ROUNDS: u32 = 5;
 
 /// A relay that listens.
 pub struct Relay {
-    home: Home,
     ticket: Ticket,
-    welcome: Welcome,
-    folders: Vec<PathBuf>,
-    listeners: Vec<SocketAddr>,
     driver: Driver<Vm>,
-    members: BTreeMap<NodeId, Member>,
-    next_id: NodeId,
-    pool: ReplicaPool,
+    mesh: Mesh,
+    /// The process of the first primary, if this relay has started it. Primaries start the others.
+    first_replica: Option<Child>,
     clients: Clients,
     console: Console,
-    link_events: mpsc::Sender<LinkEvent>,
+    /// `None` if the guest's folders belong to another host.
+    host: Option<Writer>,
+    /// The choice of the first primary of a restart, until there is one.
+    election: Option<Election>,
     queues: Queues,
+    has_had_primary: bool,
+    /// Whether the guest may have changed its folders.
     has_started: bool,
-    changes: Vec<u8>,
+    /// False until the machine has its first backup, which is no news.
+    announces_backups: bool,
+    deserted_rounds: u32,
     outcome: Option<Outcome>,
     /// The deadline of the shutdown, once it has begun.
     deadline: Option<Instant>,
-    failure: Option<Error>,
+    failure: Option<Failure>,
 }
 
 struct Queues {
-    link_events: mpsc::Receiver<LinkEvent>,
+    inbox: Inbox,
     inputs: mpsc::Receiver<Inbound>,
     clients: mpsc::Receiver<Accepted>,
-    callers: mpsc::Receiver<(Hello, Connection)>,
+    warnings: mpsc::Receiver<String>,
 }
 
-struct Member {
-    link: Link,
-    address: SocketAddr,
-    pid: u32,
-}
-
-async fn listen(address: &str) -> Result<(TcpListener, SocketAddr)> {
-    let bound = TcpListener::bind(&*resolvable(address))
-        .await
-        .and_then(|socket| Ok((socket.local_addr()?, socket)));
-    let (local, listener) =
-        bound.map_err(|error| Error::Address(format!("cannot listen on {address}: {error}")))?;
-    Ok((listener, local))
-}
-
-/// Creates a ticket for a relay that listens at `address`.
-fn ticket(mut address: SocketAddr) -> Ticket {
-    if address.ip().is_unspecified() {
-        address.set_ip(if address.is_ipv4() {
-            Ipv4Addr::LOCALHOST.into()
-        } else {
-            Ipv6Addr::LOCALHOST.into()
-        });
-    }
-    let mut key = [0; 16];
-    random::fill(&mut key);
-    Ticket { key: u128::from_le_bytes(key), address: address.to_string() }
-}
-
-/// Raises the descriptor limit, whose default is often below the relay's number of clients.
-fn raise_descriptor_limit() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let wanted = maximum.unwrap_or(u64::MAX).min(4096);
-    setrlimit(
-        Resource::Nofile,
-        Rlimit { current: current.map(|limit| limit.max(wanted)), maximum },
-    )
-    .ok();
+/// The reason why a relay ends without the guest's outcome.
+enum Failure {
+    Lost,
+    /// A newer relay serves the guest.
+    Replaced(String),
 }
 
 impl Relay {
-    /// Opens all listeners, and checks that the arbiter answers.
-    pub async fn open(plan: Plan) -> Result<Self> {
-        let Plan { home, image, config, arbiter, ports, folders, replicas, is_detached } = plan;
-        raise_descriptor_limit();
-        let (mut sockets, mut listeners) = (Vec::new(), Vec::new());
-        for port in &ports {
-            let (socket, address) = listen(port).await?;
-            sockets.push(socket);
-            listeners.push(address);
-        }
-        let ((socket, address), command, size) = match replicas {
-            Replicas::Here(command) => {
-                (listen("127.0.0.1:0").await?, command, 1 + usize::from(config.replicated))
-            }
-            Replicas::Joining(address) => (listen(&address).await?, Vec::new(), 0),
-        };
-        let (ticket, machine) = (ticket(address), random::u64());
-        let claimed = arbiter.claim(machine, 0, Vm::RELAY).await;
-        claimed.map_err(|why| {
-            Error::Unreachable(format!("the arbiter does not answer ({why}); nothing was started"))
-        })?;
-        let ((link_sender, link_events), (input, inputs)) =
-            (mpsc::channel(64), mpsc::channel(1024));
-        let (admitted, callers) = mpsc::channel(16);
-        tokio::spawn(admit(socket, ticket.key, admitted));
-        let output = home.output();
-        let detached = is_detached
-            .then(|| File::create(&output))
-            .transpose()
-            .map_err(cannot("create", &output))?;
-        let console =
-            Console::new(detached, input.clone()).map_err(cannot("print into", &output))?;
-        let (clients, accepted) = Clients::new(sockets, input);
-        home.write("ticket", ticket.to_string().as_bytes())?;
-        home.set_unsaved(!folders.is_empty())?;
-        Ok(Self {
-            pool: ReplicaPool::new(command, ticket.clone(), home.clone(), size),
-            welcome: Welcome { id: Vm::RELAY, machine, config, arbiter, image },
-            driver: Driver::start(Vm::new((Vm::RELAY, config, Sound)), random::u64()),
-            members: BTreeMap::new(),
-            next_id: NodeId(1),
-            queues: Queues { link_events, inputs, clients: accepted, callers },
-            has_started: false,
-            changes: Vec::new(),
-            outcome: None,
-            deadline: None,
-            failure: None,
-            home,
-            ticket,
-            folders,
-            listeners,
-            clients,
-            console,
-            link_events: link_sender,
-        })
-    }
-
     /// The addresses to which the guest's clients connect.
     #[must_use]
     pub fn listeners(&self) -> &[SocketAddr] {
-        &self.listeners
+        self.mesh.own.listeners.as_deref().unwrap_or_default()
     }
 
     /// The ticket that a replica needs to join.
@@ -206,34 +89,51 @@ impl Relay {
         &self.ticket
     }
 
-    /// Runs the machine until its guest has ended and its folders are written. When `stop` returns,
-    /// the machine is switched off. When it returns again, the relay stops waiting.
+    /// The machine's directory on this host.
+    #[must_use]
+    pub fn home(&self) -> &Home {
+        &self.mesh.home
+    }
+
+    /// Serves the machine until its guest has ended and its folders are written. When `stop`
+    /// returns, the machine is switched off. When it returns again, the relay stops waiting.
+    ///
+    /// If the future is dropped, only the relay ends, and the guest continues.
     pub async fn serve(mut self, mut stop: impl AsyncFnMut()) -> Result<Outcome> {
-        self.maintain_pool();
         while !self.is_over() {
             tokio::select! {
-                Some(event) = self.queues.link_events.recv() => self.on_link_event(event),
-                Some(input) = self.queues.inputs.recv() => self.driver.request(Request::Input(input)),
+                Some(event) = self.queues.inbox.links.recv() => self.on_link_event(event),
+                Some(input) = self.queues.inputs.recv() => self.on_input(input),
+                Some(line) = self.queues.warnings.recv() => self.console.print_notice(&line),
                 Some(client) = self.queues.clients.recv() => {
                     self.driver.request(Request::Input(self.clients.add(client)));
                 }
-                Some((hello, connection)) = self.queues.callers.recv() => self.admit(hello, connection),
-                () = until(self.driver.next_timer()) => {
-                    self.driver.fire_timer();
-                    self.maintain_pool();
-                }
+                Some(event) = self.queues.inbox.mesh.recv() => self.on_mesh_event(event),
+                () = until(self.driver.next_timer()) => drop(self.driver.fire_timer()),
                 () = until(self.deadline) => {}
                 () = stop() => match self.deadline {
                     Some(_) => break,
                     None => self.stop(),
                 },
             }
+            while let Ok(event) = self.queues.inbox.links.try_recv() {
+                self.on_link_event(event);
+            }
             while let Ok(input) = self.queues.inputs.try_recv() {
-                self.driver.request(Request::Input(input));
+                self.on_input(input);
             }
             self.flush();
         }
         self.close(stop).await
+    }
+
+    fn on_input(&mut self, input: Inbound) {
+        // The shutdown waits while the folders are written.
+        if let (Some(deadline), Inbound::Data(StreamId::CHANGES, _)) = (&mut self.deadline, &input)
+        {
+            *deadline = Instant::now() + GRACE;
+        }
+        self.driver.request(Request::Input(input));
     }
 
     fn flush(&mut self) {
@@ -243,7 +143,7 @@ impl Relay {
             actions.into_iter().for_each(|action| self.perform(action));
             actions = self.driver.flush();
         }
-        self.members.values_mut().for_each(|member| member.link.flush());
+        self.mesh.flush();
     }
 
     /// Whether the run is over. After the guest ends, the backup must reach the same end, so that
@@ -254,38 +154,69 @@ impl Relay {
         self.failure.is_some() || is_late || self.outcome.is_some() && is_confirmed()
     }
 
-    async fn close(self, mut stop: impl AsyncFnMut()) -> Result<Outcome> {
-        let Self { home, welcome, members, pool, clients, console, queues, changes, .. } = self;
+    /// The guest's outcome, or the reason why there is none.
+    fn result(&mut self) -> Result<Outcome> {
+        let why = match (self.outcome.take(), self.failure.take()) {
+            (Some(outcome), _) => return Ok(outcome),
+            (_, Some(Failure::Replaced(why))) => format!("{why}; the guest continues"),
+            (_, Some(Failure::Lost)) if self.has_started => {
+                "the guest is lost: its primary has ended, and no backup was ready to take over"
+                    .into()
+            }
+            (_, Some(Failure::Lost)) => {
+                "the replicas keep exiting before the guest has started".into()
+            }
+            (_, None) if self.may_continue() => {
+                "the primary cannot be reached, so the guest may still run; see `synod vm ps`"
+                    .into()
+            }
+            (_, None) => {
+                "the guest did not notice that it was switched off; its folders were not written"
+                    .into()
+            }
+        };
+        Err(Error::Halted(why))
+    }
+
+    /// Whether the guest may continue after this relay has ended.
+    fn may_continue(&self) -> bool {
+        match (&self.outcome, &self.failure) {
+            (Some(_), _) | (_, Some(Failure::Lost)) => false,
+            (_, Some(Failure::Replaced(_))) => true,
+            (None, None) => self.mesh.misses_a_replica() && self.report().primary().is_none(),
+        }
+    }
+
+    async fn close(mut self, mut stop: impl AsyncFnMut()) -> Result<Outcome> {
+        let (may_continue, outcome) = (self.may_continue(), self.result());
+        let Self { mesh, first_replica, clients, console, host, queues, has_started, .. } = self;
+        let (home, has_host) = (mesh.home.clone(), host.is_some());
         drop(queues);
-        let unstopped =
-            "the guest did not notice that it was switched off; its folders were not written";
-        let outcome =
-            self.outcome.ok_or_else(|| self.failure.unwrap_or(Error::Halted(unstopped.into())));
+        if outcome.is_ok() && !has_host {
+            console.print_notice(
+                "the guest's folders belong to the host that started it and were not written; the replicas keep their logs",
+            );
+        }
+        let written = match host {
+            Some(writer) => writer.close().await,
+            None => Ok(()),
+        };
         let saved = outcome.and_then(|outcome| {
             let mut bytes = Vec::new();
             synod_codec::encode(&outcome, &mut bytes);
-            let changes = synod_codec::decode::<Option<Vec<_>>>(&changes).ok().flatten();
-            let written = changes
-                .ok_or_else(folders::too_many_changes)
-                .and_then(|changes| folders::write(&self.folders, &changes));
             written.and(home.write("outcome", &bytes)).map(|()| outcome)
         });
-        let has_lost_nothing = saved.is_ok() || !self.has_started;
-        let saved = if has_lost_nothing { home.set_unsaved(false).and(saved) } else { saved };
-        let cleared = async {
-            let mut closing = JoinSet::new();
-            for Member { mut link, .. } in members.into_values() {
-                if has_lost_nothing {
-                    link.push(&LinkMessage::Saved);
-                }
-                closing.spawn(link.close());
+        let has_no_state = !has_started && !may_continue && mesh.welcome.restart.is_none();
+        let is_saved = saved.is_ok() && has_host || has_no_state;
+        let saved = if is_saved { home.set_unsaved(false).and(saved) } else { saved };
+        let dismissed = async {
+            match may_continue {
+                true => mesh.close(None).await,
+                false => end_machine(mesh, first_replica, is_saved).await,
             }
-            closing.join_all().await;
-            pool.close().await;
-            timeout(TIMEOUT, welcome.arbiter.forget(welcome.machine)).await.ok();
         };
         tokio::select! {
-            _ = async { tokio::join!(clients.close(), console.close(), cleared) } => {}
+            _ = async { tokio::join!(clients.close(), console.close(), dismissed) } => {}
             () = stop() => {}
         }
         saved
@@ -296,81 +227,83 @@ impl Relay {
         self.deadline.get_or_insert(Instant::now() + GRACE);
     }
 
-    /// Starts missing local replicas, and fails the machine if too many end before it has started.
-    fn maintain_pool(&mut self) {
-        if self.deadline.is_none()
-            && let Err(error) = self.pool.fill(&mut self.next_id)
-        {
-            self.console.print_notice(&error.to_string());
+    fn on_mesh_event(&mut self, event: MeshEvent) {
+        if matches!(event, MeshEvent::Round) {
+            self.watch();
+            self.elect();
         }
-        if !self.has_started && self.pool.failures >= MAX_FAILED_STARTS {
-            self.failure = Some(Error::Halted(
-                "the replicas keep exiting before the guest has started".into(),
-            ));
+        if let Some((Hello::Command(command), connection)) =
+            self.mesh.handle(&mut self.driver, event)
+        {
+            self.on_command(command, connection);
+        }
+    }
+
+    /// Notices when no replica has the guest any more.
+    fn watch(&mut self) {
+        let has_exited = self.first_replica.as_mut().map(Child::try_wait);
+        self.has_had_primary |= matches!(has_exited, Some(Ok(Some(_))));
+        let is_deserted = self.has_had_primary && self.mesh.has_only_spares(self.driver.engine());
+        self.deserted_rounds = if is_deserted { self.deserted_rounds + 1 } else { 0 };
+        if self.deserted_rounds >= LOST_ROUNDS {
+            self.failure.get_or_insert(Failure::Lost);
+        }
+    }
+
+    /// Advances a restart's choice of the first primary.
+    fn elect(&mut self) {
+        let Some(election) = &mut self.election else { return };
+        if election.chosen.is_none() {
+            self.mesh.broadcast(&LinkMessage::Survey);
+            let linked: Vec<_> = self.mesh.linked().map(|contact| contact.id).collect();
+            election.round(&linked).inspect(|line| self.console.print_notice(line));
         }
     }
 
     fn on_link_event(&mut self, event: LinkEvent) {
         let from = event.from;
-        match event.message {
-            Some(LinkMessage::Engine(message)) if self.members.contains_key(&from) => {
-                let is_status = matches!(message, Message::Status(_));
-                self.driver.step(Input::Message { from, message });
-                if is_status && let Some(primary) = self.report().primary() {
-                    self.pool.promote(NodeId(primary.id));
-                    self.has_started |= !self.welcome.config.replicated;
-                }
+        // The engine appoints the first spare that it hears, so a restart hides the others.
+        if let Some(election) = &self.election
+            && let Some(LinkMessage::Engine(Message::Status(status))) = &event.message
+        {
+            if election.chosen != Some(from) {
+                return;
             }
-            Some(_) => {}
-            None => self.dismiss(from),
+            if matches!(status.standing, Standing::Primary { .. }) {
+                self.election = None;
+                folders::forget_written_entries(&self.mesh.home);
+            }
         }
-    }
-
-    /// A replica ends when its link is closed, and never opens another.
-    fn dismiss(&mut self, id: NodeId) {
-        self.pool.remove(id);
-        if self.members.remove(&id).is_some() {
-            self.driver.step(Input::Link { peer: id, state: LinkState::Closed });
-            self.maintain_pool();
+        match (self.mesh.receive(&mut self.driver, event), &mut self.election) {
+            (Some(LinkMessage::Warning(line)), _) => self.console.print_notice(&line),
+            (Some(LinkMessage::Stored(logs)), Some(election)) => election.report(from, logs),
+            _ => {}
+        }
+        if !self.has_started {
+            for (_, status) in self.driver.engine().replicas() {
+                self.has_had_primary |= status.standing != Standing::Spare;
+                self.has_started |= match status.standing {
+                    Standing::Primary { .. } => !self.mesh.welcome.config.replicated,
+                    standing => standing == Standing::Backup,
+                } || status.position.entries > 0;
+            }
         }
     }
 
     fn perform(&mut self, action: Action<Vm>) {
         match action {
-            Action::Send(To::Node(to), message) => self.send(to, message),
+            Action::Send(to, message) => self.mesh.send(to, message),
             Action::Emit(Event::Output(output)) => self.deliver(output),
             Action::Emit(Event::Notice(from, notice)) => {
-                if self.has_started || notice != Notice::Protects {
+                if self.announces_backups || notice != Notice::Protects {
                     self.console.print_notice(&format!("replica {} {notice}", from.0));
                 }
-                if notice == Notice::Protects {
-                    (self.has_started, self.pool.failures) = (true, 0);
-                }
+                self.announces_backups |= matches!(notice, Notice::Protects | Notice::Live);
             }
-            Action::Emit(Event::Retired(id)) => self.dismiss(id),
-            Action::Emit(Event::Lost) => {
-                let what = "the guest is lost: its primary has ended, and no backup was ready to take over";
-                self.failure = Some(Error::Halted(what.into()));
-            }
-            Action::Emit(Event::Order(_) | Event::Halted(_))
+            Action::Emit(Event::Halted(why)) => self.failure = Some(Failure::Replaced(why)),
+            Action::Emit(Event::Order(_) | Event::Stable(_))
             | Action::StartTask(..)
-            | Action::AbortTask(_)
-            | Action::Send(To::Others, _) => {
-                unreachable!("the relay has no such effect")
-            }
-        }
-    }
-
-    /// Sends a message to a replica. An order to follow a primary comes after that primary's address.
-    fn send(&mut self, to: NodeId, message: Message) {
-        let mut messages = Vec::new();
-        if let Message::Follow(primary) = &message {
-            let Some(primary) = self.members.get(primary) else { return };
-            messages.push(LinkMessage::Primary(primary.address));
-        }
-        messages.push(LinkMessage::Engine(message));
-        if let Some(member) = self.members.get_mut(&to) {
-            messages.iter().for_each(|message| member.link.push(message));
+            | Action::AbortTask(_) => unreachable!("the relay has no such effect"),
         }
     }
 
@@ -380,68 +313,62 @@ impl Relay {
                 self.console.print(stream, data);
             }
             Outbound::Data(StreamId::CHANGES, data) => {
-                self.changes.extend_from_slice(&data);
-                self.driver
-                    .request(Request::Input(Inbound::Credit(StreamId::CHANGES, data.len() as u32)));
+                match &self.host {
+                    Some(writer) => writer.receive(data),
+                    None => self.driver.request(Request::Input(Inbound::Broken(StreamId::CHANGES))),
+                }
                 self.deadline = self.deadline.map(|_| Instant::now() + GRACE);
             }
             Outbound::Credit(StreamId::STDIN, bytes) => self.console.credit(bytes),
             Outbound::Data(id, _)
             | Outbound::End(id)
             | Outbound::Close(id)
-            | Outbound::Credit(id, _) => {
-                self.clients.perform(id, output);
-            }
+            | Outbound::Credit(id, _) => self.clients.perform(id, output),
             Outbound::Exit(outcome) => {
                 (self.outcome, self.deadline) = (Some(outcome), Some(Instant::now() + GRACE));
             }
+            _ => {}
         }
     }
 
-    fn admit(&mut self, hello: Hello, mut connection: Connection) {
-        match hello {
-            Hello::Replica { id, pid, port } => {
-                let id = id.unwrap_or(self.next_id);
-                self.next_id.0 = self.next_id.0.max(id.0 + 1);
-                let address = SocketAddr::new(connection.peer.ip(), port);
-                let mut link = Link::new(id, connection, self.link_events.clone());
-                self.welcome.id = id;
-                link.push(&self.welcome);
-                self.members.insert(id, Member { link, address, pid });
-            }
-            Hello::Command(Command::Attach) => self.console.attach(connection, Ok(self.report())),
-            Hello::Command(command) => {
-                let reply = self.on_command(command);
-                tokio::spawn(async move { connection.writer.send(&reply).await });
-            }
-            Hello::Warning(line) => self.console.print_notice(&line),
-            Hello::Backup { .. } => {}
-        }
-    }
-
-    fn on_command(&mut self, command: Command) -> Reply {
+    fn on_command(&mut self, command: Command, mut connection: Connection) {
         let report = self.report();
-        let pair = report
-            .primary()
-            .zip(report.backup())
-            .map(|(one, other)| (NodeId(one.id), NodeId(other.id)));
-        let pair = pair.ok_or("has no backup that is ready to take over");
-        match command {
-            Command::Report | Command::Attach => {}
-            Command::Move => pair.map(|_| self.driver.request(Request::Move))?,
-            Command::KillPrimary => self.dismiss(pair?.0),
-            Command::KillBackup => self.dismiss(pair?.1),
-            Command::Stop => self.stop(),
-        }
-        Ok(report)
+        let reply = match command {
+            Command::Attach => return self.console.attach(connection, Ok(report)),
+            Command::Stop => {
+                self.stop();
+                Ok(report)
+            }
+            _ => self.mesh.command(&mut self.driver, command).map(|_| report),
+        };
+        tokio::spawn(async move { connection.writer.send(&reply).await });
     }
 
     fn report(&self) -> Report {
-        let replicas = self.driver.engine().replicas().filter_map(|(id, status)| {
-            let Member { address, pid, .. } = *self.members.get(&id)?;
-            Some(Replica { id: id.0, address, pid, status })
-        });
-        let (listeners, connections) = (self.listeners.clone(), self.clients.count());
-        Report { pid: std::process::id(), listeners, connections, replicas: replicas.collect() }
+        Report { connections: self.clients.count(), ..self.mesh.report(self.driver.engine()) }
+    }
+}
+
+/// Ends the replicas, and waits for those on this host to write out their logs.
+async fn end_machine(mesh: Mesh, first_replica: Option<Child>, is_saved: bool) {
+    let (home, welcome) = (mesh.home.clone(), mesh.welcome.clone());
+    // Without the claims, a replica that returns from a partition would win and run the guest again.
+    // Only the first relay has seen all replicas.
+    // A restart needs the claims to tell which log is the newest.
+    let is_final = welcome.id == Vm::RELAY && !mesh.misses_a_replica() && is_saved;
+    let is_linked = |child: &Child| mesh.linked().any(|contact| Some(contact.pid) == child.id());
+    if let Some(mut starting) = first_replica.filter(|child| !is_linked(child)) {
+        starting.kill().await.ok();
+    }
+    mesh.close(Some(LinkMessage::End { is_saved })).await;
+    let ended = async {
+        while home.has_replicas() {
+            sleep(Duration::from_millis(2)).await;
+        }
+    };
+    timeout(TIMEOUT, ended).await.ok();
+    home.forget_members();
+    if is_final {
+        timeout(TIMEOUT, welcome.arbiter.forget(welcome.machine)).await.ok();
     }
 }

@@ -1,52 +1,67 @@
-//! A replica: a process that the relay makes a primary or a backup. A replica that stops never
-//! rejoins.
+//! A replica: a process that becomes a primary or a backup. A replica that stops never rejoins: a
+//! new process replaces it.
 
+mod address;
 mod boot;
 mod channel;
+mod local;
+mod recorder;
+mod resume;
+mod startup;
 mod storage;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_engine::{Engine, Input, LinkState, NodeId, Sound, TaskId, To};
+use synod_engine::{Engine, Input, NodeId, TaskId, To};
 use synod_io::driver::{Action, Driver};
-use synod_vm::{Done, Event, Message, Position, Request, Standing, Task, Vm};
-use tokio::net::{TcpListener, UdpSocket};
+use synod_vm::{Done, Event, Message, Order, Position, Request, Standing, Task, Vm};
+use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
+use crate::address::Front;
 use crate::engine::Program;
-use crate::log::Log;
+use crate::log::{Log, Role, remove_if_unused};
+use crate::mesh::{Inbox, Mesh, MeshEvent};
+use crate::restart::Summary;
 use crate::timer::until;
-use crate::wire::{Connection, Hello, Link, LinkEvent, LinkMessage, Welcome, admit, with_port};
-use crate::{Error, Result, Ticket};
+use crate::wire::{Hello, LinkEvent, LinkMessage, Welcome};
+use crate::{Error, Result};
 use boot::Peer;
 use channel::Channel;
-use storage::Storage;
+use local::Local;
+use recorder::Recorder;
+use resume::OldLogs;
+#[expect(deprecated, reason = "a released name")]
+pub use startup::run;
+pub use startup::{Place, serve};
 
 /// Maximum delay before a running guest's progress is fetched. Short on a primary, because clients
 /// wait for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const BACKUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The way a replica's link to its relay ended.
+/// Rounds for which a spare waits to hear a primary or a relay. It then
+/// ends, and its successor searches anew.
+const ISOLATED_ROUNDS: u32 = 100;
+
+/// The way a replica's machine ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
     /// The guest has ended and its folders are written. The stored log is no longer needed.
     Saved,
-    /// The relay has died or has dismissed this replica. The stored log may be the last copy of the guest's state.
+    /// The folders are not written. The stored log may be the last copy of the guest's state.
     Disconnected,
 }
 
 /// The state that the tasks of a replica share.
 struct Context {
     key: u128,
-    relay: SocketAddr,
-    welcome: Welcome,
+    welcome: Arc<Welcome>,
     program: Program,
     log: PathBuf,
     /// Cloned for each new backup until it has caught up. The log is not cut while a clone exists.
@@ -63,8 +78,8 @@ enum TaskEvent {
         peer: Option<Peer>,
     },
     Greeted(Peer),
-    /// The new file of a cut was created.
-    Drafted(Result<Log>),
+    /// The stored logs on this host were read, for a restart.
+    Surveyed(Vec<Summary>),
     /// The stored log lacks entries that this new backup needs.
     Unreadable(NodeId),
     Done(Done),
@@ -74,93 +89,22 @@ enum TaskEvent {
 struct Replica {
     context: Arc<Context>,
     driver: Driver<Vm>,
-    links: BTreeMap<NodeId, Link>,
-    link_events: mpsc::Sender<LinkEvent>,
+    mesh: Mesh,
+    /// `Some` if the machine runs on one host.
+    local: Option<Local>,
+    /// `Some` if the guest has its own address.
+    front: Option<Front>,
     socket: Arc<UdpSocket>,
     heartbeats: BTreeMap<NodeId, SocketAddr>,
-    /// The address of the primary to follow.
-    primary: Option<SocketAddr>,
+    /// Consecutive rounds as a spare that hears neither a primary nor a relay.
+    isolated_rounds: u32,
     /// The stored log, once the guest has started.
-    storage: Option<Storage>,
+    recorder: Option<Recorder>,
+    old_logs: OldLogs,
     /// The clones of [`Context::log_readers`], by backup.
     log_readers: BTreeMap<NodeId, Arc<()>>,
-    /// The replica's result, once it has ended. `Ok` if the relay closed the link.
+    /// The replica's result, once it has ended. `Ok` if the whole machine has ended.
     end: Option<Result<End>>,
-}
-
-/// Like [`serve`], but does not report how the replica ended.
-pub async fn run(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<()> {
-    serve(ticket, id, log).await.map(drop)
-}
-
-/// Serves the relay of `ticket` until it closes the link, and stores the log in the file `log`. A
-/// replica that the relay started has an `id`.
-///
-/// The guest cannot be interrupted: the process must end when this returns.
-pub async fn serve(ticket: &Ticket, id: Option<u64>, log: PathBuf) -> Result<End> {
-    let unreachable =
-        |error| Error::Unreachable(format!("no relay answers at {}: {error}", ticket.address));
-    let mut connection = ticket.connect().await.map_err(unreachable)?;
-    // Peers reach this machine the way the relay does.
-    let own = with_port(connection.local, 0);
-    let bound = async {
-        let (listener, socket) = (TcpListener::bind(own).await?, UdpSocket::bind(own).await?);
-        io::Result::Ok((
-            listener.local_addr()?.port(),
-            socket.local_addr()?.port(),
-            listener,
-            socket,
-        ))
-    };
-    let (port, heartbeat_port, listener, socket) =
-        bound.await.map_err(|error| Error::Address(format!("cannot listen on {own}: {error}")))?;
-    let hello = Hello::Replica { id: id.map(NodeId), pid: std::process::id(), port };
-    connection.greet(ticket.key, hello).await.map_err(unreachable)?;
-    let welcome: Welcome = connection.reader.receive().await.map_err(|error| {
-        unreachable(io::Error::other(format!(
-            "{error}; check that the ticket is of this run, and that both sides run the same synod version"
-        )))
-    })?;
-    let program = Program::load(&welcome.image, &|_| ())?;
-
-    let ((link_events, received), (task_events, finished)) = (mpsc::channel(64), mpsc::channel(16));
-    let (key, channel) = (ticket.key, Channel::new());
-    let (relay, log_readers) = (connection.peer, Arc::new(()));
-    let context = Arc::new(Context {
-        key,
-        relay,
-        welcome,
-        program,
-        log,
-        log_readers,
-        channel,
-        heartbeat_port,
-        task_events,
-    });
-    let (admitted, mut backups) = mpsc::channel(1);
-    tokio::spawn(admit(listener, key, admitted));
-    let shared = context.clone();
-    tokio::spawn(async move {
-        while let Some((hello, connection)) = backups.recv().await {
-            tokio::spawn(boot::welcome(shared.clone(), hello, connection));
-        }
-    });
-    let socket = Arc::new(socket);
-    tokio::spawn(listen(socket.clone(), context.welcome.machine, link_events.clone()));
-    let engine = Vm::new((context.welcome.id, context.welcome.config, Sound));
-    let replica = Replica {
-        driver: Driver::start(engine, synod_io::random::u64()),
-        links: BTreeMap::from([(Vm::RELAY, Link::new(Vm::RELAY, connection, link_events.clone()))]),
-        context,
-        link_events,
-        socket,
-        heartbeats: BTreeMap::new(),
-        primary: None,
-        storage: None,
-        log_readers: BTreeMap::new(),
-        end: None,
-    };
-    replica.serve(received, finished).await
 }
 
 /// A heartbeat is the number of the machine and that of its sender.
@@ -175,7 +119,7 @@ async fn listen(socket: Arc<UdpSocket>, machine: u64, link_events: mpsc::Sender<
         let from = NodeId(u128::from_le_bytes(datagram) as u64);
         if datagram[..size] == heartbeat(machine, from) {
             let message = Some(LinkMessage::Engine(Message::Heartbeat));
-            link_events.try_send(LinkEvent { from, message }).ok();
+            link_events.try_send(LinkEvent { from, serial: None, message }).ok();
         }
     }
 }
@@ -183,37 +127,38 @@ async fn listen(socket: Arc<UdpSocket>, machine: u64, link_events: mpsc::Sender<
 impl Replica {
     async fn serve(
         mut self,
-        mut received: mpsc::Receiver<LinkEvent>,
+        mut inbox: Inbox,
         mut finished: mpsc::Receiver<TaskEvent>,
     ) -> Result<End> {
         let channel = self.context.channel.clone();
         let (mut poll_timer, mut is_polling) = (Box::pin(sleep(Duration::ZERO)), false);
         let end = loop {
             self.driver.flush().into_iter().for_each(|action| self.perform(action));
-            self.links.values_mut().for_each(Link::flush);
+            self.mesh.flush();
+            self.flush_front();
             if let Some(end) = self.end.take() {
                 break end;
             }
             let mut must_fetch = false;
             tokio::select! {
-                Some(event) = received.recv() => {
+                Some(event) = inbox.links.recv() => {
                     self.on_link_event(event);
-                    while let Ok(event) = received.try_recv() {
+                    while let Ok(event) = inbox.links.try_recv() {
                         self.on_link_event(event);
                     }
                 }
+                () = address::receive(self.front.as_mut(), self.driver.engine().view().is_claiming) => {}
+                Some(event) = inbox.mesh.recv() => self.on_mesh_event(event),
                 Some(event) = finished.recv() => self.on_task_event(event),
                 () = until(self.driver.next_timer()) => {
                     self.driver.fire_timer();
-                    self.begin_cut();
+                    self.recorder.iter_mut().for_each(Recorder::begin_cut);
                 }
-                () = channel.progressed.notified(), if self.storage.is_some() => must_fetch = true,
+                () = channel.progressed.notified(), if self.recorder.is_some() => must_fetch = true,
                 () = &mut poll_timer, if is_polling => must_fetch = true,
             }
             if must_fetch {
-                is_polling =
-                    self.storage.as_ref().is_some_and(Storage::is_full) || self.fetch_progress();
-                self.begin_cut();
+                is_polling = self.fetch_progress();
                 let is_live =
                     matches!(self.driver.engine().view().standing, Standing::Primary { .. });
                 poll_timer.as_mut().reset(
@@ -221,121 +166,136 @@ impl Replica {
                 );
             }
         };
-        if let Some(relay) = self.links.remove(&Vm::RELAY) {
-            relay.close().await;
+        drop(inbox);
+        self.close(end).await
+    }
+
+    async fn close(self, end: Result<End>) -> Result<End> {
+        if let (Ok(_), Some(local)) = (&end, self.local) {
+            local.close().await;
+            local::remove_other_logs(&self.mesh);
         }
-        // The peer need not wait for the disk.
-        drop(self.links);
-        tokio::task::yield_now().await;
-        let closed = self.storage.map_or(Ok(()), Storage::close);
+        // The end is passed on, because the relay may not reach every replica. The peer need not
+        // wait for the disk.
+        let last = end.as_ref().ok().map(|end| LinkMessage::End { is_saved: *end == End::Saved });
+        self.mesh.close(last).await;
+        let closed = self.recorder.map_or(Ok(()), Recorder::close);
         end.and_then(|end| if end == End::Saved { Ok(end) } else { closed.map(|()| end) })
     }
 
-    /// Fetches and stores the guest's progress. Returns whether there was any.
+    /// Fetches the guest's stored progress. Returns whether there was any.
     fn fetch_progress(&mut self) -> bool {
-        let Some(progress) = self.context.channel.take() else { return false };
-        let storage = self.storage.as_mut().expect("the guest has started");
-        if let Err(error) = storage.append(&progress.entries) {
-            self.warn(&format!(
-                "stops its stored log: {error}. The guest runs on, but this replica cannot bring up a new backup, \
-                 and a replay ends here"
-            ));
+        let recorder = self.recorder.as_mut().expect("the guest has started");
+        let (progress, log_stop) = (recorder.fetch(), recorder.stop_reason());
+        for warning in std::mem::take(&mut recorder.warnings) {
+            self.warn(&warning);
+            self.driver.request(Request::LogStop(log_stop));
         }
-        self.driver.request(Request::Ran(progress));
-        true
+        progress.map(|progress| self.driver.request(Request::Ran(progress))).is_some()
     }
 
-    /// Begins to cut the stored log, if the guest takes snapshots and a cut is due.
-    fn begin_cut(&mut self) {
-        let Some(storage) = &mut self.storage else { return };
-        let is_read = Arc::strong_count(&self.context.log_readers) > 1 && !storage.is_stopped();
-        if self.context.welcome.image.takes_snapshots
-            && !is_read
-            && let Some(path) = storage.begin_cut()
+    /// Records in the stored log that this replica is the primary, if it is.
+    fn record_primary(&mut self) {
+        if let Standing::Primary { epoch, .. } = self.driver.engine().view().standing {
+            self.record_role(epoch, true);
+        }
+    }
+
+    /// The stored log of a primary, or of a backup that has caught up, replaces those that earlier
+    /// runs of `join` have left on this host.
+    fn record_role(&mut self, epoch: u64, is_primary: bool) {
+        let welcome = &self.context.welcome;
+        let role = Role { replica: welcome.id.0, epoch: welcome.stored_epoch(epoch), is_primary };
+        let Some(recorder) = &mut self.recorder else { return };
+        // After a forced restart, the old logs may hold more than the new one.
+        if recorder.set_role(role).is_none()
+            && welcome.restart.is_none_or(|restart| !restart.is_forced)
         {
-            let context = self.context.clone();
-            tokio::spawn(async move {
-                let draft = boot::snapshot_log(context.clone(), path).await;
-                context.task_events.send(TaskEvent::Drafted(draft)).await.ok()
+            let (home, key) = (self.mesh.home.clone(), self.context.key);
+            tokio::task::spawn_blocking(move || {
+                home.joined_logs(key).iter().for_each(|log| remove_if_unused(log))
             });
         }
     }
 
-    fn finish_cut(&mut self, draft: Result<Log>) {
-        // Entries from before the snapshot may still be in the buffer. The main loop must look again after this.
-        self.fetch_progress();
-        self.context.channel.progressed.notify_one();
-        let storage = self.storage.as_mut().expect("the guest has started");
-        let was_stopped = storage.is_stopped();
-        storage.finish_cut(draft);
-        if was_stopped && !storage.is_stopped() {
-            self.warn("stores its log again, from a new snapshot");
-        }
-    }
-
     /// Has the relay print a sentence about this replica.
-    fn warn(&self, sentence: &str) {
-        let (relay, key) = (self.context.relay, self.context.key);
+    fn warn(&mut self, sentence: &str) {
         let line = format!("replica {} {sentence}", self.context.welcome.id.0);
-        tokio::spawn(async move {
-            Connection::open(relay).await?.greet(key, Hello::Warning(line)).await
-        });
+        self.mesh.broadcast(&LinkMessage::Warning(line));
     }
 
     fn on_link_event(&mut self, event: LinkEvent) {
-        let from = event.from;
-        match event.message {
-            Some(LinkMessage::Engine(message)) => {
-                if matches!(message, Message::Ack { protects: true, .. }) {
-                    self.log_readers.remove(&from);
-                }
-                self.driver.step(Input::Message { from, message });
-            }
-            Some(LinkMessage::Primary(mut address)) => {
-                // A zone has meaning on one host only, and is not sent. A link-local primary is
-                // on the same link as the relay.
-                if let (SocketAddr::V6(primary), SocketAddr::V6(relay)) =
-                    (&mut address, self.context.relay)
-                {
-                    primary.set_scope_id(relay.scope_id());
-                }
-                self.primary = Some(address);
-            }
-            Some(LinkMessage::Saved) => self.end = Some(Ok(End::Saved)),
-            None if from == Vm::RELAY => {
-                self.end.get_or_insert(Ok(End::Disconnected));
-            }
-            None => self.disconnect(from),
+        if let Some(LinkMessage::Engine(Message::Ack { protects: true, .. })) = event.message {
+            self.log_readers.remove(&event.from);
+        }
+        if let Some(LinkMessage::Engine(Message::Log { epoch: Some(epoch), .. })) = event.message {
+            self.record_role(epoch, false);
+        }
+        match self.mesh.receive(&mut self.driver, event) {
+            Some(LinkMessage::Survey) => self.old_logs.report(&self.context, &mut self.mesh),
+            Some(LinkMessage::End { is_saved: true }) => self.end = Some(Ok(End::Saved)),
+            Some(LinkMessage::End { .. }) => drop(self.end.get_or_insert(Ok(End::Disconnected))),
+            Some(LinkMessage::Kill) => Mesh::kill(&mut self.driver),
+            _ => {}
         }
     }
 
-    fn remove_link(&mut self, peer: NodeId) -> Option<Link> {
-        self.heartbeats.remove(&peer);
-        self.log_readers.remove(&peer);
-        self.links.remove(&peer)
+    fn on_mesh_event(&mut self, event: MeshEvent) {
+        if matches!(event, MeshEvent::Round) {
+            self.round();
+        }
+        match self.mesh.handle(&mut self.driver, event) {
+            Some((Hello::Command(command), mut connection)) => {
+                let reply = self.mesh.command(&mut self.driver, command);
+                tokio::spawn(async move { connection.writer.send(&reply).await });
+            }
+            Some((hello, connection)) => {
+                tokio::spawn(boot::welcome(self.context.clone(), hello, connection));
+            }
+            None => {}
+        }
     }
 
-    fn disconnect(&mut self, peer: NodeId) {
-        self.remove_link(peer);
-        self.driver.step(Input::Link { peer, state: LinkState::Closed });
+    /// The periodic work that does not concern the engine.
+    fn round(&mut self) {
+        self.heartbeats.retain(|peer, _| self.mesh.has_channel(*peer));
+        self.log_readers.retain(|peer, _| self.mesh.has_channel(*peer));
+        let (standing, report) =
+            (self.driver.engine().view().standing, self.mesh.report(self.driver.engine()));
+        let is_isolated =
+            standing == Standing::Spare && report.primary().is_none() && report.relay.is_none();
+        self.isolated_rounds = if is_isolated { self.isolated_rounds + 1 } else { 0 };
+        if self.isolated_rounds > ISOLATED_ROUNDS {
+            self.driver.request(Request::Halt("it reaches neither a primary nor a relay".into()));
+        }
+        if let Some(local) = &mut self.local {
+            local.maintain(&mut self.mesh, &mut self.driver);
+            if local.is_orphaned(&self.mesh) {
+                self.end = Some(Ok(End::Disconnected));
+            }
+        }
     }
 
     fn on_task_event(&mut self, event: TaskEvent) {
         match event {
             TaskEvent::Booted { log, position, peer } => {
-                self.storage = Some(Storage::new(&self.context.log, log));
+                self.recorder = Some(Recorder::new(self.context.clone(), log));
                 peer.into_iter().for_each(|peer| self.on_task_event(TaskEvent::Greeted(peer)));
                 self.finish_task(Done::Booted(position));
             }
             // A new backup cannot catch up from a stopped log. It halts when its connection is dropped.
-            TaskEvent::Greeted(_) if self.storage.as_ref().is_some_and(Storage::is_stopped) => {}
+            TaskEvent::Greeted(_)
+                if self.recorder.as_ref().and_then(Recorder::stop_reason).is_some() => {}
             TaskEvent::Greeted(Peer { id, connection, heartbeats, log_reader }) => {
+                if log_reader.is_some() {
+                    self.recorder.iter_mut().for_each(Recorder::request_cut);
+                }
                 self.log_readers.extend(log_reader.map(|reader| (id, reader)));
-                self.links.insert(id, Link::new(id, connection, self.link_events.clone()));
+                self.mesh.open_channel(id, connection);
                 self.heartbeats.insert(id, heartbeats);
             }
-            TaskEvent::Drafted(draft) => self.finish_cut(draft),
-            TaskEvent::Unreadable(backup) => self.disconnect(backup),
+            TaskEvent::Surveyed(logs) => self.old_logs = OldLogs::Known(logs),
+            TaskEvent::Unreadable(backup) => self.mesh.close_channel(&mut self.driver, backup),
             TaskEvent::Done(done) => self.finish_task(done),
             TaskEvent::Failed(error) => self.driver.request(Request::Halt(error.to_string())),
         }
@@ -344,34 +304,37 @@ impl Replica {
     /// Reports a finished task. The engine identifies tasks by their output, not by id.
     fn finish_task(&mut self, output: Done) {
         self.driver.step(Input::TaskDone { id: TaskId(0), output });
+        self.record_primary();
     }
 
     fn perform(&mut self, action: Action<Vm>) {
-        let Welcome { id, machine, .. } = self.context.welcome;
+        let Welcome { id, machine, .. } = *self.context.welcome;
         match action {
             Action::Send(To::Node(to), Message::Heartbeat) => {
                 if let Some(address) = self.heartbeats.get(&to) {
                     self.socket.try_send_to(&heartbeat(machine, id), *address).ok();
                 }
             }
-            Action::Send(To::Node(to), message) => {
-                let is_last = matches!(message, Message::Dismiss);
-                if let Some(link) = self.links.get_mut(&to) {
-                    link.push(&LinkMessage::Engine(message));
+            Action::Send(to, message) => self.mesh.send(to, message),
+            Action::Emit(Event::Order(order)) => {
+                let goes_live = matches!(order, Order::GoLive);
+                if goes_live {
+                    self.record_primary();
+                    self.take_address();
                 }
-                if is_last && let Some(link) = self.remove_link(to) {
-                    tokio::spawn(link.close());
+                self.context.channel.order(order);
+                if goes_live && let Some(local) = &mut self.local {
+                    local.maintain(&mut self.mesh, &mut self.driver);
                 }
             }
-            Action::Emit(Event::Order(order)) => self.context.channel.order(order),
             Action::Emit(Event::Halted(why)) => {
                 self.end = Some(Err(Error::Halted(format!("replica {} halts: {why}", id.0))));
             }
-            Action::Emit(event) => unreachable!("{event} is for the relay"),
-            Action::StartTask(_, task) => self.start(task),
-            Action::Send(To::Others, _) | Action::AbortTask(_) => {
-                unreachable!("a replica has no such effect")
+            Action::Emit(event) => {
+                self.front.as_mut().expect("other events are for a relay").on_event(event)
             }
+            Action::StartTask(_, task) => self.start(task),
+            Action::AbortTask(_) => unreachable!("a replica aborts no task"),
         }
     }
 
@@ -380,7 +343,11 @@ impl Replica {
         let task_events = context.task_events.clone();
         match task {
             Task::Boot(primary) => {
-                let boot = boot::boot(context, primary.zip(self.primary));
+                let contact = primary.map(|id| self.mesh.contact(id).map(|at| (id, at.address)));
+                if contact == Some(None) {
+                    return self.driver.request(Request::Halt("its primary has ended".into()));
+                }
+                let boot = boot::boot(context, contact.flatten(), self.old_logs.best());
                 tokio::spawn(async move {
                     task_events.send(boot.await.unwrap_or_else(TaskEvent::Failed)).await.ok()
                 });
@@ -391,7 +358,8 @@ impl Replica {
                 else {
                     return;
                 };
-                let read = match self.storage.as_ref().expect("the guest has started").read(first) {
+                let read = match self.recorder.as_ref().expect("the guest has started").read(first)
+                {
                     Ok(entries) => TaskEvent::Done(Done::Read(first, entries)),
                     Err(_) => TaskEvent::Unreadable(backup),
                 };
@@ -399,8 +367,9 @@ impl Replica {
             }
             Task::Claim(epoch) => {
                 tokio::spawn(async move {
-                    let Welcome { id, machine, arbiter, .. } = &context.welcome;
-                    let answer = arbiter.claim(*machine, epoch, *id).await;
+                    let Welcome { id, machine, arbiter, .. } = &*context.welcome;
+                    let answer =
+                        arbiter.claim(*machine, context.welcome.stored_epoch(epoch), *id).await;
                     task_events.send(TaskEvent::Done(Done::Claimed(answer))).await.ok()
                 });
             }

@@ -1,12 +1,11 @@
 //! Values in frames: on connections, and in stored logs.
 
 use std::io;
+use std::mem;
 use std::net::SocketAddr;
-use std::str::FromStr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use std::{fmt, mem};
 
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -14,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode, frame};
 use synod_engine::NodeId;
 use synod_net::{Framed, accept_limited};
-use synod_tls::address::resolvable;
 use synod_vm::{Config, Message};
 use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -24,15 +22,16 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::control::Command;
+use crate::restart::{Restart, Summary};
 use crate::{Arbiter, Image};
 
 /// The protocol version, in every frame. It changes with the messages here, and with any change
 /// that a guest could observe.
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 /// The kinds of frames: a piece of a value, and its last piece.
-const MORE: u8 = b'v';
-const LAST: u8 = b'V';
-const FRAME_BYTES: usize = 4 << 20;
+pub(crate) const MORE: u8 = b'v';
+pub(crate) const LAST: u8 = b'V';
+pub(crate) const FRAME_BYTES: usize = 4 << 20;
 /// Maximum size of the first message from an unauthenticated peer.
 const HELLO_BYTES: usize = 4 << 10;
 /// Maximum size of a value: enough for a snapshot of the largest memory and the largest disk.
@@ -43,59 +42,52 @@ const QUEUE_BYTES: usize = 1 << 30;
 const MAX_UNAUTHENTICATED: usize = 64;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The credential and address for connecting to a relay: `KEY@HOST:PORT`.
-#[derive(Clone, Debug)]
-pub struct Ticket {
-    pub(crate) key: u128,
-    pub(crate) address: String,
-}
-
-impl Ticket {
-    /// Connects to the relay. The caller then presents the key.
-    pub(crate) async fn connect(&self) -> io::Result<Connection> {
-        Connection::open(&*resolvable(&self.address)).await
-    }
-}
-
-impl fmt::Display for Ticket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}@{}", self.key, self.address)
-    }
-}
-
-impl FromStr for Ticket {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parts = text.trim().split_once('@').filter(|(_, address)| address.contains(':'));
-        let ticket = parts.and_then(|(key, address)| {
-            Some(Self { key: u128::from_str_radix(key, 16).ok()?, address: address.to_owned() })
-        });
-        ticket.ok_or("a ticket is KEY@HOST:PORT, as `synod vm run --listen` prints it")
-    }
+/// The identity and address of a relay or replica.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Contact {
+    pub(crate) id: NodeId,
+    pub(crate) address: SocketAddr,
+    pub(crate) pid: u32,
+    /// For a relay: the addresses to which the guest's clients connect. `None` for a replica.
+    pub(crate) listeners: Option<Vec<SocketAddr>>,
 }
 
 /// The first value on a connection, after the key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Hello {
-    /// To the relay; answered by a [`Welcome`]. A replica that the relay started has an `id`.
-    Replica { id: Option<NodeId>, pid: u32, port: u16 },
-    /// To the relay.
+    /// To any member; answered by an [`Admission`] and a [`Welcome`].
+    Join,
+    /// To any member; answered by its own [`Contact`]. The connection becomes a [`Link`].
+    Link(Contact),
+    /// To any member; answered by a report.
     Command(Command),
     /// To the primary; answered by a [`Start`].
     Backup { id: NodeId, heartbeat_port: u16 },
-    /// To the relay: a line for the user. It has its own connection, which an older relay closes without harm.
-    Warning(String),
 }
 
+/// The id of a new member, and the members that it should link to.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Admission {
+    pub(crate) id: NodeId,
+    pub(crate) contacts: Vec<Contact>,
+}
+
+/// All that a member needs to run the guest, or to admit another member.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Welcome {
+    /// The id of the member that holds this value.
     pub(crate) id: NodeId,
+    /// The machine's name.
+    pub(crate) name: String,
     /// A random id of this run.
     pub(crate) machine: u64,
     pub(crate) config: Config,
     pub(crate) arbiter: Arbiter,
     pub(crate) image: Image,
+    /// `Some` if the guest was started again from a stored log.
+    pub(crate) restart: Option<Restart>,
+    /// `Some` if the guest has its own address.
+    pub(crate) address: Option<crate::address::Address>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -108,11 +100,20 @@ pub(crate) struct Start {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum LinkMessage {
     Engine(Message),
-    /// Before [`Message::Follow`]: where that primary listens.
-    Primary(SocketAddr),
-    /// The relay's last message: the guest has ended and its folders are written. An older replica
-    /// reads it as the end of the link.
-    Saved,
+    /// At regular intervals: the sender's linked members, and the highest id that it has seen.
+    Gossip(Vec<Contact>, NodeId),
+    /// A line for the user, which a relay prints.
+    Warning(String),
+    /// The user wants the receiver to end as if it had crashed.
+    Kill,
+    /// The machine has ended. `is_saved` tells whether its folders are written.
+    End {
+        is_saved: bool,
+    },
+    /// From the relay of a restart: report the stored logs on your host.
+    Survey,
+    /// The answer to [`Survey`](Self::Survey).
+    Stored(Vec<Summary>),
 }
 
 /// Appends a value, in as many frames as it takes.
@@ -170,6 +171,17 @@ impl Reader {
         self.at_most(VALUE_BYTES).await
     }
 
+    /// Receives a large value. Fails if no further frame of it arrives for a minute.
+    pub(crate) async fn receive_steadily<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        loop {
+            let received_bytes = self.decoder.pieces.len();
+            match timeout(6 * TIMEOUT, self.receive()).await {
+                Err(_) if self.decoder.pieces.len() > received_bytes => {}
+                result => return result?,
+            }
+        }
+    }
+
     async fn at_most<T: DeserializeOwned>(&mut self, max_bytes: usize) -> io::Result<T> {
         self.framed.receive(|buffer| self.decoder.take(buffer, max_bytes)).await
     }
@@ -181,7 +193,12 @@ impl Writer {
     pub(crate) async fn send(&mut self, value: &impl Serialize) -> io::Result<()> {
         let mut bytes = Vec::new();
         put(value, &mut bytes);
-        self.0.write_all(&bytes).await
+        self.send_encoded(&bytes).await
+    }
+
+    /// Sends bytes that [`put`] has made.
+    pub(crate) async fn send_encoded(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0.write_all(bytes).await
     }
 }
 
@@ -216,6 +233,15 @@ pub(crate) fn with_port(mut address: SocketAddr, port: u16) -> SocketAddr {
     address
 }
 
+/// Gives a received address the IPv6 zone of a local one. A zone has meaning on one host only and
+/// is not sent, and all members with link-local addresses share one link.
+pub(crate) fn with_zone_of(mut address: SocketAddr, local: SocketAddr) -> SocketAddr {
+    if let (SocketAddr::V6(address), SocketAddr::V6(local)) = (&mut address, local) {
+        address.set_scope_id(local.scope_id());
+    }
+    address
+}
+
 /// Accepts connections and forwards those that present the key. Others are closed without a reply.
 pub(crate) async fn admit(
     listener: TcpListener,
@@ -239,12 +265,16 @@ pub(crate) async fn admit(
 /// A message from a peer, or the end of its link.
 pub(crate) struct LinkEvent {
     pub(crate) from: NodeId,
+    /// The [serial number](Link::serial) of the link. `None` for a datagram.
+    pub(crate) serial: Option<u64>,
     /// `None` when the link has ended.
     pub(crate) message: Option<LinkMessage>,
 }
 
 /// A connection between two nodes, written in batches and never waited for. Dropping it closes it.
 pub(crate) struct Link {
+    /// Distinguishes this link's events from those of other links to the same peer.
+    pub(crate) serial: u64,
     batch: Vec<u8>,
     queue: Option<mpsc::UnboundedSender<Vec<u8>>>,
     queued_bytes: Arc<AtomicUsize>,
@@ -257,14 +287,17 @@ impl Link {
         connection: Connection,
         events: mpsc::Sender<LinkEvent>,
     ) -> Self {
+        static SERIALS: AtomicU64 = AtomicU64::new(0);
+        let serial = SERIALS.fetch_add(1, Ordering::Relaxed);
+        let event = move |message| LinkEvent { from: peer, serial: Some(serial), message };
         let Connection { mut reader, writer: Writer(mut writer), .. } = connection;
         let (queue, mut batches) = mpsc::unbounded_channel::<Vec<u8>>();
         let (mut tasks, queued_bytes) = (JoinSet::new(), Arc::new(AtomicUsize::new(0)));
         tasks.spawn(async move {
             while let Ok(message) = reader.receive().await {
-                events.send(LinkEvent { from: peer, message: Some(message) }).await.ok();
+                events.send(event(Some(message))).await.ok();
             }
-            events.send(LinkEvent { from: peer, message: None }).await.ok();
+            events.send(event(None)).await.ok();
         });
         let queued = queued_bytes.clone();
         tasks.spawn(async move {
@@ -274,7 +307,7 @@ impl Link {
                 queued.fetch_sub(batch.len(), Ordering::Relaxed);
             }
         });
-        Self { batch: Vec::new(), queue: Some(queue), queued_bytes, tasks }
+        Self { serial, batch: Vec::new(), queue: Some(queue), queued_bytes, tasks }
     }
 
     pub(crate) fn push(&mut self, value: &impl Serialize) {

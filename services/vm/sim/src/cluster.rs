@@ -11,12 +11,18 @@ use synod_vm::{Checks, Config, Standing, Vm};
 use crate::machine::{Environment, Machine};
 use crate::trial::FaultScript;
 
-/// Number of replicas. A replica that has crashed or halted never returns, so three are spares.
-pub(crate) const REPLICAS: u64 = 5;
+/// Number of nodes besides the first relay. A node that has crashed or halted never returns, so most
+/// are spares for later backups and relays.
+pub(crate) const REPLICAS: u64 = 6;
 
 /// Replication settings with short timeouts, which keep runs short.
-pub const CONFIG: Config =
-    Config { replicated: true, timeout_ms: 100, max_lag_ms: 50, buffer_bytes: 8 << 20 };
+pub const CONFIG: Config = Config {
+    replicated: true,
+    timeout_ms: 100,
+    max_lag_ms: 50,
+    buffer_bytes: 8 << 20,
+    has_own_address: false,
+};
 
 type Nodes = Sim<Vm<Without>, Machine, Checks, FaultScript>;
 
@@ -29,7 +35,7 @@ pub enum Side {
     Backup,
 }
 
-/// A relay and five replicas in the simulator.
+/// A relay and six replicas in the simulator.
 pub struct Cluster {
     /// The simulator.
     pub sim: Nodes,
@@ -64,6 +70,22 @@ impl Cluster {
         })
     }
 
+    /// The newest relay.
+    #[must_use]
+    pub fn relay(&self) -> NodeId {
+        self.environment.borrow().relay()
+    }
+
+    /// Starts a new relay with two new clients. Returns `None` if no spare is left for it.
+    pub fn start_relay(&mut self) -> Option<NodeId> {
+        let is_spare = |id: &NodeId| {
+            self.sim.engine(*id).is_some_and(|engine| engine.view().standing == Standing::Spare)
+        };
+        let relay = (self.relay().0 + 1..=REPLICAS).map(NodeId).rfind(is_spare)?;
+        self.sim.with_app(relay, Machine::become_relay);
+        Some(relay)
+    }
+
     /// Number of log entries that the guest of a replica has consumed.
     #[must_use]
     pub fn entries(&self, replica: NodeId) -> u64 {
@@ -82,7 +104,7 @@ impl Cluster {
     }
 
     /// Runs for at most `time`, until `is_done`. Returns false if the run takes no more faults: it
-    /// has failed, the guest or the relay has ended, or the plan's events are used up.
+    /// has failed, the guest has ended, or the plan's events are used up.
     pub(crate) fn run_until(&mut self, time: Duration, is_done: &dyn Fn(&Nodes) -> bool) -> bool {
         let is_over = |sim: &Nodes| {
             self.environment.borrow().is_over() || sim.report().events >= self.max_events
@@ -95,11 +117,16 @@ impl Cluster {
     pub fn finish(&mut self, time: Duration) {
         self.environment.borrow_mut().is_arbiter_down = false;
         self.sim.calm();
-        self.sim.run_until(time, |_| self.environment.borrow().is_over());
+        self.sim.run_for(Duration::from_millis(1));
+        let relay = self.sim.engine(self.relay()).map(|engine| engine.view().standing);
+        let has_relay = relay == Some(Standing::Relay) || self.start_relay().is_some();
+        self.sim.run_until(time, |_| !has_relay || self.environment.borrow().is_over());
         let environment = self.environment.borrow();
         if (1..=REPLICAS).all(|id| environment.entries(NodeId(id)) == 0) {
             // A guest waits for its first backup, and faults can use up all spares before that.
             self.sim.reached("guest never started");
+        } else if !has_relay {
+            self.sim.reached("no spare left for a relay");
         } else if !environment.has_ended && self.sim.verdict().is_sound() {
             self.sim.stuck(format!("the guest stalled after {} answers", environment.answers));
         }

@@ -30,6 +30,8 @@ enum Next {
     Accept(u64),
     Poll,
     Receive,
+    /// A connection has ended with its relay. The next connection takes its descriptor.
+    Close,
     Monotonic,
     Wall,
     Random,
@@ -94,6 +96,7 @@ impl Guest {
                 Next::Accept(_) => (Function::SockAccept, &[LISTENER, 0, RESULT]),
                 Next::Poll => (Function::PollOneoff, &[SUBSCRIPTIONS, EVENTS, CLIENTS + 1, RESULT]),
                 Next::Receive => (Function::FdRead, &[fd, READ_VECTOR, 1, RESULT]),
+                Next::Close => (Function::FdClose, &[fd]),
                 Next::Monotonic => (Function::ClockTimeGet, &[1, 0, answer::MONOTONIC]),
                 Next::Wall => (Function::ClockTimeGet, &[0, 0, answer::WALL]),
                 Next::Random => (Function::RandomGet, &[answer::TOKEN, 8]),
@@ -107,6 +110,7 @@ impl Guest {
             };
             match self.world.call(Dialect::Preview1, function, args, &mut self.memory) {
                 Step::Need(need) => return Some(need),
+                Step::Return(Errno::Pipe) if self.next == Next::Send => {}
                 step => assert_eq!(step, Step::Return(Errno::Success), "{function:?}"),
             }
             self.advance();
@@ -118,6 +122,8 @@ impl Guest {
         self.next = match self.next {
             Next::Accept(left @ 2..) => Next::Accept(left - 1),
             Next::Poll if word(&self.memory, EVENTS) != 0 => Next::Receive,
+            Next::Receive if word(&self.memory, RESULT) == 0 => Next::Close,
+            Next::Close => Next::Accept(1),
             Next::Receive => {
                 self.put(answer::COUNT, count + 1);
                 self.put(answer::PREVIOUS_TOKEN, word(&self.memory, answer::TOKEN));

@@ -32,11 +32,13 @@ pub const LAB: Spec = Spec {
         ("one output", "All replicas that send the same output send the same bytes."),
         ("exactly once", "Each answer to the client continues from the answer before it."),
         ("monotonic clocks", "The guest's clocks never run backwards."),
+        ("one relay", "The guest never returns to a relay that a newer one has replaced."),
         ("replay", "The backup's guest makes the same calls as the primary's."),
     ],
     actions: &[
         Action::global("request", "Send a request"),
         Action::global("move", "Let the backup take over"),
+        Action::global("relay", "Start a new relay"),
     ],
     scenarios: &[
         include_str!("../scenarios/normal.txt"),
@@ -48,8 +50,13 @@ pub const LAB: Spec = Spec {
 };
 
 /// Heartbeats are a second apart, so that the messages of a request stand out.
-const CONFIG: Config =
-    Config { replicated: true, timeout_ms: 5_000, max_lag_ms: 60_000, buffer_bytes: 8 << 20 };
+const CONFIG: Config = Config {
+    replicated: true,
+    timeout_ms: 5_000,
+    max_lag_ms: 60_000,
+    buffer_bytes: 8 << 20,
+    has_own_address: false,
+};
 /// Maximum virtual time until the guest runs with a backup.
 const PREPARATION: Duration = Duration::from_secs(120);
 const SHOWN_ENTRIES: usize = 8;
@@ -58,7 +65,7 @@ const SHOWN_OUTPUTS: usize = 4;
 struct Pair {
     environment: Rc<RefCell<Environment>>,
     channels: BTreeMap<NodeId, Channel>,
-    /// The outputs that the relay has passed on.
+    /// The answers that relays have passed on.
     answers: Vec<Outbound>,
     requests: u64,
 }
@@ -79,9 +86,15 @@ fn describe_output(output: &Outbound) -> Value {
     json!({ "count": word(bytes, answer::COUNT), "random": token, "previous": previous })
 }
 
+fn is_answer(output: &Outbound) -> bool {
+    matches!(output, Outbound::Data(..))
+}
+
 fn describe_entry(entry: &synod_vm::Entry) -> String {
     match entry.inputs.last() {
         Some(Inbound::Connected(..)) => "connect".into(),
+        Some(Inbound::Attached(_)) => "new relay".into(),
+        Some(Inbound::HangUp) => "hang up".into(),
         Some(_) => "request".into(),
         None if entry.random.is_empty() => "clock".into(),
         None => format!("random {}", digits(&entry.random, 0)),
@@ -91,6 +104,17 @@ fn describe_entry(entry: &synod_vm::Entry) -> String {
 impl Pair {
     fn is_waiting(&self) -> bool {
         self.requests > self.answers.len() as u64
+    }
+
+    /// Turns the last spare into a relay. The client connects to it, and gives up its last request.
+    fn start_relay(&mut self, sim: &mut SimOf<Self>) -> Result<String, String> {
+        let old = self.environment.borrow().relay();
+        let spares = sim.engines().filter(|(_, engine)| engine.view().standing == Standing::Spare);
+        let relay = spares.map(|(id, _)| id).filter(|id| *id > old).max();
+        let relay = relay.ok_or("no spare is left that could become the newest relay")?;
+        sim.with_app(relay, Machine::become_relay);
+        self.requests = self.answers.len() as u64;
+        Ok(format!("Spare {} became a relay, and the client connected to it.", relay.0))
     }
 
     /// The latest log entries and outputs of a replica's guest.
@@ -109,7 +133,9 @@ impl Pair {
                 let (first, end) = channel.released.unwrap_or_default();
                 let state = match number as u64 {
                     number if (first..end).contains(&number) => "sent",
-                    _ if !is_primary || self.answers.get(number) == Some(output) => "unsent",
+                    _ if !is_primary || self.answers.contains(output) || !is_answer(output) => {
+                        "unsent"
+                    }
                     _ => "held",
                 };
                 json!({ "number": number, "state": state, "answer": describe_output(output) })
@@ -147,7 +173,13 @@ impl System for Pair {
     }
 
     fn label(&self, node: NodeId) -> String {
-        if node == Vm::RELAY { "relay".into() } else { format!("replica {}", node.0) }
+        match node {
+            Vm::RELAY => "relay".into(),
+            _ if self.environment.borrow().later_relays.contains(&node) => {
+                format!("relay {}", node.0)
+            }
+            _ => format!("replica {}", node.0),
+        }
     }
 
     fn view(&self, sim: &SimOf<Self>, node: NodeId) -> Value {
@@ -200,20 +232,22 @@ impl System for Pair {
         if !words.is_empty() {
             return Err(format!("`{name}` takes no argument"));
         }
-        if sim.engine(Vm::RELAY).is_none() || self.environment.borrow().is_over() {
-            return Err(
-                "the relay has crashed, which ends the machine; step back or start anew".into()
-            );
+        if name == "relay" {
+            return self.start_relay(sim);
+        }
+        let relay = self.environment.borrow().relay();
+        if sim.engine(relay).is_none_or(|engine| engine.view().standing != Standing::Relay) {
+            return Err("the relay has ended, but the guest continues; start a new relay".into());
         }
         if name == "move" {
-            sim.request(Vm::RELAY, Token(0), Request::Move);
+            sim.request(relay, Token(0), Request::Move);
             return Ok("The user asked the relay to move the guest.".into());
         }
         if self.is_waiting() {
             return Err("the client still waits for the answer to its last request".into());
         }
         self.requests += 1;
-        sim.with_app(Vm::RELAY, |machine, context| machine.send_request(context, 0));
+        sim.with_app(relay, |machine, context| machine.send_request(context, 0));
         Ok(format!("The client sent request {}.", self.requests))
     }
 
@@ -233,21 +267,11 @@ impl System for Pair {
                 let released = &mut self.channels.entry(*from).or_default().released;
                 released.get_or_insert((*first, *first)).1 = first + outputs.len() as u64;
             }
-            Entry::Emitted { event: Event::Output(output), .. } => {
+            Entry::Emitted { event: Event::Output(output), .. } if is_answer(output) => {
                 self.answers.push(output.clone());
             }
             _ => {}
         }
-    }
-
-    /// Undoes a restart of the relay. A new relay would appoint a second first primary, which no
-    /// real machine can experience: it ends with its relay.
-    fn notes(&mut self, sim: &mut SimOf<Self>) -> Vec<String> {
-        if !self.environment.borrow().is_over() || sim.engine(Vm::RELAY).is_none() {
-            return Vec::new();
-        }
-        sim.crash(Vm::RELAY);
-        vec!["The relay stays down, because its crash has ended the machine.".into()]
     }
 
     fn kind(message: &Message) -> String {
@@ -263,9 +287,10 @@ impl System for Pair {
             Message::Status(_) | Message::Notice(_) => "status",
             Message::Appoint => "appoint",
             Message::Follow(_) => "follow",
-            Message::TakeOver => "takeover",
+            Message::TakeOver | Message::Unreachable => "takeover",
             Message::Join(_) => "join",
-            Message::Dismiss => "dismiss",
+            Message::Backlog { .. } => "backlog",
+            Message::Dismiss | Message::Replaced => "dismiss",
         };
         kind.into()
     }

@@ -1,5 +1,5 @@
 //! The application on each simulated node. A replica has the guest, its buffer and its stored log.
-//! The relay has the clients, which check their answers.
+//! A relay has the clients, which check their answers.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use synod_engine::{Input, NodeId, TaskId, Token, Without};
 use synod_sim::{App, Caller};
 use synod_vm::{
     Buffer, Done, Ending, Entry, Event, Inbound, Need, Notice, Order, Outbound, Request, Served,
-    StreamId, Task, Time, Vm,
+    StreamId, Suspicion, Task, Time, Vm,
 };
 
 use crate::guest::{CLIENTS, Guest, answer, describe, word};
@@ -35,18 +35,19 @@ pub struct Environment {
     pub slow: BTreeMap<NodeId, Duration>,
     /// Whether all claims fail.
     pub is_arbiter_down: bool,
-    /// The notices that the relay has received.
+    /// The notices that relays have received.
     pub notices: Vec<Notice>,
     /// The largest unreplayed log that any backup has held.
     pub max_unread_bytes: usize,
     /// Number of answers that all clients have received.
     pub answers: u64,
-    /// Whether the relay has seen the guest exit.
+    /// Whether a relay has seen the guest exit.
     pub has_ended: bool,
-    /// Whether the relay has restarted. That ends the run, as it ends a real machine.
-    has_relay_crashed: bool,
+    /// The relays that were started after the first, in order.
+    pub(crate) later_relays: Vec<NodeId>,
     pub(crate) rules: Without,
-    pub(crate) takes_snapshots: bool,
+    /// Whether new backups begin with a snapshot.
+    pub takes_snapshots: bool,
     requests_per_client: u64,
     /// The arbiter's state: the winner of each epoch.
     pub(crate) winners: BTreeMap<u64, NodeId>,
@@ -75,7 +76,12 @@ impl Environment {
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.has_ended || self.has_relay_crashed
+        self.has_ended
+    }
+
+    /// The newest relay.
+    pub(crate) fn relay(&self) -> NodeId {
+        self.later_relays.last().copied().unwrap_or(Vm::RELAY)
     }
 
     /// Number of log entries that the guest of a replica has consumed.
@@ -101,6 +107,9 @@ pub struct Machine {
     /// Number of answers that each client has received.
     answered: [u64; CLIENTS as usize],
     last_answer: Vec<u8>,
+    is_relay: bool,
+    /// At a relay: the newest relay to which the guest is known to have switched.
+    attached: NodeId,
 }
 
 fn request(context: &mut Context<'_>, request: Request) {
@@ -111,15 +120,34 @@ fn random_delay(context: &mut Context<'_>, below_us: u64) -> Duration {
     Duration::from_micros(context.rng().below(below_us))
 }
 
-fn stream(client: u64) -> StreamId {
-    StreamId(StreamId::FIRST_CONNECTION.0 + client)
+fn stream(relay: NodeId, client: u64) -> StreamId {
+    StreamId(StreamId::first_of(relay).0 + client)
 }
 
 impl Machine {
-    /// Sends the next request of a client. The node must be the relay.
+    /// Makes this spare a relay.
+    pub(crate) fn become_relay(&mut self, context: &mut Context<'_>) {
+        self.environment.borrow_mut().later_relays.push(context.node());
+        request(context, Request::Relay);
+        self.connect_clients(context);
+    }
+
+    fn connect_clients(&mut self, context: &mut Context<'_>) {
+        self.is_relay = true;
+        for client in 0..CLIENTS {
+            let id = stream(context.node(), client);
+            request(context, Request::Input(Inbound::Connected(id, 0)));
+            if !self.environment.borrow().is_scripted {
+                context.alarm(Duration::ZERO, client);
+            }
+        }
+    }
+
+    /// Sends the next request of a client. The node must be a relay.
     pub(crate) fn send_request(&self, context: &mut Context<'_>, client: u64) {
         let data = vec![self.answered[client as usize] as u8];
-        request(context, Request::Input(Inbound::Data(stream(client), data.into())));
+        let id = stream(context.node(), client);
+        request(context, Request::Input(Inbound::Data(id, data.into())));
     }
 
     fn wake(&mut self, context: &mut Context<'_>, after: Option<Duration>) {
@@ -176,8 +204,12 @@ impl Machine {
 
     fn check_answer(&mut self, context: &mut Context<'_>, client: u64, new: &[u8]) {
         let (old, answered) = (&self.last_answer, &mut self.answered[client as usize]);
-        let follows = word(new, answer::COUNT) == word(old, answer::COUNT) + 1
-            && word(new, answer::PREVIOUS_TOKEN) == word(old, answer::TOKEN)
+        let (count, next) = (word(new, answer::COUNT), word(old, answer::COUNT) + 1);
+        // The clients of a later relay miss the answers to those of earlier relays.
+        let is_later_relay = context.node() != Vm::RELAY;
+        let continues =
+            count == next && word(new, answer::PREVIOUS_TOKEN) == word(old, answer::TOKEN);
+        let follows = (continues || is_later_relay && count > next)
             && word(new, answer::REQUEST) == *answered % 256;
         if !follows {
             let detail = format!("{} follows {}", describe(new), describe(old));
@@ -191,7 +223,8 @@ impl Machine {
         self.last_answer = new.to_vec();
         let mut environment = self.environment.borrow_mut();
         environment.answers += 1;
-        if *answered < environment.requests_per_client && !environment.is_scripted {
+        let has_more = *answered < environment.requests_per_client || is_later_relay;
+        if has_more && !environment.is_scripted {
             let delay = random_delay(context, 20_000);
             context.alarm(delay, client);
         }
@@ -240,22 +273,12 @@ impl App<Vm<Without>> for Machine {
 
     fn start(environment: &Self::Config, context: &mut Context<'_>) -> Self {
         let is_restart = !environment.borrow_mut().started.insert(context.node());
-        match (context.node() == Vm::RELAY, is_restart) {
-            (true, false) => {
-                for client in 0..CLIENTS {
-                    request(context, Request::Input(Inbound::Connected(stream(client), 0)));
-                    if !environment.borrow().is_scripted {
-                        context.alarm(Duration::ZERO, client);
-                    }
-                }
-            }
-            (true, true) => environment.borrow_mut().has_relay_crashed = true,
-            (false, true) => request(context, Request::Halt("a replica never restarts".into())),
-            (false, false) => {}
+        if is_restart {
+            request(context, Request::Halt("a process never restarts with the same id".into()));
         }
         let [wall_ns, monotonic_ns] =
             [(); 2].map(|()| context.rng().between(1 << 40, (1 << 40) + 2_000_000_000));
-        Self {
+        let mut machine = Self {
             environment: environment.clone(),
             buffer: Buffer::new(environment.borrow().rules),
             log: BTreeMap::new(),
@@ -265,7 +288,13 @@ impl App<Vm<Without>> for Machine {
             is_runnable: false,
             answered: [0; CLIENTS as usize],
             last_answer: vec![0; answer::BYTES as usize],
+            is_relay: false,
+            attached: Vm::RELAY,
+        };
+        if context.node() == Vm::RELAY && !is_restart {
+            machine.connect_clients(context);
         }
+        machine
     }
 
     fn event(&mut self, context: &mut Context<'_>, event: Event) {
@@ -284,12 +313,26 @@ impl App<Vm<Without>> for Machine {
                 self.wake(context, None);
             }
             Event::Output(Outbound::Data(id, data)) if id >= StreamId::FIRST_CONNECTION => {
-                self.check_answer(context, id.0 - StreamId::FIRST_CONNECTION.0, &data);
+                // Answers to the clients of earlier relays reach nobody.
+                if let Some(client) = id.0.checked_sub(stream(context.node(), 0).0) {
+                    self.check_answer(context, client, &data);
+                }
+            }
+            Event::Output(Outbound::Attached(relay)) => {
+                if relay < self.attached {
+                    let detail = format!("the guest has left {} for {relay}", self.attached);
+                    context.violated("one relay", detail);
+                }
+                self.attached = relay;
+                context.reached("relay replaced");
             }
             Event::Output(Outbound::Exit(outcome)) => {
                 let mut environment = self.environment.borrow_mut();
                 let is_complete = environment.answers == CLIENTS * environment.requests_per_client;
-                if !is_complete || environment.has_ended || outcome.ending != Ending::Exited(0) {
+                // Answers are lost with a relay, and its successor may see the exit again.
+                let is_exact =
+                    is_complete && !environment.has_ended || !environment.later_relays.is_empty();
+                if !is_exact || outcome.ending != Ending::Exited(0) {
                     context.violated(
                         "exactly once",
                         format!("{outcome:?} after {} answers", environment.answers),
@@ -297,8 +340,14 @@ impl App<Vm<Without>> for Machine {
                 }
                 environment.has_ended = true;
             }
-            Event::Notice(_, notice) => self.environment.borrow_mut().notices.push(notice),
-            Event::Output(_) | Event::Retired(_) | Event::Lost | Event::Halted(_) => {}
+            Event::Notice(_, notice) => {
+                if matches!(notice, Notice::Suspects(_, Suspicion::Unreachable)) {
+                    context.reached("handover to a reachable backup");
+                }
+                self.environment.borrow_mut().notices.push(notice);
+            }
+            Event::Halted(_) if self.is_relay => context.reached("old relay refused"),
+            Event::Output(_) | Event::Stable(_) | Event::Halted(_) => {}
         }
     }
 
@@ -322,7 +371,7 @@ impl App<Vm<Without>> for Machine {
     fn call(&mut self, _: &mut Context<'_>, _: Caller, (): ()) {}
 
     fn alarm(&mut self, context: &mut Context<'_>, tag: u64) {
-        if context.node() == Vm::RELAY {
+        if self.is_relay {
             self.send_request(context, tag);
         } else if tag == self.alarm_tag {
             self.is_runnable = false;

@@ -1,5 +1,6 @@
 //! The run of one seed: the primary or the backup crashes at some entry of the log. Once a new
-//! backup has caught up, a second fault follows. Clients must notice neither.
+//! backup has caught up, a second fault follows. Clients must notice neither. In some runs the relay
+//! dies or is paused before that, and a new relay serves new clients.
 
 use std::time::Duration;
 
@@ -12,8 +13,8 @@ use synod_vm::{Config, Request, Vm};
 use crate::cluster::{CONFIG, Cluster, REPLICAS, Side};
 use crate::machine::{Environment, Machine};
 
-/// The mixes of faults that the virtual machine survives. They have no random crashes: the relay
-/// must not crash, and a pair survives only one crash at a time. [`run`] injects those.
+/// The mixes of faults that the virtual machine survives. They have no random crashes: a relay
+/// needs a user to replace it, and a pair survives only one crash at a time. [`run`] injects those.
 pub const MIXES: &[Mix] = &[QUIET, ROUGH];
 
 /// The transports that the virtual machine works over. Its links must keep messages in order.
@@ -29,6 +30,12 @@ pub const POINTS: &[&str] = &[
     "primary slowed",
     "test-and-set lost",
     "partition",
+    "relay killed",
+    "relay replaced",
+    "old relay refused",
+    "new backup without a relay",
+    "handover to a reachable backup",
+    "connection taken over",
 ];
 
 const QUIET: Mix =
@@ -75,6 +82,20 @@ pub struct FaultScript {
     arbiter_outage_ms: Option<u64>,
     entries_between_faults: u64,
     second_fault: Option<Fault>,
+    relay_fault: Option<RelayFault>,
+    /// The time between the relay's fault and the crash of a replica.
+    relay_lead_ms: u64,
+}
+
+/// A fault of the relay, which comes shortly before the crash of a replica.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RelayFault {
+    /// The relay dies, and is replaced at once.
+    Replace,
+    /// The relay dies, and is replaced only after the replicas have recovered from the crash.
+    Kill,
+    /// The relay is paused for this many milliseconds, and is replaced meanwhile.
+    Pause(u64),
 }
 
 #[derive(Clone, Copy)]
@@ -83,6 +104,8 @@ enum Fault {
     Partition,
     PausePrimary,
     Move,
+    /// The relay reaches only the backup.
+    CutRelayFromPrimary,
     Crash(Side),
 }
 
@@ -99,14 +122,22 @@ impl Workload<Vm<Without>, Machine> for FaultScript {
             crash_permille: random.below(1_000),
             arbiter_outage_ms: random.chance(100_000).then(|| random.below(200)),
             entries_between_faults: random.below(30),
-            second_fault: match random.below(9) {
+            second_fault: match random.below(10) {
                 0 => None,
                 1 | 2 => Some(Fault::Move),
                 3 | 4 => Some(Fault::PausePrimary),
                 5 | 6 => Some(Fault::Partition),
                 7 => Some(Fault::Crash(Side::Backup)),
-                _ => Some(Fault::Crash(Side::Primary)),
+                8 => Some(Fault::Crash(Side::Primary)),
+                _ => Some(Fault::CutRelayFromPrimary),
             },
+            relay_fault: match random.below(8) {
+                5 => Some(RelayFault::Replace),
+                6 => Some(RelayFault::Kill),
+                7 => Some(RelayFault::Pause(random.below(200))),
+                _ => None,
+            },
+            relay_lead_ms: random.below(40),
         };
     }
 
@@ -117,7 +148,7 @@ impl Workload<Vm<Without>, Machine> for FaultScript {
 /// Runs the plan's seed without the given rules. Faults stop after `plan.max_events` events at the
 /// latest.
 ///
-/// Other mixes than [`MIXES`] may crash the relay or both replicas, and datagrams may lose inputs.
+/// Other mixes than [`MIXES`] may leave no relay or crash both replicas, and datagrams may lose inputs.
 /// Such a run is still checked for safety, and is undecided if its guest does not finish.
 #[must_use]
 pub fn run(plan: Plan, rules: Without) -> Run {
@@ -127,6 +158,9 @@ pub fn run(plan: Plan, rules: Without) -> Run {
     };
     let units = (plan.max_events / EVENTS_PER_UNIT).clamp(1, MAX_UNITS);
     let must_finish = plan.mix.crash.runs_ppm == 0 && TRANSPORTS.contains(&plan.transport);
+    if seed % 5 == 4 {
+        return crate::takeover::run(plan, rules, must_finish);
+    }
     // The engines' settings are needed before the simulator exists, so the seed selects them.
     let has_small_buffer = seed / MIXES.len() as u64 % 2 == 1;
     let config = if has_small_buffer { Config { buffer_bytes: 200, ..CONFIG } } else { CONFIG };
@@ -159,7 +193,13 @@ fn inject_faults(cluster: &mut Cluster, units: u64) {
 
     let side = if script.crashes_backup { Side::Backup } else { Side::Primary };
     let entry = ENTRIES_PER_UNIT * units * script.crash_permille / 1_000;
-    if let Some(pair) = cluster.run_to(side, entry, time) {
+    let mut pair = cluster.run_to(side, entry, time);
+    if let (Some(_), Some(fault)) = (pair, script.relay_fault) {
+        break_relay(cluster, fault);
+        cluster.run_until(Duration::from_millis(script.relay_lead_ms), &|_| false);
+        pair = cluster.run_to(side, 0, time);
+    }
+    if let Some(pair) = pair {
         cluster.sim.crash(pair[side as usize]);
         cluster.sim.reached(["primary killed", "backup killed"][side as usize]);
         if let Some(outage_ms) = script.arbiter_outage_ms {
@@ -169,14 +209,36 @@ fn inject_faults(cluster: &mut Cluster, units: u64) {
         }
     }
 
+    if cluster.sim.engine(cluster.relay()).is_none() && script.relay_fault == Some(RelayFault::Kill)
+    {
+        if cluster.run_to(Side::Primary, 0, Duration::from_secs(1)).is_some() {
+            cluster.sim.reached("new backup without a relay");
+        }
+        cluster.start_relay();
+    }
+
     let pair = cluster.run_to(Side::Primary, entry + script.entries_between_faults, time);
     let (Some(pair), Some(fault)) = (pair, script.second_fault) else { return };
     cluster.sim.reached("fault with a new backup");
+    let relay = cluster.relay();
     match fault {
-        Fault::Partition => cluster.sim.star(Vm::RELAY),
+        Fault::Partition => cluster.sim.star(relay),
+        Fault::CutRelayFromPrimary => cluster.sim.chain(&[relay, pair[1], pair[0]]),
         Fault::PausePrimary => cluster.sim.pause(pair[0], Duration::from_millis(300)),
-        Fault::Move => cluster.sim.request(Vm::RELAY, Token(0), Request::Move),
+        Fault::Move => cluster.sim.request(relay, Token(0), Request::Move),
         Fault::Crash(side) => cluster.sim.crash(pair[side as usize]),
     }
-    cluster.run_until(Duration::from_millis(400), &|_| false);
+    cluster.run_until(Duration::from_millis(500), &|_| false);
+}
+
+fn break_relay(cluster: &mut Cluster, fault: RelayFault) {
+    if let RelayFault::Pause(length_ms) = fault {
+        cluster.sim.pause(Vm::RELAY, Duration::from_millis(length_ms));
+    } else {
+        cluster.sim.crash(Vm::RELAY);
+        cluster.sim.reached("relay killed");
+    }
+    if fault != RelayFault::Kill {
+        cluster.start_relay();
+    }
 }

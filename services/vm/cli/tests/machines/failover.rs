@@ -36,11 +36,11 @@ fn survives(options: &str) -> Sandbox {
 fn a_connection_survives_one_replica_after_another() {
     let sandbox = survives("");
     sandbox.expect("replay counter --until 3", 0, "after 3 calls");
-    assert_eq!(
-        fs::read_dir(sandbox.path("state/synod/vm/counter")).unwrap().count(),
-        6,
-        "one log is kept, no claim"
-    );
+    let files = fs::read_dir(sandbox.path("state/synod/vm/counter")).unwrap();
+    let files: Vec<_> =
+        files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect();
+    let count = |prefix| files.iter().filter(|name| name.starts_with(prefix)).count();
+    assert_eq!((count("replica-"), count("synod-vm.")), (1, 0), "one log, no claim: {files:?}");
     sandbox.expect("kill counter", 0, "its log is removed");
     sandbox.expect("kill counter", 1, "there is no machine");
 }
@@ -152,13 +152,13 @@ fn a_guest_without_a_backup_is_lost_with_its_primary() {
 }
 
 #[test]
-fn replicas_end_with_their_relay_and_leave_a_whole_log() {
+fn a_machine_whose_processes_are_all_killed_leaves_a_whole_log() {
     let sandbox = Sandbox::new();
     sandbox.expect(&format!("run {SERVER}"), 0, "counter");
     let machine = sandbox.wait_until("protected");
     let mut client = Client::new(&machine);
     client.ask();
-    signal(&machine, Signal::KILL);
+    sandbox.kill_all();
     sandbox.wait_until("was cut short");
     wait_for("the whole log", || {
         let replayed: Value =
@@ -174,7 +174,8 @@ fn a_log_that_alone_has_the_folders_is_kept_until_it_is_given_up() {
     fs::create_dir(sandbox.path("data")).unwrap();
     let run = format!("run --name counter --dir data::/ {SERVER}");
     sandbox.expect(&run, 0, "counter");
-    signal(&sandbox.wait_until("protected"), Signal::KILL);
+    sandbox.wait_until("protected");
+    sandbox.kill_all();
     sandbox.wait_until("was cut short");
     sandbox.expect(&run, 2, "`synod vm replay counter --save DIR` recovers them");
     sandbox.expect("kill counter", 0, "its log is removed");

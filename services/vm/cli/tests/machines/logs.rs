@@ -1,4 +1,4 @@
-//! Stored logs: cut by snapshots, stopped by a full disk, and kept when the relay dies.
+//! Stored logs: cut by snapshots, stopped by a full disk, and kept when their machines stop.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -39,13 +39,14 @@ fn replayed_outputs(sandbox: &Sandbox, log: &str) -> u64 {
 }
 
 #[test]
-fn joined_machines_keep_their_logs_when_the_relay_dies() {
+fn joined_machines_keep_their_logs_when_they_are_stopped_without_a_relay() {
     let sandbox = Sandbox::new();
     let ticket = start_relay(&sandbox);
     let joined = [join(&sandbox, &ticket), join(&sandbox, &format!("{ticket} --log named"))];
     let machine = sandbox.wait_until("protected");
     Client::new(&machine).ask();
     signal(&machine, Signal::KILL);
+    joined.iter().for_each(|child| kill_process(Pid::from_child(child), Signal::TERM).unwrap());
     for child in joined {
         assert!(finish(child).contains("--save DIR` recovers them"));
     }
@@ -97,7 +98,7 @@ fn snapshots_keep_the_log_short_and_a_cut_log_still_serves_backups_and_replays()
     let sandbox = Sandbox::new();
     copy_through(sandbox.command("run --snapshots GUEST cat"), 100, |count| {
         let size_bytes = fs::metadata(sandbox.path("state/synod/vm/guest/log")).unwrap().len();
-        assert!(size_bytes < 50 << 20, "{size_bytes} bytes after {count} MiB");
+        assert!(size_bytes < 20 << 20, "{size_bytes} bytes after {count} MiB");
         if count == 45 {
             let machine = sandbox.wait_until("protected");
             signal(&machine["primary"], Signal::KILL);

@@ -2,7 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod address;
 mod failover;
+mod folders;
 mod guests;
 mod logs;
+mod relays;
+mod restart;
 mod sandbox;
+mod store;

@@ -108,6 +108,23 @@ impl Sandbox {
         wait_for(words, || fs::read_to_string(&output).unwrap().contains(words).then_some(()));
     }
 
+    /// Kills the relay and the replicas of the only machine, as a power failure would.
+    pub(crate) fn kill_all(&self) {
+        // A replica may start another just before it is killed.
+        for _ in 0..10 {
+            let machine = self.ps();
+            let pids = ["relay", "primary", "backup"].map(|role| machine[role]["pid"].as_i64());
+            let pids: Vec<_> =
+                pids.into_iter().flatten().filter_map(|pid| Pid::from_raw(pid as i32)).collect();
+            if pids.is_empty() {
+                return;
+            }
+            for signal in [Signal::STOP, Signal::KILL] {
+                pids.iter().for_each(|pid| kill_process(*pid, signal).unwrap_or_default());
+            }
+        }
+    }
+
     /// Checks that replaying the ended machine's log gives the same outcome.
     pub(crate) fn assert_replay_matches(&self) {
         let machine = self.ps();
@@ -121,11 +138,7 @@ impl Sandbox {
 
 impl Drop for Sandbox {
     fn drop(&mut self) {
-        // Replicas end with their relay.
-        let machine = self.ps();
-        if machine["pid"].is_number() {
-            signal(&machine, Signal::KILL);
-        }
+        self.kill_all();
     }
 }
 
@@ -141,6 +154,11 @@ impl Client {
         let socket = TcpStream::connect(machine["listeners"][0].as_str().unwrap()).unwrap();
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         Self { socket: BufReader::new(socket), count: 0, token: "00000000".into(), clock: 0.0 }
+    }
+
+    /// Opens a new connection, whose answers must continue those of the old one.
+    pub(crate) fn reconnect(&mut self, machine: &Value) {
+        self.socket = Self::new(machine).socket;
     }
 
     pub(crate) fn send(&mut self) {

@@ -63,6 +63,13 @@ impl Backup {
             (Stage::Protecting(_), Input::Message { message: Message::TakeOver, .. }) => {
                 return self.suspect(core, cx, Suspicion::Moved);
             }
+            (Stage::Protecting(_), Input::Message { from, message: Message::Unreachable }) => {
+                // A replaced relay must not pull the guest away from its successor.
+                let newest = core.members.with(Standing::Relay).last();
+                if newest <= Some(from) && self.ledger.position.relay <= from.0 {
+                    return self.suspect(core, cx, Suspicion::Unreachable);
+                }
+            }
             (_, Input::Message { from, message }) if from == self.primary.id => {
                 return self.on_message(core, cx, message);
             }
@@ -112,6 +119,7 @@ impl Backup {
                 self.ledger.outputs.acknowledge(delivered);
                 self.receive(cx, entries, epoch);
             }
+            Message::Backlog { first, outputs } => self.ledger.outputs.prepend(first, outputs),
             Message::Dismiss => return Next::Halt("the primary continues without it".into()),
             _ => {}
         }

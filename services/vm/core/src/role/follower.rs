@@ -25,7 +25,7 @@ pub(super) struct Follower {
     pub(super) protects: bool,
     pub(super) received: u64,
     pub(super) ack_us: u64,
-    /// Number of outputs before the backup's guest started. The backup cannot resend those.
+    /// Number of outputs before the backup's guest started. The backup cannot produce those.
     skipped_outputs: u64,
     sent: u64,
     replayed: u64,
@@ -129,12 +129,22 @@ impl Follower {
             self.is_reading = true;
             core.start(cx, Task::Read(self.sent));
         } else if self.sent == ledger.position.entries
-            && self.skipped_outputs <= ledger.outputs.acknowledged
+            && self.skipped_outputs <= ledger.outputs.end
             && !self.unreplayed.front().is_some_and(|batch| batch.is_old)
             && !self.lags(&core.config, cx.now())
         {
+            self.send_backlog(cx, ledger);
             self.epoch = Some(epoch);
             self.send(cx, ledger, Vec::new());
+        }
+    }
+
+    /// Sends the skipped outputs that no relay has confirmed. There may be no relay to wait for.
+    fn send_backlog<R: Rules>(&self, cx: &mut Cx<'_, R>, ledger: &Ledger) {
+        let first = ledger.outputs.first();
+        if first < self.skipped_outputs {
+            let skipped = ledger.outputs.items.range(..(self.skipped_outputs - first) as usize);
+            cx.send(self.peer.id, Message::Backlog { first, outputs: skipped.cloned().collect() });
         }
     }
 

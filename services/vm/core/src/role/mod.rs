@@ -6,6 +6,7 @@ mod follower;
 mod peer;
 mod primary;
 mod relay;
+mod session;
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -17,13 +18,17 @@ pub(crate) use backup::Backup;
 pub(crate) use primary::Primary;
 pub(crate) use relay::Relay;
 
-use crate::entry::BATCH_BYTES;
 use crate::{Entry, Outbound, Position, Progress, Standing, Status};
+
+/// The size at which a message between relay and primary takes no more items. Small messages keep
+/// arriving on a slow link, so that the sender does not seem silent.
+const BATCH_BYTES: usize = 64 << 10;
 
 /// A role transition.
 #[derive(Debug)]
 pub(crate) enum Next {
     Stay,
+    Relay,
     Boot(Option<NodeId>),
     Run(Ledger),
     GoLive(u64),
@@ -55,6 +60,16 @@ impl<T: Clone> Unacknowledged<T> {
             self.items.push_back(item);
         }
         self.end += 1;
+    }
+
+    /// Adds the items from `first` on that precede the kept ones and are not acknowledged.
+    fn prepend(&mut self, first: u64, items: Vec<T>) {
+        for (index, item) in items.into_iter().enumerate().rev() {
+            let number = first + index as u64;
+            if number + 1 == self.first() && number >= self.acknowledged {
+                self.items.push_front(item);
+            }
+        }
     }
 
     fn acknowledge(&mut self, before: u64) {
@@ -96,9 +111,14 @@ impl Ledger {
         Self { position, outputs, log_bytes: 0, has_ended: false }
     }
 
-    fn record(&mut self, Progress { entries, outputs, position }: Progress) -> Vec<Entry> {
+    /// Records progress. Returns its entries, and its outputs that are not for a relay.
+    fn record(&mut self, progress: Progress) -> (Vec<Entry>, Vec<Outbound>) {
+        let Progress { entries, outputs, position, .. } = progress;
         self.has_ended |= matches!(outputs.last(), Some(Outbound::Exit(_)));
-        outputs.into_iter().for_each(|output| self.outputs.push(output));
+        let mut direct = Vec::new();
+        for output in outputs {
+            if output.is_relayed() { self.outputs.push(output) } else { direct.push(output) }
+        }
         assert_eq!(self.outputs.end, position.outputs, "the guest's progress skips an output");
         assert_eq!(
             self.position.entries + entries.len() as u64,
@@ -107,11 +127,12 @@ impl Ledger {
         );
         self.position = position;
         self.log_bytes += size_bytes(&entries);
-        entries
+        (entries, direct)
     }
 
     fn status(&self, standing: Standing, is_claiming: bool) -> Status {
-        Status { standing, position: self.position, has_ended: self.has_ended, is_claiming }
+        let Self { position, has_ended, .. } = *self;
+        Status { standing, position, has_ended, is_claiming, ..Status::default() }
     }
 }
 

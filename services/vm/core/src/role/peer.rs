@@ -40,7 +40,7 @@ impl Peer {
 
     pub(super) fn on_received(&mut self, message: &Message) {
         self.silent_ticks = 0;
-        if !matches!(message, Message::Heartbeat) {
+        if message.is_on_logging_channel() {
             self.log_silent_ticks = 0;
         }
     }

@@ -1,7 +1,8 @@
-//! The primary: hands inputs to its guest, sends the log, and releases outputs under the output
-//! rule.
+//! The primary: hands inputs to its guest, sends the log, releases outputs under the output rule,
+//! and recruits its backup.
 
 use alloc::collections::VecDeque;
+use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -9,12 +10,13 @@ use synod_engine::{Input, Instant, LinkState, NodeId};
 
 use super::follower::Follower;
 use super::peer::{LOST, Peer};
+use super::session::Session;
 use super::{Ledger, Next};
 use crate::config::TICKS_PER_TIMEOUT;
-use crate::node::{Core, Cx, RELAY, notify};
+use crate::node::{Core, Cx, notify};
 use crate::{
-    Done, Event, Inbound, Message, Metrics, Notice, Order, Outbound, Position, Request, Rules,
-    Standing, Status, Suspicion, Vm,
+    Done, Event, Message, Metrics, Notice, Order, Outbound, Position, Request, Rules, Standing,
+    Status, Suspicion, Vm,
 };
 
 /// A backup that blocks the guest for this many consecutive ticks is declared failed.
@@ -27,13 +29,18 @@ pub(crate) struct Primary {
     ledger: Ledger,
     epoch: u64,
     follower: Option<Follower>,
-    /// Number of inputs that the guest has consumed or has in its buffer.
-    inputs: u64,
-    /// The guest's reported positions up to which the backup does not have the log yet.
-    held: VecDeque<Position>,
+    /// The spare that was asked to become the backup, and has not joined yet.
+    invited: Option<NodeId>,
+    session: Session,
+    /// For each of this replica's own inputs that is not stable, the number of all inputs up to it.
+    unstable: VecDeque<u64>,
+    /// Number of this replica's own inputs that are stable.
+    stable: u64,
+    /// The guest's reported positions up to which the backup does not have the log yet, each with
+    /// its outputs that are not for the relay.
+    held: VecDeque<(Position, Vec<Outbound>)>,
     /// Any replica that goes live will reach at least this position, with the same history.
     released: Position,
-    sent_outputs: u64,
     awaits_first_backup: bool,
     /// The start of the guest's current wait for the backup, and its length in ticks.
     pause: Option<(Instant, u32)>,
@@ -56,10 +63,12 @@ impl Primary {
         Self {
             epoch,
             follower: None,
-            inputs: ledger.position.inputs,
+            invited: None,
+            session: Session::new(ledger.position),
+            unstable: VecDeque::new(),
+            stable: 0,
             held: VecDeque::new(),
             released: ledger.position,
-            sent_outputs: 0,
             awaits_first_backup,
             pause: None,
             notify_at_us: None,
@@ -85,11 +94,16 @@ impl Primary {
     ) -> Next {
         let backup = self.follower.as_ref().map(|follower| follower.peer.id);
         match input {
-            Input::Message { from, message } => return self.on_message(cx, from, message),
+            Input::Message { from, message } => return self.on_message(core, cx, from, message),
+            Input::Request { request: Request::Input(input), .. } => {
+                assert!(!input.is_relayed(), "{input:?} must come from a relay");
+                self.session.deliver(cx, vec![input]);
+                self.unstable.push_back(self.session.inputs);
+            }
             Input::Request { request: Request::Ran(progress), .. } => {
                 let first = self.ledger.position.entries;
-                let entries = self.ledger.record(progress);
-                self.held.push_back(self.ledger.position);
+                let (entries, direct) = self.ledger.record(progress);
+                self.held.push_back((self.ledger.position, direct));
                 if let Some(follower) = &mut self.follower {
                     follower.offer(core, cx, &self.ledger, first, entries, false);
                 }
@@ -110,7 +124,9 @@ impl Primary {
                     None => {}
                 }
             }
-            Input::Link { peer: RELAY, state: LinkState::Opened } => self.sent_outputs = 0,
+            Input::Link { peer, state: LinkState::Opened } if peer == self.session.relay => {
+                self.session.sent_outputs = 0;
+            }
             Input::Link { peer, state: LinkState::Closed } if Some(peer) == backup => {
                 self.suspect(core, cx, Suspicion::Closed);
             }
@@ -127,15 +143,26 @@ impl Primary {
         Next::Stay
     }
 
-    fn on_message<R: Rules>(&mut self, cx: &mut Cx<'_, R>, from: NodeId, message: Message) -> Next {
+    fn on_message<R: Rules>(
+        &mut self,
+        core: &Core<R>,
+        cx: &mut Cx<'_, R>,
+        from: NodeId,
+        message: Message,
+    ) -> Next {
         let mut follower = self.follower.as_mut().filter(|follower| follower.peer.id == from);
         if let Some(follower) = &mut follower {
             follower.peer.on_received(&message);
         }
         match (message, follower) {
             (Message::Inputs { first, inputs, delivered }, _) => {
-                self.ledger.outputs.acknowledge(delivered);
-                self.deliver(cx, first, inputs);
+                if self.session.admit(core, cx, from) {
+                    self.session.receive(cx, first, inputs);
+                    self.ledger.outputs.acknowledge(delivered);
+                }
+            }
+            (Message::Status(Status { standing: Standing::Spare, .. }), _) => {
+                self.recruit(core, cx)
             }
             (Message::Ack { received, replayed, protects }, Some(follower)) => {
                 follower.acknowledged(cx.now(), received, replayed);
@@ -145,7 +172,7 @@ impl Primary {
             (Message::Join(position), None) => match self.follower {
                 Some(_) => cx.send(from, Message::Dismiss),
                 None => {
-                    self.follower = Some(Follower::new(from, position));
+                    (self.follower, self.invited) = (Some(Follower::new(from, position)), None);
                     self.notify_at_us =
                         Some(self.metrics.slowed_us + NOTIFY_AFTER.as_micros() as u64);
                 }
@@ -155,13 +182,19 @@ impl Primary {
         Next::Stay
     }
 
-    /// Hands the guest the inputs that are new to it. After a gap the relay sends them all again.
-    fn deliver<R: Rules>(&mut self, cx: &mut Cx<'_, R>, first: u64, mut inputs: Vec<Inbound>) {
-        let end = first + inputs.len() as u64;
-        if (first..end).contains(&self.inputs) {
-            inputs.drain(..(self.inputs - first) as usize);
-            self.inputs = end;
-            cx.emit(Event::Order(Order::Deliver(inputs)));
+    /// Asks a spare to become the backup. Repeating this is safe: only a spare obeys, and a primary
+    /// accepts one backup.
+    fn recruit<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
+        if !core.config.replicated || core.log_stop.is_some() || self.follower.is_some() {
+            return;
+        }
+        match self.invited.and_then(|id| core.members.standing(id)) {
+            Some(Standing::Joining) => return,
+            Some(Standing::Spare) => {}
+            _ => self.invited = core.members.with(Standing::Spare).next(),
+        }
+        if let Some(spare) = self.invited {
+            cx.send(spare, Message::Follow(core.id));
         }
     }
 
@@ -171,18 +204,17 @@ impl Primary {
         let backup = self.follower.as_ref().filter(|follower| follower.epoch.is_some());
         let backup = backup.filter(|_| core.rules.output_waits_for_the_backup());
         let safe = backup.map_or(u64::MAX, |backup| backup.received);
-        while let Some(position) = self.held.pop_front_if(|position| position.entries <= safe) {
+        while let Some((position, direct)) = self.held.pop_front_if(|(at, _)| at.entries <= safe) {
             self.released = position;
+            direct.into_iter().for_each(|output| cx.emit(Event::Output(output)));
         }
-        let (epoch, Position { inputs: stable, outputs: until, .. }) = (self.epoch, self.released);
-        loop {
-            let (first, outputs) =
-                self.ledger.outputs.batch(&mut self.sent_outputs, until, Outbound::size_bytes);
-            if outputs.is_empty() {
-                return;
-            }
-            cx.send(RELAY, Message::Outputs { epoch, first, outputs, stable });
+        let newly_stable = self.unstable.partition_point(|end| *end <= self.released.inputs);
+        if newly_stable > 0 {
+            self.unstable.drain(..newly_stable);
+            self.stable += newly_stable as u64;
+            cx.emit(Event::Stable(self.stable));
         }
+        while self.session.send(cx, &self.ledger, self.epoch, self.released, false) {}
     }
 
     /// Pauses the guest while the backup is too far behind.
@@ -211,8 +243,8 @@ impl Primary {
     fn tick<R: Rules>(&mut self, core: &mut Core<R>, cx: &mut Cx<'_, R>) {
         self.measure(cx.now());
         // Without this, the relay would keep the inputs of a guest that never answers.
-        let (epoch, first, stable) = (self.epoch, self.sent_outputs, self.released.inputs);
-        cx.send(RELAY, Message::Outputs { epoch, first, outputs: Vec::new(), stable });
+        self.session.send(cx, &self.ledger, self.epoch, self.released, true);
+        self.session.tick(core, cx);
         let Some(follower) = &mut self.follower else { return };
         follower.tick(cx, &self.ledger);
         if self.notify_at_us.take_if(|at_us| self.metrics.slowed_us >= *at_us).is_some() {

@@ -29,9 +29,11 @@ pub(super) struct Stream {
     /// Whether the stream is closed for writing.
     pub(super) is_shut: bool,
     /// Credit that the relay has not been given yet.
-    owed_bytes: u32,
+    pub(super) owed_bytes: u32,
     /// Bytes written and not known to have left the relay.
-    in_flight_bytes: u32,
+    pub(super) in_flight_bytes: u32,
+    /// Whether data that exceeds the window is dropped, so that the writer never waits.
+    pub(super) is_lossy: bool,
 }
 
 impl Stream {
@@ -46,13 +48,18 @@ impl Stream {
     }
 
     pub(super) fn room(&self) -> u64 {
-        u64::from(WINDOW_BYTES - self.in_flight_bytes)
+        u64::from(if self.is_lossy { WINDOW_BYTES } else { WINDOW_BYTES - self.in_flight_bytes })
     }
 }
 
 impl World {
     pub(super) fn receive(&mut self, input: &Inbound) {
+        self.position.relayed += u64::from(input.is_relayed());
         let id = match *input {
+            Inbound::Attached(relay) => return self.attach(relay),
+            Inbound::Tcp(ref input) => return self.receive_tcp(input),
+            Inbound::HangUp => return self.hang_up(),
+            Inbound::Unattended(is_lossy) => return self.set_lossy(is_lossy),
             Inbound::Stop => return self.is_stopped = true,
             Inbound::Connected(id, listener) => return self.connected(id, listener),
             Inbound::Data(id, _)
@@ -60,6 +67,9 @@ impl World {
             | Inbound::Broken(id)
             | Inbound::Credit(id, _) => id,
         };
+        if id == StreamId::CHANGES {
+            return self.receive_from_writer(input);
+        }
         // The guest may have closed it meanwhile.
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match input {
@@ -69,7 +79,7 @@ impl World {
             Inbound::Credit(_, bytes) => {
                 stream.in_flight_bytes = stream.in_flight_bytes.saturating_sub(*bytes);
             }
-            Inbound::Data(..) | Inbound::Connected(..) | Inbound::Stop => {}
+            _ => {}
         }
     }
 
@@ -102,7 +112,8 @@ impl World {
 
     pub(super) fn send(&mut self, id: StreamId, data: Bytes) {
         assert!(data.len() as u64 <= self.stream(id).room(), "a write exceeds the window");
-        if !data.is_empty() {
+        let fits = self.stream(id).in_flight_bytes + data.len() as u32 <= WINDOW_BYTES;
+        if !data.is_empty() && fits {
             self.stream(id).in_flight_bytes += data.len() as u32;
             self.emit(Outbound::Data(id, data));
         }

@@ -17,7 +17,7 @@ fn a_silent_logging_channel_is_tolerated_for_four_timeouts_while_heartbeats_arri
                 .iter()
                 .any(|effect| matches!(effect, Effect::StartTask { task: Task::Claim(1), .. }))
         };
-        claims(Input::Message { from: Vm::RELAY, message: Message::Follow(primary) });
+        claims(Input::Message { from: primary, message: Message::Follow(primary) });
         claims(Input::TaskDone { id: TaskId(1), output: Done::Booted(Position::default()) });
         claims(from_primary(Message::Log {
             first: 0,

@@ -2,5 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod disk;
 mod heartbeats;
+mod tcp;
 mod world;

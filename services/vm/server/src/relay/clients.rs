@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_engine::NodeId;
 use synod_vm::{Inbound, Outbound, StreamId, WINDOW_BYTES};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -58,6 +59,7 @@ impl Owed {
 
 impl Clients {
     pub(super) fn new(
+        relay: NodeId,
         sockets: Vec<TcpListener>,
         inputs: mpsc::Sender<Inbound>,
     ) -> (Self, mpsc::Receiver<Accepted>) {
@@ -79,7 +81,7 @@ impl Clients {
         (
             Self {
                 open: BTreeMap::new(),
-                next: StreamId::FIRST_CONNECTION,
+                next: StreamId::first_of(relay),
                 limit,
                 listeners,
                 inputs,
@@ -113,7 +115,7 @@ impl Clients {
             (Outbound::Credit(_, bytes), _) => client.window.add_permits(bytes as usize),
             (Outbound::End(_), _) => client.outputs = None,
             (Outbound::Close(_), _) => self.open.remove(&id).into_iter().for_each(close),
-            (Outbound::Data(..), None) | (Outbound::Exit(_), _) => {}
+            _ => {}
         }
     }
 

@@ -4,6 +4,7 @@
 //! guest wakes the replica's thread only when it is about to wait, or when that thread has stopped
 //! polling.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Instant;
 
@@ -20,6 +21,8 @@ pub(super) struct Channel {
     ordered: Condvar,
     pub(super) progressed: Notify,
     began: Instant,
+    /// Whether a snapshot is requested. Read at every call, without the lock.
+    wants_snapshot: AtomicBool,
 }
 
 #[derive(Default)]
@@ -34,8 +37,8 @@ struct State {
 
 impl Channel {
     pub(super) fn new() -> Arc<Self> {
-        let (state, ordered, progressed) = Default::default();
-        Arc::new(Self { state, ordered, progressed, began: Instant::now() })
+        let (state, ordered, progressed, wants_snapshot) = Default::default();
+        Arc::new(Self { state, ordered, progressed, began: Instant::now(), wants_snapshot })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -67,10 +70,11 @@ impl Channel {
         progress
     }
 
-    /// Requests a snapshot at the guest's next need. There is none if the guest ends first.
+    /// Requests a snapshot at the guest's next call or need. There is none if the guest ends first.
     pub(super) fn snapshot(&self) -> oneshot::Receiver<(Bytes, Position)> {
         let (request, snapshot) = oneshot::channel();
         self.change(|state| state.snapshot_requests.push(request));
+        self.wants_snapshot.store(true, Ordering::Relaxed);
         snapshot
     }
 
@@ -81,7 +85,7 @@ impl Channel {
         }
     }
 
-    fn time(&self) -> Time {
+    pub(super) fn time(&self) -> Time {
         Time { wall_ns: clock::now_ns(), monotonic_ns: self.began.elapsed().as_nanos() as u64 }
     }
 }
@@ -112,6 +116,13 @@ impl Source for Arc<Channel> {
                 None => self.ordered.wait(state).expect("a panic ends the process"),
             };
         }
+    }
+
+    fn calling(&mut self, _: &mut World) -> Result<(), Interrupt> {
+        let is_requested = self.wants_snapshot.load(Ordering::Relaxed)
+            && self.wants_snapshot.swap(false, Ordering::Relaxed)
+            && !self.lock().snapshot_requests.is_empty();
+        if is_requested { Err(Interrupt::Snapshot) } else { Ok(()) }
     }
 
     fn returned(&mut self, world: &mut World) -> Result<(), Interrupt> {

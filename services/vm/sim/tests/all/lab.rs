@@ -39,7 +39,10 @@ fn the_backup_takes_over_only_once_the_arbiter_answers() {
 }
 
 #[test]
-fn a_crashed_relay_stays_down() {
-    let state = play("open vm; crash n0; restart n0; run 10s; expect n0 down; expect n3 spare");
+fn a_new_relay_replaces_a_crashed_one() {
+    let state = play(
+        "open vm; request; run until answered=1; crash n0; restart n0; run 10s; expect n0 halted; expect n3 spare
+         relay; request; run until answered=2; expect n3 relay; expect n1 primary epoch=0",
+    );
     assert_eq!(broken(&state), [""; 0]);
 }

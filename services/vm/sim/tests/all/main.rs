@@ -3,5 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod lab;
+mod relays;
 mod scenarios;
 mod swarm;
+mod takeover;

@@ -7,27 +7,27 @@ use synod_sim::Plan;
 use synod_vm::{Config, Notice, Suspicion, Vm};
 use synod_vm_sim::{CONFIG, Cluster, Environment, MIXES, Side};
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 /// Starts a long run without random faults, and returns it at its twentieth entry.
-fn begin(config: Config) -> (Cluster, [NodeId; 2]) {
+pub(crate) fn begin(config: Config) -> (Cluster, [NodeId; 2]) {
     let plan = Plan { seed: 1, mix: MIXES[0].clone(), ..Plan::default() };
     let mut cluster = Cluster::new(plan, config, Environment::new(Without::default(), 300));
     let pair = cluster.run_to(Side::Primary, 20, 2 * SECOND).unwrap();
     (cluster, pair)
 }
 
-fn answers_within(cluster: &mut Cluster, time: Duration) -> u64 {
+pub(crate) fn answers_within(cluster: &mut Cluster, time: Duration) -> u64 {
     let before = cluster.environment.borrow().answers;
     cluster.sim.run_for(time);
     cluster.environment.borrow().answers - before
 }
 
-fn count_notices(cluster: &Cluster, matches: impl Fn(&Notice) -> bool) -> usize {
+pub(crate) fn count_notices(cluster: &Cluster, matches: impl Fn(&Notice) -> bool) -> usize {
     cluster.environment.borrow().notices.iter().filter(|notice| matches(notice)).count()
 }
 
-fn assert_finishes(cluster: &mut Cluster) {
+pub(crate) fn assert_finishes(cluster: &mut Cluster) {
     cluster.finish(20 * SECOND);
     let report = cluster.sim.report();
     assert!(report.verdict.is_sound(), "{report}");
@@ -107,7 +107,7 @@ fn a_backup_whose_guest_stalls_is_replaced() {
 fn a_new_backup_that_is_no_faster_than_the_primary_still_catches_up() {
     let (mut cluster, [primary, _]) = begin(CONFIG);
     // All guests are busy all the time.
-    cluster.environment.borrow_mut().slow.extend((1..=5).map(|id| (NodeId(id), SECOND / 200)));
+    cluster.environment.borrow_mut().slow.extend((1..=6).map(|id| (NodeId(id), SECOND / 200)));
     cluster.sim.run_for(SECOND);
     cluster.sim.crash(primary);
     cluster.sim.run_for(SECOND / 2);

@@ -44,16 +44,20 @@ fn clients_notice_no_fault_and_every_point_is_reached() {
     let summary = Swarm::new(0..1_000).run(|seed| run_sound(plan(seed)).report);
     assert_eq!(summary.worst(), Kind::Ok, "{summary}");
     assert_eq!(summary.missed(POINTS), [""; 0], "{summary}");
-    assert!(summary.sometimes.count("guest never started") < summary.runs / 100, "{summary}");
+    for excuse in ["guest never started", "no spare left for a relay"] {
+        assert!(summary.sometimes.count(excuse) < summary.runs / 100, "{summary}");
+    }
 }
 
 #[test]
 fn each_removed_rule_breaks_its_invariant() {
-    let expected: [(&str, &[&str]); 4] = [
+    let expected: [(&str, &[&str]); 6] = [
         ("output_waits_for_the_backup", &["one output", "exactly once"]),
         ("backup_consumes_the_log_first", &["one output", "exactly once"]),
         ("clocks_go_on_from_the_log", &["monotonic clocks"]),
         ("only_the_winner_goes_live", &["one primary"]),
+        ("replaced_relay_is_refused", &["one relay"]),
+        ("acknowledgement_waits_for_the_backup", &["no early acknowledgement"]),
     ];
     assert_eq!(RULES, expected.map(|(rule, _)| rule));
     for (rule, invariants) in expected {

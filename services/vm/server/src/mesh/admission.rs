@@ -1,0 +1,135 @@
+//! The services that every member offers to outsiders: admission, reports and commands.
+
+use std::io;
+use std::net::SocketAddr;
+
+use synod_engine::{Engine, Input, NodeId};
+use synod_io::driver::Driver;
+use synod_vm::{Message, Request, Standing, Status, Vm};
+use tokio::time::timeout;
+
+use super::Mesh;
+use crate::address::Address;
+use crate::control::{self, Command, Replica, Reply, Report};
+use crate::wire::{Admission, Connection, Contact, Hello, LinkMessage, TIMEOUT, Welcome, put};
+use crate::{Error, Result, Ticket};
+
+/// The halt reason of a replica that the user has killed.
+const KILLED: &str = "the user has killed it";
+
+/// The result of joining a machine.
+pub(crate) struct Admitted {
+    /// The welcome, with the new member's id.
+    pub(crate) welcome: Welcome,
+    pub(crate) contacts: Vec<Contact>,
+    /// This host's address on the way to the member that admitted it.
+    pub(crate) local: SocketAddr,
+}
+
+/// Finds a member of the machine, and has it admit this process.
+pub(crate) async fn join(ticket: &Ticket) -> Result<Admitted> {
+    let address = control::find(&ticket.with_known_members()).await?.address;
+    let joined = async {
+        let mut connection = Connection::open(address).await?;
+        connection.greet(ticket.key, Hello::Join).await?;
+        let admission = timeout(TIMEOUT, connection.reader.receive::<Admission>()).await??;
+        let Admission { id, mut contacts } = admission;
+        let welcome = connection.reader.receive_steadily::<Welcome>().await?;
+        // The first contact is the member that answers, and this address is known to reach it.
+        contacts.iter_mut().take(1).for_each(|contact| contact.address = address);
+        let welcome = Welcome { id, ..welcome };
+        io::Result::Ok(Admitted { welcome, contacts, local: connection.local })
+    };
+    joined.await.map_err(|error| Error::Halted(format!("cannot join at {address}: {error}")))
+}
+
+impl Mesh {
+    /// Gives a newcomer the next id. It opens its links once it is ready.
+    pub(super) fn admit(&mut self, mut connection: Connection) {
+        self.highest_id.0 += 1;
+        let others = self.peers.values().map(|peer| &peer.contact);
+        let contacts = [&self.own].into_iter().chain(others).cloned().collect();
+        let (admission, welcome) =
+            (Admission { id: self.highest_id, contacts }, self.welcome.clone());
+        self.broadcast(&self.gossip());
+        tokio::spawn(async move {
+            connection.writer.send(&admission).await?;
+            // Encoding a large image on this thread would delay heartbeats.
+            let encoded = tokio::task::spawn_blocking(move || {
+                let mut bytes = Vec::new();
+                put(&*welcome, &mut bytes);
+                bytes
+            });
+            connection.writer.send_encoded(&encoded.await?).await
+        });
+    }
+
+    /// The machine as this member sees it. Replicas that have lost their role are left out.
+    pub(crate) fn report(&self, engine: &Vm) -> Report {
+        let describe = |(id, status): (NodeId, Status)| {
+            let Contact { address, pid, .. } = *self.contact(id)?;
+            Some(Replica { id: id.0, address, pid, status })
+        };
+        let members = engine.members().chain([(self.own.id, engine.view())]).filter_map(describe);
+        let (relays, mut replicas): (Vec<_>, Vec<_>) =
+            members.partition(|member| member.status.standing == Standing::Relay);
+        let pairs = replicas.iter().filter_map(|replica| match replica.status.standing {
+            Standing::Primary { epoch, follower, .. } => Some((epoch, replica.id, follower)),
+            _ => None,
+        });
+        let pair = pairs.max();
+        replicas.retain(|replica| match (replica.status.standing, pair) {
+            (Standing::Primary { .. }, Some((_, primary, _))) => replica.id == primary,
+            (Standing::Backup, Some((_, _, follower))) => follower == Some(NodeId(replica.id)),
+            (standing, _) => standing != Standing::Halted,
+        });
+        let relay = relays.into_iter().max_by_key(|relay| relay.id);
+        let listeners = relay.and_then(|relay| self.contact(NodeId(relay.id))?.listeners.clone());
+        Report {
+            pid: self.own.pid,
+            member: self.own.id.0,
+            name: self.welcome.name.clone(),
+            relay,
+            listeners: self
+                .welcome
+                .address
+                .as_ref()
+                .map(Address::listeners)
+                .or(listeners)
+                .unwrap_or_default(),
+            address: self.welcome.address.clone(),
+            connections: 0,
+            replicas,
+            has_had_primary: self.has_had_primary || pair.is_some(),
+            has_own_address: self.welcome.config.has_own_address,
+            is_primary_cut_off: false,
+            is_backup_cut_off: false,
+        }
+    }
+
+    /// Carries out a command that concerns the replicas, and returns the report from before it.
+    pub(crate) fn command(&mut self, driver: &mut Driver<Vm>, command: Command) -> Reply {
+        let report = self.report(driver.engine());
+        let pair = report.primary().zip(report.backup());
+        let pair = pair.map(|(primary, backup)| (NodeId(primary.id), NodeId(backup.id)));
+        let pair = pair.ok_or("has no backup that is ready to take over");
+        let (to, message) = match command {
+            Command::Report => return Ok(report),
+            Command::Move => (pair?.1, LinkMessage::Engine(Message::TakeOver)),
+            Command::KillPrimary => (pair?.0, LinkMessage::Kill),
+            Command::KillBackup => (pair?.1, LinkMessage::Kill),
+            Command::Stop | Command::Attach => return Err("has no relay that answers".into()),
+        };
+        match message {
+            _ if to != self.own.id => self.push(to, &message),
+            LinkMessage::Engine(message) => driver.step(Input::Message { from: to, message }),
+            _ => Self::kill(driver),
+        }
+        Ok(report)
+    }
+
+    /// Halts this member for the user.
+    pub(crate) fn kill(driver: &mut Driver<Vm>) {
+        driver.request(Request::Halt(KILLED.into()));
+    }
+}

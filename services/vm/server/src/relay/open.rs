@@ -1,0 +1,330 @@
+//! The start of a relay: the first one of a new machine, or a later one of a running machine.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use synod_engine::{Engine, Sound};
+use synod_io::driver::Driver;
+use synod_io::random;
+use synod_tls::address::resolvable;
+use synod_vm::{Config, Request, Vm};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+
+use super::clients::Clients;
+use super::console::Console;
+use super::{Queues, Relay, spawn_local};
+use crate::address::Address;
+use crate::error::cannot;
+use crate::folders::Writer;
+use crate::mesh::{self, Admitted, Mesh};
+use crate::restart::Election;
+use crate::wire::{Contact, Welcome, with_port};
+use crate::{Arbiter, Error, Home, Image, Result, Ticket};
+
+/// The settings of a virtual machine to run.
+pub struct Plan {
+    /// The machine's directory, which the caller has [taken](Home::take).
+    pub home: Home,
+    /// The guest to run.
+    pub image: Image,
+    /// The replication settings.
+    pub config: Config,
+    /// The arbiter that decides which replica is live.
+    pub arbiter: Arbiter,
+    /// The addresses to listen on for the guest's clients.
+    pub ports: Vec<String>,
+    /// The host paths of the image's folders.
+    pub folders: Vec<PathBuf>,
+    /// The source of replicas.
+    pub replicas: Replicas,
+    /// Whether the guest prints into the home's output file, and reads only from attached clients.
+    pub is_detached: bool,
+    /// A digest of the command that starts the machine. The same command may later resume it.
+    pub command_digest: u64,
+    /// The guest's own address. With one, `ports` is empty.
+    pub address: Option<Address>,
+}
+
+/// The source of a machine's replicas.
+pub enum Replicas {
+    /// Started on this host by this command, which is given the ticket.
+    Here(Vec<OsString>),
+    /// Started elsewhere. They connect to this address.
+    Joining(String),
+}
+
+/// The settings of the last relay on a host. They are stored in the home for the next one.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The addresses to listen on for the guest's clients.
+    ports: Vec<String>,
+    /// The address to listen on for other members, if tickets name it.
+    listen: Option<String>,
+    /// The host paths of the guest's folders. Empty on other hosts than that of the first relay.
+    pub folders: Vec<PathBuf>,
+    /// See [`Plan::is_detached`].
+    pub is_detached: bool,
+    /// See [`Plan::command_digest`].
+    pub command_digest: Option<u64>,
+}
+
+impl Settings {
+    const FILE: &str = "relay";
+
+    /// Reads the settings. `None` if no relay has run in this home.
+    #[must_use]
+    pub fn read(home: &Home) -> Option<Self> {
+        synod_codec::decode(&fs::read(home.dir.join(Self::FILE)).ok()?).ok()
+    }
+
+    /// Whether the machine's replicas run on this host, and do not join.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        self.listen.is_none()
+    }
+
+    fn write(&self, home: &Home) -> Result<()> {
+        let mut bytes = Vec::new();
+        synod_codec::encode(self, &mut bytes);
+        home.write(Self::FILE, &bytes)
+    }
+}
+
+/// The addresses on which a later relay listens for clients.
+pub enum Ports {
+    /// One address for each of the guest's listeners.
+    Given(Vec<String>),
+    /// The addresses of the last relay on this host.
+    Previous,
+    /// None: the relay only stops the guest.
+    Closed,
+}
+
+/// The sockets of a relay.
+struct Sockets {
+    members: TcpListener,
+    /// The address of `members`.
+    address: SocketAddr,
+    clients: Vec<TcpListener>,
+    /// The addresses of `clients`.
+    listeners: Vec<SocketAddr>,
+}
+
+impl Sockets {
+    async fn bind(members: &str, ports: &[String]) -> Result<Self> {
+        raise_descriptor_limit();
+        let (mut clients, mut listeners) = (Vec::new(), Vec::new());
+        for port in ports {
+            let (socket, address) = listen(port).await?;
+            clients.push(socket);
+            listeners.push(address);
+        }
+        let (members, address) = listen(members).await?;
+        Ok(Self { members, address, clients, listeners })
+    }
+
+    fn ports(&self) -> Vec<String> {
+        self.listeners.iter().map(ToString::to_string).collect()
+    }
+
+    /// An address at which this host reaches `members`.
+    fn reachable_address(&self) -> SocketAddr {
+        match self.address {
+            address if !address.ip().is_unspecified() => address,
+            SocketAddr::V4(any) => (Ipv4Addr::LOCALHOST, any.port()).into(),
+            SocketAddr::V6(any) => (Ipv6Addr::LOCALHOST, any.port()).into(),
+        }
+    }
+}
+
+async fn listen(address: &str) -> Result<(TcpListener, SocketAddr)> {
+    let bound = TcpListener::bind(&*resolvable(address))
+        .await
+        .and_then(|socket| Ok((socket.local_addr()?, socket)));
+    let (local, listener) =
+        bound.map_err(|error| Error::Address(format!("cannot listen on {address}: {error}")))?;
+    Ok((listener, local))
+}
+
+/// Raises the descriptor limit, whose default is often below the relay's number of clients.
+fn raise_descriptor_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let wanted = maximum.unwrap_or(u64::MAX).min(4096);
+    setrlimit(
+        Resource::Nofile,
+        Rlimit { current: current.map(|limit| limit.max(wanted)), maximum },
+    )
+    .ok();
+}
+
+impl Relay {
+    /// Opens the first relay of a machine: opens all listeners, and checks that the arbiter answers.
+    pub async fn open(plan: Plan) -> Result<Self> {
+        let Plan { home, image, config, arbiter, ports, folders, replicas, .. } = plan;
+        let (listen, command) = match replicas {
+            Replicas::Here(command) => (None, Some(command)),
+            Replicas::Joining(address) => (Some(address), None),
+        };
+        let sockets = Sockets::bind(listen.as_deref().unwrap_or("127.0.0.1:0"), &ports).await?;
+        let (machine, mut key) = (random::u64(), [0; 16]);
+        random::fill(&mut key);
+        let addresses = vec![sockets.reachable_address().to_string()];
+        let ticket = Ticket { key: u128::from_le_bytes(key), addresses };
+        let claimed = arbiter.claim(machine, 0, Vm::RELAY).await;
+        claimed.map_err(|why| {
+            Error::Unreachable(format!("the arbiter does not answer ({why}); nothing was started"))
+        })?;
+        let settings = Settings {
+            ports: sockets.ports(),
+            listen: listen.map(|_| sockets.address.to_string()),
+            folders,
+            is_detached: plan.is_detached,
+            command_digest: Some(plan.command_digest),
+        };
+        settings.write(&home)?;
+        home.write("ticket", ticket.to_string().as_bytes())?;
+        home.set_unsaved(!settings.folders.is_empty())?;
+        let name = home.name.clone();
+        let mut welcome = Welcome {
+            id: Vm::RELAY,
+            name,
+            machine,
+            config,
+            arbiter,
+            image,
+            restart: None,
+            address: plan.address,
+        };
+        welcome.store(&home, settings.is_local())?;
+        let mut relay = Self::new(home, ticket, settings, sockets, welcome, Vec::new())?;
+        if let Some(command) = command {
+            relay.first_replica = Some(spawn_local(&command, &relay.ticket)?);
+        }
+        Ok(relay)
+    }
+
+    /// Opens the first relay of a machine that starts again, with the same key and addresses.
+    pub(crate) async fn reopen(
+        home: Home,
+        settings: Settings,
+        mut welcome: Welcome,
+        election: Election,
+        command: &[OsString],
+    ) -> Result<Self> {
+        let lost = || Error::File(format!("the ticket in {} cannot be read", home.dir.display()));
+        let (key, is_local) = (home.ticket().ok_or_else(lost)?.key, settings.is_local());
+        let address = settings.listen.as_deref().unwrap_or("127.0.0.1:0");
+        let sockets = Sockets::bind(address, &settings.ports).await?;
+        let ticket = Ticket { key, addresses: vec![sockets.reachable_address().to_string()] };
+        settings.write(&home)?;
+        welcome.store(&home, is_local)?;
+        home.write("ticket", ticket.to_string().as_bytes())?;
+        home.set_unsaved(!settings.folders.is_empty())?;
+        home.remove_outcome()?;
+        let mut relay = Self::new(home, ticket, settings, sockets, welcome, Vec::new())?;
+        relay.election = Some(election);
+        if is_local {
+            relay.first_replica = Some(spawn_local(command, &relay.ticket)?);
+        }
+        Ok(relay)
+    }
+
+    /// Opens a new relay for a running machine. It replaces any other relay once it
+    /// [serves](Self::serve). Also returns the lock of its home, which the caller keeps until the end.
+    pub async fn resume(ticket: &Ticket, ports: Ports, is_detached: bool) -> Result<(Self, File)> {
+        let has_relay = |Home { name, .. }: &Home| {
+            Error::Usage(format!("{name} already has a relay on this host; nothing was changed"))
+        };
+        if let Some(home) = Home::with_ticket(ticket).filter(Home::has_relay) {
+            return Err(has_relay(&home));
+        }
+        let Admitted { welcome, contacts, local } = mesh::join(ticket).await?;
+        let known = Home::with_ticket(ticket).and_then(|home| Settings::read(&home));
+        let mut settings = Settings { is_detached, ..known.unwrap_or_default() };
+        let (name, wanted) = (&welcome.name, welcome.image.setup.listeners as usize);
+        let is_open = !matches!(ports, Ports::Closed);
+        match ports {
+            Ports::Given(ports) => settings.ports = ports,
+            Ports::Previous => {}
+            Ports::Closed => settings.ports.clear(),
+        }
+        // A guest with its own address has listeners that need no relay.
+        if welcome.config.has_own_address && !settings.ports.is_empty() {
+            return Err(Error::Usage(format!(
+                "{name} has its own address, so its relay takes no --tcplisten"
+            )));
+        }
+        let is_enough =
+            settings.ports.len() == wanted || !is_open || welcome.config.has_own_address;
+        if !is_enough || settings.ports.len() > wanted {
+            return Err(Error::Usage(format!(
+                "{name} needs one --tcplisten for each of its listeners, which are {wanted}; nothing was changed"
+            )));
+        }
+        let address = settings.listen.clone().unwrap_or_else(|| with_port(local, 0).to_string());
+        let sockets = Sockets::bind(&address, &settings.ports).await?;
+        let home = Home::adopt(name, ticket)?;
+        let lock = home.lock()?.ok_or_else(|| has_relay(&home))?;
+        if is_open {
+            settings.ports = sockets.ports();
+            settings.write(&home)?;
+        }
+        let ticket = home.ticket().unwrap_or_else(|| ticket.clone());
+        Ok((Self::new(home, ticket, settings, sockets, welcome, contacts)?, lock))
+    }
+
+    fn new(
+        home: Home,
+        ticket: Ticket,
+        settings: Settings,
+        sockets: Sockets,
+        welcome: Welcome,
+        contacts: Vec<Contact>,
+    ) -> Result<Self> {
+        let (id, (input, inputs), output) = (welcome.id, mpsc::channel(1024), home.output());
+        let open_output = || File::options().append(true).create(true).open(&output);
+        let detached = settings.is_detached.then(open_output).transpose();
+        let detached = detached.map_err(cannot("create", &output))?;
+        let console =
+            Console::new(detached, input.clone()).map_err(cannot("print into", &output))?;
+        let own = Contact {
+            id,
+            address: sockets.reachable_address(),
+            pid: std::process::id(),
+            listeners: Some(welcome.address.as_ref().map_or(sockets.listeners, Address::listeners)),
+        };
+        let (clients, accepted) = Clients::new(id, sockets.clients, input.clone());
+        let mut driver = Driver::start(Vm::new((id, welcome.config, Sound)), random::u64());
+        driver.request(Request::Relay);
+        let has_folders = settings.folders.len() == welcome.image.setup.folders.len();
+        let (warning, warnings) = mpsc::channel(4);
+        let host = has_folders.then(|| Writer::start(settings.folders, &home, input, warning));
+        let (mesh, inbox) =
+            Mesh::start(ticket.key, own, sockets.members, home, Arc::new(welcome), contacts);
+        Ok(Self {
+            ticket,
+            driver,
+            mesh,
+            first_replica: None,
+            clients,
+            console,
+            host,
+            election: None,
+            queues: Queues { inbox, inputs, clients: accepted, warnings },
+            has_had_primary: id != Vm::RELAY,
+            has_started: id != Vm::RELAY,
+            announces_backups: id != Vm::RELAY,
+            deserted_rounds: 0,
+            outcome: None,
+            deadline: None,
+            failure: None,
+        })
+    }
+}
