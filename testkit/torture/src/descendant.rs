@@ -2,6 +2,7 @@
 //! are not children of this process, so they are observed through Linux's `/proc`.
 
 use std::fs;
+use std::path::Path;
 
 use synod_io::process::{Signal, signal};
 
@@ -28,12 +29,22 @@ impl Descendant {
 
     /// A live child of `parent` that was started with `argument`.
     pub(crate) fn find_by_argument(parent: u32, argument: &str) -> Option<Self> {
-        let entries = fs::read_dir("/proc").ok()?.flatten();
-        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        pids.filter_map(|pid| Self::find_child(parent, pid)).find(|child| {
-            let arguments = fs::read(format!("/proc/{}/cmdline", child.pid)).unwrap_or_default();
-            arguments.split(|byte| *byte == 0).any(|actual| actual == argument.as_bytes())
-        })
+        let mut children = pids().filter_map(|pid| Self::find_child(parent, pid));
+        children.find(|child| child.has_argument(argument))
+    }
+
+    /// The live processes that run in `dir` and were started with `argument`, whatever their parent.
+    pub(crate) fn all_in(dir: &Path, argument: &str) -> Vec<Self> {
+        let Ok(dir) = dir.canonicalize() else { return Vec::new() };
+        let is_in_dir =
+            |pid: &u32| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == dir);
+        let processes = pids().filter(is_in_dir).filter_map(Self::find);
+        processes.filter(|process| process.has_argument(argument)).collect()
+    }
+
+    fn has_argument(self, argument: &str) -> bool {
+        let arguments = fs::read(format!("/proc/{}/cmdline", self.pid)).unwrap_or_default();
+        arguments.split(|byte| *byte == 0).any(|actual| actual == argument.as_bytes())
     }
 
     pub(crate) fn is_alive(self) -> bool {
@@ -63,6 +74,11 @@ impl Drop for Suspension {
     fn drop(&mut self) {
         self.0.signal(Signal::CONT);
     }
+}
+
+fn pids() -> impl Iterator<Item = u32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
 /// Returns a process and the pid of its parent, unless the process has exited.

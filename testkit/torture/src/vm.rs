@@ -73,6 +73,11 @@ impl Vm {
         self.relay.get().expect("the round has begun")
     }
 
+    /// The processes of the replicas. Each is started by a primary, so few are children of the relay.
+    fn replicas(&self) -> Vec<Descendant> {
+        Descendant::all_in(&self.program.dir, "replica")
+    }
+
     /// Waits until the output of `synod vm ps --json` satisfies `condition`, and returns it.
     async fn wait_for(&self, condition: impl Fn(&Value) -> bool) -> Value {
         loop {
@@ -111,6 +116,15 @@ impl Vm {
         }
         let what = format!("the guest ended with hash {hash}, but its replay with {replayed_hash}");
         Err(Verdict::Violation(what))
+    }
+}
+
+impl Drop for Vm {
+    /// Kills the replicas of a round that has failed, because they outlive their relay.
+    fn drop(&mut self) {
+        let suspensions: Vec<_> = self.replicas().into_iter().map(Descendant::suspend).collect();
+        self.replicas().into_iter().for_each(Descendant::kill);
+        drop(suspensions);
     }
 }
 
@@ -187,7 +201,7 @@ impl Service for Vm {
         let machine = self.wait_for_backup(None).await;
         let role = if kind == Kind::Lead || random.below(3) > 0 { "primary" } else { "backup" };
         let (id, pid) = (&machine[role]["id"], machine[role]["pid"].as_u64().unwrap_or(0));
-        let replica = Descendant::find_child(self.relay().pid(), pid as u32);
+        let replica = self.replicas().into_iter().find(|replica| u64::from(replica.pid) == pid);
         let Some(replica) = replica.filter(|_| !target.is_healing()) else { return Ok(()) };
         let fault = target.timeline.fault(kind, format!("the {role}, replica {id}"));
         match kind {
