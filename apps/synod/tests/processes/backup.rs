@@ -227,7 +227,7 @@ fn session(cluster: &Cluster) -> Command {
 
 /// Starts the one node that was restored on Raft into `new`, as the guide has it for machines of their own: the new directory
 /// and id, at the old addresses. Returns the id.
-async fn move_in(cluster: &mut Cluster, restored: &Value) -> String {
+pub(crate) async fn move_in(cluster: &mut Cluster, restored: &Value) -> String {
     let id = restored["cluster"].as_str().unwrap().to_owned();
     fs::rename(cluster.path("node1"), cluster.path("old")).unwrap();
     fs::rename(cluster.path("new/node1"), cluster.path("node1")).unwrap();

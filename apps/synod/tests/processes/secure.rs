@@ -8,6 +8,7 @@ mod jobs;
 mod matrix;
 mod mvcc;
 mod setup;
+mod task_files;
 
 use std::io::Write;
 use std::process::Stdio;

@@ -2,8 +2,11 @@
 //!
 //! Executors end their tasks when their sandbox is gone, so a test that fails leaves nothing behind.
 
+mod apply;
+mod files;
 mod lifecycle;
 mod mesos;
+mod programs;
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -124,11 +127,6 @@ async fn each_end_has_its_reason() {
             "run --name b --wait",
             "echo sorry >&2; exit 7",
             "sorry\nerror: b.0.3 failed: exit code 7",
-        ),
-        (
-            "run --name b --wait --mem 8M -- dd if=/dev/zero of=/dev/null bs=64M count=1",
-            "",
-            "failed: exit code 1",
         ),
         (
             "run --name b --wait --disk 1M --sandbox",

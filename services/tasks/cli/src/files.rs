@@ -85,7 +85,7 @@ async fn describe(
     Ok((uri, Some(upload)))
 }
 
-/// Adds the keys that say how the file `name` is put into the sandbox, and checks the entry.
+/// Adds the keys that determine how the file `name` is put into the sandbox, and checks the entry.
 fn place(mut uri: Value, spec: &FileSpec, name: &str, has_executable_mode: bool) -> Result<Value> {
     let unpacking = match (spec.extract, spec.executable, Unpacking::of_name(name)) {
         (Some(true), Some(true), _) => {

@@ -126,7 +126,7 @@ async fn fill(
     Ok(json(&json!({})))
 }
 
-/// Any node that has the file sends it. Only the master can tell that there is no such file.
+/// Any node that has the file sends it. Only the master responds with 404, because a follower may be behind.
 async fn download(State(front): State<Arc<Front>>, request: Request) -> Answer {
     let (_, body) = posted(request).await?;
     let file = read_digest(Field("sha256", &body["sha256"])).map_err(bad)?;

@@ -56,7 +56,8 @@ impl Failure {
 
 /// The result of a download, shared by the tasks that asked for it at the same time. The file exists
 /// while one of them holds this.
-pub(super) type Loan = Arc<OnceCell<Result<TempPath, String>>>;
+pub(super) type Loan = Arc<Download>;
+type Download = OnceCell<Result<TempPath, String>>;
 
 pub(crate) struct Downloader {
     pub(crate) cache: Arc<Cache>,
@@ -64,7 +65,7 @@ pub(crate) struct Downloader {
     ca: Option<PathBuf>,
     stall_timeout: Duration,
     /// The current loans, by the name of the cache's entry and the size limit.
-    loans: Mutex<HashMap<(String, u64), Weak<OnceCell<Result<TempPath, String>>>>>,
+    loans: Mutex<HashMap<(String, u64), Weak<Download>>>,
 }
 
 impl Downloader {

@@ -125,7 +125,7 @@ async fn copy_remote(client: &Client, path: synod_files::Path, to: PathBuf) -> R
         while let Some(piece) = reader.next().await.map_err(remote_failure)? {
             copy.write_all(&piece).map_err(local_failure)?;
         }
-        let mode = 0o600 | u32::from(status.access.mode) & 0o100;
+        let mode = 0o600 | (u32::from(status.access.mode) & 0o100);
         copy.set_permissions(Permissions::from_mode(mode)).map_err(local_failure)?;
     }
     Ok(())

@@ -77,7 +77,7 @@ fn first_cut(bytes: &[u8]) -> usize {
     let mut hash = 0_u64;
     for (at, byte) in bytes.iter().enumerate().skip(MIN_PIECE_BYTES) {
         let mixed = (u64::from(*byte) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        hash = (hash << 1).wrapping_add(mixed ^ mixed >> 29);
+        hash = (hash << 1).wrapping_add(mixed ^ (mixed >> 29));
         if hash.leading_ones() >= CUT_BITS {
             return at + 1;
         }
