@@ -19,7 +19,7 @@ pub(crate) fn run(args: &RestartArgs, replica: Vec<OsString>) -> Result<Exit> {
         let has_primary: fn(&Report) -> bool = |report| report.primary().is_some();
         let exit = detach(is_local.then_some(has_primary))?;
         if !home.is_running() && home.outcome().is_none() {
-            let what = format!("{name} did not start; `synod vm logs {name}` tells why");
+            let what = format!("{name} did not start; `synod vm logs {name}` shows why");
             return Err(Failure::new(Exit::Fatal, what));
         }
         return Ok(exit);

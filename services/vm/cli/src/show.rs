@@ -36,9 +36,14 @@ pub(crate) fn ending(home: &Home) -> String {
 }
 
 /// Recovery advice for a machine that [`Home::is_unsaved`].
-pub(crate) fn unsaved(Home { name, .. }: &Home) -> String {
+pub(crate) fn unsaved(home: &Home) -> String {
+    let name = &home.name;
+    let restart = match home.outcome() {
+        None => format!("`synod vm restart {name}` starts it again, "),
+        Some(_) => String::new(),
+    };
     format!(
-        "{name} has ended without writing its folders back; `synod vm restart {name}` starts it again, \
+        "{name} has ended without writing its folders back; {restart}\
          `synod vm replay {name} --save DIR` recovers them, `synod vm kill {name}` discards them"
     )
 }

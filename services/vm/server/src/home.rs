@@ -8,7 +8,7 @@
 //! | `members` | the ticket with the addresses that were seen last, until the machine has ended |
 //! | `relay` | the settings of the last relay on this host |
 //! | `replica-N.log` | the stored log of a replica on this machine; `log` is a link to the primary's |
-//! | `machine` | the settings that a restart needs; `written` tells how far the folders are written |
+//! | `machine` | the settings that a restart needs; `written` has the log position of the folders |
 //! | `output` | the output of a detached guest |
 //! | `outcome` | the guest's exit code or trap |
 

@@ -262,7 +262,7 @@ impl Relay {
 
     fn on_link_event(&mut self, event: LinkEvent) {
         let from = event.from;
-        // The engine appoints the first spare that it hears, so a restart hides the others.
+        // The engine appoints the first spare that reports, so a restart hides the others.
         if let Some(election) = &self.election
             && let Some(LinkMessage::Engine(Message::Status(status))) = &event.message
         {
@@ -354,7 +354,7 @@ async fn end_machine(mesh: Mesh, first_replica: Option<Child>, is_saved: bool) {
     let (home, welcome) = (mesh.home.clone(), mesh.welcome.clone());
     // Without the claims, a replica that returns from a partition would win and run the guest again.
     // Only the first relay has seen all replicas.
-    // A restart needs the claims to tell which log is the newest.
+    // A restart needs the claims to identify the newest log.
     let is_final = welcome.id == Vm::RELAY && !mesh.misses_a_replica() && is_saved;
     let is_linked = |child: &Child| mesh.linked().any(|contact| Some(contact.pid) == child.id());
     if let Some(mut starting) = first_replica.filter(|child| !is_linked(child)) {

@@ -27,7 +27,8 @@ pub(crate) use election::Election;
 
 /// The file in the home with the machine's [`Welcome`].
 const MACHINE: &str = "machine";
-/// The winner of the epochs that a restart claims. Replica ids begin anew, so none of them will do.
+/// The winner of the epochs that a restart claims. Replica ids are reused after a restart, so
+/// one of them could match an old log.
 const RESTARTED: NodeId = NodeId(u64::MAX);
 
 /// The options of a restart.

@@ -55,6 +55,18 @@ fn connections_survive_when_each_machine_in_turn_is_powered_off() {
     }
 }
 
+#[test]
+fn a_restart_resets_old_connections_and_serves_new_ones() {
+    let Some(mut site) = Site::start("--timeout-ms 2000", None) else { return };
+    site.pair(0);
+    let mut old = connect(&site.client, TOKENS);
+    site.restart();
+    site.pair(0);
+    Sums::new(connect(&site.client, SUMS)).exchange(1_000);
+    let answer = old.write_all(b"a").and_then(|()| old.read(&mut [0]));
+    assert_eq!(answer.unwrap_err().kind(), ErrorKind::ConnectionReset);
+}
+
 /// `TEST_ARBITER` is the path of the program `synod`, which runs the arbiter.
 #[test]
 #[ignore = "takes minutes; .ci/long runs it"]
@@ -154,6 +166,23 @@ fn ports_can_be_used_again_at_once() {
         client.half_close();
         client.finish();
     }
+}
+
+#[test]
+fn a_client_that_does_not_read_cannot_hold_up_a_stop() {
+    let Some(site) = Site::start("", None) else { return };
+    site.pair(0);
+    let mut blocked = Sums::new(connect(&site.client, SUMS));
+    blocked.fill();
+    site.run(0, "kill server").expect("the guest stops");
+    assert!(site.run(0, "ps server").unwrap().contains("was stopped"));
+}
+
+#[test]
+fn a_joining_machine_names_a_missing_interface() {
+    let Some(site) = Site::start("", None) else { return };
+    let message = site.run(2, &format!("join {}", site.ticket)).unwrap_err();
+    assert!(message.contains("cannot use the interface eth0"), "{message}");
 }
 
 #[test]

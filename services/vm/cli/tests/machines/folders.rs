@@ -98,3 +98,19 @@ fn a_write_never_follows_a_link_and_is_retried_while_the_guest_runs_on() {
     wait_for("the retry", || read(&sandbox, "d/a").filter(|text| text == "two"));
     assert_eq!(fs::read_dir(sandbox.path("outside")).unwrap().count(), 0);
 }
+
+#[test]
+fn a_new_relay_writes_what_its_predecessor_did_not() {
+    let sandbox = sandbox();
+    let mut store = start(&sandbox);
+    fs::remove_dir(sandbox.path("data")).unwrap();
+    store.ask("write-sync /a 0 one");
+    signal(&sandbox.ps(), Signal::KILL);
+    sandbox.wait_until("no relay");
+    fs::create_dir(sandbox.path("data")).unwrap();
+    sandbox.expect("relay -d store", 0, "store");
+    wait_for("the file", || read(&sandbox, "a"));
+    Store::connect(&sandbox.ps()).ask("write /b 0 two");
+    sandbox.expect("kill store", 0, "was stopped");
+    assert_eq!(read(&sandbox, "b").unwrap(), "two");
+}

@@ -1,4 +1,4 @@
-//! Reads a stored log from its start, and tells a torn end from damage.
+//! Reads a stored log from its start, and distinguishes a torn end from damage.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};

@@ -22,7 +22,7 @@ pub(super) struct Recorder {
     storage: Storage,
     /// The new file of a cut, while its snapshot is taken and written.
     draft: Option<oneshot::Receiver<Result<Log>>>,
-    /// Nothing is appended while a job runs.
+    /// The running sync, or the last step of a cut. Nothing is appended meanwhile.
     job: Option<oneshot::Receiver<Finished>>,
     /// Progress that is appended, and waits for a job.
     held: Option<Progress>,

@@ -10,7 +10,7 @@ use super::stale;
 /// Rounds of the mesh for which further logs are awaited once the last primary's has been reported.
 /// After a power loss, a backup's log may be the longer one.
 const SETTLE_ROUNDS: u32 = 10;
-/// The same for a forced restart that lacks the last primary's log.
+/// Rounds for which further logs are awaited in a forced restart that lacks the last primary's log.
 const FORCED_SETTLE_ROUNDS: u32 = 100;
 
 pub(crate) struct Election {
@@ -22,7 +22,7 @@ pub(crate) struct Election {
     logs: BTreeMap<NodeId, Vec<Summary>>,
     /// Rounds since the last replica first reported.
     quiet_rounds: u32,
-    /// The objection that the user has last been told.
+    /// The objection that was last printed.
     objection: Option<String>,
     pub(crate) chosen: Option<NodeId>,
 }

@@ -21,7 +21,7 @@ pub(super) struct Site {
     pub(super) client: Namespace,
     _arbiter: Namespace,
     pub(super) switch: Switch,
-    ticket: String,
+    pub(super) ticket: String,
     children: Vec<Child>,
     sandbox: Sandbox,
 }
@@ -98,17 +98,19 @@ impl Site {
         self.spawn(index, &format!("join {interface} {}", self.ticket));
     }
 
-    /// Runs a command on a machine. Returns its output if it succeeds.
-    pub(super) fn run(&self, index: usize, line: &str) -> Option<String> {
+    /// Runs a command on a machine. Returns its output, or its error message.
+    pub(super) fn run(&self, index: usize, line: &str) -> Result<String, String> {
         let mut command = self.command(index, line);
         let output = self.machine(index).within(|| command.output().unwrap());
-        output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+        let [out, err] =
+            [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        if output.status.success() { Ok(out) } else { Err(err) }
     }
 
     /// Waits until the machine `asked` reports a primary and a backup. Returns their machines.
     pub(super) fn pair(&self, asked: usize) -> [usize; 2] {
         wait_for("a primary and a backup", || {
-            let report: Value = serde_json::from_str(&self.run(asked, "ps --json")?).ok()?;
+            let report: Value = serde_json::from_str(&self.run(asked, "ps --json").ok()?).ok()?;
             let machine_of = |role: &str| {
                 let pid = &report[role]["pid"];
                 self.machines
@@ -126,6 +128,16 @@ impl Site {
         self.machine(index).signal(Signal::KILL);
         self.switch.remove(index + 1);
         self.machines[index] = None;
+    }
+
+    /// Powers all machines off and on, and restarts the guest from the first one.
+    pub(super) fn restart(&mut self) {
+        (0..3).for_each(|index| self.power_off(index));
+        self.machines = [0, 1, 2].map(|index| Some(self.switch.plug(index + 1, INTERFACES[index])));
+        self.spawn(0, "restart server");
+        let has_ticket = || self.messages(0).matches("vm join ").count() > 1;
+        wait_for("the new relay", || has_ticket().then_some(()));
+        (0..3).for_each(|index| self.join(index));
     }
 
     /// Starts a machine with a new kernel state and its old files.
