@@ -91,6 +91,8 @@ pub struct World {
     /// For each listener, the connections that were not accepted yet; `None` once it is closed.
     backlogs: Vec<Option<VecDeque<StreamId>>>,
     tcp: crate::tcp::Journal,
+    /// After a stop: the time until which the clients of the guest's own address may read.
+    drain_until_ns: Option<u64>,
     time: Time,
     is_stopped: bool,
     attempt: Attempt,
@@ -143,6 +145,7 @@ impl World {
             streams: standard.map(|id| (id, Stream::new(id))).into(),
             backlogs: (0..setup.listeners).map(|_| Some(VecDeque::new())).collect(),
             tcp: crate::tcp::Journal::default(),
+            drain_until_ns: None,
             // Go's runtime takes a monotonic clock at zero for a broken one.
             time: Time { wall_ns: 0, monotonic_ns: 1_000_000_000 },
             is_stopped: false,
@@ -234,9 +237,7 @@ impl World {
         if !self.attempt.has_entry {
             return Err(Need::Now);
         }
-        if !self.drain_direct_streams() {
-            return Err(Need::Input { until_ns: None });
-        }
+        self.drain_direct_streams()?;
         self.write_back()?;
         let outcome = self.outcome.clone().expect("the outcome was set above");
         self.emit(Outbound::Exit(outcome.clone()));

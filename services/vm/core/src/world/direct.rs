@@ -5,7 +5,11 @@ use alloc::vec::Vec;
 
 use super::World;
 use crate::tcp::Input;
-use crate::{Inbound, Outbound, StreamId};
+use crate::{Inbound, Need, Outbound, StreamId};
+
+/// Time for clients to read after the user has stopped the guest. The folders are written back
+/// afterwards, and the relay waits only 5 s for that to begin.
+const DRAIN_AFTER_STOP_NS: u64 = 1_000_000_000;
 
 impl World {
     pub(super) fn receive_tcp(&mut self, input: &Input) {
@@ -27,15 +31,19 @@ impl World {
         }
     }
 
-    /// Closes the listeners and the direct connections of a guest that has ended. Returns whether
-    /// the clients have everything. Until then the replicas must stay, because they hold the data.
-    pub(super) fn drain_direct_streams(&mut self) -> bool {
+    /// Closes the listeners and the direct connections of a guest that has ended, and waits until
+    /// the clients have everything. The replicas must stay that long, because they hold the data.
+    pub(super) fn drain_direct_streams(&mut self) -> Result<(), Need> {
+        self.backlogs.fill(None);
         let open: Vec<_> =
             self.streams.range(StreamId::FIRST_DIRECT..).map(|(id, _)| *id).collect();
-        if !open.is_empty() || !self.tcp.is_drained() {
-            self.backlogs.fill(None);
-        }
         open.into_iter().for_each(|id| self.close_stream(id));
-        self.tcp.is_drained()
+        let now_ns = self.time.monotonic_ns;
+        if self.is_stopped {
+            self.drain_until_ns.get_or_insert(now_ns + DRAIN_AFTER_STOP_NS);
+        }
+        let until_ns = self.drain_until_ns;
+        let is_over = self.tcp.is_drained() || until_ns.is_some_and(|until_ns| now_ns >= until_ns);
+        if is_over { Ok(()) } else { Err(Need::Input { until_ns }) }
     }
 }

@@ -1,7 +1,8 @@
 //! The replica's calls to the front end of a guest with its own address.
 
 use synod_engine::Engine;
-use synod_vm::{Request, Standing};
+use synod_io::driver::Action;
+use synod_vm::{Event, Order, Request, Standing};
 
 use super::Replica;
 use crate::address::Front;
@@ -28,9 +29,18 @@ impl Replica {
     /// Sends the frames that are due, and hands the clients' input to the guest.
     pub(super) fn flush_front(&mut self) {
         let inputs = self.front.as_mut().map(Front::flush).unwrap_or_default();
-        if !inputs.is_empty() {
-            inputs.into_iter().for_each(|input| self.driver.request(Request::Input(input)));
-            self.driver.flush().into_iter().for_each(|action| self.perform(action));
+        if inputs.is_empty() {
+            return;
         }
+        inputs.into_iter().for_each(|input| self.driver.request(Request::Input(input)));
+        // One order wakes the guest once, and puts all inputs into one log entry.
+        let mut batch = Vec::new();
+        for action in self.driver.flush() {
+            match action {
+                Action::Emit(Event::Order(Order::Deliver(inputs))) => batch.extend(inputs),
+                other => self.perform(other),
+            }
+        }
+        self.context.channel.order(Order::Deliver(batch));
     }
 }
