@@ -143,7 +143,19 @@ impl<R: Rules> Agent<R> {
         }
         agent.record(Change::Started);
         agent.state.containers.clone().into_keys().for_each(|id| agent.run(id));
+        agent.drop_refused_tasks();
         agent
+    }
+
+    /// Ends the tasks of a launch that was refused just before a crash. The journal may have the
+    /// launch without the updates that followed it.
+    fn drop_refused_tasks(&mut self) {
+        let live = self.state.tasks.values().filter(|entry| entry.is_live());
+        let refused = live.filter(|entry| !self.runs.contains_key(&entry.task.container));
+        let cause = ("REASON_AGENT_RESTARTED", "its agent restarted before it ran".into());
+        for key in refused.map(|entry| entry.task.key.clone()).collect::<Vec<_>>() {
+            self.declare(&key, State::Dropped, &cause);
+        }
     }
 
     /// The agent's id.

@@ -107,6 +107,10 @@ pub struct Registry {
     /// Deactivated and draining agents, and the maintenance schedule.
     #[serde(skip)]
     pub maintenance: Arc<Maintenance>,
+    /// The session in which each agent was last sent a task of an app. A delayed registration from
+    /// before it lacks that task, so no master may believe it.
+    #[serde(skip)]
+    pub(crate) sessions: BTreeMap<AgentId, (u64, u64)>,
 }
 
 /// The part of a snapshot that came with feature level 2.
@@ -114,6 +118,7 @@ pub struct Registry {
 pub(crate) struct Extension {
     apps: Vec<Change>,
     maintenance: Arc<Maintenance>,
+    sessions: BTreeMap<AgentId, (u64, u64)>,
 }
 
 /// The tasks of one instance, each with the fields that the encoding of a [`Slot`] skips.
@@ -156,6 +161,7 @@ pub(crate) enum Change {
     Define(Arc<AppSpec>, Arc<Deployment>),
     Instance(AppName, u32, Box<Instance>),
     Maintenance(MaintenanceChange),
+    Session(AgentId, (u64, u64)),
 }
 
 impl Registry {
@@ -174,7 +180,10 @@ impl Registry {
                 self.removed.push_front(id);
             }
             Change::Agent(id, admission) => drop(self.agents.insert(id, admission)),
-            Change::ForgetAgent(id) => drop(self.agents.remove(&id)),
+            Change::ForgetAgent(id) => {
+                self.agents.remove(&id);
+                self.sessions.remove(&id);
+            }
             Change::Weight(role, 1_000) => drop(self.weights.remove(&role)),
             Change::Weight(role, weight) => drop(self.weights.insert(role, weight)),
             Change::Quota(role, limits) if limits.is_empty() => drop(self.quotas.remove(&role)),
@@ -196,6 +205,7 @@ impl Registry {
                 app.slots.insert(instance, slot);
             }
             Change::ForgetApp(name) => drop(self.apps.remove(&name)),
+            Change::Session(id, session) => drop(self.sessions.insert(id, session)),
             Change::Extend => self.is_extended = true,
             Change::Define(spec, deployment) => {
                 let Some(app) = self.apps.get_mut(&spec.name).map(Arc::make_mut) else { return };
@@ -233,12 +243,13 @@ impl Registry {
 
     /// The skipped fields. `None` below feature level 2, where every member must read the snapshot.
     pub(crate) fn extension(&self) -> Option<Extension> {
-        let maintenance = self.maintenance.clone();
-        self.is_extended.then(|| Extension { apps: self.app_changes(), maintenance })
+        let (maintenance, sessions) = (self.maintenance.clone(), self.sessions.clone());
+        self.is_extended.then(|| Extension { apps: self.app_changes(), maintenance, sessions })
     }
 
     pub(crate) fn restore_extension(&mut self, extension: Extension) {
         (self.is_extended, self.maintenance) = (true, extension.maintenance);
+        self.sessions = extension.sessions;
         extension.apps.into_iter().for_each(|change| self.apply(change));
     }
 

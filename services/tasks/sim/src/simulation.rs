@@ -14,7 +14,7 @@ use synod_sim::{ClientId, Mix, Plan, Sim, Span};
 use synod_tasks::master::{Input, Output};
 use synod_tasks::{
     AgentId, AppSpec, Call, Cluster, ExecutorSpec, Link, Nodes, Operation, Order, Policy, Refusal,
-    Replicated, Resource, Resources, Restart, State, TaskSpec, agent,
+    Registration, Replicated, Resource, Resources, Restart, State, TaskSpec, ToMaster, agent,
 };
 
 use crate::checker::Checker;
@@ -279,6 +279,31 @@ impl Simulation {
     /// Passes an input to an agent, if it is running.
     pub fn send_to_agent(&mut self, machine: usize, input: agent::Input) {
         self.sim.request(Machine::node(machine), Token(0), Request::Agent(input));
+    }
+
+    /// The registration that a machine's agent would send now, as far as the master knows.
+    pub fn registration(&mut self, machine: usize) -> Registration {
+        let (id, view) = (self.agent_id(machine), self.view());
+        let agent = &view.agents[&id];
+        Registration {
+            cluster: view.registry.cluster,
+            session: agent.session.expect("the agent has registered"),
+            info: view.admission(&id).info.clone(),
+            trouble: None,
+            tasks: agent.tasks.values().cloned().collect(),
+            containers: agent.containers.values().cloned().collect(),
+            id,
+        }
+    }
+
+    /// Delivers a delayed registration, on a connection that its agent has abandoned.
+    pub fn deliver(&mut self, registration: Registration) {
+        let link = Link(self.world_mut().new_id());
+        let register = Input::Agent(link, ToMaster::Register(registration.into()));
+        self.on(NodeId(FIRST_MASTER), move |host| {
+            host.send_to_master(vec![register, Input::Closed(link)]);
+        });
+        self.pass(STEP_MS);
     }
 
     /// Cuts a machine off from the network until [`heal`](Self::heal).

@@ -12,7 +12,7 @@ use super::{Master, Output, PROPOSAL_BYTES, Peer};
 use crate::registry::Change;
 use crate::{
     Admission, AgentId, AgentView, BUILT_IN, Event, Link, News, Registration, Report, Resources,
-    Rules, Standing, State, Status, TaskKey, ToAgent, ToMaster, check_name,
+    Rules, Source, Standing, State, Status, TaskKey, ToAgent, ToMaster, check_name,
 };
 
 const MAX_AGENTS: usize = 20_000;
@@ -140,7 +140,8 @@ impl<R: Rules> Master<R> {
             return self.close(link);
         }
         let latest = self.cluster.agents.get(id).and_then(|agent| agent.session);
-        if latest >= Some(*session) && self.rules.late_registrations_are_ignored() {
+        let logged = self.cluster.registry.sessions.get(id).copied();
+        if latest.max(logged) >= Some(*session) && self.rules.late_registrations_are_ignored() {
             return self.close(link);
         }
         self.cluster.awaited -= usize::from(self.cluster.awaits(id));
@@ -189,7 +190,16 @@ impl<R: Rules> Master<R> {
             let missing: Vec<_> = known.filter(|key| !there.contains(key)).cloned().collect();
             let why = "it never reached its agent";
             let dropped = self.status(State::Dropped, "REASON_AGENT_DISCONNECTED", why);
-            missing.iter().for_each(|key| self.abandon_task(id, key, &dropped));
+            let gone =
+                self.status(State::Gone, "REASON_AGENT_REREGISTERED", "its agent has no such task");
+            for key in &missing {
+                // A task known from a delayed registration may have run and ended under an earlier
+                // master. The end of an app's task would be in the registry.
+                let status = &self.cluster.agents[id].tasks[key].status;
+                let never_ran = &*key.0 == BUILT_IN
+                    || status.state == State::Staging && status.source == Source::Master;
+                self.abandon_task(id, key, if never_ran { &dropped } else { &gone });
+            }
         }
         let running =
             containers.iter().map(|container| (container.id, container.clone())).collect();

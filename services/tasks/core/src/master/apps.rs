@@ -86,6 +86,11 @@ impl<R: Rules> Master<R> {
         agent: &AgentId,
         resources: Resources,
     ) {
+        let session = self.cluster.agents[agent].session.expect("the agent is connected");
+        let registry = &self.cluster.registry;
+        if registry.is_extended && registry.sessions.get(agent) != Some(&session) {
+            self.record(Change::Session(agent.clone(), session));
+        }
         let registry = &self.cluster.registry;
         let app = &registry.apps[name];
         let (spec, version) = (app.spec.clone(), app.version());

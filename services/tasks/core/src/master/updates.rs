@@ -16,7 +16,7 @@ use crate::{
 
 /// Number of consecutive early failures of one instance that fail an update.
 const MAX_FAILURES: u32 = 3;
-/// The same, if the last failure is a missed deadline.
+/// Number of consecutive failures that fail an update if the last one is a missed deadline.
 const MAX_OVERDUE: u32 = 2;
 
 impl<R: Rules> Master<R> {
@@ -95,7 +95,7 @@ impl<R: Rules> Master<R> {
         let is_new_version = self.cluster.registry.apps[&name].version() != deployment.version;
         self.record(Change::Define(spec, Arc::new(deployment)));
         if is_new_version {
-            // The failures of one version say nothing about the next.
+            // Penalties apply only to the version that failed.
             self.cluster.penalties.remove(&name);
             self.advance_instances(&name);
             self.needs_allocation = true;

@@ -57,7 +57,7 @@ fn snapshot(state: &Replicated) -> Vec<u8> {
     <Replicated>::chunks(&state.freeze()).flatten().collect()
 }
 
-/// One instance on the first machine, whose node drains. Its replacement cannot start yet.
+/// Drains the node of an app's only instance. The replacement cannot start yet.
 fn draining() -> Simulation {
     let mut sim = Simulation::with_old_members(&vec![resources(4, 4_000); 2]);
     sim.drain(&[2]);
