@@ -4,7 +4,7 @@ use std::io;
 use std::mem;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::control::Command;
+use crate::outlet::Outlet;
 use crate::restart::{Restart, Summary};
 use crate::{Arbiter, Image};
 
@@ -32,6 +33,8 @@ const VERSION: u32 = 2;
 pub(crate) const MORE: u8 = b'v';
 pub(crate) const LAST: u8 = b'V';
 pub(crate) const FRAME_BYTES: usize = 4 << 20;
+/// Room for most values, so that encoding them does not grow a buffer step by step.
+const USUAL_VALUE_BYTES: usize = 4 << 10;
 /// Maximum size of the first message from an unauthenticated peer.
 const HELLO_BYTES: usize = 4 << 10;
 /// Maximum size of a value: enough for a snapshot of the largest memory and the largest disk.
@@ -118,7 +121,7 @@ pub(crate) enum LinkMessage {
 
 /// Appends a value, in as many frames as it takes.
 pub(crate) fn put(value: &impl Serialize, out: &mut Vec<u8>) {
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(USUAL_VALUE_BYTES);
     encode(value, &mut bytes);
     let mut pieces = bytes.chunks(FRAME_BYTES).peekable();
     while let Some(piece) = pieces.next() {
@@ -146,10 +149,13 @@ impl Decoder {
             }
             if frame.group != VERSION {
                 let found = frame.group;
-                return Err(format!("the data has version {found}, not {VERSION}").into());
+                return Err(format!("the data has version {found}, not {VERSION}; use the synod release that wrote it").into());
             }
             if self.pieces.len() + frame.payload.len() > max_bytes {
                 return Err(format!("a value exceeds {max_bytes} bytes").into());
+            }
+            if frame.kind == LAST && self.pieces.is_empty() {
+                return Ok(Some(decode(&frame.payload)?));
             }
             self.pieces.extend_from_slice(&frame.payload);
             if frame.kind == LAST {
@@ -275,9 +281,8 @@ pub(crate) struct LinkEvent {
 pub(crate) struct Link {
     /// Distinguishes this link's events from those of other links to the same peer.
     pub(crate) serial: u64,
-    batch: Vec<u8>,
-    queue: Option<mpsc::UnboundedSender<Vec<u8>>>,
-    queued_bytes: Arc<AtomicUsize>,
+    /// `None` once the queue has overflowed.
+    outlet: Option<Outlet>,
     tasks: JoinSet<()>,
 }
 
@@ -290,47 +295,35 @@ impl Link {
         static SERIALS: AtomicU64 = AtomicU64::new(0);
         let serial = SERIALS.fetch_add(1, Ordering::Relaxed);
         let event = move |message| LinkEvent { from: peer, serial: Some(serial), message };
-        let Connection { mut reader, writer: Writer(mut writer), .. } = connection;
-        let (queue, mut batches) = mpsc::unbounded_channel::<Vec<u8>>();
-        let (mut tasks, queued_bytes) = (JoinSet::new(), Arc::new(AtomicUsize::new(0)));
+        let Connection { mut reader, writer: Writer(writer), .. } = connection;
+        let (mut tasks, (outlet, mut drain)) = (JoinSet::new(), Outlet::new(writer));
         tasks.spawn(async move {
             while let Ok(message) = reader.receive().await {
                 events.send(event(Some(message))).await.ok();
             }
             events.send(event(None)).await.ok();
         });
-        let queued = queued_bytes.clone();
-        tasks.spawn(async move {
-            while let Some(batch) = batches.recv().await
-                && writer.write_all(&batch).await.is_ok()
-            {
-                queued.fetch_sub(batch.len(), Ordering::Relaxed);
-            }
-        });
-        Self { serial, batch: Vec::new(), queue: Some(queue), queued_bytes, tasks }
+        tasks.spawn(async move { while let Ok(Some(_)) = drain.write().await {} });
+        Self { serial, outlet: Some(outlet), tasks }
     }
 
     pub(crate) fn push(&mut self, value: &impl Serialize) {
-        put(value, &mut self.batch);
+        if let Some(outlet) = &mut self.outlet {
+            put(value, &mut outlet.batch);
+        }
     }
 
     pub(crate) fn flush(&mut self) {
-        if self.batch.is_empty() {
-            return;
-        }
-        let batch = mem::take(&mut self.batch);
-        if self.queued_bytes.fetch_add(batch.len(), Ordering::Relaxed) > QUEUE_BYTES {
-            self.queue = None;
-        }
-        if let Some(queue) = &self.queue {
-            queue.send(batch).ok();
-        }
+        self.outlet.take_if(|outlet| {
+            outlet.flush();
+            outlet.queued_bytes() > QUEUE_BYTES
+        });
     }
 
     /// Closes the link, after at most 200 ms for sending the queued data.
     pub(crate) async fn close(mut self) {
         self.flush();
-        self.queue = None;
+        self.outlet = None;
         timeout(Duration::from_millis(200), self.tasks.join_next()).await.ok();
     }
 }
