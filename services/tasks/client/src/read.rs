@@ -199,7 +199,6 @@ impl<'a> Field<'a> {
 
     /// A `FrameworkInfo`.
     pub fn framework(self) -> Result<Arc<FrameworkInfo>> {
-        refuse_keys(self, &["offer_filters"])?;
         // Mesos skips capabilities that it does not know.
         let kind = |entry: Self| Ok(entry.1["type"].as_str().unwrap_or_default());
         let capabilities = self.object()?.at("capabilities").each(kind)?;
@@ -225,7 +224,6 @@ impl<'a> Field<'a> {
     /// An `ExecutorInfo`.
     pub fn executor(self) -> Result<ExecutorSpec> {
         self.at("container").maybe(check_container)?;
-        refuse_keys(self, &["shutdown_grace_period"])?;
         let kind = match self.at("type").maybe(Self::text)? {
             Some("DEFAULT") => ExecutorKind::Default,
             Some(_) | None => Command::read(self.at("command")).map(|_| ExecutorKind::Custom)?,

@@ -7,7 +7,7 @@ use crate::read::{Field, Result};
 
 /// Fails if `object` sets one of `keys`. Empty lists and objects count as unset, because clients
 /// send them by default.
-pub fn refuse_keys(object: Field<'_>, keys: &[&str]) -> Result<()> {
+pub(crate) fn refuse_keys(object: Field<'_>, keys: &[&str]) -> Result<()> {
     match keys.iter().find(|key| is_set(&object.1[key])) {
         Some(key) => Err(format!("'{key}' in '{}' is not supported", object.0)),
         None => Ok(()),

@@ -14,7 +14,6 @@ use synod_node::refuse;
 use synod_tasks::master::{Input, Output};
 use synod_tasks::{Call, Event, FrameworkId, Link, Offer, Operation, Subscription};
 use synod_tasks_client::read::{Field, Result};
-use synod_tasks_client::unsupported::refuse_keys;
 use synod_tasks_client::write::{self, id, sparse, typed};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
@@ -130,7 +129,6 @@ async fn subscribe(master: &AtMaster, subscription: Subscription) -> Answer {
 
 fn read_subscription(call: Field<'_>) -> Result<Subscription> {
     let body = call.at("subscribe").object()?;
-    refuse_keys(body, &["offer_constraints"])?;
     let id: Option<FrameworkId> = body.at("framework_info").at("id").maybe(Field::id)?;
     if call.at("framework_id").maybe(Field::id)? != id {
         return Err("'framework_id' differs from 'subscribe.framework_info.id'".into());
@@ -152,7 +150,6 @@ fn read_call(kind: &str, body: Field<'_>) -> Result<Call> {
     };
     // Mesos uses the default for an invalid value here.
     let refuse_ms = body.at("filters").at("refuse_seconds").thousandths().unwrap_or(REFUSE_MS);
-    refuse_keys(body, &["offer_constraints"])?;
     Ok(match kind {
         "ACCEPT" | "DECLINE" => Call::Accept {
             offers: body.object()?.at("offer_ids").each(Field::id)?,

@@ -197,13 +197,13 @@ async fn settings_without_effect_are_refused_by_name() {
         assert!(message.contains(expected), "{message} lacks {expected}");
     }
 
+    // The first release accepted these hints, so frameworks that send them must keep working.
     let constraints = json!({ "role_constraints": { "f": { "groups": [{}] } } });
-    let body = json!({ "framework_info": { "name": "g" }, "offer_constraints": constraints });
-    assert_eq!(f.call("UPDATE_FRAMEWORK", body.clone()), 400);
+    let filters = json!({ "*": { "min_allocatable_resources": { "quantities": [{}] } } });
+    let info = json!({ "name": "g", "offer_filters": filters });
+    let body = json!({ "framework_info": info, "offer_constraints": constraints });
     let call = json!({ "type": "SUBSCRIBE", "subscribe": body }).to_string();
-    let (code, _, answer) = request(address, "POST /api/v1/scheduler", JSON, &call);
-    let answer = std::io::read_to_string(answer).unwrap();
-    assert!(code == 400 && answer.contains("'offer_constraints'"), "{answer}");
+    assert_eq!(request(address, "POST /api/v1/scheduler", JSON, &call).0, 200);
 }
 
 #[tokio::test]
