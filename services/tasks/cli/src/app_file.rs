@@ -80,20 +80,25 @@ type Result<T> = std::result::Result<T, Mistake>;
 
 impl AppFile {
     pub(crate) fn read(path: &Path) -> exit::Result<Self> {
-        let refuse = |line: String, what: &str| {
-            Failure::usage(format!("{}{line}: {what}; nothing was changed", path.display()))
+        let refuse = |place: String, what: &str| {
+            Failure::usage(format!("{place}: {what}; nothing was changed"))
         };
+        let whole_file = || path.display().to_string();
         let text = String::from_utf8(read_bytes(path)?).ok().filter(|text| !text.contains('\0'));
-        let text = text.ok_or_else(|| refuse(String::new(), "save the file as UTF-8"))?;
+        let text = text.ok_or_else(|| refuse(whole_file(), "save the file as UTF-8"))?;
         // A checkout on Windows must give the same definition, also inside multi-line strings.
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        Self::parse(&text).map_err(|Mistake { offset, what }| {
-            let line = |offset| text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
-            refuse(offset.map(|offset| format!(":{}", line(offset))).unwrap_or_default(), &what)
+        let locate = |offset: usize| {
+            let line = text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
+            format!("{}:{line}", path.display())
+        };
+        Self::parse(&text, &locate).map_err(|Mistake { offset, what }| {
+            refuse(offset.map_or_else(whole_file, locate), &what)
         })
     }
 
-    fn parse(text: &str) -> Result<Self> {
+    /// `locate` turns a byte offset into `FILE:LINE`.
+    fn parse(text: &str, locate: &dyn Fn(usize) -> String) -> Result<Self> {
         let table = DeTable::parse(text).map_err(|error| Mistake {
             offset: error.span().map(|span| span.start),
             what: error.message().trim_end().to_owned(),
@@ -114,7 +119,7 @@ impl AppFile {
                 "on" => app.on = entry.pairs(label)?,
                 "env" => app.env = entry.pairs(|text| Ok(text.into()))?,
                 "user" => app.user = Some(entry.parsed(label)?),
-                "files" => app.files = entry.files()?,
+                "files" => app.files = entry.files(locate)?,
                 "grace" => app.grace = entry.parsed(up_to_a_day)?,
                 "health_command" => app.health_command = Some(entry.string()?),
                 "health_http" => app.health_http = Some(entry.parsed(url_path)?),
@@ -241,12 +246,14 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn files(&self) -> Result<Vec<FileSpec>> {
+    fn files(&self, locate: &dyn Fn(usize) -> String) -> Result<Vec<FileSpec>> {
         let files = self.value.get_ref().as_array();
         let files = files.ok_or_else(|| self.mistake(r#"expected a list, such as ["app.jar"]"#))?;
         let file = |value: &'a Spanned<DeValue<'a>>| {
-            FileSpec::deserialize(ValueDeserializer::from(value.clone()))
-                .map_err(|error| Entry { key: self.key, value }.mistake(error.message()))
+            let mut spec = FileSpec::deserialize(ValueDeserializer::from(value.clone()))
+                .map_err(|error| Entry { key: self.key, value }.mistake(error.message()))?;
+            spec.origin = format!("{}: files: ", locate(value.span().start));
+            Ok(spec)
         };
         files.iter().map(file).collect()
     }

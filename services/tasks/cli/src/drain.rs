@@ -24,7 +24,7 @@ pub(crate) async fn drain(
         pause(progress.begin).await;
         agent = master.about("drain", &text(&agent["id"])).await.map_err(interrupted)?;
     }
-    if agent["mode"] != "draining" && agent["mode"] != "drained" {
+    if agent["mode"] == "active" || agent["mode"] == "deactivated" {
         let what = format!("the drain of {name} was cancelled by another command");
         return Err(Failure::new(Exit::NotDone, what));
     }

@@ -34,22 +34,23 @@ pub(crate) async fn submit(
     let (mut uris, mut uploads) = (Vec::new(), Vec::new());
     for spec in specs {
         let described = describe(nodes, timeout, spec, base).await;
-        let (uri, upload) = described.map_err(|failure| about(&spec.source, &failure))?;
+        let (uri, upload) = described.map_err(|failure| about(spec, &failure))?;
         uris.push(uri);
-        uploads.extend(upload.map(|upload| (&spec.source, upload)));
+        uploads.extend(upload.map(|upload| (spec, upload)));
     }
     if !is_dry_run {
         let uploader = Uploader::new(nodes, timeout);
         // The second round renews the earlier files, which have aged while the later ones were sent.
-        for (source, upload) in uploads.iter().chain(uploads.iter().rev().skip(1)) {
-            uploader.send(upload).await.map_err(|failure| about(source, &failure))?;
+        for (spec, upload) in uploads.iter().chain(uploads.iter().rev().skip(1)) {
+            uploader.send(upload).await.map_err(|failure| about(spec, &failure))?;
         }
     }
     Ok(uris)
 }
 
-fn about(source: &str, failure: &Failure) -> Failure {
-    Failure::new(failure.exit, format!("{source}: {}; the app was not changed", failure.what))
+fn about(spec: &FileSpec, failure: &Failure) -> Failure {
+    let (FileSpec { origin, source, .. }, what) = (spec, &failure.what);
+    Failure::new(failure.exit, format!("{origin}{source}: {what}; the app was not changed"))
 }
 
 async fn describe(
@@ -109,6 +110,9 @@ fn place(mut uri: Value, spec: &FileSpec, name: &str, has_executable_mode: bool)
             Unpacking::Archive => ("extract_to", to.clone()),
             _ if to.ends_with('/') || to == "." => {
                 ("output_file", Path::new(to).join(name).display().to_string())
+            }
+            Unpacking::Gzip if Unpacking::of_name(&format!("{to}.gz")) == Unpacking::Archive => {
+                return Err(Failure::usage("a .gz file cannot be decompressed to a .tar file"));
             }
             Unpacking::Gzip => ("output_file", format!("{to}.gz")),
             Unpacking::Copy => ("output_file", to.clone()),

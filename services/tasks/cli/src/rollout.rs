@@ -28,10 +28,8 @@ pub(crate) async fn apply(
     let AppFile { name, program, definition, update } = file;
     let folder = args.file.parent().unwrap_or(Path::new(""));
     let uris =
-        files::submit(&master.nodes, master.timeout, &definition.files, folder, args.dry_run).await;
-    let uris = uris.map_err(|failure| {
-        Failure::new(failure.exit, format!("{}: files: {}", args.file.display(), failure.what))
-    })?;
+        files::submit(&master.nodes, master.timeout, &definition.files, folder, args.dry_run)
+            .await?;
     let mut body = definition.body(name, program, uris);
     (body["update"], body["dry_run"]) = (update.clone(), args.dry_run.into());
     let plan = master.post("apply", &body).await?;
@@ -108,7 +106,9 @@ async fn await_rollout(
         let app = &overview["apps"][0];
         let (rollout, state) = (&app["rollout"], text(&app["rollout"]["state"]));
         let is_abandoned = app["version"] != *version;
-        if is_abandoned && rollout["version"] != *version || app["instances"] == 0 {
+        // The rollback of a stopped app changes only its definition.
+        let is_stopped = app["instances"] == 0 && plan["action"] != "rollback";
+        if is_abandoned && rollout["version"] != *version || is_stopped {
             let what = format!("{name} was stopped or changed by another command");
             return Err(Failure::new(Exit::NotDone, what));
         }

@@ -121,7 +121,12 @@ pub(crate) async fn undrain(master: AtMaster, request: Request) -> Answer {
 
 pub(crate) async fn drain_progress(master: AtMaster, uri: Uri) -> Answer {
     let name = needed(&uri, "name").map_err(bad)?;
-    let id = master.look(move |cluster| cluster.find_agent(&name)).await?.map_err(refused)?;
+    // An agent that is silent during its drain is declared gone, and is then known only by its id.
+    let find = move |cluster: &Cluster| {
+        let id = AgentId::from(&*name);
+        if cluster.registry.agents.contains_key(&id) { Ok(id) } else { cluster.find_agent(&name) }
+    };
+    let id = master.look(find).await?.map_err(refused)?;
     progress_of(&master, id).await
 }
 
@@ -137,6 +142,7 @@ async fn progress_of(master: &AtMaster, id: AgentId) -> Answer {
 /// Whether an agent takes tasks, in one word.
 pub(crate) fn mode(cluster: &Cluster, id: &AgentId) -> &'static str {
     match cluster.drain_state(id) {
+        _ if !cluster.agents.contains_key(id) => "gone",
         Some(DrainState::Draining) => "draining",
         Some(DrainState::Drained) => "drained",
         None if cluster.is_deactivated(id) => "deactivated",

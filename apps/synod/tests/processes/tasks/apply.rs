@@ -48,6 +48,9 @@ async fn an_app_is_created_updated_and_rolled_back_and_a_repeated_apply_changes_
     write_server(&cluster, "touch up; exec sleep 600");
     assert!(done(&cluster, "apply app/app.toml --dry-run", "").contains("+ instances = 2"));
     assert_eq!(tasks(&cluster, "status web", "").code, Some(1));
+    fs::write(cluster.path("app/typo.toml"), APP.replace(r#"["serve.sh"]"#, "['x']")).unwrap();
+    let typo = tasks(&cluster, "apply app/typo.toml", "");
+    assert!(typo.code == Some(2) && typo.err.contains("typo.toml:3: files: x: "), "{typo:?}");
     assert!(done(&cluster, "apply app/app.toml", "").ends_with("web: version 1, 2 of 2 ready\n"));
     let first = column(&cluster, "id");
 
@@ -153,4 +156,14 @@ fn mistakes_in_the_file_are_refused_with_their_line() {
         let is_refused = ran.code == Some(2) && ran.err.contains(&format!("app.toml{message}"));
         assert!(is_refused, "{lines}: {ran:?}");
     }
+}
+
+#[tokio::test]
+async fn a_stopped_app_is_rolled_back_without_starting() {
+    let cluster = start(1, "").await;
+    done(&cluster, "run --name web", "exec sleep 600");
+    fs::write(cluster.path("app.toml"), "name = 'web'\ncommand = 'exec sleep 601'").unwrap();
+    done(&cluster, "apply app.toml --detach", "");
+    done(&cluster, "stop web", "");
+    assert!(done(&cluster, "rollback web", "").contains("rolled back from version 2 to 1, 0 of 0"));
 }

@@ -26,6 +26,8 @@ pub(crate) struct FileSpec {
     pub(super) to: Option<String>,
     pub(super) extract: Option<bool>,
     pub(super) executable: Option<bool>,
+    /// The start of error messages, such as `app.toml:3: files: `. Empty for a flag.
+    pub(crate) origin: String,
 }
 
 impl FileSpec {

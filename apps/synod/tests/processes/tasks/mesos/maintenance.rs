@@ -1,8 +1,11 @@
 //! The maintenance calls on real nodes. The simulation tests their effect on apps in detail.
 
+use std::io::{BufRead, BufReader, read_to_string};
+use std::process::Stdio;
+
 use serde_json::{Value, json};
 
-use super::{JSON, Scheduler, ask, await_maintenance, get, launch, request, start, task};
+use super::{JSON, Scheduler, ask, await_maintenance, done, get, launch, request, start, task};
 use crate::cluster::{Cluster, until};
 
 /// The address of the master among the nodes that run.
@@ -158,4 +161,21 @@ async fn maintenance_survives_the_death_of_the_master() {
         get(&second, "/maintenance/status"),
         json!({ "draining_machines": draining, "down_machines": [machines[0]] })
     );
+}
+
+#[tokio::test]
+async fn the_drain_command_succeeds_when_its_agent_is_declared_gone() {
+    let cluster = start(1, "").await;
+    let address = &cluster.https[0];
+    await_maintenance(address).await;
+    done(&cluster, "run --name web", "exec sleep 600");
+    let mut drain = cluster.command(&["tasks", "drain", "1", "--timeout-ms", "60000"]);
+    let mut drain = drain.stdout(Stdio::piped()).spawn().unwrap();
+    let (mut output, mut first) = (BufReader::new(drain.stdout.take().unwrap()), String::new());
+    output.read_line(&mut first).unwrap();
+    assert!(first.contains("is draining"), "{first}");
+    let id = json!({ "value": get(address, "/slaves")["slaves"][0]["id"] });
+    assert_eq!(ask(address, "MARK_AGENT_GONE", json!({ "agent_id": id })).0, 200);
+    let rest = read_to_string(output).unwrap();
+    assert!(drain.wait().unwrap().success() && rest.ends_with("is gone\n"), "{rest}");
 }
