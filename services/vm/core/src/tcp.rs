@@ -2,8 +2,8 @@
 //!
 //! The guest has an IP address and a MAC address of its own. On the primary, an [`Endpoint`] stands
 //! between the network and a kernel that has one socket per connection. The kernel reassembles,
-//! retransmits and controls congestion. The endpoint answers handshakes, and decides what the client
-//! is told.
+//! retransmits and controls congestion. The endpoint answers handshakes, and limits
+//! acknowledgements and windows.
 //!
 //! ```text
 //!   network ◀─frames─▶ Endpoint ◀─frames, socket calls─▶ kernel

@@ -153,18 +153,18 @@ fn a_primary_that_wakes_after_it_was_replaced_does_no_harm() {
     }
 }
 
+/// The guest closes first, so its kernel enters TIME-WAIT.
 #[test]
 fn ports_can_be_used_again_at_once() {
     let Some(site) = Site::start("", None) else { return };
     site.pair(0);
-    site.client.shell(
-        "echo 40000 40003 > /proc/sys/net/ipv4/ip_local_port_range; echo 0 > /proc/sys/net/ipv4/tcp_max_tw_buckets",
-    );
+    site.client.shell("echo 40000 40000 > /proc/sys/net/ipv4/ip_local_port_range");
     for _ in 0..20 {
-        let mut client = Sums::new(connect(&site.client, SUMS));
-        client.exchange(100);
-        client.half_close();
-        client.finish();
+        let mut client =
+            wait_for("the port", || site.client.within(|| TcpStream::connect(TOKENS).ok()));
+        client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        client.write_all(b"?c").unwrap();
+        assert_eq!(client.read_to_end(&mut Vec::new()).unwrap(), 16);
     }
 }
 

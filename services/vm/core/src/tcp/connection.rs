@@ -1,4 +1,4 @@
-//! One connection on the primary: what its client, its kernel socket and the backup each know.
+//! The state of a connection on the primary: the positions of its client, its socket and the backup.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -58,7 +58,7 @@ enum Stage {
     Open,
 }
 
-/// All numbers are positions, unless their names say otherwise.
+/// A connection on the primary. Its `u64` fields are positions.
 #[derive(Debug)]
 pub(super) struct Connection {
     id: StreamId,

@@ -166,7 +166,7 @@ pub(super) fn listen(socket: &Socket, interface: Interface, mac: [u8; 6]) -> io:
 }
 
 /// A private network namespace. A socket belongs to the namespace of the thread that creates it, so
-/// one thread lives there and supplies sockets.
+/// one thread stays in it and supplies sockets.
 pub(super) struct Namespace(Receiver<io::Result<Socket>>);
 
 impl Namespace {

@@ -31,7 +31,7 @@ pub(super) struct Tcp {
     remote: Station,
     /// The sequence number of the first byte that the peer has not acknowledged.
     pub(super) unacknowledged: u32,
-    /// How far beyond that the next segment begins, and the furthest one has ended.
+    /// The start of the next segment and the end of all sent data, as offsets from `unacknowledged`.
     sent: u32,
     max_sent: u32,
     /// The bytes from `unacknowledged` on.

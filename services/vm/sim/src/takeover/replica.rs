@@ -53,6 +53,8 @@ pub(super) struct Replica {
 struct Host<'a, 'b> {
     context: &'a mut Context<'b>,
     lan: &'a mut Lan,
+    /// Whether another replica has won the newest epoch.
+    is_replaced: bool,
     sockets: &'a mut BTreeMap<StreamId, (u16, Tcp)>,
 }
 
@@ -81,7 +83,8 @@ impl tcp::Host for Host<'_, '_> {
 
     fn open(&mut self, id: StreamId, socket: &Socket) -> Result<(), Broken> {
         let port = socket.handshake.client.port;
-        if let lost @ 1.. = self.lan.lost_bytes(socket) {
+        // A replaced primary may finish a handshake long after its successor has.
+        if let (lost @ 1.., false) = (self.lan.lost_bytes(socket), self.is_replaced) {
             let detail = format!(
                 "the new primary lacks {lost} bytes that were acknowledged to client {port}"
             );
@@ -128,8 +131,10 @@ impl Replica {
         step: impl FnOnce(&mut Endpoint, &mut Host<'_, '_>),
     ) {
         let Some(endpoint) = &mut self.endpoint else { return };
-        let (now, lan) = (context.now(), &mut self.shared.borrow_mut().lan);
-        let host = &mut Host { context, lan, sockets: &mut self.sockets };
+        let (now, Shared { lan, winners, .. }) = (context.now(), &mut *self.shared.borrow_mut());
+        let is_replaced =
+            winners.values().next_back().is_some_and(|winner| *winner != context.node());
+        let host = &mut Host { context, lan, is_replaced, sockets: &mut self.sockets };
         step(endpoint, host);
         endpoint.write(host);
         let frames: Vec<_> =

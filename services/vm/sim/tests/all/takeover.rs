@@ -25,3 +25,12 @@ fn an_early_acknowledgement_is_found() {
     });
     assert!(is_found);
 }
+
+/// In these runs a replaced primary wakes up and opens a socket for a handshake that it had begun.
+#[test]
+fn a_late_handshake_at_a_replaced_primary_is_harmless() {
+    for index in [312, 793, 979] {
+        let report = run(plan(index), Without::default()).report;
+        assert!(report.verdict.is_sound(), "{report}");
+    }
+}

@@ -1,7 +1,8 @@
 // The guest of the tests of --address, with two listeners:
 //
 // - The first returns each byte plus the byte that it returned before, so that a lost or repeated byte changes all later ones.
-// - The second answers each byte with its previous random token and a new one. The byte 'q' ends the guest after 200,000 zeros.
+// - The second answers each byte with its previous random token and a new one. The byte 'c' closes the connection,
+//   and 'q' ends the guest after 200,000 zeros.
 //
 //     clang --target=wasm32-wasi -Os -Wl,--strip-all -o server.wasm server.c
 
@@ -38,6 +39,8 @@ static int serve(int fd, struct client *client) {
         if (client->size <= 0) return 0;
         if (!client->has_tokens) {
             for (int at = 0; at < client->size; at++) client->pending[at] = client->sum += client->pending[at];
+        } else if (client->pending[0] == 'c') {
+            return 0;
         } else if (client->pending[0] == 'q') {
             _exit(write(fd, zeros, sizeof zeros) != sizeof zeros);
         } else {
