@@ -87,10 +87,11 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// The number of consecutive early ends, including this task's `end`.
+    /// The number of consecutive early ends, including this task's `end`. A task that was never
+    /// ready has ended early, however long it ran.
     pub(crate) fn failures_after(&self, end: &Status) -> u32 {
-        let is_early = end.at_ms.saturating_sub(self.since_ms) < MAX_PAUSE_MS
-            || end.reason.as_deref() == Some(OVERDUE);
+        let is_early =
+            end.at_ms.saturating_sub(self.since_ms) < MAX_PAUSE_MS || self.phase == Phase::Starting;
         if is_early && self.phase != Phase::Stopping { self.failures.saturating_add(1) } else { 0 }
     }
 

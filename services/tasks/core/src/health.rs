@@ -77,12 +77,17 @@ impl Cluster {
 
     fn agent_problems(&self) -> [Problem; 3] {
         let (mut unreachable, mut gone, mut troubled) = (Vec::new(), Vec::new(), Vec::new());
-        for (id, admission) in &self.registry.agents {
+        for (id, name) in self.agent_names() {
+            let admission = &self.registry.agents[id];
             let name = || match admission.info.node() {
-                Some(node) => format!("{id} of node {}", node.0),
-                None => format!("{id} on {}", admission.info.hostname),
+                Some(node) if name == *admission.info.hostname => {
+                    format!("{name} of node {}", node.0)
+                }
+                Some(_) | None => name.clone(),
             };
             match admission.standing {
+                // A drained agent may be switched off.
+                Standing::Unreachable if self.is_drained(id) => {}
                 Standing::Unreachable => unreachable.push(name()),
                 Standing::Gone => gone.extend(self.is_missed(id, admission).then(name)),
                 Standing::Admitted => {
@@ -112,10 +117,7 @@ impl Cluster {
 
     /// Whether an agent was recently declared gone without a request, and has not been replaced.
     fn is_missed(&self, id: &AgentId, gone: &Admission) -> bool {
-        let is_successor = |agent: &AgentId| {
-            let info = &self.admission(agent).info;
-            (info.node(), &info.hostname) == (gone.info.node(), &gone.info.hostname)
-        };
+        let is_successor = |agent: &AgentId| self.admission(agent).info.is_same_place(&gone.info);
         self.now_ms < gone.since_ms + GONE_REPORTED_MS
             && !self.nodes.has_left(&gone.info)
             && !self.is_draining(id)

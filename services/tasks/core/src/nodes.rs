@@ -57,6 +57,11 @@ impl AgentInfo {
         self.attributes.get(NODE_ATTRIBUTES[0])?.parse().ok().map(NodeId)
     }
 
+    /// Whether both agents have the same host, and the same node or none.
+    pub(crate) fn is_same_place(&self, other: &Self) -> bool {
+        (self.node(), &self.hostname) == (other.node(), &other.hostname)
+    }
+
     fn incarnation(&self) -> Option<Incarnation> {
         u64::from_str_radix(self.attributes.get(NODE_ATTRIBUTES[1])?, 16).ok().map(Incarnation)
     }

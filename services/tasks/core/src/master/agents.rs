@@ -151,6 +151,9 @@ impl<R: Rules> Master<R> {
         self.disconnect_agent(id);
         let before = self.cluster.registry.agents.get(id).cloned();
         let standing = before.as_ref().map(|admission| admission.standing);
+        if before.is_none() {
+            self.inherit_deactivation(id, info);
+        }
         if standing != Some(Standing::Admitted)
             || before.as_ref().is_some_and(|admission| admission.info != *info)
         {

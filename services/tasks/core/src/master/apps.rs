@@ -165,10 +165,9 @@ impl<R: Rules> Master<R> {
             State::Finished => app.due_ms(instance).is_some(),
             _ => false,
         };
-        let is_early = slot.phase == Phase::Starting || slot.failures_after(end) > 0;
-        let is_relevant = slot.version == app.version() && slot.phase != Phase::Stopping;
+        let is_early = slot.failures_after(end) > 0;
         let Some(admission) = self.cluster.registry.agents.get(&slot.agent) else { return false };
-        if !(is_failure && is_early && is_relevant) {
+        if !(is_failure && is_early && slot.version == app.version()) {
             return false;
         }
         let penalties = Arc::make_mut(self.cluster.penalties.entry(name.clone()).or_default());

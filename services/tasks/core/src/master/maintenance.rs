@@ -9,8 +9,8 @@ use super::Master;
 use crate::maintenance::MaintenanceChange;
 use crate::registry::Change;
 use crate::{
-    AgentId, Drain, DrainState, MachineId, MaintenanceOrder, Refusal, Report, Rules, Standing,
-    Window,
+    AgentId, AgentInfo, Drain, DrainState, MachineId, MaintenanceOrder, Refusal, Report, Rules,
+    Standing, Window,
 };
 
 /// Maximum machines in a schedule, which is one record in the log.
@@ -89,6 +89,27 @@ impl<R: Rules> Master<R> {
                 MaintenanceChange::Schedule(without(&maintenance.schedule, &stopped))
             }
         })
+    }
+
+    /// Gives a new agent the deactivation or unfinished drain of its predecessor. An agent that was
+    /// declared gone returns under a new id, and must not take tasks before the operator allows it.
+    pub(super) fn inherit_deactivation(&mut self, id: &AgentId, info: &AgentInfo) {
+        let cluster = &self.cluster;
+        let is_predecessor = |old: &AgentId| {
+            cluster.registry.agents.get(old).is_some_and(|gone| {
+                gone.standing == Standing::Gone
+                    && gone.info.is_same_place(info)
+                    && !cluster.nodes.has_left(&gone.info)
+            })
+        };
+        let mut deactivated = cluster.registry.maintenance.deactivated.keys();
+        let old = deactivated.find(|old| {
+            is_predecessor(old) && !cluster.is_drained(old) && !cluster.is_retired(old)
+        });
+        let Some(old) = old.cloned() else { return };
+        let drain = cluster.requested_drain(&old);
+        self.record(Change::Maintenance(MaintenanceChange::Deactivate(id.clone(), drain)));
+        self.record(Change::Maintenance(MaintenanceChange::Reactivate(old)));
     }
 
     /// Takes the next step of each requested drain.

@@ -11,7 +11,8 @@ use crate::app::{OVERDUE, Phase};
 use crate::deployment::{Deployment, Fallback, Setback, first_version};
 use crate::registry::Change;
 use crate::{
-    App, AppName, AppSpec, Plan, Refusal, Restart, RolloutState, Rules, TaskId, UpdateSettings,
+    App, AppName, AppSpec, Plan, Refusal, Restart, RolloutState, Rules, Slot, TaskId,
+    UpdateSettings,
 };
 
 /// Number of consecutive early failures of one instance that fail an update.
@@ -30,6 +31,7 @@ impl<R: Rules> Master<R> {
             Plan::Unchanged => return Ok(()),
             Plan::Adjust => {
                 self.change_settings(name, settings);
+                self.retry_failed_version(name);
                 return self.scale(name, spec.instances);
             }
             Plan::Create => first_version(),
@@ -58,15 +60,15 @@ impl<R: Rules> Master<R> {
     /// The version to return to if the next update fails. An app that has ended has none, because a
     /// rollback must not start a program that was stopped, or run a job again.
     fn last_good_version(&self, app: &App) -> Option<Fallback> {
+        if app.is_over() {
+            return None;
+        }
         let is_unproven = app.is_in(RolloutState::Updating) || app.is_in(RolloutState::Failed);
         if is_unproven && app.fallback().is_some() {
             return app.fallback().cloned();
         }
         let mut slots = app.slots.values().filter(|slot| slot.version == app.version());
-        let is_good = match is_unproven {
-            true => slots.any(|slot| slot.is_wanted() && slot.phase == Phase::Ready),
-            false => !app.is_over(),
-        };
+        let is_good = !is_unproven || slots.any(Slot::is_ready);
         let (version, spec, settings) = (app.version(), app.spec.clone(), app.settings());
         is_good.then_some(Fallback { version, spec, settings })
     }
@@ -88,6 +90,15 @@ impl<R: Rules> Master<R> {
             setback: None,
         });
         self.define(app.spec.clone(), Deployment { settings, ..deployment });
+    }
+
+    /// Judges a failed version again, because its new count or settings may let it succeed.
+    fn retry_failed_version(&mut self, name: &AppName) {
+        let app = &self.cluster.registry.apps[name];
+        let failed = app.deployment.as_deref().filter(|_| app.is_in(RolloutState::Failed));
+        let Some(failed) = failed.cloned() else { return };
+        let (state, since_ms) = (RolloutState::Updating, self.cluster.now_ms);
+        self.define(app.spec.clone(), Deployment { state, since_ms, setback: None, ..failed });
     }
 
     fn define(&mut self, spec: Arc<AppSpec>, deployment: Deployment) {

@@ -147,15 +147,13 @@ fn the_agent_of_a_restarting_node_does_not_time_out() {
 #[test]
 fn problems_name_the_apps_and_agents_and_end_with_their_cause() {
     let mut sim = running(app("web", 1));
-    let agent = sim.agent_id(0);
     sim.power_off(0);
     sim.pass(POLICY.unreachable_ms + 500);
     let found = problems(&mut sim);
     assert_eq!(found[0], "instances_missing: apps lack instances: web");
-    assert!(found[1].starts_with("agents_unreachable") && found[1].contains(&*agent));
+    assert!(found[1].starts_with("agents_unreachable") && found[1].ends_with(": m0 of node 1"));
     sim.pass(POLICY.gone_ms + 1_000);
-    let gone =
-        format!("agents_gone: agents were declared gone within the last hour: {agent} of node 1");
+    let gone = "agents_gone: agents were declared gone within the last hour: m0 of node 1";
     assert_eq!(problems(&mut sim), [gone]);
     sim.start_agent(0);
     sim.pass(3_000);

@@ -56,6 +56,7 @@ fn a_drained_agent_stays_drained_while_its_machine_is_off() {
     sim.change_master();
     sim.pass(2 * (POLICY.unreachable_ms + POLICY.gone_ms));
     assert_eq!(sim.view().drain_state(&agent), Some(DrainState::Drained));
+    assert!(sim.view().health().problems.is_empty());
     sim.start_agent(0);
     sim.order(&Order::Scale("web".into(), 3)).unwrap();
     sim.pass(MOVE_MS);
@@ -106,4 +107,31 @@ fn maintenance_is_refused_during_an_upgrade_and_beyond_its_limit() {
     let many = (0..=1_000).map(|number| machine(&number.to_string())).collect();
     let refusal = order(&mut sim, schedule(many)).unwrap_err();
     assert_eq!(refusal.to_string(), "at most 1000 machines may be listed");
+}
+
+#[test]
+fn an_agent_that_was_declared_gone_returns_deactivated_under_its_new_id() {
+    for is_drain in [false, true] {
+        let mut sim = two_hosts();
+        let old = sim.agent_id(0);
+        sim.power_off(0);
+        let request = match is_drain {
+            true => Drain(old.clone(), DrainConfig::default()),
+            false => Deactivate(old.clone()),
+        };
+        order(&mut sim, request).unwrap();
+        sim.pass(POLICY.unreachable_ms + POLICY.gone_ms + 2_000);
+        sim.change_master();
+        sim.start_agent(0);
+        sim.order(&Order::Scale("web".into(), 3)).unwrap();
+        sim.pass(MOVE_MS);
+        let new = sim.agent_id(0);
+        assert_ne!(new, old);
+        assert_eq!(sim.view().drain_state(&new), is_drain.then_some(DrainState::Drained));
+        assert_eq!(sim.tasks_per_machine(), [0, 3]);
+        order(&mut sim, Reactivate(new)).unwrap();
+        sim.order(&Order::Scale("web".into(), 4)).unwrap();
+        sim.pass(MOVE_MS);
+        assert_eq!(sim.tasks_per_machine(), [1, 3]);
+    }
 }

@@ -337,3 +337,41 @@ fn bad_settings_and_updates_of_tasks_that_must_run_once_are_refused() {
     }
     assert_eq!(sim.commands().len(), commands);
 }
+
+/// With default settings, an executor ends a task whose check never passes after about a minute.
+#[test]
+fn a_version_whose_tasks_end_late_but_are_never_ready_rolls_back() {
+    let mut sim = deployed(&[4; 6]);
+    let before = sim.running();
+    apply(&mut sim, Hanging.app("web", 3, 2), UpdateSettings::default());
+    for _ in 0..3 {
+        sim.pass(35_000);
+        let new = sim.running().into_iter().find(|task| !before.contains(task));
+        sim.finish(&new.unwrap());
+    }
+    sim.pass(2_000);
+    assert_eq!((rollout(&mut sim).state, sim.running()), (RolledBack, before));
+}
+
+#[test]
+fn a_failed_version_gets_a_new_verdict_when_it_is_applied_with_another_count() {
+    let mut sim = Simulation::new(&[resources(2, 4_000)]);
+    update(&mut sim, Good, 1);
+    finish(&mut sim, Failed);
+    sim.order(&Order::Scale("web".into(), 0)).unwrap();
+    sim.pass(2_000);
+    apply(&mut sim, Good.app("web", 2, 1), settings(1, 0));
+    let retry = rollout(&mut sim);
+    assert!(retry.state != Failed && retry.reason.is_none(), "{retry:?}");
+    finish(&mut sim, Done);
+}
+
+#[test]
+fn a_failed_update_does_not_start_a_version_that_was_stopped() {
+    let mut sim = deployed(&[4, 4, 4]);
+    update(&mut sim, Hanging, 2);
+    sim.order(&Order::Scale("web".into(), 0)).unwrap();
+    sim.pass(3_000);
+    update(&mut sim, Crashing, 3);
+    assert_eq!(finish(&mut sim, Failed).0.fallback, None);
+}
