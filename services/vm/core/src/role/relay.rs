@@ -27,10 +27,12 @@ pub(crate) struct Relay {
     appointed: Option<NodeId>,
     inputs: Unacknowledged<Inbound>,
     sent_inputs: u64,
-    /// The number of the next output. `None` until a primary has said where this relay begins.
+    /// The number of the next output. `None` until the first message with outputs sets it.
     delivered: Option<u64>,
     /// Whether the outputs have reached the guest's switch to this relay.
     is_attached: bool,
+    /// Whether the last output has arrived. It is never confirmed, so that a successor gets it too.
+    has_exit: bool,
     /// Consecutive ticks at which only the backup was responsive.
     stranded_ticks: u32,
 }
@@ -44,6 +46,7 @@ impl Default for Relay {
             sent_inputs: 0,
             delivered: None,
             is_attached: false,
+            has_exit: false,
             stranded_ticks: 0,
         }
     }
@@ -81,7 +84,8 @@ impl Relay {
         let Some(primary) = self.primary() else { return false };
         let (first, inputs) =
             self.inputs.batch(&mut self.sent_inputs, self.inputs.end, Inbound::size_bytes);
-        cx.send(primary, Message::Inputs { first, inputs, delivered: self.delivered.unwrap_or(0) });
+        let delivered = self.delivered.unwrap_or(0) - u64::from(self.has_exit);
+        cx.send(primary, Message::Inputs { first, inputs, delivered });
         true
     }
 
@@ -140,6 +144,7 @@ impl Relay {
         self.is_attached |= core.id == Vm::RELAY;
         for output in outputs.into_iter().skip((*delivered - first) as usize) {
             *delivered += 1;
+            self.has_exit |= matches!(output, Outbound::Exit(_));
             self.is_attached |= output == Outbound::Attached(core.id);
             // Of the outputs for its predecessors, a relay takes over only these.
             let is_inherited = matches!(

@@ -70,3 +70,15 @@ fn a_relay_that_is_cut_off_from_all_replicas_moves_nothing() {
     assert_eq!(Cluster::pair(&cluster.sim), Some(pair));
     assert_finishes(&mut cluster);
 }
+
+#[test]
+fn a_relay_that_dies_after_the_guests_exit_leaves_the_exit_to_its_successor() {
+    let (mut cluster, _) = begin(CONFIG);
+    let environment = cluster.environment.clone();
+    assert!(cluster.sim.run_until(20 * SECOND, |_| environment.borrow().has_ended));
+    cluster.sim.run_for(SECOND / 10);
+    cluster.sim.crash(Vm::RELAY);
+    environment.borrow_mut().has_ended = false;
+    cluster.start_relay().unwrap();
+    assert!(cluster.sim.run_until(SECOND, |_| environment.borrow().has_ended));
+}
