@@ -32,6 +32,7 @@ mod home;
 mod image;
 mod log;
 mod mesh;
+mod outlet;
 pub mod relay;
 pub mod replay;
 pub mod replica;

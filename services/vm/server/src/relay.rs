@@ -21,7 +21,7 @@ use crate::control::{Command, Report};
 use crate::folders::{self, Writer};
 use crate::mesh::{Inbox, Mesh, MeshEvent};
 use crate::restart::Election;
-use crate::timer::until;
+use crate::timer::{Alarm, until};
 use crate::wire::{Connection, Hello, LinkEvent, LinkMessage, TIMEOUT};
 use crate::{Error, Home, Result, Ticket};
 use clients::{Accepted, Clients};
@@ -50,6 +50,8 @@ pub struct Relay {
     /// The choice of the first primary of a restart, until there is one.
     election: Option<Election>,
     queues: Queues,
+    /// Whether the guest has switched to this relay.
+    is_attached: bool,
     has_had_primary: bool,
     /// Whether the guest may have changed its folders.
     has_started: bool,
@@ -100,6 +102,7 @@ impl Relay {
     ///
     /// If the future is dropped, only the relay ends, and the guest continues.
     pub async fn serve(mut self, mut stop: impl AsyncFnMut()) -> Result<Outcome> {
+        let mut tick = Alarm::new();
         while !self.is_over() {
             tokio::select! {
                 Some(event) = self.queues.inbox.links.recv() => self.on_link_event(event),
@@ -109,7 +112,7 @@ impl Relay {
                     self.driver.request(Request::Input(self.clients.add(client)));
                 }
                 Some(event) = self.queues.inbox.mesh.recv() => self.on_mesh_event(event),
-                () = until(self.driver.next_timer()) => drop(self.driver.fire_timer()),
+                () = tick.until(self.driver.next_timer()) => drop(self.driver.fire_timer()),
                 () = until(self.deadline) => {}
                 () = stop() => match self.deadline {
                     Some(_) => break,
@@ -141,6 +144,7 @@ impl Relay {
         // Performing an action may give the engine more to do.
         while !actions.is_empty() {
             actions.into_iter().for_each(|action| self.perform(action));
+            self.clients.flush().for_each(|credit| self.driver.request(Request::Input(credit)));
             actions = self.driver.flush();
         }
         self.mesh.flush();
@@ -194,7 +198,7 @@ impl Relay {
         drop(queues);
         if outcome.is_ok() && !has_host {
             console.print_notice(
-                "the guest's folders belong to the host that started it and were not written; the replicas keep their logs",
+                "this relay cannot write the guest's folders, so the replicas keep their logs",
             );
         }
         let written = match host {
@@ -324,7 +328,12 @@ impl Relay {
             | Outbound::End(id)
             | Outbound::Close(id)
             | Outbound::Credit(id, _) => self.clients.perform(id, output),
+            Outbound::Attached(_) => self.is_attached = true,
             Outbound::Exit(outcome) => {
+                // The last changes went to an earlier relay, which may not have written them.
+                if !self.is_attached && !self.mesh.welcome.image.setup.folders.is_empty() {
+                    self.host = None;
+                }
                 (self.outcome, self.deadline) = (Some(outcome), Some(Instant::now() + GRACE));
             }
             _ => {}

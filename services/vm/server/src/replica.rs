@@ -28,7 +28,7 @@ use crate::engine::Program;
 use crate::log::{Log, Role, remove_if_unused};
 use crate::mesh::{Inbox, Mesh, MeshEvent};
 use crate::restart::Summary;
-use crate::timer::until;
+use crate::timer::Alarm;
 use crate::wire::{Hello, LinkEvent, LinkMessage, Welcome};
 use crate::{Error, Result};
 use boot::Peer;
@@ -45,8 +45,8 @@ pub use startup::{Place, serve};
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const BACKUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Rounds for which a spare waits to hear a primary or a relay. It then
-/// ends, and its successor searches anew.
+/// Rounds after which a spare that reaches neither a primary nor a relay ends. Its successor
+/// searches again.
 const ISOLATED_ROUNDS: u32 = 100;
 
 /// The way a replica's machine ended.
@@ -96,7 +96,7 @@ struct Replica {
     front: Option<Front>,
     socket: Arc<UdpSocket>,
     heartbeats: BTreeMap<NodeId, SocketAddr>,
-    /// Consecutive rounds as a spare that hears neither a primary nor a relay.
+    /// Consecutive rounds as a spare that reaches neither a primary nor a relay.
     isolated_rounds: u32,
     /// The stored log, once the guest has started.
     recorder: Option<Recorder>,
@@ -132,6 +132,7 @@ impl Replica {
     ) -> Result<End> {
         let channel = self.context.channel.clone();
         let (mut poll_timer, mut is_polling) = (Box::pin(sleep(Duration::ZERO)), false);
+        let mut tick = Alarm::new();
         let end = loop {
             self.driver.flush().into_iter().for_each(|action| self.perform(action));
             self.mesh.flush();
@@ -150,7 +151,7 @@ impl Replica {
                 () = address::receive(self.front.as_mut(), self.driver.engine().view().is_claiming) => {}
                 Some(event) = inbox.mesh.recv() => self.on_mesh_event(event),
                 Some(event) = finished.recv() => self.on_task_event(event),
-                () = until(self.driver.next_timer()) => {
+                () = tick.until(self.driver.next_timer()) => {
                     self.driver.fire_timer();
                     self.recorder.iter_mut().for_each(Recorder::begin_cut);
                 }

@@ -7,12 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_engine::NodeId;
 use synod_vm::{Inbound, Outbound, StreamId, WINDOW_BYTES};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::AsyncReadExt;
+use tokio::net::tcp::OwnedReadHalf;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
+
+use crate::outlet::{Drain, Outlet};
 
 /// Further clients wait in the kernel's backlog.
 const MAX_CONNECTIONS: u32 = 1024;
@@ -30,6 +32,8 @@ pub(super) struct Accepted {
 
 pub(super) struct Clients {
     open: BTreeMap<StreamId, Client>,
+    /// The clients that have got data since the last flush.
+    unflushed: Vec<StreamId>,
     next: StreamId,
     limit: Arc<Semaphore>,
     listeners: JoinSet<()>,
@@ -39,7 +43,9 @@ pub(super) struct Clients {
 struct Client {
     /// Data for the client, bounded by the stream's window. `None` once the guest has shut the
     /// stream down.
-    outputs: Option<mpsc::UnboundedSender<Bytes>>,
+    outlet: Option<Outlet>,
+    /// Credit for the bytes that were written without the task `writer`.
+    owed: Owed,
     window: Arc<Semaphore>,
     reader: JoinHandle<()>,
     writer: JoinHandle<()>,
@@ -81,6 +87,7 @@ impl Clients {
         (
             Self {
                 open: BTreeMap::new(),
+                unflushed: Vec::new(),
                 next: StreamId::first_of(relay),
                 limit,
                 listeners,
@@ -100,23 +107,37 @@ impl Clients {
         let id = self.next;
         self.next.0 += 1;
         socket.set_nodelay(true).ok();
-        let ((from, to), (outputs, queue)) = (socket.into_split(), mpsc::unbounded_channel());
+        let (from, to) = socket.into_split();
+        let (outlet, drain) = Outlet::new(to);
         let window = Arc::new(Semaphore::new(WINDOW_BYTES as usize));
         let reader = tokio::spawn(read(id, from, window.clone(), self.inputs.clone()));
-        let writer = tokio::spawn(write(id, to, queue, self.inputs.clone()));
-        self.open.insert(id, Client { outputs: Some(outputs), window, reader, writer, permit });
+        let writer = tokio::spawn(write(id, drain, self.inputs.clone()));
+        let (outlet, owed) = (Some(outlet), Owed::default());
+        self.open.insert(id, Client { outlet, owed, window, reader, writer, permit });
         Inbound::Connected(id, listener)
     }
 
     pub(super) fn perform(&mut self, id: StreamId, output: Outbound) {
         let Some(client) = self.open.get_mut(&id) else { return };
-        match (output, &client.outputs) {
-            (Outbound::Data(_, data), Some(outputs)) => drop(outputs.send(data)),
+        match (output, &mut client.outlet) {
+            (Outbound::Data(_, data), Some(outlet)) => {
+                self.unflushed.extend(outlet.batch.is_empty().then_some(id));
+                outlet.batch.extend_from_slice(&data);
+            }
             (Outbound::Credit(_, bytes), _) => client.window.add_permits(bytes as usize),
-            (Outbound::End(_), _) => client.outputs = None,
+            (Outbound::End(_), _) => client.shut_down(),
             (Outbound::Close(_), _) => self.open.remove(&id).into_iter().for_each(close),
             _ => {}
         }
+    }
+
+    /// Writes the data that clients have got since the last call. Returns the credit that is due.
+    pub(super) fn flush(&mut self) -> impl Iterator<Item = Inbound> {
+        let open = &mut self.open;
+        self.unflushed.drain(..).filter_map(move |id| {
+            let client = open.get_mut(&id)?;
+            client.owed.add(id, client.outlet.as_mut()?.flush())
+        })
     }
 
     /// Closes all connections, and waits until the guest's remaining data is written.
@@ -127,7 +148,17 @@ impl Clients {
     }
 }
 
-fn close(Client { reader, mut writer, permit, .. }: Client) {
+impl Client {
+    fn shut_down(&mut self) {
+        if let Some(mut outlet) = self.outlet.take() {
+            outlet.flush();
+        }
+    }
+}
+
+fn close(mut client: Client) {
+    client.shut_down();
+    let Client { reader, mut writer, permit, .. } = client;
     reader.abort();
     tokio::spawn(async move {
         timeout(LINGER, &mut writer).await.ok();
@@ -153,21 +184,14 @@ async fn read(
     inputs.send(Inbound::End(id)).await.ok();
 }
 
-async fn write(
-    id: StreamId,
-    mut socket: OwnedWriteHalf,
-    mut queue: mpsc::UnboundedReceiver<Bytes>,
-    inputs: mpsc::Sender<Inbound>,
-) {
-    let (mut pieces, mut owed) = (Vec::new(), Owed::default());
-    while queue.recv_many(&mut pieces, 1024).await > 0 {
-        let data = pieces.concat();
-        pieces.clear();
-        if socket.write_all(&data).await.is_err() {
+async fn write(id: StreamId, mut drain: Drain, inputs: mpsc::Sender<Inbound>) {
+    let mut owed = Owed::default();
+    while let Some(written) = drain.write().await.transpose() {
+        let Ok(size) = written else {
             inputs.send(Inbound::Broken(id)).await.ok();
             return;
-        }
-        if let Some(credit) = owed.add(id, data.len()) {
+        };
+        if let Some(credit) = owed.add(id, size) {
             inputs.send(credit).await.ok();
         }
     }

@@ -318,6 +318,7 @@ impl Relay {
             host,
             election: None,
             queues: Queues { inbox, inputs, clients: accepted, warnings },
+            is_attached: id == Vm::RELAY,
             has_had_primary: id != Vm::RELAY,
             has_started: id != Vm::RELAY,
             announces_backups: id != Vm::RELAY,
