@@ -1,4 +1,4 @@
-//! `synod vm relay`, and the life of a relay's process, in the foreground or in the background.
+//! `synod vm relay`, and the running of any relay, in the foreground or in the background.
 
 use std::fs::OpenOptions;
 use std::io::{self, BufRead, BufReader, Write};

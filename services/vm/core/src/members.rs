@@ -19,7 +19,7 @@ impl Members {
         self.0.insert(id, (status, 0));
     }
 
-    /// Counts another message as a sign of life. A status may queue behind much data.
+    /// Counts another message as a heartbeat. A status may queue behind much data.
     pub(crate) fn refresh(&mut self, id: NodeId) {
         if let Some((_, silent_ticks)) = self.0.get_mut(&id) {
             *silent_ticks = 0;

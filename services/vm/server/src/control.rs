@@ -42,13 +42,13 @@ pub struct Report {
     pub member: u64,
     /// The machine's name on the host where it was started.
     pub name: String,
-    /// The newest relay that the member hears.
+    /// The newest relay that the member reaches.
     pub relay: Option<Replica>,
     /// The addresses to which the guest's clients connect.
     pub listeners: Vec<SocketAddr>,
     /// Number of connected clients, if the relay reports.
     pub connections: usize,
-    /// The replicas that the member hears.
+    /// The replicas that the member reaches.
     pub replicas: Vec<Replica>,
     /// Whether the member knows that the machine has had a primary.
     pub has_had_primary: bool,
@@ -56,9 +56,9 @@ pub struct Report {
     pub has_own_address: bool,
     /// The settings of that address.
     pub address: Option<crate::address::Address>,
-    /// Whether the relay answers, but does not hear the primary that other members hear.
+    /// Whether the relay answers, but does not reach the primary that other members reach.
     pub is_primary_cut_off: bool,
-    /// Whether the relay answers, but does not hear the backup that other members hear.
+    /// Whether the relay answers, but does not reach the backup that other members reach.
     pub is_backup_cut_off: bool,
 }
 

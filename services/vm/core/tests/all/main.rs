@@ -4,5 +4,6 @@
 
 mod disk;
 mod heartbeats;
+mod relays;
 mod tcp;
 mod world;

@@ -50,8 +50,8 @@ fn is_from_primary(report: &Report) -> bool {
     report.primary().is_some_and(|primary| primary.id == report.member)
 }
 
-/// Whether the member hears the primary, and the primary's follower if there is one.
-fn hears_the_pair(report: &Report) -> bool {
+/// Whether the member reaches the primary, and the primary's follower if there is one.
+fn reaches_the_pair(report: &Report) -> bool {
     let Some(Standing::Primary { follower, .. }) = report.primary().map(|own| own.status.standing)
     else {
         return false;
@@ -63,7 +63,7 @@ fn hears_the_pair(report: &Report) -> bool {
 fn is_conclusive(report: &Report) -> bool {
     let is_settled = report.primary().is_some_and(|primary| !primary.status.is_claiming);
     is_settled
-        && hears_the_pair(report)
+        && reaches_the_pair(report)
         && (report.is_from_relay() || report.relay.is_none() && is_from_primary(report))
 }
 
@@ -85,7 +85,7 @@ async fn query(address: String, key: u128) -> Result<Found, NotFound> {
 }
 
 /// Asks the ticket's addresses, and returns the member that knows the newest primary. Among those
-/// it prefers one that also hears the backup, then the relay, and then the primary.
+/// it prefers one that also reaches the backup, then the relay, and then the primary.
 pub async fn find(ticket: &Ticket) -> Result<Found, NotFound> {
     let (mut waiting, mut queries) = (ticket.addresses.iter().cloned(), JoinSet::new());
     let mut ask = |queries: &mut JoinSet<_>, count| {
@@ -123,7 +123,7 @@ fn best(found: Vec<Found>) -> Option<Found> {
     let of_relay =
         found.iter().map(|one| &one.report).find(|report| report.is_from_relay()).cloned();
     let mut best = found.into_iter().max_by_key(|Found { report, .. }| {
-        (report.epoch(), hears_the_pair(report), report.is_from_relay(), is_from_primary(report))
+        (report.epoch(), reaches_the_pair(report), report.is_from_relay(), is_from_primary(report))
     })?;
     if let Some(of_relay) = of_relay {
         let report = &mut best.report;

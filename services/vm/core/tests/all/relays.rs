@@ -1,0 +1,40 @@
+//! The guest's streams while its relay is absent.
+
+use synod_engine::Sound;
+use synod_vm::{
+    Buffer, Dialect, Errno, Function, Inbound, Need, Order, Outbound, Setup, Step, StreamId, Time,
+    WINDOW_BYTES, World,
+};
+
+/// Has the world consume one entry with these inputs, and returns the outputs since the last call.
+fn consume(world: &mut World, inputs: Vec<Inbound>) -> Vec<Outbound> {
+    let mut buffer = Buffer::new(Sound);
+    buffer.order(Order::GoLive);
+    buffer.order(Order::Deliver(inputs));
+    buffer.serve(world, Need::Now, Time::default(), |_| ()).unwrap();
+    buffer.take().unwrap().outputs
+}
+
+#[test]
+fn the_progress_of_an_entry_includes_the_outputs_that_its_inputs_cause() {
+    let mut world = World::new(&Setup { listeners: 1, ..Setup::default() });
+    let id = StreamId::FIRST_CONNECTION;
+    let outputs = consume(&mut world, vec![Inbound::Connected(id, 0), Inbound::HangUp]);
+    assert_eq!(outputs, [Outbound::Close(id)]);
+}
+
+#[test]
+fn output_beyond_the_window_waits_unless_the_guest_is_unattended() {
+    for is_unattended in [false, true] {
+        let mut world = World::new(&Setup::default());
+        consume(&mut world, vec![Inbound::Unattended(is_unattended)]);
+        // One vector at address 0 names a whole window at address 16.
+        let mut memory = vec![0; 16 + WINDOW_BYTES as usize];
+        memory[..8].copy_from_slice(&(16 | u64::from(WINDOW_BYTES) << 32).to_le_bytes());
+        let mut write =
+            || world.call(Dialect::Preview1, Function::FdWrite, &[1, 0, 1, 8], &mut memory);
+        assert_eq!(write(), Step::Return(Errno::Success));
+        assert_eq!(write() == Step::Return(Errno::Success), is_unattended);
+        assert_eq!(world.take_outputs().count(), 1);
+    }
+}
