@@ -85,6 +85,15 @@ impl Format {
 
     /// Returns a reader of the decompressed contents.
     pub fn decompress<'a>(self, stored: impl Read + Send + 'a) -> Box<dyn Read + Send + 'a> {
+        self.decompress_within(stored, ZSTD_WINDOW_BYTES)
+    }
+
+    /// As [`decompress`](Self::decompress), but refuses zstd frames with a larger window.
+    pub(crate) fn decompress_within<'a>(
+        self,
+        stored: impl Read + Send + 'a,
+        zstd_window_bytes: u64,
+    ) -> Box<dyn Read + Send + 'a> {
         let buffered = |stored| BufReader::with_capacity(BUFFER_BYTES, stored);
         match self {
             Self::Plain => Box::new(stored),
@@ -93,7 +102,7 @@ impl Format {
             Self::Xz => Box::new(XzReader::new_mem_limit(buffered(stored), true, XZ_MEMORY_KIB)),
             Self::Zstd => {
                 let mut decoder = FrameDecoder::new();
-                decoder.set_max_window_size(ZSTD_WINDOW_BYTES);
+                decoder.set_max_window_size(zstd_window_bytes);
                 Box::new(Zstd { source: buffered(stored), decoder, is_in_frame: false })
             }
             Self::Lz4 => {

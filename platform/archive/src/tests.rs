@@ -149,3 +149,31 @@ fn unpacking_stops_at_the_limit_and_when_it_is_cancelled() {
     assert!(unpack(&mut destination, &many, "").is_err());
     assert_eq!(fs::read_dir(root).unwrap().count(), 0);
 }
+
+#[test]
+fn a_zstd_window_may_have_128_mib() {
+    let plain = tar(&[(Regular, "file", 0o644, "text")]);
+    for (window_log, is_accepted) in [(27, true), (28, false)] {
+        let frame_header = [0x28, 0xb5, 0x2f, 0xfd, 0, (window_log - 10) << 3];
+        let last_raw_block = (plain.len() << 3 | 1).to_le_bytes();
+        let archive = [&frame_header, &last_raw_block[..3], &plain].concat();
+        match unpack(&mut setting().2, &archive, "") {
+            Ok(()) => assert!(is_accepted),
+            Err(error) => assert!(!is_accepted && error.to_string().contains("window"), "{error}"),
+        }
+    }
+}
+
+#[test]
+fn files_keep_their_times_except_the_placeholder_of_reproducible_archives() {
+    for (seconds, is_kept) in [(1_000, true), (tar::DETERMINISTIC_TIMESTAMP, false)] {
+        let (mut builder, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+        header.set_mode(0o644);
+        header.set_size(0);
+        header.set_mtime(seconds);
+        builder.append_data(&mut header, "file", io::empty()).unwrap();
+        let (_dir, root, mut destination) = setting();
+        unpack(&mut destination, &builder.into_inner().unwrap(), "").unwrap();
+        assert_eq!(fs::metadata(root.join("file")).unwrap().mtime() == seconds as i64, is_kept);
+    }
+}

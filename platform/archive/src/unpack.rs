@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use tar::EntryType;
+use tar::{DETERMINISTIC_TIMESTAMP, EntryType};
 
 use crate::compression::{invalid_data, read_up_to};
 use crate::{Destination, Format};
@@ -16,6 +16,9 @@ use crate::{Destination, Format};
 /// Maximum bytes between the contents of two entries of a tar archive, and after the last. The
 /// library holds long names and extended headers in memory.
 const MAX_HEADER_BYTES: u64 = 4 << 20;
+/// Largest window of the zstd decoder, as in the `zstd` command. The window fills in memory before
+/// the destination's limit sees a byte.
+const ZSTD_WINDOW_BYTES: u64 = 128 << 20;
 /// Linux's `PATH_MAX`.
 const MAX_LINK_BYTES: u64 = 4_096;
 
@@ -35,7 +38,7 @@ impl Destination {
         match head.as_slice() {
             [] => Err(damaged("the file is empty")),
             b"PK\x03\x04" | b"PK\x05\x06" => self.unpack_zip(archive, folder),
-            _ => self.unpack_tar(format.decompress(archive), folder),
+            _ => self.unpack_tar(format.decompress_within(archive, ZSTD_WINDOW_BYTES), folder),
         }
     }
 
@@ -92,7 +95,10 @@ impl Destination {
                 if file.metadata()?.len() != entry.size() {
                     return Err(io::Error::new(ErrorKind::UnexpectedEof, "the archive ends early"));
                 }
+                // With the placeholder of reproducible archives, a changed file would look unchanged
+                // to web servers and caches.
                 let seconds = entry.header().mtime().ok();
+                let seconds = seconds.filter(|time| *time != DETERMINISTIC_TIMESTAMP);
                 let time =
                     seconds.and_then(|time| UNIX_EPOCH.checked_add(Duration::from_secs(time)));
                 time.map_or(Ok(()), |time| file.set_modified(time))
