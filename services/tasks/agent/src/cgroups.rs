@@ -79,7 +79,7 @@ impl Cgroups {
     pub(crate) fn describe(&self) -> String {
         let memory = if self.has_memory() { "mem (cgroup)" } else { "mem (sampled)" };
         let cpu = if self.cpu_parent().is_some() { "cpus (cgroup)" } else { "not cpus" };
-        format!("disk, users, {memory}, {cpu}")
+        format!("{memory}, {cpu}")
     }
 
     fn of(&self, id: ContainerId) -> impl Iterator<Item = (&Parent, PathBuf)> {

@@ -42,7 +42,8 @@ pub(crate) struct Agent {
     pub(crate) sandbox_bytes: u64,
     /// Maximum size of each log of a container, including its rotated file.
     pub(crate) log_bytes: u64,
-    /// Whether tasks run as the user that they ask for. Otherwise all run as the agent's user.
+    /// Whether tasks run as the user that they ask for. Otherwise the users of frameworks are
+    /// ignored, and apps of other users are refused.
     pub(crate) switch_user: bool,
     reserve_bytes: Option<u64>,
     /// Whether tasks outlive a stop of the agent. By default they outlive the restart of a node only.
@@ -183,6 +184,9 @@ impl Config {
         let of_node = placement.node.zip(placement.incarnation);
         let of_node = of_node
             .map(|(node, incarnation)| node_attributes(NodeId(node), Incarnation(incarnation)));
+        // The master recognises an agent of the first release by the absence of the word "users".
+        let can_switch = self.agent.switch_user && rustix::process::geteuid().is_root();
+        let users = if can_switch { "users" } else { "not users" };
         Ok(AgentInfo {
             hostname: hostname.into(),
             resources: scalars.chain([Resource::ports(first.into(), last.into())]).collect(),
@@ -193,7 +197,7 @@ impl Config {
                 .map(|(key, value)| (key.as_str().into(), value.as_str().into()))
                 .chain(of_node.into_iter().flatten())
                 .collect(),
-            isolation: cgroups.describe().into(),
+            isolation: format!("disk, {users}, {}", cgroups.describe()).into(),
         })
     }
 }

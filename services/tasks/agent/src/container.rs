@@ -21,7 +21,7 @@ use crate::cgroups::{Cgroups, EXECUTOR_BYTES};
 use crate::launch::Launch;
 use crate::logs::Log;
 use crate::process::{Process, Stat, Table};
-use crate::record::{End, Record};
+use crate::record::{self, End, Record};
 use crate::sandbox;
 
 /// Polling interval for a container that is not a child of this process.
@@ -125,7 +125,10 @@ impl Monitor {
         inputs: &mpsc::Sender<Input>,
     ) -> (i32, Option<Cause>) {
         let (id, first) = (self.container.id, self.first_process());
-        let is_exit_observed = child.is_some() || first.is_alive();
+        // The id of the session may have been reused if it was empty while no agent ran.
+        let owns_session = child.is_some()
+            || first.is_alive()
+            || !record::live_commands(&self.machine.home, id).is_empty();
         let ended = async {
             match &mut child {
                 Some(child) => drop(child.wait().await),
@@ -145,7 +148,7 @@ impl Monitor {
         let (end, cause) = (End::read(&self.machine.home, id), self.memory_excess());
         if end.is_none() || first.is_alive() {
             let monitor = self.clone();
-            let killed = spawn_blocking(move || monitor.kill_all(is_exit_observed));
+            let killed = spawn_blocking(move || monitor.kill_all(owns_session));
             killed.await.expect("killing processes does not panic");
         }
         let status = match &mut child {
@@ -157,7 +160,7 @@ impl Monitor {
     }
 
     /// Kills all processes of the container that the agent may signal. Blocks until they are gone.
-    fn kill_all(&self, is_exit_observed: bool) {
+    fn kill_all(&self, owns_session: bool) {
         let (id, first) = (self.container.id, self.first_process());
         let sandbox = sandbox::path(&self.machine.home, id);
         let variable = [b"MESOS_SANDBOX=", sandbox.as_os_str().as_bytes()].concat();
@@ -168,7 +171,7 @@ impl Monitor {
             let (table, in_cgroup) = (Table::read(), self.machine.cgroups.members(id));
             members.retain(Stat::is_alive);
             members.extend(first.stat());
-            if is_exit_observed {
+            if owns_session {
                 members.extend(first.session(&table));
             }
             // Without the first process, an orphan can only be recognised by its environment.

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The agent downloads, because it has the cluster's credentials and serves all tasks. The container
-//! copies and unpacks, so that work counts against the task's limits and ends with the task.
+//! copies and unpacks, so that work ends with the task, and counts against its disk limit and cgroups.
 
 pub(crate) mod cache;
 mod download;

@@ -10,7 +10,7 @@ use synod_lifecycle::DiskUsage;
 use synod_tasks::agent::GRACE_MS;
 
 use crate::process::{Stat, Table};
-use crate::record::Record;
+use crate::record::{self, Record};
 use crate::{Config, sandbox, supervisor};
 
 const POLL: Duration = Duration::from_millis(20);
@@ -49,13 +49,16 @@ pub fn end_tasks(dir: &Path) -> usize {
     {
         return 0;
     }
-    let records = sandbox::list(&home).into_iter().filter_map(|id| Record::read(&home, id));
-    let running: Vec<_> = records.filter(is_running).collect();
+    let has_processes = |id| {
+        Record::read(&home, id)
+            .filter(|record| is_running(record) || !record::live_commands(&home, id).is_empty())
+    };
+    let running: Vec<_> = sandbox::list(&home).into_iter().filter_map(has_processes).collect();
     let table = Table::read();
     for Record { process, setup } in &running {
         // A first process passes TERM on to its descendants, except in the first release.
-        let receivers = match setup {
-            Some(_) => Vec::from_iter(process.stat()),
+        let receivers = match setup.as_ref().and(process.stat()) {
+            Some(first) => vec![first],
             None => table.with_descendants(process.session(&table)),
         };
         signal(&receivers, Signal::TERM);
@@ -87,4 +90,38 @@ fn wait_until(timeout: Duration, mut is_done: impl FnMut() -> bool) -> bool {
         sleep(POLL);
     }
     true
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::fs;
+    use std::io::{BufRead, BufReader};
+    use std::process::{Command, Stdio};
+
+    use synod_tasks::ContainerId;
+
+    use super::*;
+    use crate::process::Process;
+    use crate::record::Setup;
+
+    #[test]
+    fn the_tasks_of_a_killed_first_process_are_ended() {
+        let (dir, id) = (tempfile::tempdir().unwrap(), ContainerId(1));
+        let home = supervisor::home(dir.path());
+        fs::create_dir_all(sandbox::path(&home, id)).unwrap();
+        fs::create_dir(home.join("pids")).unwrap();
+        File::create(home.join(supervisor::LOCK)).unwrap();
+        let mut shell = Command::new("setsid");
+        shell.args(["sh", "-c", "sleep 60 & echo $!; wait"]).stdout(Stdio::piped());
+        let mut first = shell.spawn().unwrap();
+        let pid = BufReader::new(first.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+        let task = Process::of(pid.parse().unwrap()).unwrap();
+        let process = Process::of(first.id() as i32).unwrap();
+        Record { process, setup: Some(Setup::default()) }.write(&home, id).unwrap();
+        record::add_command(&home, id, task.clone()).unwrap();
+        first.kill().unwrap();
+        first.wait().unwrap();
+        assert_eq!(end_tasks(dir.path()), 1);
+        assert!(!task.is_alive());
+    }
 }

@@ -13,7 +13,7 @@ use std::process::Stdio;
 use serde_json::Value;
 use synod_io::random;
 use synod_tasks::agent::GRACE_MS;
-use synod_tasks::{AgentId, Container, ExecutorKind, Json, Resources};
+use synod_tasks::{AgentId, BUILT_IN, Container, ExecutorKind, Json, Resources};
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
@@ -49,14 +49,22 @@ impl Launch {
         let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_default();
         let (info, is_custom) = (parse(&executor.json), executor.kind == ExecutorKind::Custom);
         let task = self.task.as_deref().filter(|_| !is_custom).map(parse).unwrap_or_default();
-        let user_names =
-            machine.switch_user.then(|| UserNames::read(&parse(&self.framework), &info, &task));
+        // Frameworks name users by default. The user of an app is always a person's choice.
+        let is_app = &*monitor.container.framework == BUILT_IN;
+        let user_names = (machine.switch_user || is_app)
+            .then(|| UserNames::read(&parse(&self.framework), &info, &task));
         let user = match user_names.as_ref().map(|names| names.chosen.clone()) {
             Some(name) if !name.is_empty() => {
                 spawn_blocking(move || User::find(&name)).await.expect("the lookup does not panic")
             }
             _ => Ok(None),
         };
+        let user = user.and_then(|user| match user {
+            Some(User { name, .. }) if !machine.switch_user => Err(format!(
+                "it cannot run as the user {name}: the agent's tasks.toml has `switch_user = false`"
+            )),
+            user => Ok(user),
+        });
         let failed = |error| format!("its executor cannot be started: {error}");
         // A refused task has empty logs too, so that reading them is no error.
         let owner = user.as_ref().ok().and_then(Option::as_ref);

@@ -20,7 +20,7 @@
 //! | `masters` | the HTTP addresses of the members, as the last master reported them |
 //! | `port` | the port on which executors reach the agent |
 //! | `pids/ID` | a container's first process and settings, written before the container may run |
-//! | `pids/ID.*` | the offsets of a container's logs, and how it has ended |
+//! | `pids/ID.*` | the offsets of a container's logs, its running commands, and how it has ended |
 //! | `sandboxes/ID/` | a container's working directory, with `stdout` and `stderr` |
 
 mod access;

@@ -92,11 +92,16 @@ impl Log {
             };
         };
         lock.lock_shared()?;
-        let (start, current) = (stored_offset(&lock), open(&self.current, OFlags::RDONLY)?);
+        let start = stored_offset(&lock);
         let previous = open(&rotated(&self.current), OFlags::RDONLY).ok();
         let previous =
             previous.and_then(|file| Some((start.checked_sub(file.metadata().ok()?.len())?, file)));
-        Ok(previous.into_iter().chain([(start, current)]).collect())
+        let current = match open(&self.current, OFlags::RDONLY) {
+            // The writer was killed in the middle of a rotation.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && previous.is_some() => None,
+            current => Some((start, current?)),
+        };
+        Ok(previous.into_iter().chain(current).collect())
     }
 }
 
@@ -128,15 +133,17 @@ fn open(log: &Path, access: OFlags) -> io::Result<File> {
 /// Reads one piece. A piece that would begin in the dropped part begins after it.
 pub(crate) fn read(home: &Path, Read { container, is_stderr, offset }: Read) -> io::Result<Piece> {
     let files = Log::new(home, container, NAMES[usize::from(is_stderr)]).open_files()?;
-    let (start, current) = files.last().expect("a log has a current file");
+    let (start, current) = files.last().expect("a log has a file");
     let end = start + current.metadata()?.len();
     let from = u64::try_from(offset).unwrap_or_else(|_| end.saturating_add_signed(offset));
     let mut piece = Piece { next: end, bytes: Vec::new() };
     for (start, file) in &files {
-        piece = read_file(file, from.saturating_sub(*start))?;
-        piece.next += start;
-        if !piece.bytes.is_empty() {
-            break;
+        let Piece { next, bytes } = read_file(file, from.saturating_sub(*start))?;
+        let is_adjacent = piece.next + bytes.len() as u64 == start + next;
+        let fits = (piece.bytes.len() + bytes.len()) as u64 <= PIECE_BYTES;
+        if piece.bytes.is_empty() || is_adjacent && fits {
+            piece.bytes.extend(bytes);
+            piece.next = start + next;
         }
     }
     Ok(piece)
@@ -223,16 +230,18 @@ mod tests {
             log.append(&mut file, bytes.as_bytes(), 8).unwrap();
         }
         for (offset, text, next) in [
-            (0, "efg", 7),
-            (5, "fg", 7),
+            (0, "efghij", 10),
+            (5, "fghij", 10),
             (7, "hij", 10),
             (10, "", 10),
             (99, "", 10),
-            (-4, "g", 7),
-            (-99, "efg", 7),
+            (-4, "ghij", 10),
+            (-99, "efghij", 10),
         ] {
             assert_eq!(piece(home.path(), offset), (text.into(), next), "{offset}");
         }
+        fs::remove_file(&log.current).unwrap();
+        assert_eq!(piece(home.path(), 0), ("efg".into(), 7), "an interrupted rotation");
     }
 
     #[test]

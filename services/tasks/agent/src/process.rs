@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::system;
 
+/// Maximum walks of a changing process tree before all of `/proc` is read instead.
+const MAX_WALKS: usize = 5;
+
 /// Identifies a process. A pid may be reused, but not with the same start time in the same boot.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Process {
@@ -38,8 +41,8 @@ impl Process {
         self.stat().is_some()
     }
 
-    /// The processes in the session that this process started. Call this only while it runs or has
-    /// just exited, because the id of an empty session can be reused.
+    /// The processes in the session that this process started. Call this only while the session has a
+    /// known member or has just lost it, because the id of an empty session can be reused.
     pub(crate) fn session(&self, table: &Table) -> Vec<Stat> {
         if Stat::read(self.pid).is_some_and(|now| now.start_ticks != self.start_ticks) {
             return Vec::new();
@@ -103,18 +106,40 @@ impl Stat {
     }
 }
 
-/// All live processes, from one pass over `/proc`.
+/// Live processes, from one pass over `/proc`.
 pub(crate) struct Table {
     /// The processes by the pid of their parent.
     children: BTreeMap<i32, Vec<Stat>>,
 }
 
 impl Table {
+    /// All processes of the machine.
     pub(crate) fn read() -> Self {
-        let mut children = BTreeMap::<_, Vec<_>>::new();
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        for stat in pids.filter_map(Stat::read) {
+        Self::of(pids.filter_map(Stat::read))
+    }
+
+    /// At least the descendants of the live process `root`. The cost normally does not depend on
+    /// the other processes, which matters when all containers of a machine stop at once.
+    pub(crate) fn read_below(root: i32) -> Self {
+        // A walk can miss a process while another one exits, so two walks must agree.
+        let mut previous = None;
+        for found in std::iter::from_fn(|| walk(root)).take(MAX_WALKS) {
+            let tree = Vec::from_iter(
+                found.iter().map(|(pid, stat)| (*pid, stat.map(|stat| stat.parent))),
+            );
+            if previous.as_ref() == Some(&tree) {
+                return Self::of(found.into_values().flatten());
+            }
+            previous = Some(tree);
+        }
+        Self::read()
+    }
+
+    fn of(processes: impl Iterator<Item = Stat>) -> Self {
+        let mut children = BTreeMap::<_, Vec<_>>::new();
+        for stat in processes {
             children.entry(stat.parent).or_default().push(stat);
         }
         Self { children }
@@ -137,11 +162,45 @@ impl Table {
     }
 }
 
+/// The descendants of `root` by pid, each with its state unless it has exited. Returns `None` if the
+/// kernel does not list children (`CONFIG_PROC_CHILDREN`).
+fn walk(root: i32) -> Option<BTreeMap<i32, Option<Stat>>> {
+    fs::metadata(format!("/proc/{root}/task/{root}/children")).ok()?;
+    let (mut found, mut parents) = (BTreeMap::new(), vec![root]);
+    while let Some(parent) = parents.pop() {
+        for thread in fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten() {
+            let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+            for pid in children.split_whitespace().filter_map(|pid| pid.parse().ok()) {
+                if found.insert(pid, Stat::read(pid)).is_none() {
+                    parents.push(pid);
+                }
+            }
+        }
+    }
+    Some(found)
+}
+
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
+    use std::io::Read;
     use std::os::unix::process::ExitStatusExt;
+    use std::process::Stdio;
 
     use super::*;
+
+    #[test]
+    fn a_tree_is_read_without_the_other_processes() {
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", "(sleep 60 & echo; wait) & wait"]).stdout(Stdio::piped());
+        let mut child = shell.spawn().unwrap();
+        child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+        let root = child.id() as i32;
+        let (table, can_walk) = (Table::read_below(root), walk(root).is_some());
+        let killed = table.descendants(root).into_iter().filter(|stat| stat.signal(Signal::KILL));
+        assert_eq!(killed.count(), 2);
+        assert_eq!(table.children.values().flatten().count() == 2, can_walk);
+        child.wait().unwrap();
+    }
 
     #[test]
     fn a_later_process_with_the_same_pid_gets_no_signal() {

@@ -15,6 +15,7 @@ use crate::process::Process;
 use crate::user::{User, UserNames};
 
 const END: &str = "end";
+const COMMANDS: &str = "commands";
 
 /// `pids/ID`, which the agent writes before the container may run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,7 +36,7 @@ pub(crate) struct Setup {
     pub(crate) token: String,
     /// The user of the tasks, unless it is the agent's.
     pub(crate) user: Option<User>,
-    /// The names that selected `user`. Absent if the agent ignores requested users.
+    /// The names that selected `user`. Absent if the agent ignores the users of this framework.
     pub(crate) user_names: Option<UserNames>,
     pub(crate) umask: Option<u32>,
     /// Maximum size of each log, including its rotated file.
@@ -84,9 +85,23 @@ impl End {
     }
 }
 
+/// The commands that the first process has started and that still run, from `pids/ID.commands`.
+/// While there is one, the id of the container's session cannot have been reused.
+pub(crate) fn live_commands(home: &Path, id: ContainerId) -> Vec<Process> {
+    let commands: Vec<Process> = read(&path(home, id).with_extension(COMMANDS)).unwrap_or_default();
+    commands.into_iter().filter(|command| command.is_alive() && command.is_of_this_boot()).collect()
+}
+
+/// Adds to the [`live_commands`].
+pub(crate) fn add_command(home: &Path, id: ContainerId, command: Process) -> io::Result<()> {
+    let mut commands = live_commands(home, id);
+    commands.push(command);
+    fs::write(path(home, id).with_extension(COMMANDS), serde_json::to_vec(&commands)?)
+}
+
 /// Removes all files of a container.
 pub(crate) fn remove(home: &Path, id: ContainerId) {
-    for extension in [END, ""].into_iter().chain(logs::NAMES) {
+    for extension in [END, COMMANDS, ""].into_iter().chain(logs::NAMES) {
         fs::remove_file(path(home, id).with_extension(extension)).ok();
     }
 }

@@ -60,8 +60,8 @@ impl User {
         }
         let refusal = |why: &str| {
             format!(
-                "it cannot run as the user {name:.64}: {why}; name another user, or set \
-                 `switch_user = false` in the agent's tasks.toml"
+                "it cannot run as the user {name:.64}: {why}; name another user or none. With \
+                 `switch_user = false` in its tasks.toml, an agent ignores the users of frameworks"
             )
         };
         let passwd = fs::read_to_string("/etc/passwd").unwrap_or_default();
@@ -161,7 +161,8 @@ fn parse_id(text: &str) -> Option<u32> {
 
 /// The output of a program that has succeeded.
 fn output(program: &str, arguments: &[&str]) -> Option<String> {
-    let output = Command::new(program).args(arguments).output().ok()?;
+    // In a sandbox, a relative entry of `PATH` could find a program of the task's user.
+    let output = Command::new(program).args(arguments).current_dir("/").output().ok()?;
     String::from_utf8(output.stdout).ok().filter(|_| output.status.success())
 }
 
@@ -179,6 +180,11 @@ mod tests {
                 UserNames::read(&json!({ "user": "f" }), &command(executor), &command(task));
             assert_eq!(names.chosen, chosen);
         }
+    }
+
+    #[test]
+    fn lookups_do_not_run_in_the_working_directory() {
+        assert_eq!(output("pwd", &[]).unwrap(), "/\n");
     }
 
     #[test]

@@ -123,11 +123,24 @@ async fn run_app(mut master: Master, run: Run, json: bool) -> Result<Exit> {
     let (app, program) = run.into_app();
     let uris =
         files::submit(&master.nodes, master.timeout, &app.files, Path::new("."), false).await?;
-    master.post("run", &app.body(&name, &program, uris)).await?;
+    let body = app.body(&name, &program, uris);
+    if app.user.is_some() {
+        require_users(&mut master, body.clone()).await?;
+    }
+    master.post("run", &body).await?;
     match waits {
         true => apps::wait(&mut master, &name, passes_code, json).await,
         false => apps::settle(&mut master, &name, json).await,
     }
+}
+
+/// Fails if a node of the first release is or may become the master, because it would ignore the
+/// app's user. A dry run of `apply` passes only at a feature level that excludes such nodes.
+async fn require_users(master: &mut Master, mut app: serde_json::Value) -> Result<()> {
+    app["dry_run"] = true.into();
+    master.post("apply", &app).await.map(drop).map_err(|failure| {
+        Failure::new(failure.exit, format!("cannot run it with --user: {}", failure.what))
+    })
 }
 
 async fn delete(mut master: Master, name: &str, json: bool) -> Result<Exit> {

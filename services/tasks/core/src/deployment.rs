@@ -201,6 +201,12 @@ impl App {
         [&self.spec].into_iter().chain(self.fallback().map(|fallback| &fallback.spec))
     }
 
+    /// Whether the app was only ever `run`, and has ended without being stopped.
+    #[must_use]
+    pub fn is_finished_run(&self) -> bool {
+        self.deployment.is_none() && self.instances > 0 && self.is_over()
+    }
+
     pub(crate) fn fallback(&self) -> Option<&Fallback> {
         self.deployment.as_ref()?.fallback.as_ref()
     }

@@ -9,7 +9,9 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-use crate::{AgentId, AppSpec, Cluster, FrameworkId, Resource, Resources, Role, Slot, Text};
+use crate::{
+    AgentId, AgentInfo, AppSpec, Cluster, FrameworkId, Resource, Resources, Role, Slot, Text,
+};
 
 /// Maximum outstanding offers per framework.
 const MAX_OFFERS: usize = 50;
@@ -69,6 +71,20 @@ impl fmt::Display for Obstacle {
     }
 }
 
+impl AgentInfo {
+    /// Whether the agent is too old to fetch files, and would ignore users. Later agents list
+    /// either "users" or "not users".
+    pub(crate) fn is_of_first_release(&self) -> bool {
+        !self.isolation.contains("users")
+    }
+}
+
+/// The users that a compact `TaskInfo` or `ExecutorInfo` names.
+pub(crate) fn users_in(json: &str) -> impl Iterator<Item = &str> {
+    let names = json.split("\"user\":\"").skip(1).filter_map(|rest| rest.split('"').next());
+    names.filter(|name| !name.is_empty())
+}
+
 impl Cluster {
     /// The resources of `agent` that would be offered to `id` for `role`.
     pub(crate) fn offerable(
@@ -124,9 +140,8 @@ impl Cluster {
     /// Checks that `agent` could run `app` if it were empty.
     pub(crate) fn check_suitable(&self, app: &AppSpec, agent: &AgentId) -> Result<(), Obstacle> {
         let info = &self.admission(agent).info;
-        // Agents of the first release would silently ignore these fields of the compact `TaskInfo`.
-        if !info.isolation.contains("users")
-            && ["\"user\":\"", "\"uris\":[{"].iter().any(|field| app.json.contains(field))
+        if info.is_of_first_release()
+            && (users_in(&app.json).next().is_some() || app.json.contains("\"uris\":[{"))
         {
             return Err(Obstacle::Outdated);
         }

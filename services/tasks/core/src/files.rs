@@ -2,7 +2,8 @@
 //! log copies them to every node and into backups.
 //!
 //! A file is a list of pieces, and files share equal pieces. An upload first declares the list, which
-//! reserves the space, and then adds the missing pieces. The server computes all digests.
+//! reserves the space, and then adds the missing pieces. The server computes the digests of
+//! the pieces. A file's digest is the uploader's claim, which agents check.
 //!
 //! A snapshot of the store is a sequence of the commands that rebuild it.
 
@@ -112,6 +113,13 @@ impl FileStore {
     /// All files, each with the time of the last step of an upload.
     pub fn files(&self) -> impl Iterator<Item = (Digest, u64)> {
         self.files.iter().map(|(digest, file)| (*digest, file.used_ms))
+    }
+
+    /// The command that removes a file, if it is declared with other pieces than these.
+    #[must_use]
+    pub fn removal_if_different(&self, file: Digest, pieces: &[PieceId]) -> Option<FileCommand> {
+        let stored = self.files.get(&file).filter(|stored| *stored.pieces != *pieces)?;
+        Some(FileCommand::Remove { file, used_ms: stored.used_ms })
     }
 
     /// The pieces that a file still lacks; `None` if it is not declared.

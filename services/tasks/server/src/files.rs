@@ -95,6 +95,7 @@ async fn declare(
     let (_, body) = posted(request).await?;
     let file = read_digest(Field("sha256", &body["sha256"])).map_err(bad)?;
     let pieces = read_pieces(Field("pieces", &body["pieces"])).map_err(bad)?;
+    remove_if_wrong(&front, file, &pieces).await?;
     let (at_ms, limit_bytes) = (clock::now_ms(), uploads.limit_bytes);
     write(&front, &FileCommand::Declare { file, pieces, at_ms, limit_bytes }, &[]).await?;
     let store = store(&front).await?;
@@ -108,6 +109,21 @@ async fn declare(
     };
     let missing = Vec::from_iter(missing.iter().map(|piece| piece.digest.to_string()));
     Ok(json(&json!({ "missing": missing })))
+}
+
+/// Removes an earlier declaration of `file` with other pieces, unless those add up to the file.
+async fn remove_if_wrong(front: &Front, file: Digest, pieces: &[PieceId]) -> Answer<()> {
+    let store = store(front).await?;
+    let Some(removal) = store.removal_if_different(file, pieces) else { return Ok(()) };
+    let digest = spawn_blocking(move || {
+        let mut hasher = Hasher::default();
+        store.contents(&file)?.iter().for_each(|piece| hasher.update(piece));
+        Some(hasher.finish())
+    });
+    if digest.await.map_err(unavailable)? == Some(file) {
+        return Ok(());
+    }
+    write(front, &removal, &[]).await
 }
 
 async fn fill(
@@ -167,7 +183,8 @@ async fn collect(front: Arc<Front>, unused_ms: u64) {
 }
 
 fn unused(store: &FileStore, registry: &Registry, before_ms: u64) -> Vec<FileCommand> {
-    let specs = registry.apps.values().flat_map(|app| app.specs());
+    let apps = registry.apps.values().filter(|app| !app.is_finished_run());
+    let specs = apps.flat_map(|app| app.specs());
     let needed: BTreeSet<_> = specs.flat_map(|spec| stored_in(&spec.json)).collect();
     let files =
         store.files().filter(|(file, used_ms)| *used_ms < before_ms && !needed.contains(file));

@@ -121,6 +121,12 @@ impl Simulation {
         })
     }
 
+    /// One machine of four cores, whose agent describes itself as the first release does.
+    #[must_use]
+    pub fn with_old_agent() -> Self {
+        Self::scripted(&[resources(4, 4_000)], &[], |world| world.machines[0].downgrade())
+    }
+
     /// Like [`new`](Self::new), in a cluster that still has members of an earlier release.
     #[must_use]
     pub fn with_old_members(machines: &[Resources]) -> Self {

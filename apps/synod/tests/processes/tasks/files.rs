@@ -30,15 +30,15 @@ fn sha256(cluster: &Cluster, file: &str) -> String {
 }
 
 async fn post(cluster: &Cluster, path: &str, body: &Value) -> u16 {
-    post_to(cluster, 1, path, body).await
+    post_to(&cluster.https[0], path, body).await
 }
 
 /// Returns the status code.
-async fn post_to(cluster: &Cluster, node: usize, path: &str, body: &Value) -> u16 {
+async fn post_to(address: &str, path: &str, body: &Value) -> u16 {
     let minute = std::time::Duration::from_secs(60);
     let client = Client::new(Connector::default(), Timeouts::new(minute, minute));
     let request = Request::post_json(path, body.to_string());
-    client.send(&cluster.https[node - 1], &request).await.unwrap().status().as_u16()
+    client.send(address, &request).await.unwrap().status().as_u16()
 }
 
 async fn is_stored(cluster: &Cluster, sha256: &str) -> bool {
@@ -99,6 +99,7 @@ async fn files_folders_and_archives_of_the_submitter_arrive_in_the_sandbox() {
         ("--file huge", 2, "huge: it is larger than 1.0 GiB"),
         ("--file app.jar#to=../up", 2, "must be a relative path within the sandbox"),
         ("--file app.jar#extract", 2, "can be extracted"),
+        ("--file page.gz#to=x.tar", 2, "cannot be decompressed to a .tar file"),
         ("--file app.jar#mode=7", 2, "no option `mode`"),
         (&format!("--file app.jar#sha256={}", "0".repeat(64)), 2, "its checksum is"),
         ("--file s3://bucket/key", 2, "the scheme s3:// is not supported"),
@@ -162,12 +163,11 @@ async fn a_version_is_pinned_to_its_contents_until_no_app_needs_them() {
     assert_eq!([apply(&cluster, "one"), apply(&cluster, "one"), apply(&cluster, "two")], [1, 1, 2]);
     until_printed(&cluster, "web", "two").await;
 
-    // The removal of this file shows that the files of both versions have survived a collection.
+    // A finished run releases its file. The removal shows that the files of both versions have
+    // survived a collection.
     fs::write(cluster.path("other"), "other").unwrap();
     done(&cluster, "run --name other --wait --file other", "true");
     let other = sha256(&cluster, "other");
-    assert!(is_stored(&cluster, &other).await);
-    done(&cluster, "delete other", "");
     until("it is removed", async || (!is_stored(&cluster, &other).await).then_some(())).await;
     fs::remove_dir_all(cluster.path("app")).unwrap();
     done(&cluster, "rollback web", "");
@@ -185,7 +185,7 @@ async fn a_version_is_pinned_to_its_contents_until_no_app_needs_them() {
 
 #[tokio::test]
 async fn versions_share_their_pieces_and_a_full_store_refuses_more() {
-    let cluster = start(1, "[files]\nstored_bytes = 3500000").await;
+    let cluster = start(1, "[files]\nstored_bytes = 3500000\nunused_ms = 600000").await;
     let mut contents = noise(2 << 20);
     for name in ["first", "second"] {
         contents.insert(100, 0);
@@ -204,6 +204,22 @@ async fn versions_share_their_pieces_and_a_full_store_refuses_more() {
         ran.code == Some(3) && ran.err.contains("app.jar") && ran.err.contains("does not fit"),
         "{ran:?}"
     );
+}
+
+#[tokio::test]
+async fn a_wrong_declaration_neither_blocks_a_file_nor_replaces_it() {
+    let cluster = start(1, "").await;
+    fs::write(cluster.path("file"), "right").unwrap();
+    let wrong = json!({ "sha256": sha256(&cluster, "file"), "pieces": [] });
+    let declare =
+        async || (post(&cluster, "/tasks/files/declare", &wrong).await == 200).then_some(());
+    until("it is declared", declare).await;
+    assert_eq!(done(&cluster, "run --wait --file file", "cat file"), "right");
+
+    until("it is declared again", declare).await;
+    let uri = json!({ "value": format!("stored://{}/file", sha256(&cluster, "file")) });
+    let command = json!({ "value": "grep right file", "uris": [uri] });
+    assert_eq!(run_to_end(&cluster, command).await, "exit code 0");
 }
 
 #[tokio::test]
@@ -231,6 +247,7 @@ async fn a_file_survives_the_loss_of_the_leader_and_reaches_a_standalone_agent_a
     up(&cluster, new).await;
     members(&cluster, &["replace", &leader.to_string(), &cluster.clients[new - 1]]).await;
     let file = json!({ "sha256": expected[..64] });
-    let has_file = async || (post_to(&cluster, new, DOWNLOAD, &file).await == 200).then_some(());
+    let has_file =
+        async || (post_to(&cluster.https[new - 1], DOWNLOAD, &file).await == 200).then_some(());
     until("the new node has the file", has_file).await;
 }

@@ -176,15 +176,18 @@ async fn every_process_of_a_task_gets_term_and_its_time_and_none_outlives_it() {
 }
 
 #[tokio::test]
-async fn a_daemon_is_found_after_its_executor_and_agent_were_killed() {
+async fn processes_are_found_after_their_executor_and_agent_were_killed() {
     let mut cluster = start(1, "").await;
-    let script = "(setsid sleep 600 & echo $! >daemon); echo $PPID >executor; sleep 600";
+    let script = "(setsid sleep 600 & echo $! >daemon); (env -i sleep 600 & echo $! >orphan)
+                  echo $$ >command; echo $PPID >executor; exec env -i sleep 600";
     done(&cluster, "run --name web --restart never", script);
     let executor = pid_in(&cluster.path("executor")).await;
     cluster.kill_all();
     kill_process(executor, Signal::KILL).unwrap();
     cluster.run_all();
-    has_ended(pid_in(&cluster.path("daemon")).await).await;
+    for file in ["daemon", "orphan", "command"] {
+        has_ended(pid_in(&cluster.path(file)).await).await;
+    }
 }
 
 #[tokio::test]
@@ -214,10 +217,27 @@ async fn a_task_and_its_health_check_run_as_the_user_or_are_refused() {
 }
 
 #[tokio::test]
-async fn an_agent_that_does_not_switch_runs_every_task_as_its_own_user() {
+async fn an_agent_that_does_not_switch_refuses_apps_of_other_users() {
     let cluster = start(1, "switch_user = false").await;
-    let own = format!("{}\n", rustix::process::geteuid().as_raw());
-    assert_eq!(done(&cluster, "run --wait --user no-such-user", "id -u"), own);
+    assert!(done(&cluster, "agents", "").contains("not users"));
+    let own = run(Command::new("id").arg("-un")).out;
+    assert_eq!(done(&cluster, &format!("run --wait --user {}", own.trim()), "id -un"), own);
+    let other = if own == "root\n" { "nobody" } else { "root" };
+    let ran = tasks(&cluster, &format!("run --wait --user {other}"), "echo ran");
+    assert!(ran.code == Some(1) && ran.out.is_empty(), "{ran:?}");
+    assert!(ran.err.contains(&format!("cannot run as the user {other}")), "{ran:?}");
+}
+
+#[test]
+fn a_user_is_not_sent_to_a_master_that_would_ignore_it() {
+    // Like a master of the first release, this server has no route for `apply`.
+    let dir = tempfile::tempdir().unwrap();
+    let old = files::web::Web::start(dir.path().into(), None);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    command.args(["tasks", "--cluster", old.url.trim_start_matches("http://")]);
+    let ran = run(command.args("--timeout-ms 60000 run --user nobody -- true".split(' ')));
+    assert!(ran.err.contains("--user") && ran.err.contains("too old"), "{ran:?}");
+    assert_eq!(old.count("/tasks/run"), 0);
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::process::{Stat, Table};
+use crate::process::{Process, Stat, Table};
 use crate::system;
 
 /// Pause between rounds of killing.
@@ -156,8 +156,9 @@ impl Children {
     /// The processes of a task, or all descendants. Orphans that no task can be found for belong to
     /// the last task that ends.
     fn members(&self, task: Option<&Group>) -> Vec<Stat> {
-        let table = Table::read();
-        let mut members = table.descendants(std::process::id() as i32);
+        let own = std::process::id() as i32;
+        let table = Table::read_below(own);
+        let mut members = table.descendants(own);
         let Some(task) = task.filter(|_| self.has_several_tasks()) else { return members };
         members.retain(|stat| {
             stat.group == task.pid.as_raw_pid()
@@ -177,6 +178,11 @@ impl Group {
         let mut exit = self.exit.clone();
         let status = exit.wait_for(Option::is_some).await.ok().and_then(|status| *status);
         status.expect("the sender is dropped after the exit")
+    }
+
+    /// The child, unless it is a health check or has exited.
+    pub(super) fn task_process(&self) -> Option<Process> {
+        self.variable.as_ref().and_then(|_| Process::of(self.pid.as_raw_pid()))
     }
 
     fn has_exited(&self) -> bool {

@@ -13,7 +13,7 @@ use synod_tasks_client::command;
 use super::children::{Children, Group};
 use super::output::Output;
 use crate::logs::Log;
-use crate::record::{End, Record, Setup};
+use crate::record::{self, End, Record, Setup};
 use crate::user::{self, User};
 
 pub(crate) struct Shared {
@@ -107,7 +107,12 @@ impl Shared {
             } else if let Some(dir) = workdir.filter(|dir| dir.is_dir()) {
                 process.current_dir(dir);
             }
-            self.children.spawn(process, variable)
+            let group = self.children.spawn(process, variable)?;
+            if let Some(command) = group.task_process() {
+                // The file is needed only if this process is killed, so a full disk fails no task.
+                record::add_command(&self.home, self.id, command).ok();
+            }
+            io::Result::Ok(group)
         };
         spawn().map_err(|error| {
             let user = self.setup.user.as_ref().map(|user| format!(" as {}", user.name));

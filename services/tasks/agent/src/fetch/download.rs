@@ -21,7 +21,7 @@ use synod_tasks_client::http::{Ask, Response, body};
 use tempfile::TempPath;
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::cache::Cache;
 use super::web;
@@ -36,6 +36,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(4);
 /// Bytes that are collected for one write.
 const BATCH_BYTES: usize = 1 << 20;
+/// Bytes that must arrive within each stall timeout. With the size limit, this bounds a download's time.
+const PROGRESS_BYTES: u64 = 64 << 10;
 
 /// The cause of a failed attempt.
 pub(super) struct Failure {
@@ -140,24 +142,33 @@ impl Downloader {
         name: Option<String>,
         max_bytes: u64,
     ) -> Result<TempPath, Failure> {
-        let mut body = self.unless_stalled(self.request(uri)).await??.into_body();
+        let response = timeout(self.stall_timeout, self.request(uri)).await;
+        let mut body = response.map_err(|_| self.stalled(0))??.into_body();
         let mut partial = self.on_disk(Cache::begin).await?;
         let (mut batch, mut bytes) = (Vec::new(), 0_u64);
+        let (mut deadline, mut recent_bytes) = (Instant::now() + self.stall_timeout, 0);
         loop {
             if bytes.saturating_add(body.size_hint().lower()) > max_bytes {
                 return Err(Failure::permanent(exceeds(max_bytes)));
             }
-            let frame = self.unless_stalled(body.frame()).await?.transpose();
+            let frame = timeout_at(deadline, body.frame()).await;
+            let frame = frame.map_err(|_| self.stalled(recent_bytes))?.transpose();
             let frame = frame.map_err(|_| Failure::transient("the download broke off"))?;
             if let Some(data) = frame.as_ref().and_then(|frame| frame.data_ref()) {
                 bytes += data.len() as u64;
+                recent_bytes += data.len() as u64;
                 batch.extend_from_slice(data);
             }
             if frame.is_none() || batch.len() >= BATCH_BYTES {
                 let batch = take(&mut batch);
                 let append =
                     move |cache: &Cache| cache.append(&mut partial, &batch).map(|()| partial);
+                let begin = Instant::now();
                 partial = self.on_disk(append).await?;
+                deadline += begin.elapsed();
+            }
+            if recent_bytes >= PROGRESS_BYTES {
+                (deadline, recent_bytes) = (Instant::now() + self.stall_timeout, 0);
             }
             if frame.is_none() {
                 let sha256 = uri.sha256;
@@ -199,9 +210,10 @@ impl Downloader {
         Err(Failure { why, is_transient: is_busy || status.is_server_error() })
     }
 
-    async fn unless_stalled<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
-        timeout(self.stall_timeout, work).await.map_err(|_| {
-            Failure::transient(format!("the server sent nothing for {:?}", self.stall_timeout))
+    fn stalled(&self, recent_bytes: u64) -> Failure {
+        Failure::transient(match recent_bytes {
+            0 => format!("the server sent nothing for {:?}", self.stall_timeout),
+            bytes => format!("the server sent only {bytes} bytes in {:?}", self.stall_timeout),
         })
     }
 

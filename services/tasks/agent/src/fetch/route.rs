@@ -74,13 +74,17 @@ async fn fetch(
     if let Origin::Local(_) = uri.origin {
         return Err(bad("a local file must be read with the rights of the task".into()));
     }
+    // The caller may be the task itself, so its limit is not trusted.
+    let monitor = context.containers.get(container);
+    let monitor = monitor.ok_or_else(|| bad("the container has ended".into()))?;
+    let limit_bytes = monitor.machine.disk_limit_bytes(&monitor.resources.borrow());
     let notify = async {
         while context.inputs.send(Input::Fetching(container)).await.is_ok() {
             sleep(NOTICE_INTERVAL).await;
         }
     };
     let loan = tokio::select! {
-        loan = context.downloader.get(&uri, request.max_bytes) => loan,
+        loan = context.downloader.get(&uri, request.max_bytes.min(limit_bytes)) => loan,
         () = notify => return Err((StatusCode::SERVICE_UNAVAILABLE, "the agent stops".into())),
     };
     let name = match loan.get().expect("the download has ended") {

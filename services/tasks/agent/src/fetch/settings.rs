@@ -17,7 +17,7 @@ pub struct FileSettings {
     pub unused_ms: u64,
     /// Maximum size of the agent's cache.
     pub(crate) cache_bytes: u64,
-    /// Time without data after which an attempt at a download fails.
+    /// An attempt at a download fails if 64 KiB take longer than this.
     pub(crate) stall_ms: u64,
     /// The authorities that are trusted for HTTPS, instead of the system's.
     pub(crate) ca: Option<PathBuf>,

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::slice;
 
 use super::{Master, TICK_MS};
-use crate::explain::MAX_TASKS;
+use crate::explain::{MAX_TASKS, users_in};
 use crate::{
     AgentId, Container, ContainerId, ExecutorKind, ExecutorSpec, FrameworkId, Launch, Offer,
     OfferId, Operation, Report, Resources, Role, Rules, Source, State, Status, Task, TaskSpec,
@@ -113,6 +113,13 @@ impl<R: Rules> Master<R> {
         let counts = |report: &&Report| report.is_live() || report.task.key.0 == *framework;
         if view.tasks.values().filter(counts).count() + tasks.len() > MAX_TASKS {
             return Err(format!("an agent takes {MAX_TASKS} tasks, with those not acknowledged"));
+        }
+        if self.cluster.admission(agent).info.is_of_first_release() {
+            let infos = tasks.iter().map(|task| &task.json).chain(executor.map(|spec| &spec.json));
+            // Many frameworks name root by default, and the agent's user has no more rights.
+            if let Some(user) = infos.flat_map(|json| users_in(json)).find(|user| *user != "root") {
+                return Err(format!("the agent is too old to run it as the user {user:.64}"));
+            }
         }
         for task in tasks {
             task.flaw.as_ref().map_or(Ok(()), |flaw| Err(flaw.to_string()))?;

@@ -16,3 +16,4 @@ mod recovery;
 mod swarm;
 mod updates;
 mod upgrades;
+mod users;

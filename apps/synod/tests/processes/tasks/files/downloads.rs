@@ -7,7 +7,7 @@ use synod_tls::{Files, Mode, Tls};
 
 use super::super::{done, json, start, tasks};
 use super::web::Web;
-use super::{post, run_to_end, sha256, shell, until_printed};
+use super::{post, post_to, run_to_end, sha256, shell, until_printed};
 use crate::cluster::until;
 
 #[tokio::test]
@@ -125,10 +125,31 @@ async fn uris_behave_as_in_mesos() {
 }
 
 #[tokio::test]
-async fn a_silent_server_fails_the_task() {
+async fn a_silent_or_slow_server_fails_the_task() {
     let cluster = start(1, "[files]\nstall_ms = 100").await;
     let web = Web::start(cluster.path(""), None);
     let uri = json!({ "value": format!("{}/held/cluster.toml", web.url) });
     let message = run_to_end(&cluster, json!({ "value": "true", "uris": [uri] })).await;
     assert!(message.ends_with("the server sent nothing for 100ms (4 attempts)"), "{message}");
+    fs::write(cluster.path("file"), [0; 1_000]).unwrap();
+    let uri = json!({ "value": format!("{}/slow/file", web.url) });
+    let message = run_to_end(&cluster, json!({ "value": "true", "uris": [uri] })).await;
+    assert!(message.ends_with("100ms (4 attempts)"), "{message}");
+}
+
+#[tokio::test]
+async fn a_container_cannot_raise_the_limit_of_its_downloads() {
+    let cluster = start(1, "").await;
+    fs::write(cluster.path("file"), vec![0; 2 << 20]).unwrap();
+    let web = Web::start(cluster.path(""), None);
+    done(&cluster, "run --name small --disk 1M", "sleep 600");
+    let call = json!({
+        "framework": "synod",
+        "executor": json(&cluster, "ps small")[0]["container"],
+        "uri": { "value": format!("{}/plain/file", web.url) },
+        "max_bytes": u64::MAX,
+    });
+    let port = fs::read_to_string(cluster.path("node1/agent/port")).unwrap();
+    assert_eq!(post_to(&format!("127.0.0.1:{port}"), "/fetch", &call).await, 502);
+    assert_eq!(web.count("/plain/file"), 1);
 }

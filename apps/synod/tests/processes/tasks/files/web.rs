@@ -6,6 +6,7 @@
 //! | `/moved/NAME`, `/loop/NAME` | a redirect to `/chunked/NAME`, or to itself |
 //! | `/flaky/NAME` | 503, then half of the file, then the file |
 //! | `/held/NAME` | the head; the body once the file `release` exists |
+//! | `/slow/NAME` | the file, at 50 bytes per second |
 
 use std::fs;
 use std::io;
@@ -18,7 +19,7 @@ use synod_tls::{Stream, Tls};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::cluster::until;
 
@@ -98,6 +99,10 @@ async fn respond(stream: Stream, folder: &Path, events: &Events) -> io::Result<(
             lock(events).push(format!("closed {path}"));
             return Ok(());
         }
+    }
+    while manner == "slow" && !body.is_empty() {
+        stream.write_all(&[body.remove(0)]).await?;
+        sleep(Duration::from_millis(20)).await;
     }
     stream.write_all(&body).await?;
     stream.shutdown().await

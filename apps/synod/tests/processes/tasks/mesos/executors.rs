@@ -76,6 +76,14 @@ async fn a_task_runs_as_the_user_of_its_framework_unless_it_names_another() {
 }
 
 #[tokio::test]
+async fn an_agent_that_does_not_switch_ignores_the_user_of_a_framework() {
+    let cluster = start(1, "switch_user = false").await;
+    let command = json!({ "value": "exit 5", "user": "no-such-user" });
+    let status = run_executor(&cluster.https[0], command);
+    assert_eq!(status["message"], "its executor ended with exit code 5");
+}
+
+#[tokio::test]
 async fn a_task_of_a_group_ends_only_its_own_processes_and_cannot_change_the_user() {
     let cluster = start(1, "").await;
     let mut scheduler = Scheduler::subscribe(&cluster.https[0], "f", false);
