@@ -154,7 +154,7 @@ pub async fn open(home: Home, options: Options) -> Result<(Relay, File)> {
     let is_forced = options.is_forced;
     welcome.restart =
         Some(Restart { claimed_epoch: epoch, first_epoch: last_epoch + 1, is_forced });
-    settings.is_detached = options.is_detached;
+    (settings.is_detached, settings.owns_guest) = (options.is_detached, !options.is_detached);
     let election = Election::new(name, evidence, is_forced, settings.is_local());
     Ok((Relay::reopen(home, settings, welcome, election, &options.replica).await?, lock))
 }

@@ -99,14 +99,29 @@ fn standard_streams_and_the_exit_code_pass_to_the_next_relay() {
 
 #[test]
 fn a_guest_whose_foreground_command_was_killed_ends_unless_a_relay_follows() {
-    let sandbox = Sandbox::new();
-    let mut run = sandbox.command("run --no-backup --timeout-ms 30 GUEST cat");
-    let mut run = run.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    run.stdin.as_ref().unwrap().write_all(b"x").unwrap();
-    run.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
-    run.kill().unwrap();
-    run.wait().unwrap();
-    sandbox.wait_until("was cut short");
+    let echo_and_kill = |sandbox: &Sandbox, line: &str| {
+        let mut command = sandbox.command(line);
+        let mut relay = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        relay.stdin.as_ref().unwrap().write_all(b"x").unwrap();
+        relay.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        relay.kill().unwrap();
+        relay.wait().unwrap();
+    };
+    let (kept, orphaned) = (Sandbox::new(), Sandbox::new());
+    kept.expect("run -d --no-backup --timeout-ms 50 GUEST cat", 0, "guest");
+    signal(
+        &wait_for("a primary", || {
+            Some(kept.ps()).filter(|ps| ps["primary"].is_object() && ps["pid"].is_u64())
+        }),
+        Signal::KILL,
+    );
+    let has_no_relay = |ps: &Value| ps["primary"].is_object() && ps["relay"].is_null();
+    wait_for("the relay's end", || Some(kept.ps()).filter(has_no_relay));
+    echo_and_kill(&kept, "relay guest");
+    echo_and_kill(&orphaned, "run --no-backup --timeout-ms 70 GUEST cat");
+    orphaned.wait_until("was cut short");
+    // The other guest has been without its relay for longer, and has a shorter timeout.
+    wait_for("the guest that `relay` has left", || Some(kept.ps()).filter(has_no_relay));
 }
 
 #[test]

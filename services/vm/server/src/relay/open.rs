@@ -70,6 +70,8 @@ pub struct Settings {
     pub folders: Vec<PathBuf>,
     /// See [`Plan::is_detached`].
     pub is_detached: bool,
+    /// Whether the relay is a foreground `run` or `restart`, whose guest must not outlive it for long.
+    pub(crate) owns_guest: bool,
     /// See [`Plan::command_digest`].
     pub command_digest: Option<u64>,
 }
@@ -186,6 +188,7 @@ impl Relay {
             listen: listen.map(|_| sockets.address.to_string()),
             folders,
             is_detached: plan.is_detached,
+            owns_guest: !plan.is_detached,
             command_digest: Some(plan.command_digest),
         };
         settings.write(&home)?;
@@ -247,7 +250,7 @@ impl Relay {
         }
         let Admitted { welcome, contacts, local } = mesh::join(ticket).await?;
         let known = Home::with_ticket(ticket).and_then(|home| Settings::read(&home));
-        let mut settings = Settings { is_detached, ..known.unwrap_or_default() };
+        let mut settings = Settings { is_detached, owns_guest: false, ..known.unwrap_or_default() };
         let (name, wanted) = (&welcome.name, welcome.image.setup.listeners as usize);
         let is_open = !matches!(ports, Ports::Closed);
         match ports {

@@ -20,7 +20,7 @@ use crate::{Home, Ticket, remove_log};
 
 /// Number of failed backups before the guest's start at which the machine gives up.
 const MAX_FAILED_STARTS: u32 = 5;
-/// Failure timeouts for which a guest outlives a foreground relay, unless a new relay starts.
+/// Failure timeouts for which a guest outlives a foreground `run`, unless a new relay starts.
 const ORPHAN_TIMEOUTS: u32 = 60;
 
 pub(super) struct Local {
@@ -111,7 +111,7 @@ impl Local {
     pub(super) fn is_orphaned(&mut self, mesh: &Mesh) -> bool {
         let is_alone = mesh.linked().all(|contact| contact.listeners.is_none())
             && !mesh.home.has_relay()
-            && Settings::read(&mesh.home).is_none_or(|settings| !settings.is_detached);
+            && Settings::read(&mesh.home).is_none_or(|settings| settings.owns_guest);
         self.orphaned_rounds = if is_alone { self.orphaned_rounds + 1 } else { 0 };
         self.orphaned_rounds > mesh.rounds(ORPHAN_TIMEOUTS)
     }
