@@ -12,7 +12,10 @@ use crate::store::{STORE, Store, sandbox};
 
 /// Kills all processes of the machine at once.
 fn crash(sandbox: &Sandbox) {
-    let machine = sandbox.ps();
+    let machine = wait_for("a relay and a primary", || {
+        Some(sandbox.ps())
+            .filter(|machine| machine["pid"].is_u64() && machine["primary"].is_object())
+    });
     let processes = [&machine, &machine["primary"], &machine["backup"]];
     for kind in [Signal::STOP, Signal::KILL] {
         processes
@@ -58,14 +61,17 @@ fn a_crashed_or_stopped_guest_starts_again_with_its_memory_and_files() {
     assert_eq!(sandbox.ps()["listeners"], listeners);
     assert_eq!(store.ask("read /unsynced"), "2 one");
     fail_over(&sandbox);
-    store.ask("write-sync /synced 0 two");
+    store.ask("write-sync /synced 0 two, write /draft 0 six");
     assert_eq!(fs::read_to_string(sandbox.path("data/synced")).unwrap(), "two");
     sandbox.expect("kill store", 0, "was stopped");
 
     let mut store = start(&sandbox, "restart -d store");
-    assert_eq!(store.ask("read /synced"), "4 two");
+    assert_eq!(store.ask("read /synced"), "5 two");
+    assert!(sandbox.path("data/draft").exists(), "the stop has written it");
+    store.ask("remove /draft");
     store.send("exit");
     sandbox.wait_until("exited with code 0");
+    assert!(!sandbox.path("data/draft").exists());
     sandbox.assert_replay_matches();
     sandbox.expect("restart store", 3, "has ended");
 }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use synod_engine::NodeId;
 
 use super::World;
-use crate::{Outbound, StreamId, WINDOW_BYTES};
+use crate::{Outbound, StreamId, Vm, WINDOW_BYTES};
 
 impl World {
     /// Switches to a new relay. The standard streams stay open, with new windows.
@@ -17,6 +17,11 @@ impl World {
             if *id == StreamId::STDIN {
                 stream.owed_bytes = WINDOW_BYTES.saturating_sub(stream.unread.len() as u32);
             }
+        }
+        // Only a restart returns to the first relay. It omits the end of a stopped guest's log,
+        // where the host received the remaining changes, so later removals must reach the host.
+        if relay == Vm::RELAY {
+            self.disk.note_sent(&self.disk.changes(true).unwrap_or_default());
         }
         self.emit(Outbound::Attached(relay));
         self.write_back.retry();
