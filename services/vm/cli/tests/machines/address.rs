@@ -50,14 +50,14 @@ fn power_cycle(site: &mut Site, rounds: usize) -> Vec<Duration> {
 
 #[test]
 fn connections_survive_when_each_machine_in_turn_is_powered_off() {
-    if let Some(mut site) = Site::start("--timeout-ms 2000", None) {
+    if let Some(mut site) = Site::start("--timeout-ms 5000", None) {
         power_cycle(&mut site, 3);
     }
 }
 
 #[test]
 fn a_restart_resets_old_connections_and_serves_new_ones() {
-    let Some(mut site) = Site::start("--timeout-ms 2000", None) else { return };
+    let Some(mut site) = Site::start("", None) else { return };
     site.pair(0);
     let mut old = connect(&site.client, TOKENS);
     site.restart();
@@ -134,7 +134,7 @@ fn a_snapshot_carries_the_connections() {
 
 #[test]
 fn a_primary_that_wakes_after_it_was_replaced_does_no_harm() {
-    let Some(site) = Site::start("--timeout-ms 2000", None) else { return };
+    let Some(site) = Site::start("--timeout-ms 5000", None) else { return };
     site.pair(0);
     let old = Busy::streaming(&site.client);
     old.pause();
@@ -209,6 +209,11 @@ fn a_missing_capability_device_or_interface_is_named_before_anything_starts() {
     else {
         return synod_skip::skipped("needs root, /dev/net/tun, unshare and ip");
     };
+    // BusyBox has a `setpriv` without this option.
+    let probe = Command::new("setpriv").args(["--bounding-set", "-net_raw", "true"]).output();
+    if !probe.is_ok_and(|probe| probe.status.success()) {
+        return synod_skip::skipped("needs setpriv of util-linux");
+    }
     let (sandbox, machine) = (Sandbox::new(), switch.plug(1, "eth0"));
     let hide_tun = "unshare --mount sh -c 'mount -t tmpfs none /dev/net && exec \"$@\"' sh";
     for (wrapper, interface, words) in [

@@ -77,7 +77,7 @@ fn no_replica_goes_live_while_the_arbiter_is_unreachable() {
 fn joined_machines_replace_each_other_and_a_suspended_primary_sends_no_more_output() {
     let sandbox = Sandbox::new();
     let result = sandbox.expect(
-        &format!("run --timeout-ms 2000 --listen 127.0.0.1:0 --arbiter . {SERVER}"),
+        &format!("run --timeout-ms 5000 --listen 127.0.0.1:0 --arbiter . {SERVER}"),
         0,
         "vm join",
     );

@@ -63,7 +63,8 @@ fn a_sync_waits_for_the_backup() {
     let early = read(&sandbox, "a");
     signal(&machine["backup"], Signal::CONT);
     store.receive();
-    assert_eq!((early, read(&sandbox, "a").unwrap()), (None, "one".into()));
+    // The guest stops waiting for the host if this test stalls.
+    assert_eq!((early, wait_for("the file", || read(&sandbox, "a"))), (None, "one".into()));
 }
 
 #[test]

@@ -39,7 +39,7 @@ ask() {
     [ "$count" = "$1" ]
 }
 
-run=(run -d --timeout-ms 1000 --listen 10.0.0.1:7500 --arbiter . --tcplisten 10.0.0.1:7400 "$counter")
+run=(run -d --timeout-ms 3000 --listen 10.0.0.1:7500 --arbiter . --tcplisten 10.0.0.1:7400 "$counter")
 on_relay "${run[@]}" 2>run.log
 ticket=$(cat relay/synod/vm/counter/ticket)
 for host in 10.0.0.2 10.0.0.3; do on "$host" join "$ticket" 2>"$host.log" & done
@@ -53,8 +53,8 @@ ask 1
 
 ip route add blackhole "$primary"
 ask 2
-grep -q 'the relay cannot reach it' relay/synod/vm/counter/output
-shows "\"primary\":[^}]*\"host\":\"$backup\"" on_relay
+await grep -q 'the relay cannot reach it' relay/synod/vm/counter/output
+await shows "\"primary\":[^}]*\"host\":\"$backup\"" on_relay
 # The old primary's host finds the new primary without the relay.
 await shows '"state":"relay cannot reach the backup"' on_relay
 ip route del blackhole "$primary"

@@ -1,9 +1,10 @@
 //! A directory to run commands in, and a client of `examples/counter.wasm` that checks every answer.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -15,7 +16,22 @@ pub(crate) const COUNTER: &str =
 pub(crate) const GUEST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/machines/guest.wasm");
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) struct Sandbox(tempfile::TempDir);
+pub(crate) struct Sandbox {
+    dir: tempfile::TempDir,
+    /// The replacement for `127.0.0.1:0` in commands.
+    any_port: String,
+}
+
+/// A loopback address that no other test uses, so that a new relay finds the ports of a killed one
+/// free. Only Linux has more than one such address.
+fn own_loopback_address() -> Ipv4Addr {
+    static COUNT: AtomicU8 = AtomicU8::new(2);
+    if !cfg!(target_os = "linux") {
+        return Ipv4Addr::LOCALHOST;
+    }
+    let [.., high, low] = std::process::id().to_be_bytes();
+    Ipv4Addr::new(127, high, low, COUNT.fetch_add(1, Ordering::Relaxed))
+}
 
 #[derive(Debug)]
 pub(crate) struct Output {
@@ -42,11 +58,14 @@ pub(crate) fn signal(process: &Value, signal: Signal) {
 
 impl Sandbox {
     pub(crate) fn new() -> Self {
-        Self(tempfile::tempdir().unwrap())
+        Self {
+            dir: tempfile::tempdir().unwrap(),
+            any_port: format!("{}:0", own_loopback_address()),
+        }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// The words of a command line, in which COUNTER and GUEST stand for these modules. All tests share one cache.
@@ -60,11 +79,12 @@ impl Sandbox {
         let expand = |word| match word {
             "COUNTER" => COUNTER,
             "GUEST" => GUEST,
+            "127.0.0.1:0" => self.any_port.as_str(),
             word => word,
         };
         let mut command = Command::new(env!("CARGO_BIN_EXE_synod-vm"));
-        command.args(words.into_iter().map(expand)).current_dir(&self.0);
-        command.env("XDG_STATE_HOME", self.path("state")).env("XDG_RUNTIME_DIR", self.0.path());
+        command.args(words.into_iter().map(expand)).current_dir(&self.dir);
+        command.env("XDG_STATE_HOME", self.path("state")).env("XDG_RUNTIME_DIR", self.dir.path());
         command.env("XDG_CACHE_HOME", Path::new(env!("CARGO_TARGET_TMPDIR")));
         command.env_remove("SYNOD_CLUSTER").stdin(Stdio::null());
         command
