@@ -35,7 +35,7 @@ pub(crate) async fn run(
 ) -> Result<Exit> {
     replica.extend(interface.iter().map(|name| format!("--interface={name}").into()));
     let is_named = named_log.is_some();
-    let log = named_log.map_or_else(|| Home::joined_log(ticket), Ok).map_err(failure)?;
+    let log = named_log.map_or_else(|| Home::joined_log_for(ticket), Ok).map_err(failure)?;
     // This file keeps the next `join --log` from overwriting the log.
     let unsaved_marker = log.with_added_extension("unsaved");
     if unsaved_marker.exists() && log.is_file() && !continues_elsewhere(ticket).await {

@@ -5,6 +5,7 @@
 
 mod changes;
 mod dirty;
+mod format1;
 mod names;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::Errno;
 
 use dirty::Dirty;
+pub(crate) use format1::StoredDisk;
 pub(crate) use names::Resolved;
 
 /// The disk space charged for each directory entry, in addition to its content.
@@ -42,6 +44,9 @@ pub(crate) struct Disk {
     limit_bytes: u64,
     /// The wall clock as the guest last saw it.
     pub(crate) now_ns: u64,
+    /// `Some` in the replay of a log of [format 1](crate::format1).
+    #[serde(skip)]
+    format_1_digests: Option<Vec<format1::Digests>>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

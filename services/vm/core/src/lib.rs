@@ -73,4 +73,4 @@ pub use node::Vm;
 pub use rules::{MEANINGS, RULES, Rules};
 pub use stream::{Ending, Inbound, Outbound, Outcome, StreamId, WINDOW_BYTES};
 pub use view::{Metrics, Notice, Standing, Status, Suspicion};
-pub use world::{Dialect, Errno, Function, Setup, Step, World};
+pub use world::{Dialect, Errno, Function, Setup, Step, World, format1};

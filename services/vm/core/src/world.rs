@@ -8,6 +8,7 @@ mod abi;
 mod descriptors;
 mod direct;
 mod dispatch;
+pub mod format1;
 mod memory;
 mod paths;
 mod poll;
@@ -105,6 +106,9 @@ pub struct World {
     write_back: WriteBack,
     /// The guest's outcome, once it has ended.
     outcome: Option<Outcome>,
+    /// The unsent part of the final changes, in the replay of a log of [format 1](format1).
+    #[serde(skip)]
+    format_1_changes: Bytes,
 }
 
 /// The state of the current call, kept across its repetitions.
@@ -124,7 +128,10 @@ impl World {
     /// The world before the guest's first call.
     #[must_use]
     pub fn new(setup: &Setup) -> Self {
-        let mut disk = Disk::new(setup.disk_bytes);
+        Self::on_disk(setup, Disk::new(setup.disk_bytes))
+    }
+
+    fn on_disk(setup: &Setup, mut disk: Disk) -> Self {
         let standard = [StreamId::STDIN, StreamId::STDOUT, StreamId::STDERR];
         let mut targets = Vec::from(standard.map(Target::Stream));
         for folder in &setup.folders {
@@ -157,6 +164,7 @@ impl World {
             outputs: Vec::new(),
             write_back: WriteBack::default(),
             outcome: None,
+            format_1_changes: Bytes::new(),
         }
     }
 
@@ -228,6 +236,10 @@ impl World {
     pub fn finish(&mut self, ending: &Ending, memory: &[u8]) -> Result<Outcome, Need> {
         if self.outcome.is_none() {
             self.hash = hash_chained(self.hash, memory);
+            if self.disk.is_format_1() {
+                self.format_1_changes = self.encode_format_1_changes();
+                self.hash = hash_chained(self.hash, &self.format_1_changes);
+            }
             self.mix(if let Ending::Exited(code) = ending { u64::from(*code) } else { u64::MAX });
             self.complete(None);
             let outcome = Outcome { ending: ending.clone(), calls: self.calls, hash: self.hash };
@@ -237,8 +249,12 @@ impl World {
         if !self.attempt.has_entry {
             return Err(Need::Now);
         }
-        self.drain_direct_streams()?;
-        self.write_back()?;
+        if self.disk.is_format_1() {
+            self.send_format_1_changes()?;
+        } else {
+            self.drain_direct_streams()?;
+            self.write_back()?;
+        }
         let outcome = self.outcome.clone().expect("the outcome was set above");
         self.emit(Outbound::Exit(outcome.clone()));
         Ok(outcome)

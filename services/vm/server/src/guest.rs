@@ -3,6 +3,8 @@
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use synod_vm::format1::StoredWorld;
 use synod_vm::{Dialect, Ending, Errno, Function, Need, Outcome, Position, Step, World};
 
 use crate::engine::{Instance, Program};
@@ -107,13 +109,25 @@ pub(crate) struct FinalState<'a> {
 
 impl Guest {
     pub(crate) fn new(image: &Image, snapshot: Option<&Bytes>) -> Result<Self> {
-        let Some(snapshot) = snapshot else {
-            return Ok(Self { world: World::new(&image.setup), frozen: None });
-        };
-        let snapshot = synod_codec::decode::<Snapshot<World>>(snapshot);
+        match snapshot {
+            Some(snapshot) => Self::restore::<World>(snapshot),
+            None => Ok(Self { world: World::new(&image.setup), frozen: None }),
+        }
+    }
+
+    /// The guest of a log of [format 1](synod_vm::format1).
+    pub(crate) fn of_format_1(image: &Image, snapshot: Option<&Bytes>) -> Result<Self> {
+        match snapshot {
+            Some(snapshot) => Self::restore::<StoredWorld>(snapshot),
+            None => Ok(Self { world: World::of_format_1(&image.setup), frozen: None }),
+        }
+    }
+
+    fn restore<W: DeserializeOwned + Into<World>>(snapshot: &Bytes) -> Result<Self> {
+        let snapshot = synod_codec::decode::<Snapshot<W>>(snapshot);
         let Snapshot { world, frozen } =
             snapshot.map_err(|error| Error::File(format!("cannot decode a snapshot: {error}")))?;
-        Ok(Self { world, frozen: Some(frozen) })
+        Ok(Self { world: world.into(), frozen: Some(frozen) })
     }
 
     /// Runs the guest to its end on a new thread, and passes its final state to `then`.

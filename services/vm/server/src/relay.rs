@@ -305,9 +305,9 @@ impl Relay {
                 self.announces_backups |= matches!(notice, Notice::Protects | Notice::Live);
             }
             Action::Emit(Event::Halted(why)) => self.failure = Some(Failure::Replaced(why)),
-            Action::Emit(Event::Order(_) | Event::Stable(_))
-            | Action::StartTask(..)
-            | Action::AbortTask(_) => unreachable!("the relay has no such effect"),
+            Action::Emit(_) | Action::StartTask(..) | Action::AbortTask(_) => {
+                unreachable!("the relay has no such effect")
+            }
         }
     }
 

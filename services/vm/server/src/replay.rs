@@ -90,9 +90,12 @@ pub fn run(log: &Path, options: Options, busy: &dyn Fn(&str)) -> Result<Moment> 
                 "this log begins with a snapshot, which fits no other module".into(),
             ));
         }
-        image = Image::new(&module, image.setup, image.memory_bytes, image.takes_snapshots, busy)?;
+        let setup = image.setup.clone();
+        image.module =
+            Image::new(&module, setup, image.memory_bytes, image.takes_snapshots, busy)?.module;
     }
-    let guest = Guest::new(&image, snapshot.as_ref())?;
+    let new_guest = if reader.is_format_1 { Guest::of_format_1 } else { Guest::new };
+    let guest = new_guest(&image, snapshot.as_ref())?;
     let (until, first) = (until.unwrap_or(u64::MAX), guest.world.calls());
     if until < first {
         return Err(Error::Usage(format!("this log begins with a snapshot after call {first}")));

@@ -27,7 +27,7 @@ use crate::restart::{Restart, Summary};
 use crate::{Arbiter, Image};
 
 /// The protocol version, in every frame. It changes with the messages here, and with any change
-/// that a guest could observe.
+/// that a guest could observe. Stored logs of released versions must still replay.
 const VERSION: u32 = 2;
 /// The kinds of frames: a piece of a value, and its last piece.
 pub(crate) const MORE: u8 = b'v';
@@ -131,12 +131,23 @@ pub(crate) fn put(value: &impl Serialize, out: &mut Vec<u8>) {
 }
 
 /// Joins frames into values.
-#[derive(Default)]
 pub(crate) struct Decoder {
+    version: u32,
     pieces: Vec<u8>,
 }
 
+impl Default for Decoder {
+    fn default() -> Self {
+        Self::of_version(VERSION)
+    }
+}
+
 impl Decoder {
+    /// A decoder that accepts only frames of this version.
+    pub(crate) fn of_version(version: u32) -> Self {
+        Self { version, pieces: Vec::new() }
+    }
+
     /// Consumes frames from `buffer`, and returns the next value if it is complete.
     pub(crate) fn take<T: DeserializeOwned>(
         &mut self,
@@ -147,9 +158,9 @@ impl Decoder {
             if !matches!(frame.kind, MORE | LAST) {
                 return Err("a frame does not belong to a virtual machine".into());
             }
-            if frame.group != VERSION {
-                let found = frame.group;
-                return Err(format!("the data has version {found}, not {VERSION}; use the synod release that wrote it").into());
+            if frame.group != self.version {
+                let (found, wanted) = (frame.group, self.version);
+                return Err(format!("the data has version {found}, not {wanted}; use the synod release that wrote it").into());
             }
             if self.pieces.len() + frame.payload.len() > max_bytes {
                 return Err(format!("a value exceeds {max_bytes} bytes").into());

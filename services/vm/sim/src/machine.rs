@@ -347,7 +347,7 @@ impl App<Vm<Without>> for Machine {
                 self.environment.borrow_mut().notices.push(notice);
             }
             Event::Halted(_) if self.is_relay => context.reached("old relay refused"),
-            Event::Output(_) | Event::Stable(_) | Event::Halted(_) => {}
+            _ => {}
         }
     }
 

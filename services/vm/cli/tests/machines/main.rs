@@ -8,6 +8,7 @@ mod folders;
 mod guests;
 mod logs;
 mod relays;
+mod released;
 mod restart;
 mod sandbox;
 mod store;

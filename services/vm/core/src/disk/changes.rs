@@ -57,7 +57,7 @@ impl Disk {
         }
         // Attaching the items has changed the times of their directories.
         for (path, directory) in directories {
-            if let Some((_, modified_ns)) = folder.items.get(path) {
+            if let Some((_, modified_ns)) = folder.items.get(path).filter(|_| !self.is_format_1()) {
                 self.inode_mut(directory).modified_ns = *modified_ns;
             }
         }

@@ -107,7 +107,7 @@ impl Disk {
         if self.directory(inode).is_ok() {
             return Err(Errno::Perm);
         }
-        if resolved.wants_directory {
+        if resolved.wants_directory && !self.is_format_1() {
             return Err(Errno::Noent);
         }
         self.check_name(directory, 0)?;

@@ -144,11 +144,13 @@ impl World {
         at: u64,
     ) -> Result<(), Errno> {
         let filetype = u64::from(self.filetype(fd)?);
+        let is_format_1 = self.disk.is_format_1();
         let Descriptor { target, flags } = self.descriptor(fd)?;
         let lacking = match *target {
             // The C library takes a character device that cannot seek for a terminal.
             Target::Stream(_) | Target::Listener(_) => rights::SEEK | rights::TELL,
             Target::File { rights, .. } => !rights & (rights::READ | rights::WRITE),
+            Target::Directory { .. } if is_format_1 => 0,
             Target::Directory { .. } => rights::OF_FILES,
         };
         let head = filetype | u64::from(*flags) << 16;

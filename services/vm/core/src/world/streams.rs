@@ -67,7 +67,7 @@ impl World {
             | Inbound::Broken(id)
             | Inbound::Credit(id, _) => id,
         };
-        if id == StreamId::CHANGES {
+        if id == StreamId::CHANGES && !self.disk.is_format_1() {
             return self.receive_from_writer(input);
         }
         // The guest may have closed it meanwhile.

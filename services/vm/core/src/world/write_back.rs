@@ -82,7 +82,8 @@ impl WriteBack {
 impl World {
     /// Schedules a transfer if the call that has just run has synced.
     pub(super) fn schedule_sync(&mut self) {
-        if mem::take(&mut self.disk.is_sync_due) && self.disk.is_dirty() {
+        if mem::take(&mut self.disk.is_sync_due) && self.disk.is_dirty() && !self.disk.is_format_1()
+        {
             self.write_back.is_due = true;
             // A new entry gives the transfer a unique id, and the time for its timeout.
             self.attempt.has_entry = false;

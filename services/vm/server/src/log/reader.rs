@@ -4,15 +4,16 @@ use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use synod_codec::frame;
+use synod_vm::format1::StoredSetup;
 use synod_vm::{Entry, LogStop};
 
 use super::{Header, Record, Role};
 use crate::error::cannot;
 use crate::wire::{Decoder, FRAME_BYTES, LAST, MORE, VALUE_BYTES};
-use crate::{Error, Result};
+use crate::{Error, Image, Result};
 
 const LENGTH_BYTES: usize = 4;
 /// The offset of the format version in a frame.
@@ -30,6 +31,8 @@ pub(crate) struct Reader {
     /// The offset of the next frame.
     offset: u64,
     decoder: Decoder,
+    /// Whether the log has [format 1](synod_vm::format1), which can only be replayed.
+    pub(crate) is_format_1: bool,
     /// The last role that was read.
     pub(crate) role: Option<Role>,
     /// The end marker, once it was read.
@@ -43,10 +46,11 @@ impl Reader {
             file: BufReader::new(File::open(path).map_err(cannot("read", path))?),
             offset: 0,
             decoder: Decoder::default(),
+            is_format_1: false,
             role: None,
             stop: None,
         };
-        let why = match reader.value() {
+        let why = match reader.header() {
             Ok(Some(header)) => return Ok((reader, header)),
             Ok(None) => "it has no complete header".to_owned(),
             Err(error) => error.to_string(),
@@ -54,8 +58,32 @@ impl Reader {
         Err(Error::File(format!("{} is not a log of a virtual machine: {why}", path.display())))
     }
 
+    fn header(&mut self) -> io::Result<Option<Header>> {
+        let first = self.frame()?.unwrap_or_default();
+        self.is_format_1 = matches!(frame::exactly(&first), Some((_, 1, _)));
+        self.offset = self.file.seek(SeekFrom::Start(0))?;
+        if !self.is_format_1 {
+            return self.value();
+        }
+        self.decoder = Decoder::of_version(1);
+        let stored = self.value::<(Bytes, StoredSetup, u64, bool, Option<Bytes>)>()?;
+        Ok(stored.map(|(module, setup, memory_bytes, takes_snapshots, snapshot)| {
+            let (setup, log_limit_bytes) = (setup.into(), None);
+            let image = Image { module, setup, memory_bytes, takes_snapshots, log_limit_bytes };
+            // Only a restart needs the machine and the first entry's number.
+            Header { machine: 0, first: 0, image, snapshot }
+        }))
+    }
+
     /// The next entries, or `None` at the end.
     pub(crate) fn batch(&mut self) -> Result<Option<Vec<Entry>>> {
+        if self.is_format_1 {
+            let batch = self.value::<Vec<Entry>>().map_err(cannot("read", &self.path))?;
+            // An empty batch is the end marker.
+            self.stop =
+                batch.as_ref().filter(|batch| batch.is_empty()).map(|_| LogStop::WriteFailed);
+            return Ok(batch);
+        }
         loop {
             match self.value::<Record>().map_err(cannot("read", &self.path))? {
                 Some(Record::Entries(entries)) => return Ok(Some(entries)),
