@@ -62,10 +62,15 @@ impl Drop for Stream {
 }
 
 impl Api {
-    pub(crate) fn start(listener: TcpListener, inputs: mpsc::Sender<Input>, downloader: Arc<Downloader>) -> Arc<Self> {
+    pub(crate) fn start(
+        listener: TcpListener,
+        inputs: mpsc::Sender<Input>,
+        downloader: Arc<Downloader>,
+    ) -> Arc<Self> {
         let api = Arc::new(Self { inputs, containers: Arc::default(), waiting: Mutex::default() });
         let downloads = fetch::routes(downloader, api.containers.clone(), api.inputs.clone());
-        let routes = Router::new().route(ROUTE, post(call)).with_state(api.clone()).merge(downloads);
+        let routes =
+            Router::new().route(ROUTE, post(call)).with_state(api.clone()).merge(downloads);
         // There is no idle timeout: pymesos keeps its connection open, and fails if it is closed.
         let builder = synod_net::http::connection_builder(None);
         tokio::spawn(synod_net::serve(listener, MAX_CONNECTIONS, move |socket| {

@@ -86,7 +86,8 @@ pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::
     let (port, sandbox_bytes) = (listener.local_addr()?.port(), config.agent.sandbox_bytes);
     let ((inputs, mut inbox), (events, mut link_events)) =
         (mpsc::channel(MAX_INPUTS), mpsc::channel(MAX_INPUTS));
-    let downloader = Arc::new(Downloader::new(&placement, &config.files, config.reserve(&placement)));
+    let downloader =
+        Arc::new(Downloader::new(&placement, &config.files, config.reserve(&placement)));
     let mut driver = Driver {
         api: Api::start(TcpListener::from_std(listener)?, inputs.clone(), downloader.clone()),
         downloader,

@@ -114,7 +114,7 @@ pub(crate) fn bad(why: impl std::fmt::Display) -> Response {
     refuse(StatusCode::BAD_REQUEST, format!("{why}; nothing was changed"))
 }
 
-pub(crate) fn refused(refusal: Refusal) -> Response {
+pub(crate) fn refused(refusal: &Refusal) -> Response {
     let code = match refusal {
         Refusal::Invalid(_) => StatusCode::BAD_REQUEST,
         Refusal::Unknown(_) => StatusCode::NOT_FOUND,
@@ -170,7 +170,7 @@ impl AtMaster {
     /// Sends a change to the master and waits for the reply.
     pub(crate) async fn change(&self, input: impl FnOnce(Link) -> Input) -> Answer<()> {
         let Some(Output::Reply(result)) = self.0.ask(input).await else { return Err(lost()) };
-        result.map_err(refused)
+        result.map_err(|refusal| refused(&refusal))
     }
 
     /// Evaluates `look` on the master's view, on a thread that may block.

@@ -72,7 +72,7 @@ pub(crate) async fn apply(master: AtMaster, request: Request) -> Answer {
             "dry_run": is_dry_run,
         }))
     };
-    let plan = master.look(plan).await?.map_err(refused)?;
+    let plan = master.look(plan).await?.map_err(|refusal| refused(&refusal))?;
     if !is_dry_run {
         master.change(|reply| Input::Order(reply, Order::Apply(spec, settings))).await?;
     }
@@ -93,7 +93,10 @@ pub(crate) async fn rollback(master: AtMaster, request: Request) -> Answer {
 pub(crate) async fn drain(master: AtMaster, request: Request) -> Answer {
     let name: String = posted_name(request, "agent").await?;
     await_level(&master).await;
-    let id = master.look(move |cluster| cluster.find_agent(&name)).await?.map_err(refused)?;
+    let id = master
+        .look(move |cluster| cluster.find_agent(&name))
+        .await?
+        .map_err(|refusal| refused(&refusal))?;
     let order = MaintenanceOrder::Drain(id.clone(), DrainConfig::default());
     master.change(|reply| Input::Order(reply, Order::Maintenance(order))).await?;
     progress_of(&master, id).await
@@ -111,7 +114,7 @@ pub(crate) async fn undrain(master: AtMaster, request: Request) -> Answer {
             (is_deactivated, _) => Ok((id, is_deactivated)),
         }
     };
-    let (id, is_deactivated) = master.look(find).await?.map_err(refused)?;
+    let (id, is_deactivated) = master.look(find).await?.map_err(|refusal| refused(&refusal))?;
     if is_deactivated {
         let order = Order::Maintenance(MaintenanceOrder::Reactivate(id.clone()));
         master.change(|reply| Input::Order(reply, order)).await?;
@@ -126,7 +129,7 @@ pub(crate) async fn drain_progress(master: AtMaster, uri: Uri) -> Answer {
         let id = AgentId::from(&*name);
         if cluster.registry.agents.contains_key(&id) { Ok(id) } else { cluster.find_agent(&name) }
     };
-    let id = master.look(find).await?.map_err(refused)?;
+    let id = master.look(find).await?.map_err(|refusal| refused(&refusal))?;
     progress_of(&master, id).await
 }
 

@@ -34,7 +34,7 @@ pub(crate) enum Signals {
     /// shuts down.
     InterruptStopsGuest,
     /// Every signal ends only the relay.
-    LeaveGuest,
+    EndRelay,
 }
 
 pub(crate) fn run(args: &RelayArgs) -> Result<Exit> {
@@ -53,7 +53,7 @@ pub(crate) fn run(args: &RelayArgs) -> Result<Exit> {
     };
     block_on(async {
         let (relay, _lock) = Relay::resume(&ticket, ports, args.detach).await.map_err(failure)?;
-        serve(relay, Signals::LeaveGuest, args.detach).await
+        serve(relay, Signals::EndRelay, args.detach).await
     })
 }
 

@@ -214,7 +214,7 @@ impl Replica {
         {
             let (home, key) = (self.mesh.home.clone(), self.context.key);
             tokio::task::spawn_blocking(move || {
-                home.joined_logs(key).iter().for_each(|log| remove_if_unused(log))
+                home.joined_logs(key).iter().for_each(|log| remove_if_unused(log));
             });
         }
     }
@@ -332,7 +332,7 @@ impl Replica {
                 self.end = Some(Err(Error::Halted(format!("replica {} halts: {why}", id.0))));
             }
             Action::Emit(event) => {
-                self.front.as_mut().expect("other events are for a relay").on_event(event)
+                self.front.as_mut().expect("other events are for a relay").on_event(event);
             }
             Action::StartTask(_, task) => self.start(task),
             Action::AbortTask(_) => unreachable!("a replica aborts no task"),

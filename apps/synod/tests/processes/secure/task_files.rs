@@ -26,7 +26,9 @@ async fn files_of_the_file_system_are_read_with_the_rights_of_the_submitter() {
     };
     let ran = as_ann("--file synod:///ann/site --file synod:///ann/site/deep/page");
     assert_eq!(ran.out, "/ann/site/deep/page".repeat(2), "{ran:?}");
-    for (path, code, cause) in [("/secret", 3, "permission denied"), ("/ann/none", 2, "does not exist")] {
+    for (path, code, cause) in
+        [("/secret", 3, "permission denied"), ("/ann/none", 2, "does not exist")]
+    {
         let ran = as_ann(&format!("--file synod://{path}"));
         assert!(ran.code == Some(code) && ran.err.contains(cause), "{ran:?}");
     }

@@ -10,7 +10,11 @@ use super::children::Group;
 use crate::fetch;
 
 /// Fetches the files in its `CommandInfo` and starts the executor. An error is the message for its tasks.
-pub(super) async fn start(shared: &Arc<Shared>, command: &Command, info: &Value) -> Result<Group, String> {
+pub(super) async fn start(
+    shared: &Arc<Shared>,
+    command: &Command,
+    info: &Value,
+) -> Result<Group, String> {
     fetch::into_sandbox(shared, info, None).await?;
     let mut process = shared.process(command);
     process.env("MESOS_EXECUTOR_AUTHENTICATION_TOKEN", &shared.setup.token);

@@ -112,7 +112,7 @@ impl<R: Rules> Master<R> {
             (launch.tasks[0].0.clone(), agent.clone(), self.cluster.now_ms);
         let phase = Phase::Starting;
         let slot = Slot { task, agent, since_ms, failures, end: None, version, phase };
-        self.set_instance(name, instance, slot, previous);
+        self.set_instance(name, instance, slot, previous.as_ref());
     }
 
     /// Handles the status of an app's task: records its end or its failing health check, or stops it
@@ -135,7 +135,12 @@ impl<R: Rules> Master<R> {
         } else if is_over {
             self.end_task(&name, instance, status);
         } else if slot.phase == Phase::Ready && status.healthy == Some(false) {
-            self.set_instance(&name, instance, Slot { phase: Phase::Unhealthy, ..slot }, previous);
+            self.set_instance(
+                &name,
+                instance,
+                Slot { phase: Phase::Unhealthy, ..slot },
+                previous.as_ref(),
+            );
         }
     }
 
@@ -146,7 +151,7 @@ impl<R: Rules> Master<R> {
         let end = Some(Arc::new(Status { at_ms: self.cluster.now_ms, ..status.brief() }));
         let slot = Slot { end, ..app.slots[&instance].clone() };
         let (phase, previous) = (slot.phase, app.previous.get(&instance).cloned());
-        self.set_instance(name, instance, slot, previous);
+        self.set_instance(name, instance, slot, previous.as_ref());
         if phase == Phase::Stopping {
             self.note_progress(name);
         } else if self.penalize(name, instance) {

@@ -33,14 +33,14 @@ impl<R: Rules> Master<R> {
         name: &AppName,
         instance: u32,
         latest: Slot,
-        previous: Option<Slot>,
+        previous: Option<&Slot>,
     ) {
         let app = &self.cluster.registry.apps[name];
         let before = app.slots.get(&instance);
         let is_news = before.is_none_or(|old| (&old.task, &old.end) != (&latest.task, &latest.end));
         let tasks = before.into_iter().chain(app.previous.get(&instance));
         let tasks: Vec<_> = tasks.map(|slot| (slot.agent.clone(), slot.task.key.clone())).collect();
-        let change = Instance::new(&latest, previous.as_ref());
+        let change = Instance::new(&latest, previous);
         let change = Change::Instance(name.clone(), instance, change.into());
         if self.cluster.registry.is_extended {
             self.record(change);
@@ -72,7 +72,7 @@ impl<R: Rules> Master<R> {
         if is_needed {
             let task = cluster.agents[agent].tasks[key].task.clone();
             let previous = Slot { task, agent: agent.clone(), end: None, ..latest.clone() };
-            self.set_instance(&app.spec.name.clone(), instance, latest, Some(previous));
+            self.set_instance(&app.spec.name.clone(), instance, latest, Some(&previous));
         }
         is_needed
     }

@@ -156,13 +156,14 @@ impl Primary {
         }
         match (message, follower) {
             (Message::Inputs { first, inputs, delivered }, _) => {
-                if self.session.admit(core, cx, from) {
+                let is_current_relay = self.session.admit(core, cx, from);
+                if is_current_relay {
                     self.session.receive(cx, first, inputs);
                     self.ledger.outputs.acknowledge(delivered);
                 }
             }
             (Message::Status(Status { standing: Standing::Spare, .. }), _) => {
-                self.recruit(core, cx)
+                self.recruit(core, cx);
             }
             (Message::Ack { received, replayed, protects }, Some(follower)) => {
                 follower.acknowledged(cx.now(), received, replayed);

@@ -211,7 +211,8 @@ impl tcp::Host for Host {
 
     fn inject(&mut self, frame: &[u8]) {
         self.has_prompted_kernel = true;
-        self.tap.get_ref().write(frame).ok();
+        // A TAP device takes a whole frame or none.
+        self.tap.get_ref().write_all(frame).ok();
     }
 
     fn random(&mut self) -> u32 {

@@ -141,7 +141,7 @@ impl Storage {
     pub(super) fn finish_cut(&mut self, replaced: Result<Log>) {
         match replaced {
             Ok(log) => {
-                (self.log, self.is_cut_requested, self.cut_at) = (log, false, processor_time())
+                (self.log, self.is_cut_requested, self.cut_at) = (log, false, processor_time());
             }
             Err(_) => {
                 self.remove_draft();

@@ -209,10 +209,10 @@ impl App<Vm<Without>> for Replica {
                 self.wake(context);
             }
             Event::Stable(inputs) => {
-                self.serve(context, |endpoint, host| endpoint.on_stable(host, inputs))
+                self.serve(context, |endpoint, host| endpoint.on_stable(host, inputs));
             }
             Event::Output(output) => {
-                self.serve(context, |endpoint, host| endpoint.on_output(host, output))
+                self.serve(context, |endpoint, host| endpoint.on_output(host, output));
             }
             Event::Halted(_) => self.endpoint = None,
             _ => {}
