@@ -145,7 +145,8 @@ async fn maintenance_survives_the_death_of_the_master() {
     assert_eq!(post("/machine/down", json!([machines[0], machines[1]])), 200);
     assert_eq!(post("/machine/up", json!([machines[1]])), 200);
     let slaves = get(&first, "/slaves")["slaves"].take();
-    let is_elsewhere = |slave: &&Value| slave["attributes"]["synod.node"] != node.to_string();
+    let attribute = node.to_string();
+    let is_elsewhere = |slave: &&Value| slave["attributes"]["synod.node"] != attribute;
     let id =
         json!({ "value": slaves.as_array().unwrap().iter().find(is_elsewhere).unwrap()["id"] });
     assert_eq!(ask(&first, "DRAIN_AGENT", json!({ "agent_id": id })).0, 200);
