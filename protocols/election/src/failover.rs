@@ -83,17 +83,22 @@
 //! not move to a shard that has none. There is no `CLUSTER FAILOVER TAKEOVER` (a failover without
 //! votes).
 //!
+//! [`hosted`] runs the same vote rules for synod's cache. There, hosts vote, shards and hosts come
+//! and go, and a primary holds a lease.
+//!
 //! # Sources
 //!
 //! The Redis Cluster specification, and `cluster_legacy.c` (`clusterSendFailoverAuthIfNeeded`,
 //! `clusterHandleSlaveFailover`).
 //!
 //! Read on: [`Config`], [`Message`], `memory.rs`, `peers.rs`, `node.rs`, `election.rs`,
-//! `operator.rs`, [`Rules`], [`Safety`], [`View`].
+//! `ballot.rs`, `operator.rs`, [`Rules`], [`Safety`], [`View`].
 
+mod ballot;
 mod config;
 mod data;
 mod election;
+pub mod hosted;
 mod invariants;
 mod memory;
 mod message;

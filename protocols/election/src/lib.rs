@@ -8,6 +8,7 @@
 //! | [`maximum`] | the highest id, spread by gossip | eventually, the live node with the highest id |
 //! | [`ring`] | Chang-Roberts' and LeLann's ring elections | the participant with the highest id |
 //! | [`failover`] | Redis Cluster's election of replicas | for each shard, a node that keeps its data |
+//! | [`failover::hosted`] | the same election among hosts, with leases | for each shard of the cache, its primary |
 //! | [`fle`] | ZooKeeper's Fast Leader Election | the voter with the most recent history in a quorum |
 //!
 //! The results of these elections are suggestions. A leader may decide alone only if a quorum has

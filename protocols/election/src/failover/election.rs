@@ -5,6 +5,7 @@ use alloc::collections::BTreeSet;
 use synod_consensus::Epoch;
 use synod_engine::{Context, NodeId};
 
+use super::ballot::{self, Ballot};
 use super::{Cause, Config, Failover, Message, Role, Rules, Timer};
 use crate::Leadership;
 
@@ -12,8 +13,8 @@ impl<R: Rules> Failover<R> {
     /// Handles the loss of the primary: this replica waits for its turn to stand.
     pub(super) fn orphan(&mut self, context: &mut Context<'_, Self>) {
         let (rank, stand) = (self.rank(), self.config.stand());
-        let by_chance = context.random().duration(stand, 2 * stand);
-        context.set_timer(Timer::Stand, by_chance + 2 * stand * rank);
+        let by_chance = ballot::first_turn(stand, context.random());
+        context.set_timer(Timer::Stand, by_chance + ballot::rank_delay(stand, rank));
         self.role = Role::Orphaned { rank };
     }
 
@@ -32,7 +33,7 @@ impl<R: Rules> Failover<R> {
         // The last leader has all the data.
         let is_fresh = self.data.is_fresh || self.latest().leader == *node;
         if rank > before {
-            context.set_timer(Timer::Stand, 2 * self.config.stand() * (rank - before));
+            context.set_timer(Timer::Stand, ballot::rank_delay(self.config.stand(), rank - before));
             self.role = Role::Orphaned { rank };
         } else if is_fresh || self.config.data_age_ms.is_none() || !rules.stale_data_waits() {
             self.stand(context, Cause::Failed);
@@ -69,19 +70,19 @@ impl<R: Rules> Failover<R> {
     ) {
         let Config { node, candidates, rules, .. } = &*self.config;
         let Some(shard) = self.config.shard_of(candidate) else { return };
-        let has_vote = self.memory.voters(&self.config).contains(*node) || !rules.primaries_vote();
-        let has_voted = candidates.block(epoch) <= candidates.block(self.memory.voted);
-        // For two timeouts after a vote, no other replica of the shard gets one, except at an
-        // operator's request. Redis has no exception: not even the same replica gets another.
-        let is_due = cause != Cause::Failed
-            || self.has_failed(leadership.leader)
-                && self.truces.get(&shard).is_none_or(|chosen| *chosen == candidate);
+        let ballot = Ballot {
+            is_voter: self.memory.voters(&self.config).contains(*node),
+            round: candidates.block(epoch),
+            last_round: candidates.block(self.memory.voted),
+            is_current: leadership == self.memory.leaderships[shard],
+            cause,
+            // For two timeouts after a vote, no other replica of the shard gets one, except at an
+            // operator's request. Redis has no exception: not even the same replica gets another.
+            agrees_on_failure: self.has_failed(leadership.leader)
+                && self.truces.get(&shard).is_none_or(|chosen| *chosen == candidate),
+        };
         self.known = self.known.max(epoch);
-        if !has_vote
-            || has_voted && rules.one_vote_per_epoch()
-            || leadership != self.memory.leaderships[shard]
-            || !is_due
-        {
+        if !ballot.is_granted(*rules) {
             return;
         }
         self.memory.voted = epoch;
@@ -105,13 +106,7 @@ impl<R: Rules> Failover<R> {
             return;
         }
         votes.insert(from);
-        let voters = self.memory.voters(&self.config);
-        let is_elected = if rules.primaries_vote() {
-            voters.is_quorum(|voter| votes.contains(&voter))
-        } else {
-            votes.len() >= voters.majority()
-        };
-        if is_elected || !rules.majority_elects() {
+        if ballot::is_elected(&self.memory.voters(&self.config), votes, *rules) {
             self.learn(context, Leadership { epoch, leader: *node });
             self.beat(context);
         }

@@ -13,7 +13,7 @@ use synod_engine::{Context, Corrupt, Engine, Input, Instant, Narrative, NodeId, 
 use super::data::Data;
 use super::operator::Mandate;
 use super::peers::Peers;
-use super::{Cause, Config, Event, Memory, Message, Request, Role, Rules, Timer, View};
+use super::{Cause, Config, Event, Memory, Message, Request, Role, Rules, Timer, View, ballot};
 use crate::{Elects, Leadership};
 
 /// A node of a shard.
@@ -330,16 +330,14 @@ impl<R: Rules> Failover<R> {
     /// Whether a majority of the voters suspects a primary (`FAIL`).
     pub(super) fn has_failed(&self, primary: NodeId) -> bool {
         let Config { node, rules, .. } = &*self.config;
-        if !rules.majority_misses() {
-            return self.misses(primary);
-        }
-        self.memory.voters(&self.config).is_quorum(|voter| {
+        let suspects = |voter| {
             if voter == *node {
                 self.misses(primary)
             } else {
                 self.peers.reports_missing(voter, primary)
             }
-        })
+        };
+        ballot::has_failed(&self.memory.voters(&self.config), *node, suspects, *rules)
     }
 
     fn reaches_majority(&self) -> bool {
