@@ -1,0 +1,162 @@
+//! The format in which changes reach other copies.
+//!
+//! An effect is an operation (1 byte), a slot (2 bytes, little-endian), a number, the count of
+//! items, the key, and the items. The key and each item start with their length. The number, the
+//! count and the lengths are LEB128.
+
+use std::fmt;
+
+use crate::entry::MAX_KEY_BYTES;
+use crate::slot::SLOTS;
+
+/// The operation of an effect. The values are sent between nodes and must not change.
+///
+/// A lifetime is 0 for no expiry, or else the remaining milliseconds plus 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Op {
+    /// Stores the item as a string. The number is its lifetime.
+    Set = 0,
+    /// Stores the item as a string, and keeps the deadline.
+    Replace = 1,
+    /// Writes the item into a string. The number is the offset.
+    Patch = 2,
+    Delete = 3,
+    /// Sets the lifetime to the number.
+    Expire = 4,
+    /// The items are pairs of a field and its value.
+    SetFields = 5,
+    DeleteFields = 6,
+    PushFront = 7,
+    PushBack = 8,
+    /// The number is the count of items to remove.
+    PopFront = 9,
+    /// The number is the count of items to remove.
+    PopBack = 10,
+    /// Deletes all keys of the slot. The key is empty.
+    DropSlot = 11,
+}
+
+const OPS: [Op; 12] = [
+    Op::Set,
+    Op::Replace,
+    Op::Patch,
+    Op::Delete,
+    Op::Expire,
+    Op::SetFields,
+    Op::DeleteFields,
+    Op::PushFront,
+    Op::PushBack,
+    Op::PopFront,
+    Op::PopBack,
+    Op::DropSlot,
+];
+
+/// Bytes that are not a sequence of whole effects. The effects before the fault were applied, so
+/// the copy must be loaded again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MalformedEffects;
+
+impl fmt::Display for MalformedEffects {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("the replication stream contains a malformed effect")
+    }
+}
+
+impl std::error::Error for MalformedEffects {}
+
+/// An effect without its items.
+#[derive(Clone, Copy)]
+pub(crate) struct Effect<'a> {
+    pub(crate) op: Op,
+    pub(crate) slot: u16,
+    pub(crate) key: &'a [u8],
+    pub(crate) number: u64,
+}
+
+impl<'a> Effect<'a> {
+    /// Appends the effect with its `count` items.
+    #[inline]
+    pub(crate) fn write<'b>(
+        self,
+        count: usize,
+        items: impl IntoIterator<Item = &'b [u8]>,
+        out: &mut Vec<u8>,
+    ) {
+        let [low, high] = self.slot.to_le_bytes();
+        out.extend_from_slice(&[self.op as u8, low, high]);
+        write_number(self.number, out);
+        write_number(count as u64, out);
+        write_bytes(self.key, out);
+        for item in items {
+            write_bytes(item, out);
+        }
+    }
+
+    /// Takes one effect from the start of `input`, and replaces `items` with its items.
+    pub(crate) fn read(input: &mut &'a [u8], items: &mut Vec<&'a [u8]>) -> Option<Self> {
+        let (&[op, low, high], rest) = input.split_first_chunk()?;
+        *input = rest;
+        let (op, slot) = (*OPS.get(usize::from(op))?, u16::from_le_bytes([low, high]));
+        let (number, count, key) = (read_number(input)?, read_number(input)?, read_bytes(input)?);
+        items.clear();
+        for _ in 0..count {
+            items.push(read_bytes(input)?);
+        }
+        let has_valid_items = match op {
+            Op::Set | Op::Replace | Op::Patch => count == 1,
+            Op::SetFields => {
+                count % 2 == 0 && items.iter().step_by(2).all(|field| field.len() <= MAX_KEY_BYTES)
+            }
+            Op::DeleteFields | Op::PushFront | Op::PushBack => true,
+            Op::Delete | Op::Expire | Op::PopFront | Op::PopBack | Op::DropSlot => count == 0,
+        };
+        let is_valid = has_valid_items && usize::from(slot) < SLOTS && key.len() <= MAX_KEY_BYTES;
+        is_valid.then_some(Self { op, slot, key, number })
+    }
+}
+
+/// Appends to `out` the effects whose slot `keep` accepts.
+///
+/// Malformed bytes are passed on, so that the receiver's `apply` reports them.
+pub fn filter_effects(mut effects: &[u8], mut keep: impl FnMut(u16) -> bool, out: &mut Vec<u8>) {
+    let mut items = Vec::new();
+    while !effects.is_empty() {
+        let start = effects;
+        let Some(effect) = Effect::read(&mut effects, &mut items) else {
+            return out.extend_from_slice(start);
+        };
+        if keep(effect.slot) {
+            out.extend_from_slice(&start[..start.len() - effects.len()]);
+        }
+    }
+}
+
+fn write_number(mut number: u64, out: &mut Vec<u8>) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    write_number(bytes.len() as u64, out);
+    out.extend_from_slice(bytes);
+}
+
+fn read_number(input: &mut &[u8]) -> Option<u64> {
+    let mut number = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = *input.split_off_first()?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(number);
+        }
+    }
+    None
+}
+
+fn read_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(read_number(input)?).ok()?;
+    input.split_off(..length)
+}

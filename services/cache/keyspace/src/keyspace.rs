@@ -1,0 +1,240 @@
+//! The public operations on the data of one shard.
+
+use std::cell::Cell;
+use std::fmt;
+
+use crate::command::{Command, Flags};
+use crate::config::{Config, Policy};
+use crate::effect::{Effect, Op};
+use crate::eviction::{OOM_ERROR, Usage};
+use crate::expiry::Position;
+use crate::reply::Reply;
+use crate::run::Run;
+use crate::store::Store;
+use crate::watch::Watches;
+
+/// Items of garbage that one call of [`Keyspace::maintain`] frees.
+const FREE_BUDGET: usize = 2000;
+/// Smaller changes of the difference between the clocks are ignored as rounding. `EXPIRETIME`
+/// then returns exactly what `EXPIREAT` was given.
+const CLOCK_JITTER_MS: u64 = 20;
+
+/// The current time. Read it after receiving the request or the effects that it is passed with.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Now {
+    /// A clock that never jumps, with any origin. Keys expire by this clock.
+    pub monotonic_ms: u64,
+    /// The wall clock, for `TIME` and for the commands that take or return a date.
+    pub unix_ms: u64,
+}
+
+/// Totals of a keyspace, including its hidden slots.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stats {
+    /// Keys, including expired keys that are not yet removed.
+    pub keys: u64,
+    /// Keys that have a deadline.
+    pub expiring_keys: u64,
+    /// Memory that counts toward the limit.
+    pub used_bytes: u64,
+    /// Reads that found their key.
+    pub hits: u64,
+    /// Reads that did not find their key.
+    pub misses: u64,
+    /// Keys that this copy removed because they had expired.
+    pub expired: u64,
+    /// Keys that this copy removed at the memory limit.
+    pub evicted: u64,
+}
+
+/// The data of one copy of a shard.
+pub struct Keyspace {
+    pub(crate) config: Config,
+    pub(crate) store: Store,
+    pub(crate) watches: Watches,
+    pub(crate) usage: Usage,
+    pub(crate) is_primary: bool,
+    /// Position of the search for expired keys.
+    pub(crate) sweep: Position,
+    /// Position of the next eviction sample.
+    pub(crate) hand: Position,
+    /// The wall clock minus the monotonic clock.
+    clock_offset_ms: i64,
+    pub(crate) hits: Cell<u64>,
+    pub(crate) misses: Cell<u64>,
+    pub(crate) expired: u64,
+    pub(crate) evicted: u64,
+}
+
+impl fmt::Debug for Keyspace {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Keyspace").field(&self.stats()).finish()
+    }
+}
+
+impl Keyspace {
+    /// An empty keyspace in the role of a primary.
+    #[must_use]
+    pub fn new(config: Config) -> Self {
+        Self {
+            store: Store::new(config.seed),
+            watches: Watches::default(),
+            usage: Usage::new(config.policy),
+            is_primary: true,
+            sweep: Position::default(),
+            hand: Position::default(),
+            clock_offset_ms: 0,
+            hits: Cell::new(0),
+            misses: Cell::new(0),
+            expired: 0,
+            evicted: 0,
+            config,
+        }
+    }
+
+    /// Runs a command of [`Kind::Data`](crate::Kind::Data), writes one reply, and appends the
+    /// effects. Reads can have effects too, because they remove expired keys. The caller checks
+    /// that this shard serves the keys.
+    pub fn execute(
+        &mut self,
+        command: &Command,
+        args: &[&[u8]],
+        now: Now,
+        reply: &mut Reply<'_>,
+        effects: &mut Vec<u8>,
+    ) {
+        if command.flags.contains(Flags::DENYOOM)
+            && command.accepts(args.len())
+            && !self.admit(now, effects)
+        {
+            return reply.error(OOM_ERROR);
+        }
+        self.execute_admitted(command, args, now, reply, effects);
+    }
+
+    /// Like [`Self::execute`], but neither evicts nor refuses at the memory limit. A script or a
+    /// transaction calls [`Self::admit`] once, so that it does not fail halfway.
+    pub fn execute_admitted(
+        &mut self,
+        command: &Command,
+        args: &[&[u8]],
+        now: Now,
+        reply: &mut Reply<'_>,
+        effects: &mut Vec<u8>,
+    ) {
+        if !command.accepts(args.len()) {
+            return reply.wrong_arity(command.name);
+        }
+        let start = reply.position();
+        if let Err(error) = (Run { keyspace: self, command, now, effects }).dispatch(args, reply) {
+            reply.rewind(start);
+            reply.error(&error);
+        }
+    }
+
+    /// Runs one bounded step of expiry, eviction and freeing. Returns whether another step should
+    /// follow soon. Replicas need these calls too.
+    pub fn maintain(&mut self, now: Now, effects: &mut Vec<u8>) -> bool {
+        self.store.garbage.free(FREE_BUDGET);
+        let has_expired = self.is_primary && self.sweep(now.monotonic_ms, effects);
+        let is_evicting = self.evict(now.monotonic_ms, effects);
+        has_expired || is_evicting || !self.store.garbage.is_empty()
+    }
+
+    /// Changes the memory limit, where 0 means none, and the eviction policy.
+    pub fn set_memory_limit(&mut self, max_memory_bytes: usize, policy: Policy) {
+        self.config.max_memory_bytes = max_memory_bytes;
+        if std::mem::replace(&mut self.config.policy, policy) != policy {
+            self.usage = Usage::new(policy);
+        }
+    }
+
+    /// Sets the role. Only a primary removes expired keys and evicts. A change fails all watches.
+    pub fn set_primary(&mut self, is_primary: bool) {
+        if std::mem::replace(&mut self.is_primary, is_primary) != is_primary {
+            self.watches = Watches::default();
+        }
+    }
+
+    /// Hides a slot that is being imported from `KEYS`, `SCAN`, `DBSIZE`, `FLUSHALL`, expiry and
+    /// eviction, or shows it again.
+    pub fn set_hidden(&mut self, slot: u16, is_hidden: bool) {
+        self.store.hidden.set(slot, is_hidden);
+    }
+
+    /// Deletes the keys of a slot in constant time. [`Self::maintain`] frees their memory.
+    pub fn drop_slot(&mut self, slot: u16, effects: &mut Vec<u8>) {
+        Effect { op: Op::DropSlot, slot, key: &[], number: 0 }.write(0, [], effects);
+        self.store.drop_slot(slot);
+    }
+
+    /// Deletes all keys without effects, and fails all watches. Hidden slots stay hidden.
+    pub fn clear(&mut self) {
+        let mut from = 0;
+        while let Some(slot) = self.next_slot(from) {
+            self.store.drop_slot(slot);
+            from = slot;
+        }
+        self.watches = Watches::default();
+    }
+
+    /// Whether `key` exists and has not expired.
+    #[must_use]
+    pub fn contains(&self, key: &[u8], now: Now) -> bool {
+        self.store.get(self.store.key(key)).is_some_and(|entry| !entry.is_expired(now.monotonic_ms))
+    }
+
+    /// Number of keys outside hidden slots, including expired keys that are not yet removed.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.store.keys - self.store.hidden.iter().map(|slot| self.slot_len(slot)).sum::<usize>()
+    }
+
+    /// Whether [`Self::len`] is zero.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Number of keys in `slot`.
+    #[must_use]
+    pub fn slot_len(&self, slot: u16) -> usize {
+        self.store.slot(slot).map_or(0, |slot| slot.table.len())
+    }
+
+    /// The first slot from `from` on that has keys.
+    #[must_use]
+    pub fn next_slot(&self, from: u16) -> Option<u16> {
+        self.store.occupied.next(from, None)
+    }
+
+    /// Up to `max` keys of `slot`.
+    #[must_use]
+    pub fn keys_in_slot(&self, slot: u16, max: usize) -> Vec<Vec<u8>> {
+        let entries = self.store.slot(slot).into_iter().flat_map(|slot| slot.table.iter());
+        entries.take(max).map(|entry| entry.key().to_vec()).collect()
+    }
+
+    /// The current totals.
+    #[must_use]
+    pub fn stats(&self) -> Stats {
+        Stats {
+            keys: self.store.keys as u64,
+            expiring_keys: self.store.expiring_keys as u64,
+            used_bytes: self.store.bytes as u64,
+            hits: self.hits.get(),
+            misses: self.misses.get(),
+            expired: self.expired,
+            evicted: self.evicted,
+        }
+    }
+
+    /// The wall clock, without the jitter that comes from rounding two clocks.
+    pub(crate) fn steady_unix_ms(&mut self, now: Now) -> i64 {
+        let offset_ms = now.unix_ms as i64 - now.monotonic_ms as i64;
+        if offset_ms.abs_diff(self.clock_offset_ms) > CLOCK_JITTER_MS {
+            self.clock_offset_ms = offset_ms;
+        }
+        now.monotonic_ms as i64 + self.clock_offset_ms
+    }
+}

@@ -1,0 +1,109 @@
+//! Commands on hashes.
+
+use super::{OVERFLOW, Outcome, Run, integer};
+use crate::command::Id;
+use crate::effect::Op;
+use crate::entry::Entry;
+use crate::number::{Digits, parse_i64};
+use crate::reply::Reply;
+use crate::store::Key;
+use crate::table::Table;
+
+impl Run<'_> {
+    fn field<'t>(&self, fields: Option<&'t Table>, name: &[u8]) -> Option<&'t [u8]> {
+        fields?.get(self.keyspace.store.hasher.hash(name), name).map(Entry::field_value)
+    }
+
+    fn count_fields(&self, key: Key<'_>) -> Outcome<i64> {
+        Ok(self.hash(key)?.map_or(0, Table::len) as i64)
+    }
+
+    pub(super) fn hset(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+        if !args.len().is_multiple_of(2) {
+            return Err(self.wrong_arity());
+        }
+        let key = self.key(args[1]);
+        let before = self.count_fields(key)?;
+        self.commit(Op::SetFields, key, 0, &args[2..]);
+        match self.command.id {
+            Id::Hmset => reply.ok(),
+            _ => reply.integer(self.count_fields(key)? - before),
+        }
+        Ok(())
+    }
+
+    pub(super) fn hsetnx(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+        let key = self.key(args[1]);
+        let is_new = self.field(self.hash(key)?, args[2]).is_none();
+        if is_new {
+            self.commit(Op::SetFields, key, 0, &args[2..]);
+        }
+        reply.integer(is_new.into());
+        Ok(())
+    }
+
+    pub(super) fn hget(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+        let key = self.key(args[1]);
+        let (fields, start) = (self.hash(key)?, reply.position());
+        if self.command.id == Id::Hmget {
+            reply.array(args.len() - 2);
+        }
+        for name in &args[2..] {
+            reply.optional(self.field(fields, name));
+            self.check_reply_length(start, reply)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn hgetall(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+        let key = self.key(args[1]);
+        let (fields, id) = (self.hash(key)?, self.command.id);
+        let length = fields.map_or(0, Table::len);
+        match id {
+            Id::Hgetall => reply.map(length),
+            _ => reply.array(length),
+        }
+        for field in fields.into_iter().flat_map(Table::iter) {
+            if id != Id::Hvals {
+                reply.bulk(field.key());
+            }
+            if id != Id::Hkeys {
+                reply.bulk(field.field_value());
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn hdel(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+        let key = self.key(args[1]);
+        let (fields, before) = (self.hash(key)?, self.count_fields(key)?);
+        if args[2..].iter().any(|name| self.field(fields, name).is_some()) {
+            self.commit(Op::DeleteFields, key, 0, &args[2..]);
+        }
+        reply.integer(before - self.count_fields(key)?);
+        Ok(())
+    }
+
+    pub(super) fn hexists(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+        let key = self.key(args[1]);
+        reply.integer(self.field(self.hash(key)?, args[2]).is_some().into());
+        Ok(())
+    }
+
+    pub(super) fn hlen(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+        let key = self.key(args[1]);
+        reply.integer(self.count_fields(key)?);
+        Ok(())
+    }
+
+    pub(super) fn hincrby(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+        let step = integer(args[3])?;
+        let key = self.key(args[1]);
+        let old = self.field(self.hash(key)?, args[2]).map_or(Some(0), parse_i64);
+        let sum =
+            old.ok_or("ERR hash value is not an integer")?.checked_add(step).ok_or(OVERFLOW)?;
+        self.commit(Op::SetFields, key, 0, &[args[2], Digits::new(sum).as_bytes()]);
+        reply.integer(sum);
+        Ok(())
+    }
+}

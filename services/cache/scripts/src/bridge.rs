@@ -1,0 +1,184 @@
+//! `redis.call` and `redis.pcall`.
+
+use std::fmt;
+
+use mlua::{Lua, MultiValue, Value};
+use synod_cache_keyspace::{
+    Command, Flags, Id, Keyspace, Now, OOM_ERROR, Protocol, Reply, key_slot, parse_i64,
+};
+
+use crate::convert::to_lua;
+use crate::source::Shebang;
+
+/// The error for a key of another shard.
+pub const NON_LOCAL_KEY: &str = "ERR Script attempted to access a non local key in a cluster node";
+
+/// Decides whether a script may run a command. The error is the command's reply.
+pub type Check<'a> = dyn Fn(&Command, &[&[u8]]) -> Result<(), String> + 'a;
+
+/// The shard on which a script runs.
+pub struct Call<'a> {
+    /// The shard's data.
+    pub keyspace: &'a mut Keyspace,
+    /// The time of all of the script's commands.
+    pub now: Now,
+    /// Receives the effects. They must reach replicas as one unit.
+    pub effects: &'a mut Vec<u8>,
+    /// Runs before each command. Scripts may use keys that they did not declare.
+    pub check: &'a Check<'a>,
+}
+
+/// The error reply of a command, on its way through Lua.
+#[derive(Debug)]
+pub(crate) struct CommandError(pub(crate) String);
+
+impl fmt::Display for CommandError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for CommandError {}
+
+/// The state of the commands of one running script.
+pub(crate) struct Bridge<'a> {
+    call: Call<'a>,
+    shebang: Option<Shebang>,
+    /// The slot to which a script with a `#!lua` line is confined.
+    slot: Option<u16>,
+    /// Whether the memory limit no longer refuses writes. A script must not fail halfway.
+    is_admitted: bool,
+    /// Limit on the arguments of a command, and on all that the script writes.
+    max_bytes: usize,
+    /// Length of the effects and memory of the keyspace when the script started.
+    start_bytes: (usize, u64),
+    reply: Vec<u8>,
+}
+
+impl<'a> Bridge<'a> {
+    /// Fails if the script declares writes and memory is full.
+    pub(crate) fn new(
+        call: Call<'a>,
+        shebang: Option<Shebang>,
+        keys: &[&[u8]],
+        max_bytes: usize,
+    ) -> Result<Self, String> {
+        if shebang.is_some_and(|flags| !flags.no_writes && !flags.allows_oom)
+            && !call.keyspace.admit(call.now, call.effects)
+        {
+            return Err(OOM_ERROR.into());
+        }
+        Ok(Self {
+            start_bytes: (call.effects.len(), call.keyspace.stats().used_bytes),
+            slot: keys.first().map(|key| key_slot(key)),
+            is_admitted: shebang.is_some(),
+            reply: Vec::new(),
+            call,
+            shebang,
+            max_bytes,
+        })
+    }
+
+    /// Runs a command. An error reply is raised if `raises`, and is otherwise returned as a table.
+    pub(crate) fn call(
+        &mut self,
+        lua: &Lua,
+        values: &MultiValue,
+        protocol: Protocol,
+        raises: bool,
+    ) -> mlua::Result<Value> {
+        self.reply.clear();
+        if let Err(error) = self.run(values, protocol) {
+            Reply::new(&mut self.reply, protocol).error(&error);
+        }
+        match self.reply.as_slice() {
+            [b'-', error @ .., _, _] if raises => {
+                Err(mlua::Error::external(CommandError(String::from_utf8_lossy(error).into())))
+            }
+            mut reply => to_lua(lua, &mut reply),
+        }
+    }
+
+    fn run(&mut self, values: &MultiValue, protocol: Protocol) -> Result<(), String> {
+        let (bytes, lengths) = self.arguments(values)?;
+        let mut rest = bytes.as_slice();
+        let args: Vec<_> = lengths.iter().filter_map(|length| rest.split_off(..*length)).collect();
+        let name = args.first().ok_or("ERR Please specify at least one argument for this call")?;
+        let command = Command::find(name).ok_or_else(|| {
+            let name = String::from_utf8_lossy(&name[..name.len().min(128)]);
+            format!("ERR Unknown command called from script: '{name}'")
+        })?;
+        if !command.accepts(args.len()) {
+            return Err("ERR Wrong number of args calling command from script".into());
+        }
+        if command.flags.contains(Flags::NOSCRIPT) && command.id != Id::Wait {
+            return Err("ERR This command is not allowed from script".into());
+        }
+        (self.call.check)(command, &args)?;
+        self.check_slots(command, &args)?;
+        if command.is_write() {
+            self.admit_write(command)?;
+        }
+        let mut reply = Reply::new(&mut self.reply, protocol);
+        let Call { keyspace, now, effects, .. } = &mut self.call;
+        match command.id {
+            // No replica can have the script's writes before the script ends.
+            Id::Wait => reply.integer(0),
+            Id::Select if parse_i64(args[1]) == Some(0) => reply.ok(),
+            Id::Select => reply.error("ERR SELECT is not allowed in cluster mode"),
+            _ => keyspace.execute_admitted(command, &args, *now, &mut reply, effects),
+        }
+        Ok(())
+    }
+
+    /// The concatenated arguments, and their lengths.
+    fn arguments(&self, values: &MultiValue) -> Result<(Vec<u8>, Vec<usize>), String> {
+        let (mut bytes, mut lengths) = (Vec::with_capacity(128), Vec::with_capacity(values.len()));
+        for value in values {
+            let start = bytes.len();
+            match value {
+                Value::String(text) => bytes.extend_from_slice(&text.as_bytes()),
+                Value::Integer(number) => bytes.extend(number.to_string().bytes()),
+                Value::Number(number) => bytes.extend(number.to_string().bytes()),
+                _ => return Err("ERR Command arguments must be strings or integers".into()),
+            }
+            if bytes.len() > self.max_bytes {
+                return Err(format!("ERR The command is longer than {} bytes", self.max_bytes));
+            }
+            lengths.push(bytes.len() - start);
+        }
+        Ok((bytes, lengths))
+    }
+
+    fn check_slots(&mut self, command: &Command, args: &[&[u8]]) -> Result<(), &'static str> {
+        if self.shebang.is_some_and(|flags| !flags.allows_cross_slot) {
+            for slot in command.key_positions(args).map(|position| key_slot(args[position])) {
+                if *self.slot.get_or_insert(slot) != slot {
+                    return Err(
+                        "ERR Script attempted to access keys that do not hash to the same slot",
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn admit_write(&mut self, command: &Command) -> Result<(), String> {
+        if self.shebang.is_some_and(|flags| flags.no_writes) {
+            return Err("ERR Write commands are not allowed from read-only scripts.".into());
+        }
+        let Call { keyspace, now, effects, .. } = &mut self.call;
+        let growth = keyspace.stats().used_bytes.saturating_sub(self.start_bytes.1) as usize;
+        if growth.max(effects.len() - self.start_bytes.0) > self.max_bytes {
+            return Err(format!("ERR Script has written more than {} bytes", self.max_bytes));
+        }
+        if !self.is_admitted
+            && command.flags.contains(Flags::DENYOOM)
+            && !keyspace.admit(*now, effects)
+        {
+            return Err(OOM_ERROR.into());
+        }
+        self.is_admitted = true;
+        Ok(())
+    }
+}

@@ -1,0 +1,174 @@
+//! `EVAL` and `EVALSHA`.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::fmt;
+use std::time::Duration;
+
+use mlua::{Lua, MultiValue, Table, Value};
+use synod_cache_keyspace::{Command, Id, Protocol, Reply, parse_i64};
+
+use crate::bridge::{Bridge, Call};
+use crate::cache::{NO_SCRIPT, ScriptCache};
+use crate::convert::ResultWriter;
+use crate::sandbox::Sandbox;
+use crate::source::{Compiled, Sha, compile_script, parse_sha, sha1_hex};
+
+/// Lua is restarted between scripts when it holds more compiled scripts than this.
+const MAX_COMPILED: usize = 1000;
+
+/// Limits on one run of a script.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Time after which the script is stopped. Its shard serves nobody else until then.
+    pub time: Duration,
+    /// Limit on the memory of Lua. It also limits the script's result, and all that it writes.
+    pub memory_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self { time: Duration::from_secs(2), memory_bytes: 64 << 20 }
+    }
+}
+
+/// The Lua engine of one thread. Lua starts with the first script.
+pub struct Scripts {
+    cache: ScriptCache,
+    limits: Limits,
+    engine: Option<Engine>,
+}
+
+struct Engine {
+    sandbox: Sandbox,
+    compiled: HashMap<Sha, Compiled>,
+}
+
+impl fmt::Debug for Scripts {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Scripts").field("limits", &self.limits).finish_non_exhaustive()
+    }
+}
+
+impl Scripts {
+    /// An engine that keeps the sources of its scripts in `cache`.
+    #[must_use]
+    pub fn new(cache: ScriptCache, limits: Limits) -> Self {
+        Self { cache, limits, engine: None }
+    }
+
+    /// The memory that Lua holds now.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.engine.as_ref().map_or(0, |engine| engine.sandbox.lua.used_memory())
+    }
+
+    /// Runs `EVAL`, `EVALSHA`, `SCRIPT` or `FUNCTION`, and writes one reply.
+    pub fn execute(
+        &mut self,
+        command: &Command,
+        args: &[&[u8]],
+        call: Call<'_>,
+        reply: &mut Reply<'_>,
+    ) {
+        if !matches!(command.id, Id::Eval | Id::Evalsha) {
+            return self.cache.execute(command, args, reply);
+        }
+        if !command.accepts(args.len()) {
+            return reply.wrong_arity(command.name);
+        }
+        let start = reply.position();
+        if let Err(error) = self.eval(command.id, args, call, reply) {
+            reply.rewind(start);
+            reply.error(&error);
+        }
+        // One script's garbage must not count against the limit of the next.
+        if self.memory_bytes() > self.limits.memory_bytes / 8
+            || self.engine.as_ref().is_some_and(|engine| engine.compiled.len() > MAX_COMPILED)
+        {
+            self.engine = None;
+        }
+    }
+
+    fn eval(
+        &mut self,
+        id: Id,
+        args: &[&[u8]],
+        call: Call<'_>,
+        reply: &mut Reply<'_>,
+    ) -> Result<(), String> {
+        let count = parse_i64(args[2]).ok_or("ERR value is not an integer or out of range")?;
+        let count = usize::try_from(count).or(Err("ERR Number of keys can't be negative"))?;
+        let (keys, arguments) = args[3..]
+            .split_at_checked(count)
+            .ok_or("ERR Number of keys can't be greater than number of args")?;
+        let cached;
+        let (sha, source) = if id == Id::Eval {
+            (sha1_hex(args[1]), args[1])
+        } else {
+            cached = self.cache.source(args[1]).ok_or(NO_SCRIPT)?;
+            (parse_sha(args[1]).ok_or(NO_SCRIPT)?, &*cached)
+        };
+        let Engine { sandbox, compiled } = match &mut self.engine {
+            Some(engine) => engine,
+            empty => {
+                let sandbox = Sandbox::new(self.limits);
+                let sandbox =
+                    sandbox.map_err(|error| format!("ERR Lua could not start: {error}"))?;
+                empty.insert(Engine { sandbox, compiled: HashMap::new() })
+            }
+        };
+        if !compiled.contains_key(&sha) {
+            let script = compile_script(&sandbox.lua, source, &sandbox.environment)?;
+            compiled.insert(sha, script);
+        }
+        if id == Id::Eval {
+            self.cache.add(sha, source);
+        }
+        let script = &compiled[&sha];
+        let max_bytes = self.limits.memory_bytes;
+        let bridge = Bridge::new(call, script.shebang, keys, max_bytes)?;
+        let outcome = run(sandbox, script, bridge, [keys, arguments]).and_then(|result| {
+            let max_position = reply.position().saturating_add(max_bytes);
+            let (script_protocol, timer) = (sandbox.protocol.get(), &*sandbox.timer);
+            ResultWriter { reply, script_protocol, timer, max_position }.write(&result, 0)
+        });
+        outcome.map_err(|error| {
+            let (error, sha) = (sandbox.explain(&error), String::from_utf8_lossy(&sha));
+            match sandbox.failed_line.take() {
+                Some(line) => format!("{error} script: {sha}, on @user_script:{line}."),
+                None => format!("{error} script: {sha}"),
+            }
+        })
+    }
+}
+
+fn run(
+    sandbox: &Sandbox,
+    script: &Compiled,
+    bridge: Bridge<'_>,
+    [keys, arguments]: [&[&[u8]]; 2],
+) -> mlua::Result<Value> {
+    let (lua, bridge) = (&sandbox.lua, RefCell::new(bridge));
+    sandbox.timer.start();
+    sandbox.protocol.set(Protocol::Resp2);
+    sandbox.failed_line.set(None);
+    let command = |lua: &Lua, values: MultiValue, raises| {
+        sandbox.timer.check()?;
+        bridge.borrow_mut().call(lua, &values, sandbox.protocol.get(), raises)
+    };
+    lua.scope(|scope| {
+        let call = scope.create_function(|lua, values| command(lua, values, true))?;
+        let pcall = scope.create_function(|lua, values| command(lua, values, false))?;
+        let (keys, arguments) = (strings(lua, keys)?, strings(lua, arguments)?);
+        sandbox.run(&script.function, (call, pcall, keys, arguments))
+    })
+}
+
+fn strings(lua: &Lua, items: &[&[u8]]) -> mlua::Result<Table> {
+    let table = lua.create_table_with_capacity(items.len(), 0)?;
+    for (index, item) in items.iter().enumerate() {
+        table.raw_seti(index + 1, lua.create_string(item)?)?;
+    }
+    Ok(table)
+}

@@ -1,0 +1,28 @@
+//! Lua 5.1 scripts for the cache: `EVAL`, `EVALSHA` and `SCRIPT`.
+//!
+//! A script runs to its end while it holds its shard, with the clock frozen. Replicas receive the
+//! effects of its commands, never the script.
+//!
+//! A script that fails, or that exceeds its [`Limits`], is not rolled back. The commands that it
+//! completed stay in effect and are replicated, as after a script error in Redis.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `engine.rs` | one run of a script |
+//! | `cache.rs`, `source.rs` | the scripts of a host, and their `#!lua` lines |
+//! | `bridge.rs`, `convert.rs` | `redis.call`, and the conversions between RESP and Lua |
+//! | `sandbox.rs`, `sandbox.lua` | the globals that scripts see, and the time limit |
+//! | `pattern.rs`, `bit.rs` | patterns that the time limit can interrupt, and the `bit` library |
+
+mod bit;
+mod bridge;
+mod cache;
+mod convert;
+mod engine;
+mod pattern;
+mod sandbox;
+mod source;
+
+pub use bridge::{Call, Check, NON_LOCAL_KEY};
+pub use cache::ScriptCache;
+pub use engine::{Limits, Scripts};
