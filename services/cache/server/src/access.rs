@@ -1,0 +1,169 @@
+//! The permissions that commands need, and their check against a connection's user.
+
+use synod_auth::{Kind, Names, Need, Permission};
+use synod_cache_keyspace::{Command, Id};
+use synod_node::Caller;
+
+/// The cache's name in permissions.
+const SERVICE: &str = "cache";
+
+/// The rights of a connection.
+pub(crate) struct Access {
+    /// `None` until the client has authenticated.
+    caller: Option<Caller>,
+    /// A further limit, which a node sets while it forwards the commands of a user.
+    restriction: Option<Vec<Permission>>,
+    /// Whether no command needs a check.
+    is_unlimited: bool,
+}
+
+impl Access {
+    pub(crate) fn new(caller: Option<Caller>) -> Self {
+        let mut access = Self { caller, restriction: None, is_unlimited: false };
+        access.update();
+        access
+    }
+
+    /// Applies changes of the user's permissions. A user whose password or token is no longer valid
+    /// must authenticate again.
+    pub(crate) fn refresh(&mut self) {
+        if self.caller.as_mut().is_some_and(Caller::refresh) {
+            self.caller.take_if(|caller| !caller.is_valid());
+            self.update();
+        }
+    }
+
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.caller.is_some()
+    }
+
+    /// The user's name, as Redis shows it.
+    pub(crate) fn user(&self) -> &str {
+        self.caller.as_ref().and_then(Caller::name).unwrap_or("default")
+    }
+
+    /// Whether the connection may run a command.
+    #[inline]
+    pub(crate) fn allows(&self, command: &Command, args: &[&[u8]]) -> bool {
+        self.is_unlimited || self.missing(command, args).is_none()
+    }
+
+    /// Like [`allows`](Self::allows). A denial is logged, and returned as an error reply.
+    pub(crate) fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), String> {
+        let Some(need) = (!self.is_unlimited).then(|| self.missing(command, args)).flatten() else {
+            return Ok(());
+        };
+        let Some(caller) = &self.caller else {
+            return Err("NOAUTH Authentication required.".into());
+        };
+        let denial = caller.may(need).err();
+        let denial = denial.unwrap_or_else(|| caller.deny(format!("the user lacks {need}")));
+        Err(format!("NOPERM {denial}"))
+    }
+
+    /// The command that limits another connection to this one's rights, if they are limited.
+    pub(crate) fn restriction(&self) -> Option<Vec<Vec<u8>>> {
+        let caller = self.caller.as_ref().filter(|caller| caller.is_restricted())?;
+        caller.name()?;
+        let mut command = vec![b"CLIENT".to_vec(), b"RESTRICT".to_vec(), b"TO".to_vec()];
+        for Permission { service, prefix, kind } in caller.permissions() {
+            if service == SERVICE || service == "*" {
+                command.extend([kind.name().into(), prefix.into_bytes()]);
+            }
+        }
+        Some(command)
+    }
+
+    /// Runs `CLIENT RESTRICT [TO kind prefix ...]`. It can only take rights away, so it needs none.
+    /// Returns `None` if `options` are malformed.
+    pub(crate) fn restrict(&mut self, options: &[&[u8]]) -> Option<()> {
+        let permission = |pair: &[&[u8]]| {
+            let [kind, prefix] = pair else { return None };
+            let kind = str::from_utf8(kind).ok()?.parse().ok()?;
+            let prefix = str::from_utf8(prefix).ok()?.into();
+            Some(Permission { service: SERVICE.into(), prefix, kind })
+        };
+        self.restriction = match options {
+            [] => None,
+            [b"TO", pairs @ ..] => Some(pairs.chunks(2).map(permission).collect::<Option<_>>()?),
+            _ => return None,
+        };
+        self.update();
+        Some(())
+    }
+
+    /// The memory of the restriction.
+    pub(crate) fn bytes(&self) -> usize {
+        let size = |permission: &Permission| 2 * size_of::<Permission>() + permission.prefix.len();
+        self.restriction.iter().flatten().map(size).sum()
+    }
+
+    fn update(&mut self) {
+        self.is_unlimited = self.has(Kind::Admin.on(SERVICE, Names::All));
+    }
+
+    fn has(&self, need: Need<'_>) -> bool {
+        let covers = |permissions: &Vec<Permission>| {
+            permissions.iter().any(|permission| permission.covers(need))
+        };
+        self.caller.as_ref().is_some_and(|caller| caller.has(need))
+            && self.restriction.as_ref().is_none_or(covers)
+    }
+
+    /// The first permission that the command needs and the connection lacks.
+    fn missing<'a>(&self, command: &Command, args: &[&'a [u8]]) -> Option<Need<'a>> {
+        let lacks =
+            |kind: Kind, names| Some(kind.on(SERVICE, names)).filter(|need| !self.has(*need));
+        let is = |word: &str| args.get(1).is_some_and(|arg| is_word(arg, word));
+        match command.id {
+            Id::Keys => lacks(Kind::Read, literal_prefix(args.get(1).copied())),
+            Id::Scan => {
+                let mut options = args.get(2..).unwrap_or_default().chunks_exact(2);
+                let pattern = options.rfind(|pair| is_word(pair[0], "match")).map(|pair| pair[1]);
+                lacks(Kind::Read, literal_prefix(pattern))
+            }
+            Id::Dbsize => lacks(Kind::Read, Names::Any),
+            Id::Flushall | Id::Flushdb => lacks(Kind::Write, Names::All),
+            Id::Cluster if is("getkeysinslot") => lacks(Kind::Read, Names::All),
+            Id::Config if !is("get") => lacks(Kind::Admin, Names::All),
+            Id::Client if is("list") || is("kill") => lacks(Kind::Admin, Names::All),
+            Id::Script if is("flush") => lacks(Kind::Admin, Names::All),
+            // Each command that a script calls is checked then.
+            Id::Eval | Id::Evalsha | Id::Script => {
+                lacks(Kind::Read, Names::Any).and(lacks(Kind::Write, Names::Any))
+            }
+            _ => {
+                let reads = !command.is_write() || reveals_value(command, args);
+                command.key_positions(args).find_map(|position| {
+                    let key = Names::One(args[position]);
+                    let write = command.is_write().then(|| lacks(Kind::Write, key)).flatten();
+                    write.or_else(|| reads.then(|| lacks(Kind::Read, key)).flatten())
+                })
+            }
+        }
+    }
+}
+
+/// Whether an argument is this keyword, in any case.
+pub(crate) fn is_word(argument: &[u8], word: &str) -> bool {
+    argument.eq_ignore_ascii_case(word.as_bytes())
+}
+
+/// Whether a write also returns a stored value, or moves it to another key.
+fn reveals_value(command: &Command, args: &[&[u8]]) -> bool {
+    match command.id {
+        Id::Getset | Id::Getdel | Id::Getex | Id::Lpop | Id::Rpop | Id::Rename | Id::Renamenx => {
+            true
+        }
+        Id::Incr | Id::Incrby | Id::Incrbyfloat | Id::Decr | Id::Decrby | Id::Hincrby => true,
+        Id::Set => args.iter().skip(3).any(|option| is_word(option, "get")),
+        _ => false,
+    }
+}
+
+/// The keys that a glob pattern can match: those that start with its literal beginning.
+fn literal_prefix(pattern: Option<&[u8]>) -> Names<'_> {
+    let pattern = pattern.unwrap_or_default();
+    let length = pattern.iter().take_while(|byte| !b"*?[\\".contains(byte)).count();
+    Names::One(&pattern[..length])
+}

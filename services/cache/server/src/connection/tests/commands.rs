@@ -1,0 +1,205 @@
+//! Routing, transactions, and the commands of the connection and of the server.
+
+use std::collections::BTreeSet;
+
+use synod_cache_keyspace::COMMANDS;
+use synod_election::failover::hosted::Role;
+use synod_engine::NodeId;
+
+use super::{Rig, assert_contains, until};
+
+const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
+
+#[test]
+fn keys_of_other_hosts_and_of_several_slots_are_refused_as_in_redis_cluster() {
+    let rig = Rig::start();
+    let mut client = rig.connect();
+    assert_eq!(client.ask("SET a 1; SET b 2; GET c; GET a"), "OK; OK; MOVED 7365 ::1:7002; 1");
+    assert_eq!(client.ask("MGET a {a}x; ASKING; READONLY"), "[1 nil]; OK; OK");
+    assert!(client.ask("MGET a b").starts_with("CROSSSLOT "));
+    assert_eq!(client.ask("MULTI; GET c; EXEC"), format!("OK; MOVED 7365 ::1:7002; {ABORTED}"));
+    assert_contains(&client.ask("MULTI; DEL a; DEL b; EXEC"), "QUEUED; CROSSSLOT ");
+    assert_eq!(client.ask("GET a; EXEC"), "1; ERR EXEC without MULTI");
+    assert_eq!(client.ask(r#"EVAL "return redis.call('get', '{a}x') or 7" 1 a"#), "7");
+    assert_contains(&client.ask(r#"EVAL "return redis.call('set', 'c', 1)" 1 a"#), "non local key");
+}
+
+#[test]
+fn a_primary_without_a_lease_answers_no_read_and_a_deposed_one_redirects() {
+    let rig = Rig::start();
+    let mut client = rig.connect();
+    assert_eq!(client.ask("SET a 1; SET b 2"), "OK; OK");
+    rig.reassign(|shard| shard.lease = Some(crate::clock::now()));
+    let down = "CLUSTERDOWN The cluster is down";
+    until("the lease has ended", || {
+        client.ask("GET a; GET b; DBSIZE; SET a 1") == format!("{down}; 2; {down}; {down}")
+    });
+    rig.reassign(|shard| {
+        (shard.serial, shard.epoch, shard.role) = (2, 2, Role::None);
+        shard.primary = Some(NodeId(2));
+    });
+    until("the key has moved", || client.ask("GET a") == "MOVED 15495 ::1:7002");
+}
+
+#[test]
+fn the_map_is_shown_with_one_primary_for_each_host() {
+    let rig = Rig::start();
+    let (mut client, port) = (rig.connect(), rig.address.port());
+    let [one, two] = [1, 2].map(|id| format!("{id:040}"));
+    assert_eq!(
+        client.ask("CLUSTER NODES"),
+        format!(
+            "{one} 127.0.0.1:{port}@0 myself,master - 0 0 1 connected 0-5999 12000-16383\n\
+             {two} ::1:7002@0 master - 0 0 1 connected 6000-11999\n"
+        )
+    );
+    let me = format!("[127.0.0.1 {port} {one} []]");
+    let slots = format!("[[0 5999 {me}] [6000 11999 [::1 7002 {two} []]] [12000 16383 {me}]]");
+    assert_eq!(client.ask("CLUSTER SLOTS"), slots);
+    assert_contains(&client.ask("CLUSTER SHARDS"), "slots [6000 11999] nodes [[id 0");
+    assert_contains(&client.ask("CLUSTER INFO"), "cluster_state:ok\r\n");
+    let keys =
+        "SET a 1; CLUSTER KEYSLOT a; CLUSTER COUNTKEYSINSLOT 15495; CLUSTER GETKEYSINSLOT 15495 9";
+    assert_eq!(client.ask(keys), "OK; 15495; 1; [a]");
+    // Clients reject a map with gaps, so an election leaves none.
+    rig.reassign(|shard| shard.primary = None);
+    assert_eq!(client.ask("CLUSTER SLOTS"), slots);
+    assert_contains(&client.ask("CLUSTER INFO"), "cluster_state:fail\r\n");
+}
+
+#[test]
+fn commands_without_keys_cover_all_shards_of_the_host() {
+    let rig = Rig::start();
+    let mut client = rig.connect();
+    let all = (0..300).map(|number| format!("key{number}"));
+    let stored: BTreeSet<_> =
+        all.filter(|key| client.ask(&format!("SET {key} 1")) == "OK").collect();
+    let words = |text: String| -> Vec<String> {
+        text.replace(['[', ']'], "").split_whitespace().map(String::from).collect()
+    };
+    assert_eq!(client.ask("DBSIZE"), stored.len().to_string());
+    assert_eq!(BTreeSet::from_iter(words(client.ask("KEYS *"))), stored);
+    for count in [1, 7, 1_000] {
+        let (mut cursor, mut seen) = ("0".to_owned(), Vec::new());
+        loop {
+            let mut reply = words(client.ask(&format!("SCAN {cursor} COUNT {count}")));
+            cursor = reply.remove(0);
+            seen.extend(reply);
+            if cursor == "0" {
+                break;
+            }
+        }
+        assert_eq!(BTreeSet::from_iter(seen), stored, "{count}");
+    }
+    let transaction = "MULTI; FLUSHALL; SET a 1; DBSIZE; EXEC";
+    assert_contains(&client.ask(transaction), "[OK OK 1]");
+}
+
+#[test]
+fn a_transaction_runs_whole_or_not_at_all() {
+    let rig = Rig::start();
+    let (mut client, mut other) = (rig.connect(), rig.connect());
+    let mixed = client.ask("MULTI; INCR a; PING; INFO none; CLUSTER KEYSLOT a; INCR a; EXEC");
+    assert_contains(&mixed, "[1 PONG  15495 2]");
+    for refused in ["SUBSCRIBE a", "GET", "AUTH secret"] {
+        assert_contains(&client.ask(&format!("MULTI; INCR a; {refused}; INCR a; EXEC")), ABORTED);
+    }
+    assert_eq!(client.ask("MULTI; INCR a; DISCARD; GET a"), "OK; QUEUED; OK; 2");
+    for (change, outcome) in [("GET b", "[3]"), ("SET b 1", "nil")] {
+        assert_eq!(client.ask("WATCH b"), "OK");
+        other.ask(change);
+        assert_eq!(client.ask("MULTI; INCR a; EXEC"), format!("OK; QUEUED; {outcome}"));
+    }
+    assert_eq!(client.ask("WATCH a; UNWATCH; INCR a; MULTI; EXEC"), "OK; OK; 4; OK; []");
+}
+
+#[test]
+fn a_watch_does_not_outlive_its_primary_s_epoch() {
+    let rig = Rig::start();
+    let mut client = rig.connect();
+    assert_eq!(client.ask("WATCH a"), "OK");
+    rig.reassign(|shard| (shard.serial, shard.epoch) = (2, 3));
+    let is_applied =
+        || rig.host.reports.borrow().copies.iter().any(|copy| copy.election.serial == 2);
+    until("the new epoch has begun", is_applied);
+    assert_eq!(client.ask("MULTI; SET a 1; EXEC"), "OK; QUEUED; nil");
+}
+
+#[test]
+fn hello_switches_the_protocol_and_no_password_is_accepted_unchecked() {
+    let rig = Rig::start();
+    let mut client = rig.connect();
+    assert_contains(&client.ask("HELLO 3 AUTH ann secret"), "ERR AUTH needs TLS");
+    assert_contains(&client.ask("AUTH secret"), "ERR AUTH needs TLS");
+    assert_contains(&client.ask("HELLO 4"), "NOPROTO");
+    assert_contains(&client.ask("HELLO"), "[server redis version 7.2.4 proto 2 id ");
+    assert_contains(&client.ask("HELLO 3 SETNAME web"), "{server redis version 7.2.4 proto 3 id ");
+    assert_eq!(client.ask("HSET a f 1; HGETALL a; CLIENT GETNAME"), "1; {f 1}; web");
+    assert_contains(&client.ask("CLIENT SETINFO LIB-NAME py; CLIENT LIST"), "resp=3 lib-name=py");
+    assert_eq!(client.ask("SELECT 0; QUIT; PING"), "OK; OK; closed");
+}
+
+#[test]
+fn config_set_applies_a_setting_or_refuses_it() {
+    let rig = Rig::start();
+    let mut client = rig.connect();
+    assert_eq!(client.ask("CONFIG SET appendonly no hash-max-listpack-value 9"), "OK");
+    assert_contains(&client.ask("CONFIG SET maxmemory 1 appendonly yes"), "'appendonly'");
+    assert_contains(&client.ask("CONFIG SET requirepass x"), "Unknown option");
+    assert_eq!(
+        client.ask("CONFIG GET maxmemory *listpack-value"),
+        "[maxmemory 0 hash-max-listpack-value 9]"
+    );
+    assert_eq!(
+        client.ask("SET a 1; CONFIG SET maxmemory 2b maxmemory-policy noeviction"),
+        "OK; OK"
+    );
+    assert!(client.ask("SET a 2").starts_with("OOM "));
+    assert_contains(&client.ask("MULTI; DEL a; SET a 2; EXEC"), "EXECABORT");
+    assert_eq!(client.ask("GET a"), "1");
+}
+
+#[test]
+fn every_command_answers_any_number_of_arguments_and_others_are_refused_by_name() {
+    let rig = Rig::start();
+    let mut client = rig.connect();
+    for command in COMMANDS.iter().filter(|command| !["quit", "multi"].contains(&command.name)) {
+        for count in 0..6 {
+            let line = format!("{}{}", command.name, " {a}".repeat(count));
+            assert!(client.ask(&format!("{line}; ECHO next")).ends_with("; next"), "{line}");
+            let queued = client.ask(&format!("MULTI; {line}; EXEC; ECHO next"));
+            assert!(queued.ends_with("; next"), "{line}: {queued}");
+        }
+    }
+    for (line, name) in
+        [("ZADD a 1 x", "'ZADD'"), ("CLUSTER MEET a 1", "'MEET'"), ("CLIENT PAUSE 1", "'PAUSE'")]
+    {
+        assert_contains(&client.ask(line), name);
+    }
+}
+
+#[test]
+fn a_restriction_holds_in_transactions_and_scripts() {
+    let rig = Rig::start();
+    let mut client = rig.connect();
+    assert_eq!(
+        client.ask("CLIENT RESTRICT TO read {a}r write {a}w; SET {a}w 1; GET {a}r"),
+        "OK; OK; nil"
+    );
+    assert_eq!(client.ask("KEYS {a}r*; SCAN 12000 MATCH {a}r*"), "[]; [0 []]");
+    let script = r#"EVAL "return redis.call('get', '{a}w')" 1 {a}r"#;
+    for line in [
+        "GET {a}w",
+        "SET {a}w 2 GET",
+        "INCR {a}w",
+        "DEL {a}w {a}r",
+        "KEYS {a}*",
+        "FLUSHALL",
+        script,
+    ] {
+        assert_contains(&client.ask(line), "NOPERM");
+    }
+    assert_contains(&client.ask("SCAN 0 MATCH {a}r* MATCH *"), "NOPERM");
+    assert_contains(&client.ask("MULTI; SET {a}w 2; SET {a}r 2; EXEC"), ABORTED);
+    assert_eq!(client.ask("CLIENT RESTRICT; GET {a}w"), "OK; 1");
+}

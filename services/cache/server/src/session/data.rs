@@ -1,0 +1,262 @@
+//! Commands on the keys of one slot: routing, execution, and the wait for replicas.
+
+use std::mem;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use synod_cache_keyspace::{Command, Id, Kind, Now, Reply, key_slot, parse_i64};
+use synod_cache_scripts::{Call, NON_LOCAL_KEY};
+
+use super::{Forwarding, NOT_AN_INTEGER, Session, Step, cluster};
+use crate::host::View;
+use crate::replication::{self, Unavailable};
+use crate::shard::{Shard, ShardState};
+
+/// The reason why a request has not run on this host.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Refusal {
+    /// Another host serves the slot.
+    Moved { slot: u16 },
+    /// The keys are in different slots.
+    CrossSlot,
+    /// The slot is changing its shard or its primary, or a replica is far behind.
+    TryAgain,
+    /// The slot has no primary with a lease.
+    Down,
+}
+
+impl View {
+    /// This host's copy of the shard that owns `slot`.
+    #[inline]
+    pub(super) fn locate(&self, slot: u16) -> Result<&Arc<Shard>, Refusal> {
+        let id = self.picture.map.shard_of(slot).ok_or(Refusal::Down)?;
+        let shard = self.shards.iter().find(|shard| shard.id == id);
+        shard.ok_or_else(|| self.refusal(Some(slot), Unavailable::NotPrimary))
+    }
+
+    /// Translates the answer of a copy that does not admit a command.
+    #[cold]
+    pub(super) fn refusal(&self, slot: Option<u16>, why: Unavailable) -> Refusal {
+        match (why, slot) {
+            (Unavailable::NotPrimary, Some(slot)) => match self.picture.host_of(slot) {
+                Some((host, _)) if host != self.picture.me => Refusal::Moved { slot },
+                Some(_) => Refusal::TryAgain,
+                None => Refusal::Down,
+            },
+            (Unavailable::NoLease, _) => Refusal::Down,
+            (Unavailable::NotPrimary | Unavailable::Frozen | Unavailable::Backlogged, _) => {
+                Refusal::TryAgain
+            }
+        }
+    }
+}
+
+/// The slot of a command's keys, which must equal `earlier` if that is known.
+#[inline]
+pub(super) fn common_slot(
+    earlier: Option<u16>,
+    command: &Command,
+    args: &[&[u8]],
+) -> Result<Option<u16>, Refusal> {
+    let mut common = earlier;
+    for position in command.key_positions(args) {
+        let slot = key_slot(args[position]);
+        if *common.get_or_insert(slot) != slot {
+            return Err(Refusal::CrossSlot);
+        }
+    }
+    Ok(common)
+}
+
+/// Whether a command can change keys.
+#[inline]
+pub(super) fn may_write(command: &Command) -> bool {
+    command.is_write() || matches!(command.id, Id::Eval | Id::Evalsha)
+}
+
+impl Session {
+    /// Runs a command on this host's primaries. After an error, nothing has run or was written.
+    pub(crate) fn run_local(&mut self, args: &[&[u8]], out: &mut Vec<u8>) -> Result<(), Refusal> {
+        let Some(command) = Command::find(args[0]) else {
+            Reply::new(out, self.protocol).unknown_command(args);
+            return Ok(());
+        };
+        self.run_on_data(&self.host.view(), command, args, out)
+    }
+
+    #[inline]
+    pub(super) fn run_on_data(
+        &mut self,
+        view: &View,
+        command: &'static Command,
+        args: &[&[u8]],
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
+        if self.forwarding == Forwarding::Stopped {
+            return Err(Refusal::TryAgain);
+        }
+        let Some(slot) = common_slot(None, command, args)? else {
+            return self.run_keyless(view, command, args, out);
+        };
+        let (shard, is_write) = (view.locate(slot)?, may_write(command));
+        let state = &mut *shard.lock();
+        let admitted = state.replication.admit(Some(slot), is_write);
+        admitted.map_err(|why| view.refusal(Some(slot), why))?;
+        let reply = &mut Reply::new(out, self.protocol);
+        if command.id == Id::Watch {
+            self.watch(shard, state, slot, &args[1..], view.now, reply);
+        } else {
+            self.execute(state, Some(slot), command, args, view.now, reply);
+        }
+        self.commit(shard, state, is_write);
+        Ok(())
+    }
+
+    /// Runs a command on a copy that has admitted it for `slot`.
+    #[inline]
+    pub(super) fn execute(
+        &mut self,
+        state: &mut ShardState,
+        slot: Option<u16>,
+        command: &'static Command,
+        args: &[&[u8]],
+        now: Now,
+        reply: &mut Reply<'_>,
+    ) {
+        let ShardState { keyspace, replication } = state;
+        if command.kind != Kind::Script {
+            return keyspace.execute(command, args, now, reply, &mut replication.effects);
+        }
+        let mut effects = mem::take(&mut replication.effects);
+        // A script may use undeclared keys of other slots, if the same shard serves them.
+        let check = |called: &Command, args: &[&[u8]]| {
+            self.access.check(called, args)?;
+            let is_served = |other: Option<u16>| {
+                (other.is_some() && other == slot)
+                    || replication.admit(other, called.is_write()).is_ok()
+            };
+            let mut slots = called.key_positions(args).map(|position| key_slot(args[position]));
+            let is_flush = matches!(called.id, Id::Flushall | Id::Flushdb);
+            let is_local =
+                slots.all(|slot| is_served(Some(slot))) && (!is_flush || is_served(None));
+            if is_local { Ok(()) } else { Err(NON_LOCAL_KEY.into()) }
+        };
+        let call = Call { keyspace, now, effects: &mut effects, check: &check };
+        self.host.with_scripts(|scripts| scripts.execute(command, args, call, reply));
+        replication.effects = effects;
+        self.was_slow |= crate::clock::now_ms() > now.monotonic_ms + 1;
+    }
+
+    /// Passes the effects to replication as one unit, and notes what the reply must wait for.
+    #[inline]
+    pub(super) fn commit(&mut self, shard: &Arc<Shard>, state: &mut ShardState, is_write: bool) {
+        if let Some(ticket) = state.replication.commit() {
+            let mut held = self.held.iter_mut();
+            match held.find(|(of, old)| Arc::ptr_eq(of, shard) && old.same_history(ticket)) {
+                Some((_, old)) => *old = ticket.max(*old),
+                None => self.held.push((shard.clone(), ticket)),
+            }
+        }
+        if is_write && let Some(ticket) = state.replication.written() {
+            if let Some((_, old)) = self.written.iter_mut().find(|(of, _)| Arc::ptr_eq(of, shard)) {
+                *old = ticket;
+            } else {
+                self.written.retain(|(of, _)| of.id != shard.id);
+                self.written.push((shard.clone(), ticket));
+            }
+        }
+    }
+
+    pub(crate) fn has_held_replies(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// Waits until the replicas have all that the unsent replies depend on. Returns `false` if the
+    /// replies must never be sent.
+    pub(crate) async fn release_replies(&mut self) -> bool {
+        while let Some((shard, ticket)) = self.held.pop() {
+            if !replication::released(&shard, ticket).await {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Runs `WAIT` for this connection's writes on this host.
+    pub(crate) async fn wait_local(&mut self, args: &[&[u8]], out: &mut Vec<u8>) {
+        let (replicas, timeout_ms) = match (parse_i64(args[1]), parse_i64(args[2])) {
+            (Some(replicas), Some(timeout_ms @ 0..)) => (replicas.max(0), timeout_ms),
+            (replicas, timeout_ms) => {
+                let is_negative = replicas.and(timeout_ms).is_some();
+                let error = if is_negative { "ERR timeout is negative" } else { NOT_AN_INTEGER };
+                return Reply::new(out, self.protocol).error(error);
+            }
+        };
+        let mut written = self.written.clone();
+        if written.is_empty() {
+            for shard in self.host.shards() {
+                let ticket = shard.lock().replication.written();
+                written.extend(ticket.map(|ticket| (shard, ticket)));
+            }
+        }
+        let timeout = (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms.unsigned_abs()));
+        let count = replication::wait(&written, replicas as usize, timeout).await;
+        Reply::new(out, self.protocol).integer(count as i64);
+    }
+
+    /// Answers a refusal at the cluster port, unless waiting may help.
+    #[inline]
+    pub(super) fn conclude(
+        &mut self,
+        view: &View,
+        result: Result<(), Refusal>,
+        out: &mut Vec<u8>,
+    ) -> Step {
+        match result {
+            Ok(()) => {}
+            Err(refusal @ (Refusal::TryAgain | Refusal::Down))
+                if self.forwarding == Forwarding::No =>
+            {
+                return Step::Unavailable(refusal);
+            }
+            Err(refusal) => self.give_up(view, refusal, out),
+        }
+        Step::Done
+    }
+
+    /// Answers a refused command or `EXEC`. The latter ends its transaction.
+    #[cold]
+    pub(crate) fn give_up(&mut self, view: &View, refusal: Refusal, out: &mut Vec<u8>) {
+        if self.queue.is_some() {
+            self.end_transaction();
+        }
+        self.refuse(view, refusal, &mut Reply::new(out, self.protocol));
+    }
+
+    /// Writes a refusal with the error code that cluster clients act on.
+    pub(super) fn refuse(&mut self, view: &View, refusal: Refusal, reply: &mut Reply<'_>) {
+        let stats = &self.host.stats;
+        if self.forwarding != Forwarding::No && refusal != Refusal::CrossSlot {
+            self.forwarding = Forwarding::Stopped;
+            return reply.raw(crate::plain::REFUSED);
+        }
+        let (counter, error) = match refusal {
+            Refusal::CrossSlot => {
+                return reply.error("CROSSSLOT Keys in request don't hash to the same slot");
+            }
+            Refusal::Moved { slot } => {
+                let (_, addresses) = view.picture.host_of(slot).expect("this view named the host");
+                let (host, port) = cluster::endpoint(&addresses.cluster);
+                (&stats.redirects, format!("MOVED {slot} {host}:{port}"))
+            }
+            Refusal::TryAgain => {
+                let error = "TRYAGAIN The slot is moving, or its replica is catching up";
+                (&stats.unavailable, error.into())
+            }
+            Refusal::Down => (&stats.unavailable, "CLUSTERDOWN The cluster is down".into()),
+        };
+        counter.fetch_add(1, Ordering::Relaxed);
+        reply.error(&error);
+    }
+}

@@ -1,0 +1,369 @@
+//! `MULTI`, `EXEC` and `WATCH`.
+//!
+//! `EXEC` locks all copies that it needs, checks the watched keys, and runs the queued commands.
+//! The effects on each shard reach its replica as one unit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use synod_cache_keyspace::{Command, Flags, Id, Now, OOM_ERROR, Reply, Watch};
+
+use super::data::{common_slot, may_write};
+use super::keyless::Locked;
+use super::{Forwarding, Refusal, Session, Step, needs_shard};
+use crate::connection::PortKind;
+use crate::host::View;
+use crate::plain::Proxy;
+use crate::replication::Ticket;
+use crate::shard::{Shard, ShardState};
+
+/// The memory that a queued argument or command takes beyond its bytes, with the references to it
+/// that `EXEC` makes.
+const ITEM_BYTES: usize = 64;
+/// The memory that a watched key takes beyond its bytes.
+const WATCH_BYTES: usize = 256;
+
+const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
+
+/// The commands since `MULTI`.
+#[derive(Default)]
+pub(super) struct Queue {
+    commands: Vec<Vec<Vec<u8>>>,
+    bytes: usize,
+    /// Whether a command was refused, so that `EXEC` must fail.
+    has_failed: bool,
+}
+
+/// The keys that a connection watches on this host.
+#[derive(Default)]
+pub(super) struct Watches {
+    keys: BTreeMap<Vec<u8>, Watched>,
+    bytes: usize,
+}
+
+struct Watched {
+    shard: Arc<Shard>,
+    slot: u16,
+    /// Identifies the primary's term, in which it has seen every write.
+    term: Option<Ticket>,
+    watch: Watch,
+}
+
+impl Watched {
+    fn is_unchanged(&self, locked: &mut Locked<'_>, now: Now) -> bool {
+        let Some((_, state)) = locked.iter_mut().find(|(shard, _)| Arc::ptr_eq(shard, &self.shard))
+        else {
+            return false;
+        };
+        self.term.zip(state.replication.written()).is_some_and(|(old, new)| old.same_history(new))
+            && state.replication.admit(Some(self.slot), false).is_ok()
+            && state.keyspace.is_unchanged(&self.watch, now)
+    }
+}
+
+/// The commands of a transaction, and what they need together.
+struct Plan<'a> {
+    commands: Vec<(&'static Command, Vec<&'a [u8]>)>,
+    slot: Option<u16>,
+    is_write: bool,
+    /// Whether a command covers all shards that this host leads.
+    covers_host: bool,
+}
+
+impl<'a> Plan<'a> {
+    fn new(queued: &'a [Vec<Vec<u8>>]) -> Result<Self, Refusal> {
+        let mut plan =
+            Self { commands: Vec::new(), slot: None, is_write: false, covers_host: false };
+        for args in queued {
+            let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
+            let command = Command::find(args[0]).expect("only known commands are queued");
+            plan.slot = common_slot(plan.slot, command, &args)?;
+            plan.is_write |= may_write(command);
+            plan.covers_host |= runs_locked(command) && !has_keys(command, &args);
+            plan.commands.push((command, args));
+        }
+        Ok(plan)
+    }
+}
+
+fn has_keys(command: &Command, args: &[&[u8]]) -> bool {
+    command.key_positions(args).next().is_some()
+}
+
+/// Whether a queued command runs while the copies are locked. The others, such as `INFO`, take
+/// locks themselves, and run afterwards.
+fn runs_locked(command: &Command) -> bool {
+    needs_shard(command) && !matches!(command.id, Id::Wait | Id::Script | Id::Function)
+}
+
+impl Session {
+    pub(super) fn transaction_bytes(&self) -> usize {
+        self.queue.as_ref().map_or(0, |queue| queue.bytes) + self.watches.bytes
+    }
+
+    /// Makes the next `EXEC` fail, if a transaction is open, and frees its commands.
+    pub(super) fn fail_transaction(&mut self) {
+        if let Some(queue) = &mut self.queue {
+            *queue = Queue { has_failed: true, ..Queue::default() };
+        }
+    }
+
+    pub(super) fn end_transaction(&mut self) {
+        self.queue = None;
+        self.unwatch_local();
+    }
+
+    /// Forgets the keys that are watched on this host.
+    pub(crate) fn unwatch_local(&mut self) {
+        self.watches = Watches::default();
+    }
+
+    pub(super) fn watch(
+        &mut self,
+        shard: &Arc<Shard>,
+        state: &mut ShardState,
+        slot: u16,
+        keys: &[&[u8]],
+        now: Now,
+        reply: &mut Reply<'_>,
+    ) {
+        let size = |key: &&[u8]| 2 * key.len() + WATCH_BYTES;
+        if !self.has_room(keys.iter().map(size).sum(), reply) {
+            return;
+        }
+        for key in keys {
+            self.watches.keys.entry(key.to_vec()).or_insert_with(|| {
+                self.watches.bytes += size(key);
+                let (term, watch) = (state.replication.written(), state.keyspace.watch(key, now));
+                Watched { shard: shard.clone(), slot, term, watch }
+            });
+        }
+        reply.ok();
+    }
+
+    pub(super) fn enqueue(
+        &mut self,
+        view: &View,
+        command: &Command,
+        args: &[&[u8]],
+        out: &mut Vec<u8>,
+    ) {
+        let reply = &mut Reply::new(out, self.protocol);
+        let bytes = ITEM_BYTES + args.iter().map(|arg| arg.len() + ITEM_BYTES).sum::<usize>();
+        if matches!(command.id, Id::Auth | Id::Hello) {
+            reply.error("ERR Command not allowed inside a transaction");
+        } else if let Err(refusal) = self.check_route(view, command, args) {
+            self.refuse(view, refusal, reply);
+        } else if self.has_room(bytes, reply) {
+            if let Some(queue) = self.queue.as_mut().filter(|queue| !queue.has_failed) {
+                queue.commands.push(args.iter().map(|arg| arg.to_vec()).collect());
+                queue.bytes += bytes;
+            }
+            return reply.simple("QUEUED");
+        }
+        self.fail_transaction();
+    }
+
+    /// Runs `EXEC` at the cluster port.
+    pub(super) fn exec(&mut self, view: &View, out: &mut Vec<u8>) -> Step {
+        let queue = self.queue.take().expect("a transaction is open");
+        let result = if self.forwarding == Forwarding::Stopped {
+            Err(Refusal::TryAgain)
+        } else if let Err(error) = self.check_queue(&queue) {
+            self.unwatch_local();
+            Reply::new(out, self.protocol).error(&error);
+            Ok(())
+        } else {
+            self.run_transaction(view, &queue.commands, out)
+        };
+        self.queue = result.is_err().then_some(queue);
+        self.conclude(view, result, out)
+    }
+
+    /// Runs `EXEC`, `DISCARD` or `UNWATCH` at the plain port.
+    pub(super) async fn end_proxied_transaction(
+        &mut self,
+        id: Id,
+        proxy: &mut Proxy,
+        out: &mut Vec<u8>,
+    ) {
+        let queue = self.queue.take().filter(|_| id == Id::Exec);
+        let checked = queue.as_ref().map_or(Ok(()), |queue| self.check_queue(queue));
+        if let (Some(queue), Ok(())) = (queue, &checked) {
+            return proxy.exec(self, &queue.commands, out).await;
+        }
+        proxy.unwatch(self).await;
+        let reply = &mut Reply::new(out, self.protocol);
+        match checked {
+            Ok(()) => reply.ok(),
+            Err(error) => reply.error(&error),
+        }
+    }
+
+    /// Runs a transaction on this host's primaries, and ends the watches. After an error, nothing
+    /// has run or was written, and the watches remain.
+    pub(crate) fn exec_local(
+        &mut self,
+        commands: &[Vec<Vec<u8>>],
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
+        self.run_transaction(&self.host.view(), commands, out)
+    }
+
+    fn run_transaction(
+        &mut self,
+        view: &View,
+        commands: &[Vec<Vec<u8>>],
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
+        let plan = Plan::new(commands)?;
+        let home = plan.slot.map(|slot| view.locate(slot)).transpose()?.map(|shard| shard.id);
+        let mut locked = view.lock(|shard| {
+            Some(shard.id) == home
+                || (plan.covers_host && view.leads(shard.id))
+                || self.watches.keys.values().any(|watched| Arc::ptr_eq(&watched.shard, shard))
+        });
+        let home = locked.iter().position(|(shard, _)| Some(shard.id) == home);
+        if let Some(home) = home {
+            let admitted = locked[home].1.replication.admit(plan.slot, plan.is_write);
+            admitted.map_err(|why| view.refusal(plan.slot, why))?;
+        }
+        if plan.covers_host {
+            self.check_layout(view)?;
+            view.admit_all(&locked, plan.is_write)?;
+        }
+        let watches = std::mem::take(&mut self.watches);
+        let grows = plan.commands.iter().any(|(command, _)| command.flags.contains(Flags::DENYOOM));
+        let is_full = |state: &mut ShardState| {
+            !state.keyspace.admit(view.now, &mut state.replication.effects)
+        };
+        let mut replies = None;
+        if !watches.keys.values().all(|watched| watched.is_unchanged(&mut locked, view.now)) {
+            Reply::new(out, self.protocol).null_array();
+        } else if grows && home.is_some_and(|home| is_full(&mut locked[home].1)) {
+            Reply::new(out, self.protocol).error(&discarded(OOM_ERROR));
+        } else {
+            replies = Some(self.run_locked(view, &plan, home, &mut locked));
+        }
+        for (shard, mut state) in locked {
+            self.commit(shard, &mut state, plan.is_write);
+        }
+        if let Some((replies, ends)) = replies {
+            self.complete_replies(&plan, &replies, &ends, out);
+        }
+        self.was_slow |= plan.covers_host || commands.len() > 100;
+        Ok(())
+    }
+
+    /// Runs the commands that need the locked copies. Returns their replies, and the length of the
+    /// replies after each command of the plan.
+    fn run_locked(
+        &mut self,
+        view: &View,
+        plan: &Plan<'_>,
+        home: Option<usize>,
+        locked: &mut Locked<'_>,
+    ) -> (Vec<u8>, Vec<usize>) {
+        let (mut replies, mut ends) = (Vec::new(), Vec::with_capacity(plan.commands.len()));
+        for (command, args) in &plan.commands {
+            let start = replies.len();
+            let reply = &mut Reply::new(&mut replies, self.protocol);
+            let is_script = matches!(command.id, Id::Eval | Id::Evalsha);
+            match home {
+                _ if !runs_locked(command) => {}
+                Some(home) if is_script => {
+                    self.execute(&mut locked[home].1, plan.slot, command, args, view.now, reply);
+                }
+                Some(home) if has_keys(command, args) => {
+                    let ShardState { keyspace, replication, .. } = &mut *locked[home].1;
+                    keyspace.execute_admitted(
+                        command,
+                        args,
+                        view.now,
+                        reply,
+                        &mut replication.effects,
+                    );
+                }
+                _ => self.execute_keyless(view, locked, command, args, reply),
+            }
+            self.limit_replies(&mut replies, start, 0);
+            ends.push(replies.len());
+        }
+        (replies, ends)
+    }
+
+    /// Runs the remaining commands of a transaction, and writes all its replies in order.
+    fn complete_replies(
+        &mut self,
+        plan: &Plan<'_>,
+        replies: &[u8],
+        ends: &[usize],
+        out: &mut Vec<u8>,
+    ) {
+        Reply::new(out, self.protocol).array(plan.commands.len());
+        let mut copied = 0;
+        for ((command, args), end) in plan.commands.iter().zip(ends) {
+            out.extend_from_slice(&replies[copied..*end]);
+            copied = *end;
+            let start = out.len();
+            if !runs_locked(command) && !self.run_simple(args, out) {
+                self.host.scripts.execute(command, args, &mut Reply::new(out, self.protocol));
+            }
+            self.limit_replies(out, start, replies.len() - copied);
+        }
+    }
+
+    /// Replaces the reply at `start` by an error if a transaction's replies have grown too large.
+    /// The transaction goes on, because it must not take effect in part.
+    fn limit_replies(&self, out: &mut Vec<u8>, start: usize, coming_bytes: usize) {
+        const ERROR: &str = "ERR the command has run, but the replies are too large";
+        let is_over = out.len() + coming_bytes > self.host.limits.transaction_reply_bytes;
+        if is_over && out.len() - start > ERROR.len() {
+            out.truncate(start);
+            Reply::new(out, self.protocol).error(ERROR);
+        }
+    }
+
+    /// Checks a command at the cluster port before it is queued, as Redis Cluster does.
+    fn check_route(&self, view: &View, command: &Command, args: &[&[u8]]) -> Result<(), Refusal> {
+        if self.port == PortKind::Plain {
+            return Ok(());
+        }
+        if self.forwarding == Forwarding::Stopped {
+            return Err(Refusal::TryAgain);
+        }
+        let Some(slot) = common_slot(None, command, args)? else { return Ok(()) };
+        match view.picture.host_of(slot) {
+            Some((host, _)) if host != view.picture.me => Err(Refusal::Moved { slot }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that no command was refused, and that the user may still run all of them.
+    fn check_queue(&self, queue: &Queue) -> Result<(), String> {
+        if queue.has_failed {
+            return Err(ABORTED.into());
+        }
+        queue.commands.iter().try_for_each(|args| {
+            let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
+            let command = Command::find(args[0]).expect("only known commands are queued");
+            self.access.check(command, &args).map_err(|denial| discarded(&denial))
+        })
+    }
+
+    /// Whether the transaction may grow by `bytes`. Otherwise an error is written.
+    fn has_room(&self, bytes: usize, reply: &mut Reply<'_>) -> bool {
+        let limit = self.host.limits.transaction_bytes;
+        let fits = self.transaction_bytes() + bytes <= limit;
+        if !fits {
+            reply.error(&format!(
+                "ERR a transaction and its watched keys take at most {limit} bytes"
+            ));
+        }
+        fits
+    }
+}
+
+fn discarded(why: &str) -> String {
+    format!("EXECABORT Transaction discarded because of: {why}")
+}
