@@ -53,6 +53,15 @@ pub enum Port {
     /// The etcd API: HTTP/2, and HTTP/1 that starts with one of etcd's routes. It has no port of its
     /// own.
     Etcd,
+    /// Replication between the caches of two nodes. Served only at the peer port, for connections
+    /// that start with [`Port::CACHE_MARK`].
+    Cache,
+}
+
+impl Port {
+    /// The first bytes of a connection for [`Port::Cache`]. The caller's node id follows, as a
+    /// little-endian `u64`.
+    pub const CACHE_MARK: &str = "SYNCACHE";
 }
 
 /// A new connection, after the TLS handshake if there was one.
@@ -114,6 +123,12 @@ impl SharedPorts {
         {
             return etcd.send(arrival).await.err().map(|refused| refused.0);
         }
+        if port == Port::Peer
+            && let Some(cache) = self.listener(Port::Cache, None)
+            && starts_with_any(arrival.stream(), &[Port::CACHE_MARK]).await
+        {
+            return cache.send(arrival).await.err().map(|refused| refused.0);
+        }
         let Some(wanted) = detect(arrival.stream()).await.filter(|wanted| *wanted != port) else {
             return Some(arrival);
         };
@@ -154,13 +169,19 @@ impl SharedPorts {
 
 /// Whether a connection that arrived at `port` belongs to the etcd API. Consumes no bytes.
 async fn is_for_etcd(port: Port, stream: &mut Stream) -> bool {
-    let starts = ETCD_STARTS.iter().filter(|start| port != Port::Http || **start != ETCD_READINESS);
+    let mut starts = ETCD_STARTS.to_vec();
+    starts.retain(|start| port != Port::Http || *start != ETCD_READINESS);
+    starts_with_any(stream, &starts).await
+}
+
+/// Whether a connection begins with one of `starts`. Consumes no bytes.
+async fn starts_with_any(stream: &mut Stream, starts: &[&str]) -> bool {
     let mut count = 1;
     while let Some(first) = stream.peek(count).await.ok().filter(|first| first.len() >= count) {
-        if starts.clone().any(|start| first.starts_with(start.as_bytes())) {
+        if starts.iter().any(|start| first.starts_with(start.as_bytes())) {
             return true;
         }
-        if !starts.clone().any(|start| start.as_bytes().starts_with(first)) {
+        if !starts.iter().any(|start| start.as_bytes().starts_with(first)) {
             break;
         }
         count = first.len() + 1;

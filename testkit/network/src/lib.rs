@@ -20,8 +20,8 @@
 //! # }
 //! ```
 //!
-//! Only connections between nodes of `synod_runtime` are forwarded. A connection that does not
-//! start with a hello is closed. Datagrams are not supported.
+//! Only connections between nodes of `synod_runtime` and between their caches are forwarded. Any
+//! other connection is closed. Datagrams are not supported.
 
 mod deprecated;
 
@@ -35,7 +35,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use synod_codec::frame;
 use synod_engine::{ClusterId, Incarnation, NodeId};
-use synod_net::Framed;
+use synod_net::{Framed, Port};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -283,9 +283,20 @@ impl Shared {
 /// Cluster, source node, destination node, incarnation and purpose.
 type Greeting = (ClusterId, NodeId, NodeId, Incarnation, u8);
 
+/// The id of the dialing node if it is a cache. The outer `None` asks for more bytes.
+fn cache_caller(first: &[u8]) -> Option<Option<u64>> {
+    match first.split_at_checked(Port::CACHE_MARK.len())? {
+        (mark, _) if mark != Port::CACHE_MARK.as_bytes() => Some(None),
+        (_, rest) => Some(Some(u64::from_le_bytes(*rest.first_chunk()?))),
+    }
+}
+
 /// Reads the hello. Returns the id of the dialing node and all bytes read.
 async fn read_hello(stream: &mut TcpStream) -> io::Result<(usize, BytesMut)> {
     let mut connection = Framed::new(stream);
+    if let Some(source) = connection.receive(|buffer| io::Result::Ok(cache_caller(buffer))).await? {
+        return Ok((source as usize, connection.into_parts().1));
+    }
     // Parsing a copy leaves the hello in the buffer, so that it is forwarded too.
     let hello = connection.receive(|buffer| frame::read(&mut buffer.clone(), 1 << 10)).await?;
     // The magic and version are followed by the greeting and, optionally, the engine's name.

@@ -68,6 +68,21 @@ async fn http_that_is_bound_to_another_ip_address_stays_private() {
 }
 
 #[tokio::test]
+async fn replication_of_the_cache_is_served_only_at_the_peer_port() {
+    let ports = SharedPorts::default();
+    let mut cache = ports.register(Port::Cache, [0, 0, 0, 0].into());
+    for (port, start, is_for_cache) in [
+        (Port::Peer, Port::CACHE_MARK, true),
+        (Port::Peer, "SYNCHRONY", false),
+        (Port::Client, Port::CACHE_MARK, false),
+        (Port::Http, Port::CACHE_MARK, false),
+    ] {
+        let kept = ports.route(port, arrive(start.as_bytes()).await.0).await;
+        assert_eq!((cache.try_recv().is_ok(), kept.is_some()), (is_for_cache, !is_for_cache));
+    }
+}
+
+#[tokio::test]
 async fn the_etcd_api_takes_http2_and_its_own_routes() {
     let (ports, any) = (SharedPorts::default(), [0, 0, 0, 0].into());
     let (mut http, mut etcd) = (ports.register(Port::Http, any), ports.register(Port::Etcd, any));
