@@ -1,0 +1,126 @@
+//! `synod cache`: the command line of the cache.
+//!
+//! `keys` reads and writes through a plain port, and `status` shows the shards.
+
+mod keys;
+mod status;
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use synod_cache_client::{Client, Error, Outcome};
+use synod_cli::absent::AbsentArgs;
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::listing::EscapeArgs;
+use synod_cli::target::ClusterArgs;
+use synod_io::duration;
+
+/// Upper limit on timeouts, so that adding one to an instant cannot overflow.
+const MAX_TIMEOUT: Duration = Duration::from_secs(86_400);
+
+/// The command line of `synod cache`.
+#[derive(Args, Debug)]
+pub struct CacheArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand, Debug)]
+enum Command {
+    /// Show the addresses for Redis clients, the shards, and the slots that move
+    Status {
+        /// Wait until all nodes are up, all replicas are in sync and no slots move: for a day, or
+        /// --timeout-ms
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Write a key
+    #[command(visible_alias = "put")]
+    Set {
+        /// The key
+        #[arg(allow_negative_numbers = true)]
+        key: OsString,
+        /// The value; `-` reads it from standard input
+        #[arg(allow_negative_numbers = true)]
+        value: OsString,
+        /// Delete the key after this time: 500ms, 10s, 2m
+        #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+        ttl: Option<Duration>,
+    },
+    /// Print the value of a key; exit code 1 if there is none
+    Get {
+        /// The key
+        #[arg(allow_negative_numbers = true)]
+        key: OsString,
+        /// Print the value's bytes and nothing else
+        #[arg(long, conflicts_with = "json")]
+        raw: bool,
+    },
+    /// Delete a key; exit code 1 if there is none
+    #[command(visible_aliases = ["del", "rm"])]
+    Delete {
+        /// The key
+        #[arg(allow_negative_numbers = true)]
+        key: OsString,
+        #[command(flatten)]
+        absent: AbsentArgs,
+    },
+    /// Print keys, in no useful order
+    #[command(visible_aliases = ["list", "ls"])]
+    Keys {
+        /// Only keys that match this Redis pattern, such as 'session:*'
+        #[arg(default_value = "*")]
+        pattern: OsString,
+        /// Maximum number of keys
+        #[arg(long)]
+        limit: Option<usize>,
+        #[command(flatten)]
+        escape: EscapeArgs,
+    },
+}
+
+/// Runs the command.
+pub async fn run(CacheArgs { cluster, command }: CacheArgs) -> Result<Exit> {
+    let (target, json) = (cluster.target()?, cluster.json);
+    let nodes = match &target.cluster {
+        Some(cluster) => cluster.nodes.iter().filter_map(|node| node.http.clone()).collect(),
+        None => target.addresses.clone(),
+    };
+    let limit = |timeout_ms| Duration::from_millis(timeout_ms).min(MAX_TIMEOUT);
+    let cache = Client::new(nodes, limit(target.options.timeout_ms));
+    let result = match command {
+        Command::Status { wait } => {
+            let wait = wait.then(|| cluster.timeout_ms.map_or(MAX_TIMEOUT, limit));
+            status::show(&cache, wait, json).await
+        }
+        Command::Set { key, value, ttl } => keys::set(&cache, &key, value, ttl, json).await,
+        Command::Get { key, raw } => keys::get(&cache, &key, raw, json).await,
+        Command::Delete { key, absent } => {
+            absent.apply(keys::delete(&cache, &key, json).await, json)
+        }
+        Command::Keys { pattern, limit, escape } => {
+            keys::list(&cache, &pattern, limit.unwrap_or(usize::MAX), escape, json).await
+        }
+    };
+    result.map_err(|failure| failure.in_json(json))
+}
+
+/// Converts the error of a command that changes nothing, whatever became of it.
+fn read_failure(error: Error) -> Failure {
+    match error.outcome {
+        Outcome::NotSent => Failure::unreachable(error),
+        _ => Failure::new(Exit::NotDone, format!("{error}; nothing was changed")),
+    }
+}
+
+fn write_failure(error: Error) -> Failure {
+    match error.outcome {
+        Outcome::Unknown => {
+            Failure::new(Exit::Unknown, format!("{error}; read the key to see whether it changed"))
+        }
+        _ => read_failure(error),
+    }
+}

@@ -1,0 +1,184 @@
+//! A small client of the cache, for `synod cache`, the benchmark and the torture test. Programs
+//! should use a Redis library.
+//!
+//! [`Client`] finds the plain ports through the nodes' HTTP ports. [`Connection`] and [`reply`] are
+//! also the plain port's way to other hosts.
+
+mod connection;
+pub mod reply;
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use synod_io::sync::lock;
+use synod_net::http::{self, Request, StatusCode, Timeouts};
+use synod_tls::{Connector, Credential};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+pub use connection::{Connection, Receiver, encode};
+pub use synod_cache_core::Status;
+pub use synod_net::{Error, Outcome};
+
+/// Timeout of one attempt to reach a node. Another node is tried then.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Pause after a pass in which no node could be used.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+const MAX_STATUS_BYTES: usize = 16 << 20;
+
+/// A client of a cluster's cache. Concurrent calls use separate connections.
+#[derive(Debug)]
+pub struct Client {
+    /// The HTTP addresses of nodes, in order of preference.
+    nodes: Vec<String>,
+    connector: Connector,
+    timeout: Duration,
+    /// The position of the preferred plain port among those that are up.
+    preference: usize,
+    /// Idle connections, with their addresses.
+    idle: Mutex<Vec<(String, Connection)>>,
+}
+
+impl Client {
+    /// Creates a client with the [current](Connector::current) connector. `nodes` are HTTP
+    /// addresses, and `timeout` limits each call.
+    #[must_use]
+    pub fn new(nodes: Vec<String>, timeout: Duration) -> Self {
+        let (connector, idle) = (Connector::current(), Mutex::default());
+        Self { nodes, connector, timeout, preference: 0, idle }
+    }
+
+    /// Spreads clients with consecutive numbers over the plain ports.
+    #[must_use]
+    pub fn numbered(self, number: u64) -> Self {
+        Self { preference: number as usize, ..self }
+    }
+
+    /// Fetches the state of the cache from the first node that answers.
+    ///
+    /// # Errors
+    /// The most telling failure, if no node answers.
+    pub async fn status(&self) -> Result<Status, Error> {
+        let mut failure = Error::new(Outcome::NotSent, "", "no HTTP address of a node is known");
+        for node in &self.nodes {
+            match self.status_of(node).await {
+                Ok(status) => return Ok(status),
+                Err(error) if failure.outcome == Outcome::NotSent => failure = error,
+                Err(_) => {}
+            }
+        }
+        Err(failure)
+    }
+
+    async fn status_of(&self, node: &str) -> Result<Status, Error> {
+        let limit = ATTEMPT_TIMEOUT.min(self.timeout);
+        let http = http::Client::new(self.connector.clone(), Timeouts::new(limit, limit));
+        // A read changes nothing, so a missing response is as harmless as a missing connection.
+        let harmless = |error: Error| match error.outcome {
+            Outcome::Unknown => Error::new(Outcome::NotSent, node, error.reason),
+            _ => error,
+        };
+        let response = http.send(node, &Request::get("/cache/status")).await.map_err(harmless)?;
+        if response.status() == StatusCode::NOT_FOUND {
+            let why = "the node does not run the cache, as `synod up cache` would";
+            return Err(Error::new(Outcome::Refused, node, why));
+        }
+        let response = response.success().await.map_err(harmless)?;
+        let body = response.bytes(MAX_STATUS_BYTES).await.map_err(harmless)?;
+        serde_json::from_slice(&body).map_err(|why| Error::new(Outcome::Refused, node, why))
+    }
+
+    /// Runs one command on a plain port, and returns its encoded reply. Never repeats the command.
+    ///
+    /// # Errors
+    /// If no port can be reached in time, or the reply is missing or an error.
+    pub async fn call(&self, args: &[&[u8]]) -> Result<Vec<u8>, Error> {
+        let deadline = Instant::now() + self.timeout;
+        let (address, mut connection) = self.connection(deadline).await?;
+        let reply = timeout_at(deadline, connection.call(args)).await;
+        let reply =
+            reply.map_err(|_| Error::new(Outcome::Unknown, &address, "no answer in time"))?;
+        let reply = reply.map_err(|why| Error::new(Outcome::Unknown, &address, why))?;
+        let checked = check(&address, reply);
+        lock(&self.idle).push((address, connection));
+        checked
+    }
+
+    /// Returns an idle connection, or opens one.
+    async fn connection(&self, deadline: Instant) -> Result<(String, Connection), Error> {
+        while let Some((address, mut connection)) = lock(&self.idle).pop() {
+            if !connection.is_closed() {
+                return Ok((address, connection));
+            }
+        }
+        let mut failure = Error::new(Outcome::NotSent, "", "no node answered in time");
+        while let Ok(opened) = timeout_at(deadline, self.open_any()).await {
+            failure = match opened {
+                Ok(opened) => return Ok(opened),
+                Err(error) => error,
+            };
+            let is_final = matches!(failure.outcome, Outcome::Denied | Outcome::Refused);
+            if is_final || Instant::now() + RETRY_PAUSE >= deadline {
+                break;
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Err(failure)
+    }
+
+    async fn open_any(&self) -> Result<(String, Connection), Error> {
+        let status = self.status().await?;
+        let mut ports: Vec<_> = status.hosts.into_iter().filter(|host| host.up).collect();
+        let first = self.preference % ports.len().max(1);
+        ports.rotate_left(first);
+        let mut failure = Error::new(Outcome::Unavailable, "", "the cache has not started");
+        for address in ports.into_iter().map(|host| host.plain) {
+            failure = match timeout(ATTEMPT_TIMEOUT, self.open(&address)).await {
+                Ok(Ok(connection)) => return Ok((address, connection)),
+                Ok(Err(error)) if error.outcome != Outcome::NotSent => return Err(error),
+                Ok(Err(error)) => error,
+                Err(_) => Error::new(Outcome::NotSent, &address, "no answer in time"),
+            };
+        }
+        Err(failure)
+    }
+
+    /// Connects, and logs in if there is a credential.
+    async fn open(&self, address: &str) -> Result<Connection, Error> {
+        let not_sent = |why| Error::new(Outcome::NotSent, address, why);
+        let mut connection = Connection::open(&self.connector, address).await.map_err(not_sent)?;
+        let greeting: &[&[u8]] = match self.connector.credential() {
+            Some(Credential::Password(user, password)) => {
+                &[b"AUTH", user.as_bytes(), password.as_bytes()]
+            }
+            Some(Credential::Token(token)) => &[b"AUTH", token.as_bytes()],
+            None => &[b"PING"],
+        };
+        check(address, connection.call(greeting).await.map_err(not_sent)?)?;
+        Ok(connection)
+    }
+}
+
+/// Turns an error reply into an error, by its code.
+fn check(address: &str, reply: Vec<u8>) -> Result<Vec<u8>, Error> {
+    let Some(message) = reply::error(&reply).map(String::from_utf8_lossy) else { return Ok(reply) };
+    let outcome = match message.split(' ').next() {
+        Some("UNKNOWN") => Outcome::Unknown,
+        Some("CLUSTERDOWN" | "TRYAGAIN" | "OOM") => Outcome::Unavailable,
+        Some("NOAUTH" | "NOPERM" | "WRONGPASS") => Outcome::Denied,
+        _ => Outcome::Refused,
+    };
+    Err(Error::new(outcome, address, message))
+}
+
+/// Whether all hosts are up, every shard has a primary and replicas in sync, and no slots move.
+#[must_use]
+pub fn is_settled(status: &Status) -> bool {
+    let are_shards_whole = status.shards.iter().all(|shard| {
+        let mut replicas = shard.copies.iter().filter(|copy| Some(copy.host) != shard.primary);
+        shard.slots > 0 && shard.primary.is_some() && replicas.all(|copy| copy.up && copy.in_sync)
+    });
+    let are_hosts_up = status.hosts.iter().all(|host| host.up);
+    !status.shards.is_empty() && are_shards_whole && are_hosts_up && status.moves.is_empty()
+}

@@ -1,0 +1,232 @@
+//! The plain port, which looks like a single Redis server. Each connection has a [`Proxy`], which
+//! runs commands on this host's primaries and forwards the others to the cluster ports of their hosts.
+//!
+//! | module | job |
+//! |---|---|
+//! | `split` | cuts a command into pieces of one slot, and merges their replies |
+//! | `dispatch` | delivers pieces to their primaries, and retries during failovers and moves |
+//! | `link` | the connection to another host |
+//! | `gather` | the commands that concern all hosts |
+//! | `transaction` | `WATCH` and `EXEC` |
+//!
+//! # Invariants
+//!
+//! 1. Replies leave in the order of the commands.
+//! 2. The commands of one slot run in their order. After a host has refused one command of a batch,
+//!    it refuses the rest, so no retry is overtaken.
+//! 3. A write that may have run is sent again only outside safe mode, and only if it is an
+//!    unconditional overwrite. Every other one is answered with `UNKNOWN`.
+
+mod dispatch;
+mod gather;
+mod link;
+mod split;
+mod transaction;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use synod_cache_keyspace::{Id, Reply};
+use synod_engine::NodeId;
+use synod_io::sync::lock;
+
+use crate::host::Host;
+use crate::limits::Charge;
+use crate::session::Session;
+use dispatch::{Request, Target};
+pub(crate) use gather::layout;
+use link::Link;
+use split::{Args, Merge, Split, command};
+use transaction::Watch;
+
+/// The reply of the cluster port to a forwarded command that did not run. It is a blob error,
+/// which no command and no script can produce.
+pub(crate) const REFUSED: &[u8] = b"!7\r\nREFUSED\r\n";
+
+/// The memory that an argument takes besides its bytes, while it is queued and split.
+const ARGUMENT_OVERHEAD_BYTES: usize = 96;
+
+/// The number of commands of a pipeline that run before the size of their replies is known.
+const FIRST_WINDOW: usize = 16;
+
+/// The size of the replies that later windows aim at.
+const WINDOW_BYTES: usize = 1 << 20;
+
+const OUT_OF_MEMORY: &str =
+    "OOM the buffers of the node's connections are full; send smaller pipelines";
+
+/// The memory of the requests and replies that a proxy holds.
+struct Memory(Mutex<Usage>);
+
+struct Usage {
+    charge: Charge,
+    bytes: usize,
+    has_overflowed: bool,
+}
+
+impl Memory {
+    fn new(host: &Host) -> Self {
+        Self(Mutex::new(Usage { charge: host.budget.charge(), bytes: 0, has_overflowed: false }))
+    }
+
+    /// Counts more memory, unless that would exceed the node's budget.
+    fn add(&self, bytes: usize) -> bool {
+        let usage = &mut *lock(&self.0);
+        let fits = usage.charge.set(usage.bytes + bytes);
+        match fits {
+            true => usage.bytes += bytes,
+            false => usage.has_overflowed = true,
+        }
+        fits
+    }
+
+    fn reduce_to(&self, bytes: usize) {
+        let usage = &mut *lock(&self.0);
+        usage.charge.set(bytes);
+        (usage.bytes, usage.has_overflowed) = (bytes, false);
+    }
+
+    fn has_overflowed(&self) -> bool {
+        lock(&self.0).has_overflowed
+    }
+}
+
+/// The state of one connection to the plain port.
+pub(crate) struct Proxy {
+    host: Arc<Host>,
+    /// The commands without a reply so far. `None` stands for one that did not fit into memory.
+    pending: Vec<Option<Args>>,
+    /// The number of pending commands that run together.
+    window: usize,
+    memory: Memory,
+    links: BTreeMap<NodeId, Link>,
+    /// The number of rounds of delivery so far. A link takes it as its serial number.
+    round: u64,
+    /// The hosts that have taken writes, with the first link that carried one. `WAIT` asks them.
+    written: BTreeMap<NodeId, Option<u64>>,
+    watch: Option<Watch>,
+}
+
+impl Proxy {
+    pub(crate) fn new(host: &Arc<Host>) -> Self {
+        Self {
+            host: host.clone(),
+            pending: Vec::new(),
+            window: FIRST_WINDOW,
+            memory: Memory::new(host),
+            links: BTreeMap::new(),
+            round: 0,
+            written: BTreeMap::new(),
+            watch: None,
+        }
+    }
+
+    /// Runs a command at once if this host can, and otherwise keeps it for [`finish`](Self::finish).
+    pub(crate) fn push(&mut self, session: &mut Session, args: &[&[u8]], out: &mut Vec<u8>) {
+        let command = command(args);
+        if !self.is_pending()
+            && is_routed_by_keys(command.id)
+            && session.run_local(args, out).is_ok()
+        {
+            if command.is_write() || matches!(command.id, Id::Eval | Id::Evalsha) {
+                self.written.insert(self.host.picture().me, None);
+            }
+            return;
+        }
+        let copy = || args.iter().map(|arg| arg.to_vec()).collect();
+        self.pending.push(self.memory.add(size_when_forwarded(args)).then(copy));
+    }
+
+    /// Whether a command has no reply yet.
+    pub(crate) fn is_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// Runs the next window of pending commands and appends their replies. The caller sends these
+    /// before it calls again, so that a pipeline of large replies needs little memory.
+    pub(crate) async fn finish(&mut self, session: &mut Session, out: &mut Vec<u8>) {
+        let (count, start) = (self.window.min(self.pending.len()), out.len());
+        let mut pipeline = Vec::new();
+        for args in Vec::from_iter(self.pending.drain(..count)) {
+            match args {
+                None => pipeline.push(Err(OUT_OF_MEMORY.into())),
+                Some(args) if is_routed_by_keys(command(&args).id) => {
+                    pipeline.push(self.plan(args))
+                }
+                Some(args) => {
+                    self.run_pipeline(session, std::mem::take(&mut pipeline), out).await;
+                    match command(&args).id {
+                        Id::Watch => self.watch(session, args, out).await,
+                        Id::Wait => self.wait(session, &args, out).await,
+                        Id::Script => self.script(session, args, out).await,
+                        Id::Scan => self.scan(session, args, out).await,
+                        _ => self.gather(session, args, out).await,
+                    }
+                }
+            }
+        }
+        self.run_pipeline(session, pipeline, out).await;
+        let fitting = count * WINDOW_BYTES / (out.len() - start).max(1);
+        self.window = if self.is_pending() { fitting.clamp(1, 4 * count) } else { FIRST_WINDOW };
+        self.memory
+            .reduce_to(self.pending.iter().flatten().map(|args| size_when_forwarded(args)).sum());
+    }
+
+    /// Splits a command. A script travels as source, because its primary may have restarted since
+    /// the client loaded it.
+    fn plan(&self, mut args: Args) -> Result<Split, String> {
+        match command(&args).id {
+            Id::Eval => _ = self.host.scripts.insert(&args[1]),
+            Id::Evalsha => {
+                if let Some(source) = self.host.scripts.source(&args[1]) {
+                    if !self.memory.add(2 * source.len()) {
+                        return Err(OUT_OF_MEMORY.into());
+                    }
+                    (args[0], args[1]) = ("EVAL".into(), source.to_vec());
+                }
+            }
+            _ => {}
+        }
+        split::split(args)
+    }
+
+    /// Runs commands on all their hosts at once. An `Err` is the error reply of its command.
+    async fn run_pipeline(
+        &mut self,
+        session: &mut Session,
+        pipeline: Vec<Result<Split, String>>,
+        out: &mut Vec<u8>,
+    ) {
+        let (mut requests, mut merges) = (Vec::new(), Vec::<Result<(Merge, _), _>>::new());
+        for planned in pipeline {
+            merges.push(planned.map(|Split { pieces, merge }| {
+                let start = requests.len();
+                for (slot, args) in pieces {
+                    // Any primary can run a command without keys.
+                    requests.push(Request::command(Target::Slot(slot.unwrap_or(0)), args));
+                }
+                (merge, start..requests.len())
+            }));
+        }
+        self.deliver(session, &mut requests).await;
+        let replies: Vec<_> = requests.iter().map(Request::reply).collect();
+        let mut out = Reply::new(out, session.protocol);
+        for merge in merges {
+            match merge {
+                Ok((merge, pieces)) => merge.write(&replies[pieces], &mut out),
+                Err(message) => out.error(&message),
+            }
+        }
+    }
+}
+
+/// Whether a command concerns only the slots of its keys, and leaves no state in the proxy.
+fn is_routed_by_keys(id: Id) -> bool {
+    use Id::{Dbsize, Flushall, Flushdb, Keys, Scan, Script, Wait, Watch};
+    !matches!(id, Dbsize | Flushall | Flushdb | Keys | Scan | Script | Wait | Watch)
+}
+
+/// The memory of a command that is held as arguments and in its encoding.
+fn size_when_forwarded(args: &[impl AsRef<[u8]>]) -> usize {
+    args.iter().map(|arg| 2 * arg.as_ref().len() + ARGUMENT_OVERHEAD_BYTES).sum()
+}
