@@ -44,6 +44,9 @@ pub(crate) enum Command {
     /// Read and write the tunable store, which has no leader: each request chooses its consistency
     #[cfg(feature = "store")]
     Store(synod_store_cli::StoreArgs),
+    /// Read and write the cache for Redis clients, and show its shards; `synod up cache` starts it
+    #[cfg(feature = "cache")]
+    Cache(synod_cache_cli::CacheArgs),
     /// Show and change the members and the leader of a cluster
     Members(MembersArgs),
     #[cfg(feature = "auth")]

@@ -17,7 +17,7 @@ pub(crate) const TEST_TOOLS: &str = "Test and measure";
 /// The headings of `--help` and of the reference page, with their commands in order.
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Start here", &["up", "status", "ui", "down"]),
-    ("Use a service", &["kv", "store", "fs", "queue", "tasks", "job"]),
+    ("Use a service", &["kv", "store", "cache", "fs", "queue", "tasks", "job"]),
     (
         "Operate a cluster",
         &[

@@ -6,7 +6,7 @@
 //! | [`load`], `schedule` | generates a closed or open load |
 //! | [`kv`], [`keys`] | the workload for the key-value store |
 //! | [`service`] | the benchmark for any service that nodes serve as JSON |
-//! | [`fs`], [`tasks`] | the benchmarks of the file system and the cluster manager |
+//! | [`cache`], [`fs`], [`tasks`] | the benchmarks of the cache, the file system and the cluster manager |
 //! | [`report`] | formats the results |
 //! | [`failover`] | repeatedly kills the leader of a cluster |
 //! | [`succession`] | repeatedly kills the leader of a `synod elect` group |
@@ -16,6 +16,7 @@
 //! starts the next request. Latency is measured from the start of the request. With a rate, the
 //! load is open: requests are due at that rate, and latency is measured from the due time.
 
+pub mod cache;
 mod error;
 pub mod failover;
 pub mod fs;

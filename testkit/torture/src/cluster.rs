@@ -89,6 +89,7 @@ impl Cluster {
                 log: Default::default(),
                 services: Services::default().with(&[service.to_owned()]),
                 limits: Default::default(),
+                cache: if service == config::CACHE { safe_cache()? } else { Default::default() },
                 nodes: known.cloned().collect(),
             };
             let file = layout::node_file(dir, member.id);
@@ -267,6 +268,16 @@ impl Cluster {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Process>> {
         lock(&self.processes)
     }
+}
+
+/// The settings of a cache in safe mode, on two free ports.
+fn safe_cache() -> Result<config::CacheSettings> {
+    let ports = ports::free(2)?;
+    let mut cache = config::CacheSettings::default();
+    [cache.address, cache.plain_address] =
+        [0, 1].map(|index| Some(format!("127.0.0.1:{}", ports[index])));
+    cache.safe = Some(true);
+    Ok(cache)
 }
 
 /// Creates a disk for each node. On failure, removes them all and returns the reason.

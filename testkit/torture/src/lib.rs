@@ -12,7 +12,7 @@
 //! | [`Torture`] | runs the rounds |
 //! | `round` | one round: load, faults, recovery, checks |
 //! | [`Subject`], `service` | the supported services, and the trait that they implement |
-//! | `kv`, `store`, `fs`, `tasks`, `job`, `vm` | the workload, special faults and checker of each service |
+//! | `kv`, `store`, `cache`, `fs`, `tasks`, `job`, `vm` | the workload, special faults and checker of each service |
 //! | `load`, `verdict` | the clients, and the checks of their history |
 //! | `nemesis`, `nodes` | the faults, and the nodes that they may affect |
 //! | `cluster`, `disk` | the node processes and their disks |
@@ -23,6 +23,7 @@
 //! can also attach to an external cluster. Clients and checkers then work as usual, but the only
 //! fault is leadership transfer. Jobs and virtual machines run without nodes.
 
+mod cache;
 mod cluster;
 mod deprecated;
 mod descendant;

@@ -27,11 +27,13 @@ pub enum Subject {
     Vm,
     /// The key-value store, with leases and watches through the etcd API.
     Etcd,
+    /// The cache, in safe mode.
+    Cache,
 }
 
 impl Subject {
     /// All services, with their names and descriptions.
-    pub const ALL: [(Self, &'static str, &'static str); 8] = [
+    pub const ALL: [(Self, &'static str, &'static str); 9] = [
         (Self::Kv, "kv", "The key-value store"),
         (Self::Queue, "queue", "The work queue"),
         (Self::Store, "store", "The tunable store"),
@@ -40,6 +42,7 @@ impl Subject {
         (Self::Job, "job", "MapReduce jobs"),
         (Self::Vm, "vm", "The virtual machine; needs a build with its engine"),
         (Self::Etcd, "etcd", "The key-value store, with leases and watches through the etcd API"),
+        (Self::Cache, "cache", "The cache, in safe mode"),
     ];
 
     /// The name of the service, on the command line and in a node's configuration.
@@ -76,6 +79,8 @@ impl Subject {
             }
             // Removing or replacing a node ends its tasks or runs them twice, by design.
             Self::Tasks => &[Kill, Stop, Partition, Slow, Torn, Restart, Lead, Agent, Task],
+            // The cache keeps no data on disks.
+            Self::Cache => &[Kill, Stop, Partition, Slow, Restart, Churn, Lead],
             Self::Job => &[Kill, Stop],
             Self::Vm => &[Kill, Stop, Lead],
         }
@@ -97,6 +102,7 @@ impl Subject {
             | Self::Etcd
             | Self::Queue
             | Self::Store
+            | Self::Cache
             | Self::Tasks
             | Self::Job
             | Self::Vm => 60,
@@ -107,7 +113,7 @@ impl Subject {
     #[must_use]
     pub fn default_clients(self) -> u64 {
         match self {
-            Self::Kv | Self::Etcd | Self::Queue | Self::Store | Self::Fs => 12,
+            Self::Kv | Self::Etcd | Self::Queue | Self::Store | Self::Cache | Self::Fs => 12,
             Self::Tasks | Self::Vm => 4,
             Self::Job => 2,
         }
@@ -117,7 +123,7 @@ impl Subject {
     #[must_use]
     pub fn default_rate(self) -> Option<u64> {
         match self {
-            Self::Kv | Self::Etcd | Self::Queue | Self::Store | Self::Vm => Some(300),
+            Self::Kv | Self::Etcd | Self::Queue | Self::Store | Self::Cache | Self::Vm => Some(300),
             Self::Fs => Some(100),
             Self::Tasks => Some(5),
             Self::Job => None,
@@ -127,7 +133,7 @@ impl Subject {
     /// Whether the clients choose among a configurable number of keys or files.
     #[must_use]
     pub fn has_keys(self) -> bool {
-        matches!(self, Self::Kv | Self::Etcd | Self::Store | Self::Fs)
+        matches!(self, Self::Kv | Self::Etcd | Self::Store | Self::Cache | Self::Fs)
     }
 }
 

@@ -11,6 +11,7 @@ use synod_workload::{Server, queue};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::cache::Cache;
 use crate::cluster::{Cluster, cannot_use};
 use crate::error::{Error, Result};
 use crate::fs::Fs;
@@ -171,6 +172,7 @@ impl Torture {
                 round.run(store, target, stop).await?
             }
             Subject::Store => round.run(Store::new(format!("{name}/"), keys), target, stop).await?,
+            Subject::Cache => round.run(Cache::new(format!("{name}/"), keys), target, stop).await?,
             Subject::Queue => {
                 let queue = queue::Tasks::new(clock::now_ms(), WORKER_TIMEOUT, WORKER_TIMEOUT);
                 round.run(queue, target, stop).await?

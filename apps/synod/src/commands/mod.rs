@@ -34,6 +34,8 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         #[cfg(feature = "etcd")]
         Command::EtcdLoad(args) => block_on(etcd_load::run(args)),
         Command::Queue(args) => block_on(queue::run(args)),
+        #[cfg(feature = "cache")]
+        Command::Cache(args) => block_on(synod_cache_cli::run(args)),
         #[cfg(feature = "store")]
         Command::Store(args) => block_on(synod_store_cli::run(args)),
         Command::Members(args) => block_on(members::run(args)),

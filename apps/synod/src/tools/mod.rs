@@ -85,6 +85,8 @@ pub(crate) enum Bench {
     Queue(QueueArgs),
     /// Benchmark the tunable store; the keys that it writes under `synod-bench/` are kept
     Store(bench::store::StoreArgs),
+    /// Benchmark the cache through its plain ports; its keys under `synod-bench/` expire after a minute
+    Cache(bench::cache::CacheArgs),
     /// Benchmark the file system: write and read throughput, and metadata operations
     Fs(bench::fs::FsArgs),
     /// Benchmark the cluster manager: the rate and latency of tasks that end at once
@@ -124,6 +126,7 @@ pub(crate) fn run(tool: Tool, log_format: LogFormat) -> Result<Exit> {
             Bench::Kv(args) => bench::run(&args),
             Bench::Queue(args) => bench::queue::run(&args),
             Bench::Store(args) => bench::store::run(&args),
+            Bench::Cache(args) => bench::cache::run(&args),
             Bench::Fs(args) => bench::fs::run(&args),
             Bench::Tasks(args) => bench::tasks::run(&args),
             Bench::Failover(args) => bench::failover::run(&args),

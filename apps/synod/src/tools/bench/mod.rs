@@ -4,6 +4,7 @@
 //! [`synod_bench`] generates the load, `load` has its options, and `report` prints. Each other
 //! benchmark has a module of its name.
 
+pub(crate) mod cache;
 pub(crate) mod elect;
 pub(crate) mod failover;
 pub(crate) mod fs;
