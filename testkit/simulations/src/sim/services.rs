@@ -39,6 +39,7 @@ pub(super) const TRIALS: &[Trial] = &[
         "The tunable store, with nodes that join, leave and lose their disks",
         synod_store_sim
     ),
+    trial!("cache", "The cache: failovers, replication and moves of slots", synod_cache_sim),
     trial!("fs", "The file system: master, chunk servers and clients", synod_fs_sim),
     trial!("tasks", "The cluster manager: masters, agents and frameworks", synod_tasks_sim),
     trial!("job", "MapReduce: a replicated coordinator, workers and their shuffle", job_cluster),

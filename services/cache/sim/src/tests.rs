@@ -1,0 +1,52 @@
+//! Seeded runs, injected bugs, and scenarios of a cluster.
+
+mod scenarios;
+
+use synod_engine::{Sometimes, Without};
+use synod_sim::{Kind, Plan, Report};
+
+use crate::{MIXES, POINTS, RULES, run};
+
+fn plan(seed: u64) -> Plan {
+    Plan { seed, mix: MIXES[seed as usize % MIXES.len()].clone(), ..Plan::default() }
+}
+
+fn report(seed: u64, disabled: &[&str]) -> Report {
+    run(plan(seed), Without::named(RULES, disabled).unwrap()).report
+}
+
+/// Runs the seeds, and returns the coverage.
+fn sound(seeds: impl IntoIterator<Item = u64>) -> Sometimes {
+    let (mut sometimes, mut failures) = (Sometimes::default(), Vec::new());
+    for seed in seeds {
+        let report = report(seed, &[]);
+        sometimes.merge(&report.sometimes);
+        if !report.verdict.is_sound() {
+            failures.push(report.to_string());
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    sometimes
+}
+
+#[test]
+fn runs_are_sound_and_reach_every_point() {
+    let sometimes = sound(0..100);
+    for point in POINTS {
+        assert!(sometimes.count(point) > 0, "{point}");
+    }
+}
+
+#[test]
+fn a_seed_repeats_its_run() {
+    assert_eq!(report(3, &[]), report(3, &[]));
+}
+
+#[test]
+fn each_injected_bug_is_found() {
+    for rule in RULES {
+        let mut reports = (0..1000).map(|seed| report(seed, &[rule]));
+        let found = reports.find(|report| report.verdict.kind() == Kind::Safety);
+        assert!(found.is_some(), "{rule}");
+    }
+}
