@@ -27,6 +27,9 @@ spec:
   ports:
     - {name: client, port: 7101}
     - {name: http, port: 7301}
+    # Served once SYNOD_NODE_SERVICES names the cache.
+    - {name: cache-cluster, port: 7401}
+    - {name: cache-plain, port: 7501}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

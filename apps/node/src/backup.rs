@@ -69,6 +69,10 @@ pub(crate) fn load<S: HostedState + Default>(
 pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sources {
     let (mut held, mut left_out) = (Vec::new(), Vec::new());
     for service @ &Service { name, group, .. } in services {
+        if let Some(why) = service.offline.left_out {
+            left_out.push(LeftOut { name: name.into(), instead: why.into() });
+            continue;
+        }
         match service.external_data() {
             None => held.extend(node.freezer(group).map(|freezer| (name, freezer))),
             Some(ExternalData { items, .. }) => {

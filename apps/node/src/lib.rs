@@ -10,6 +10,8 @@
 #[cfg(feature = "auth")]
 mod auth;
 pub mod backup;
+#[cfg(feature = "cache")]
+mod cache;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod front;
@@ -77,6 +79,8 @@ pub const SERVICES: &[Service] = &[
     jobs::SERVICE,
     #[cfg(feature = "etcd")]
     etcd::SERVICE,
+    #[cfg(feature = "cache")]
+    cache::SERVICE,
 ];
 
 /// A service that a node can host.
@@ -163,6 +167,9 @@ const _: () = {
 struct Base<'a> {
     /// The node's identity and data directory.
     node: &'a NodeConfig,
+    /// The node's file, if it was started from one.
+    #[allow(dead_code, reason = "the services that use it are features")]
+    file: Option<&'a Node>,
     engine: EngineName,
     part: Part,
     settings: &'a LogSettings,
@@ -241,6 +248,30 @@ pub fn start(
 /// As [`start_mixed`]; [`StartError::Io`] if a service cannot use what it finds in the node's directory.
 pub fn start_with_fronts(
     engine: EngineName,
+    node: (&NodeConfig, Endpoints),
+    part: &dyn Fn(&Identity) -> Part,
+    settings: &LogSettings,
+    services: (&[Service], Watched),
+) -> Result<(AnyNode, Fronts), StartError> {
+    start_services(None, engine, node, part, settings, services)
+}
+
+/// As [`start_with_fronts`], with the settings of the node's `file`, also those of its services.
+///
+/// # Errors
+/// As [`start_with_fronts`].
+pub fn start_from_file(
+    file: &Node,
+    node: (&NodeConfig, Endpoints),
+    services: (&[Service], Watched),
+) -> Result<(AnyNode, Fronts), StartError> {
+    let part = |identity: &Identity| file.part_as(identity);
+    start_services(Some(file), file.engine, node, &part, &file.log_settings(), services)
+}
+
+fn start_services(
+    file: Option<&Node>,
+    engine: EngineName,
     (node, endpoints): (&NodeConfig, Endpoints),
     part: &dyn Fn(&Identity) -> Part,
     settings: &LogSettings,
@@ -251,8 +282,18 @@ pub fn start_with_fronts(
         let (part, cluster, reserve) = (part(identity), store.cluster(), DiskReserve::of(node));
         let serves_etcd = services.iter().any(|service| service.name == ETCD);
         let fronts = &mut fronts;
-        let mut base =
-            Base { node, engine, part, settings, serves_etcd, store, cluster, reserve, fronts };
+        let mut base = Base {
+            node,
+            file,
+            engine,
+            part,
+            settings,
+            serves_etcd,
+            store,
+            cluster,
+            reserve,
+            fronts,
+        };
         let seeds: Result<Vec<_>, _> = services.iter().map(|service| base.host(service)).collect();
         // Without groups, the start ends before the log is touched.
         let seeds = seeds.map_err(|error| failure = Some(error)).unwrap_or_default();

@@ -16,11 +16,33 @@ pub(crate) struct Offline {
     check: fn(&Setup<'_>) -> Result<(), String>,
     adopt_identity: fn(&Path, ClusterId, NodeId) -> Result<(), String>,
     external_data: fn() -> Option<ExternalData>,
+    /// Checks the service's section of the node's file.
+    check_settings: fn(&Node) -> Result<(), String>,
+    /// The reason why backups leave the service out, if they do.
+    pub(crate) left_out: Option<&'static str>,
 }
 
 impl Offline {
     pub(crate) const fn of<L: Lifecycle>() -> Self {
-        Self { check: L::check, adopt_identity: L::adopt_identity, external_data: L::external_data }
+        Self {
+            check: L::check,
+            adopt_identity: L::adopt_identity,
+            external_data: L::external_data,
+            check_settings: |_| Ok(()),
+            left_out: None,
+        }
+    }
+
+    /// Adds the check of a service that has a section in the node's file.
+    #[cfg(feature = "cache")]
+    pub(crate) const fn with_settings(self, check: fn(&Node) -> Result<(), String>) -> Self {
+        Self { check_settings: check, ..self }
+    }
+
+    /// Keeps the service out of backups, for this reason.
+    #[cfg(feature = "cache")]
+    pub(crate) const fn without_backup(self, why: &'static str) -> Self {
+        Self { left_out: Some(why), ..self }
     }
 }
 
@@ -66,6 +88,7 @@ impl Service {
     pub fn check(&self, file: &Node) -> Result<(), String> {
         let mut setup = Setup::new(&file.dir, file.cluster(), file.id());
         setup.lacks_http = file.me().http.is_none() && !file.joins_all_services();
+        (self.offline.check_settings)(file)?;
         (self.offline.check)(&setup)
     }
 }

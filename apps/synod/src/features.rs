@@ -26,6 +26,7 @@ impl Feature {
 
 const FEATURES: &[Feature] = &[
     Feature::service(cfg!(feature = "store"), &["store"], &[("up", "store")]),
+    Feature::service(cfg!(feature = "cache"), &["cache"], &[("up", "cache"), ("up", "--safe")]),
     Feature::service(cfg!(feature = "etcd"), &[], &[("up", "etcd")]),
     Feature::service(cfg!(feature = "fs"), &["fs"], &[("up", "fs")]),
     Feature::service(cfg!(feature = "tasks"), &["tasks"], &[("up", "tasks")]),

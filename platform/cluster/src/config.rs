@@ -23,6 +23,7 @@ use synod_runtime::Resolver;
 pub use crate::deprecated::{LimitKnobs, TlsKnobs};
 use crate::error::{Error, Kind, Result};
 
+pub(crate) mod cache;
 mod hosted;
 mod hosts;
 mod limits;
@@ -30,6 +31,7 @@ mod services;
 mod settings;
 mod tls;
 
+pub use cache::{CACHE, CachePort, CacheSettings};
 pub use limits::LimitSettings;
 pub use services::{AUTH, ETCD, STORE, Services};
 pub use settings::{Settings, WITHOUT_FILE};
@@ -99,6 +101,9 @@ pub struct Node {
     /// The node's limits.
     #[serde(default, skip_serializing_if = "LimitSettings::is_default")]
     pub limits: LimitSettings,
+    /// The settings of the cache.
+    #[serde(default, skip_serializing_if = "CacheSettings::is_default")]
+    pub cache: CacheSettings,
     /// The TLS settings. With them the node also hosts the user service and checks permissions.
     pub tls: Option<TlsSettings>,
     /// The nodes and their addresses.
@@ -178,6 +183,7 @@ impl Node {
         }
         node.check_log().map_err(|error| invalid(path, &format!("[log] {error}")))?;
         node.limits.check().map_err(|what| invalid(path, &format!("[limits] {what}")))?;
+        node.check_cache().map_err(|what| invalid(path, &format!("[cache] {what}")))?;
         Ok(node)
     }
 
@@ -395,6 +401,7 @@ mod tests {
             engine: EngineName::default(),
             log: LogSettings::default(),
             limits: LimitSettings::default(),
+            cache: CacheSettings::default(),
             tls: None,
             nodes: vec![member(1), member(2)],
         }

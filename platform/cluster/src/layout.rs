@@ -15,6 +15,8 @@ use crate::error::{Error, Kind, Result};
 use crate::lock::{DirLock, LOCK_FILE, acquire, try_lock_dir};
 use crate::ports;
 
+mod cache;
+
 /// Describes the cluster to clients.
 pub const CLUSTER_FILE: &str = "cluster.toml";
 /// The name of the cluster file until all other files are written.
@@ -40,6 +42,8 @@ pub struct LocalOptions {
     pub port: Option<u16>,
     /// Whether killed nodes are restarted.
     pub restart: bool,
+    /// Whether to put the cache into safe mode.
+    pub safe_cache: bool,
 }
 
 /// Locks and reads the cluster in `dir`. Creates one if the directory is empty or missing.
@@ -52,18 +56,20 @@ pub fn prepare(dir: &Path, options: &LocalOptions) -> Result<(Cluster, DirLock)>
         let (cluster, lock) = (existing(dir, options)?, acquire(dir, options.restart)?);
         for member in &cluster.nodes {
             add_services(&node_file(dir, member.id), &options.services)?;
+            cache::complete(&node_file(dir, member.id), options)?;
         }
         return Ok((cluster, lock));
     }
     check_empty(dir)?;
     let cluster = new_cluster(options)?;
-    check_ports(&cluster)?;
+    let nodes = new_nodes(&cluster, options)?;
+    check_ports(&nodes)?;
     let missing: Vec<&Path> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
     let made = std::fs::create_dir_all(dir).map_err(|error| cannot(dir, &error));
     let made = made.and_then(|()| {
         let mut lock = try_lock_dir(dir)?;
         let written =
-            lock.write_holder(options.restart).and_then(|()| write(dir, &cluster, options));
+            lock.write_holder(options.restart).and_then(|()| write(dir, &cluster, &nodes));
         if written.is_err() {
             clear(dir, &cluster);
         }
@@ -125,15 +131,23 @@ fn check_empty(dir: &Path) -> Result<()> {
 }
 
 /// Writes the files of a new cluster. `cluster.toml` gets its name last: a directory with it is complete.
-fn write(dir: &Path, cluster: &Cluster, options: &LocalOptions) -> std::io::Result<()> {
+fn write(dir: &Path, cluster: &Cluster, nodes: &[Node]) -> std::io::Result<()> {
     let write = |path: PathBuf, text: String| {
         let mut file = File::create(path)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()
     };
     write(dir.join(PENDING_FILE), cluster.to_toml())?;
-    for member in &cluster.nodes {
-        let node = Node {
+    for node in nodes {
+        write(node_file(dir, node.id), node.to_toml())?;
+    }
+    rename_durably(&dir.join(PENDING_FILE), &dir.join(CLUSTER_FILE))
+}
+
+/// The files of the nodes of a new cluster.
+fn new_nodes(cluster: &Cluster, options: &LocalOptions) -> Result<Vec<Node>> {
+    let describe = |member: &Member| {
+        let mut node = Node {
             id: member.id,
             dir: format!("node{}", member.id).into(),
             cluster: cluster.cluster,
@@ -143,12 +157,16 @@ fn write(dir: &Path, cluster: &Cluster, options: &LocalOptions) -> std::io::Resu
             log: Default::default(),
             services: Services::default().with(&options.services),
             limits: Default::default(),
+            cache: Default::default(),
             tls: None,
             nodes: cluster.nodes.clone(),
         };
-        write(node_file(dir, member.id), node.to_toml())?;
-    }
-    rename_durably(&dir.join(PENDING_FILE), &dir.join(CLUSTER_FILE))
+        if node.names_cache() {
+            node.cache = cache::settings(member, &node.cache, options)?;
+        }
+        Ok(node)
+    };
+    cluster.nodes.iter().map(describe).collect()
 }
 
 /// Adds services to a node's file. The rest of the file stays as it is.
@@ -251,12 +269,18 @@ fn new_cluster(options: &LocalOptions) -> Result<Cluster> {
 }
 
 /// Checks that all addresses of a new cluster are free, before any file is written.
-fn check_ports(cluster: &Cluster) -> Result<()> {
-    let addresses = cluster.nodes.iter().flat_map(|node| {
-        [&node.client, &node.peer].into_iter().chain(&node.http).map(|address| (node.id, address))
-    });
+fn check_ports(nodes: &[Node]) -> Result<()> {
+    let mut addresses = Vec::new();
+    for node in nodes {
+        let Member { id, client, peer, http } = node.me().clone();
+        addresses.extend([client, peer].into_iter().chain(http).map(|address| (id, address)));
+        if node.names_cache() {
+            let too_high = |_| Error::new(Kind::Usage, "--port is too high for the cache's ports");
+            addresses.extend(node.cache_ports().map_err(too_high)?.map(|port| (id, port.listen)));
+        }
+    }
     for (node, address) in addresses {
-        TcpListener::bind(address).map_err(|error| {
+        TcpListener::bind(&address).map_err(|error| {
             let what = format!(
                 "node {node} cannot listen on {address}: {error}; nothing was changed; choose other ports with \
                  --port (0 takes free ones)"

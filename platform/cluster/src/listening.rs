@@ -46,7 +46,11 @@ impl Listening {
     /// # Errors
     /// As [`take`](Self::take).
     pub fn check(config: &Node, resolver: &Resolver) -> Result<()> {
-        Self::reserve(config, resolver).map(drop)
+        let _held = Self::reserve(config, resolver)?;
+        if config.names_cache() {
+            reserve_cache(config, resolver)?;
+        }
+        Ok(())
     }
 
     fn reserve(config: &Node, resolver: &Resolver) -> Result<Self> {
@@ -58,6 +62,20 @@ impl Listening {
         let http = http.map_or(Ok(Vec::new()), |http| take(http, "metrics and health"))?;
         Ok(Self { clients, peers, http })
     }
+}
+
+/// Reserves the addresses of the cache's cluster port and of its plain port.
+///
+/// # Errors
+/// If an address is in use or does not belong to this host.
+pub fn reserve_cache(config: &Node, resolver: &Resolver) -> Result<[Vec<Reserved>; 2]> {
+    let [cluster, plain] = config.cache_ports().map_err(|why| Error::new(Kind::Usage, why))?;
+    let take =
+        |endpoint: &str, purpose| take(endpoint, purpose, resolver, || outward(config, resolver));
+    Ok([
+        take(&cluster.listen, "the cache (`listen` in `[cache]`)")?,
+        take(&plain.listen, "the cache (`plain_listen` in `[cache]`)")?,
+    ])
 }
 
 /// Starts listening on the reserved addresses. Must be called within a runtime.

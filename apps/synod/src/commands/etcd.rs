@@ -97,6 +97,7 @@ fn configure(flags: &Flags) -> std::result::Result<(Node, Overrides), String> {
         listen: Listen::default(),
         log,
         limits,
+        cache: Default::default(),
         tls: None,
         nodes: members.all.iter().map(addresses).collect(),
     };

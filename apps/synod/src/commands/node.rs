@@ -15,7 +15,7 @@ use synod_cluster::processes::die_with;
 use synod_engine::NodeId;
 use synod_native::{ReplyTo, Server, Watched};
 use synod_node::{HttpServer, NodeAddresses};
-use synod_runtime::{AnyNode, DiskReserve, Identity, PeerVersion, Reserved, Resolver, StopReason};
+use synod_runtime::{AnyNode, DiskReserve, PeerVersion, Reserved, Resolver, StopReason};
 use synod_serve::{Attachment, Front, Fronts, Service, backup};
 use synod_tls::Connector;
 use tokio::net::TcpListener;
@@ -252,14 +252,7 @@ fn start(
 ) -> Result<(AnyNode, Fronts, DiskReserve)> {
     let (node, endpoints) = config.hosted(peers);
     let endpoints = endpoints.connector(Connector::current());
-    let (part, log_settings) =
-        (|identity: &Identity| config.part_as(identity), config.log_settings());
-    let (started, fronts) = synod_serve::start_with_fronts(
-        config.engine,
-        (&node, endpoints),
-        &part,
-        &log_settings,
-        (services, store),
-    )?;
+    let (started, fronts) =
+        synod_serve::start_from_file(config, (&node, endpoints), (services, store))?;
     Ok((started, fronts, DiskReserve::of(&node)))
 }

@@ -12,7 +12,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{make_nonblocking, print_json};
 use synod_cli::{LogFormat, note, outln};
-use synod_cluster::config::{AUTH, Cluster};
+use synod_cluster::config::{AUTH, CACHE, Cluster};
 use synod_cluster::discovery::DiscoveryFile;
 use synod_cluster::layout::CLUSTER_FILE;
 use synod_cluster::processes::{Ended, Program};
@@ -44,7 +44,7 @@ pub(crate) struct UpArgs {
     #[arg(long, default_value = "synod-data")]
     dir: PathBuf,
     /// The first client port of a new cluster [default: 7101]; peer ports are 100 higher, HTTP
-    /// ports 200 higher; 0 picks free ports. An existing cluster keeps its own
+    /// ports 200, and the cache's 300 and 400; 0 picks free ports. An existing cluster keeps its own
     #[arg(long)]
     port: Option<u16>,
     /// Require TLS and check permissions; creates certificates in DIR/certs, also for an existing
@@ -52,6 +52,10 @@ pub(crate) struct UpArgs {
     #[cfg(feature = "auth")]
     #[arg(long)]
     secure: bool,
+    /// Put the cache into safe mode, for locks: a failover loses no acknowledged write
+    #[cfg(feature = "cache")]
+    #[arg(long)]
+    safe: bool,
     /// Restart nodes that were killed
     #[arg(long)]
     restart: bool,
@@ -80,7 +84,11 @@ impl UpArgs {
                 services.push(name);
             }
         }
-        LocalOptions { services, nodes, engine, port, restart }
+        #[cfg(feature = "cache")]
+        let safe_cache = self.safe;
+        #[cfg(not(feature = "cache"))]
+        let safe_cache = false;
+        LocalOptions { services, nodes, engine, port, restart, safe_cache }
     }
 
     /// Warns if `--port` is ignored because an existing cluster keeps its own ports.
@@ -103,6 +111,11 @@ fn service() -> PossibleValuesParser {
 }
 
 pub(crate) async fn run(args: UpArgs, log_format: LogFormat) -> Result<Exit> {
+    let LocalOptions { safe_cache, services, .. } = args.options();
+    if safe_cache && !services.iter().any(|name| name == CACHE) {
+        let what = "--safe is a mode of the cache: name `cache` too; nothing was changed";
+        return Err(Failure::usage(what).in_json(args.json));
+    }
     #[cfg(feature = "auth")]
     synod_auth_cli::secure(&args.dir, &args.options(), args.secure)
         .map_err(|failure| failure.in_json(args.json))?;

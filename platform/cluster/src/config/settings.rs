@@ -13,7 +13,7 @@ use crate::error::{Error, Kind, Result};
 
 const PREFIX: &str = "SYNOD_NODE_";
 const KEYS: [&str; 8] = ["id", "dir", "cluster", "engine", "services", "join", "hosts", "node"];
-const SECTIONS: [&str; 4] = ["listen", "log", "limits", "tls"];
+const SECTIONS: [&str; 5] = ["listen", "log", "limits", "tls", "cache"];
 
 /// The name of the configuration in messages, if there is no file.
 pub const WITHOUT_FILE: &str = "the node's settings";

@@ -37,7 +37,7 @@ fn applies(kind: Kind, service: &str) -> bool {
     match kind {
         Kind::Read | Kind::Admin => true,
         Kind::Write => ![CLUSTER, AUTH].contains(&service),
-        Kind::Watch => !WITHOUT_NAMES.contains(&service) && !["store", "fs"].contains(&service),
+        Kind::Watch => !WITHOUT_NAMES.contains(&service) && !["store", "fs", "cache"].contains(&service),
     }
 }
 

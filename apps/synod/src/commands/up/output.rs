@@ -17,14 +17,18 @@ pub(super) type Pids = BTreeMap<u64, u32>;
 
 pub(super) fn started_as_json(cluster: &Cluster, pids: &Pids, dir: &Path) -> Value {
     let nodes = cluster.nodes.iter().map(|node| {
-        json!({
+        let mut described = json!({
             "node": node.id,
             "pid": pids.get(&node.id),
             "client": node.client,
             "peer": node.peer,
             "http": node.http,
             "log": layout::log_file(dir, node.id),
-        })
+        });
+        if let Some([cluster, plain]) = cache_addresses(dir, node.id) {
+            described["cache"] = json!({ "cluster": cluster, "plain": plain });
+        }
+        described
     });
     json!({
         "event": "started",
@@ -67,6 +71,7 @@ pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: 
         let example = secured(cluster, format!("etcdctl --endpoints {} get greeting", urls[0]));
         outln!("Clients of etcd see the keys of `kv`: {example}\n");
     }
+    show_cache(cluster, dir);
     outln!("Try it:");
     for hint in services.iter().flat_map(examples).chain(["{synod} status{cluster}".into()]) {
         let hint = secured(cluster, hint.replace("{http}", http.unwrap_or_default()));
@@ -85,6 +90,27 @@ pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: 
     if let Some(pid) = pids.get(&leader).filter(|_| pids.len() > 2) {
         outln!("`kill -9 {pid}` kills the leader, and writes continue.");
     }
+}
+
+/// Prints the addresses of the cache, if the cluster hosts it.
+fn show_cache(cluster: &Cluster, dir: &Path) {
+    let strong = anstyle::Style::new().bold();
+    let nodes =
+        Vec::from_iter(cluster.nodes.iter().filter_map(|node| cache_addresses(dir, node.id)));
+    if nodes.is_empty() {
+        return;
+    }
+    let scheme = if cluster.tls.is_some() { "rediss" } else { "redis" };
+    let plain = Vec::from_iter(nodes.iter().map(|[_, plain]| format!("{scheme}://{plain}")));
+    let sharded = Vec::from_iter(nodes.iter().map(|[cluster, _]| cluster.as_str()));
+    outln!("Cache for any Redis client: {strong}{}{strong:#}", plain.join(" "));
+    outln!("Cache for Redis Cluster clients: {strong}{}{strong:#}\n", sharded.join(" "));
+}
+
+/// The announced addresses of a node's cluster port and plain port, if it hosts the cache.
+fn cache_addresses(dir: &Path, node: u64) -> Option<[String; 2]> {
+    let node = Node::read(&layout::node_file(dir, node)).ok().filter(Node::names_cache)?;
+    Some(node.cache_ports().ok()?.map(|port| port.announced))
 }
 
 /// The example commands of a service, with placeholders.

@@ -1,0 +1,95 @@
+//! Places the copies of each shard, and chooses the preferred primary.
+//!
+//! A copy is added first, and the copy that it replaces is dropped only after it has caught up.
+
+use alloc::vec::Vec;
+
+use synod_engine::{Instant, NodeId};
+
+use super::{Members, Planner};
+use crate::{Map, Shard, ShardId};
+
+/// The number of copies of a shard: a primary and a replica.
+const COPIES: usize = 2;
+
+impl Planner {
+    /// Brings the copies of each shard a step closer to the wanted ones.
+    pub(super) fn place_copies(&self, map: &mut Map, members: &Members, now: Instant) {
+        for id in Vec::from_iter(map.shards.keys().copied()) {
+            // Without a primary no copy can be filled, and any copy may be the last one.
+            if self.survey.primary(id).is_none() {
+                continue;
+            }
+            let wanted = self.wanted_copies(&map.shards[&id], map, members, now);
+            let copies = &mut map.shards.get_mut(&id).expect("the id is from this map").copies;
+            for node in &wanted {
+                if !copies.contains(node) && self.is_available(*node, members) {
+                    copies.push(*node);
+                }
+            }
+            let can_lead = |node: &NodeId| {
+                self.survey.is_current(*node, id) && self.is_available(*node, members)
+            };
+            let candidates = wanted.iter().filter(|node| copies.contains(node)).chain(&*copies);
+            if let Some(preferred) = candidates.copied().find(can_lead) {
+                copies.sort_by_key(|node| *node != preferred);
+            }
+            let is_complete = wanted.len() >= COPIES.min(members.holders.len())
+                && wanted.iter().all(|node| copies.contains(node) && can_lead(node));
+            if is_complete && self.survey.primary(id).is_some_and(|(node, _)| node == copies[0]) {
+                copies.retain(|node| wanted.contains(node));
+            }
+        }
+    }
+
+    /// The hosts that should have a copy of `shard`, the one that should lead first.
+    fn wanted_copies(
+        &self,
+        shard: &Shard,
+        map: &Map,
+        members: &Members,
+        now: Instant,
+    ) -> Vec<NodeId> {
+        let holders = members.holders.iter().copied();
+        let candidates: Vec<_> = match shard.home {
+            Some(home) => {
+                let (earlier, later): (Vec<_>, Vec<_>) = holders.partition(|node| *node < home);
+                [later, earlier].concat()
+            }
+            // A shard that gives away its slots stays where it is, also on a draining host.
+            None => {
+                let others = holders.filter(|node| !shard.copies.contains(node));
+                shard.copies.iter().copied().chain(others).collect()
+            }
+        };
+        let is_usable =
+            |node: &NodeId| map.hosts.contains_key(node) && !self.is_given_up(*node, members, now);
+        candidates.into_iter().filter(is_usable).take(COPIES).collect()
+    }
+
+    /// The epoch of the shard's primary, if the election agrees with the map and every copy is current.
+    pub(super) fn healthy_epoch(&self, id: ShardId, map: &Map) -> Option<u64> {
+        let (copies, (_, primary)) = (&map.shards.get(&id)?.copies, self.survey.primary(id)?);
+        let is_current = |node: &NodeId| {
+            self.survey.is_current(*node, id)
+                && self.survey.copy(*node, id).is_some_and(|copy| copy.epoch == primary.epoch)
+        };
+        let is_agreed = primary.hosts.iter().all(|node| copies.contains(node));
+        (is_agreed && copies.iter().all(is_current)).then_some(primary.epoch)
+    }
+
+    /// Like [`healthy_epoch`](Self::healthy_epoch), if no change of the shard's copies is due.
+    pub(super) fn settled_epoch(
+        &self,
+        id: ShardId,
+        map: &Map,
+        members: &Members,
+        now: Instant,
+    ) -> Option<u64> {
+        let shard = &map.shards[&id];
+        let is_settled = shard.copies == self.wanted_copies(shard, map, members, now)
+            && shard.copies.iter().all(|node| self.is_available(*node, members))
+            && self.survey.primary(id)?.0 == shard.copies[0];
+        self.healthy_epoch(id, map).filter(|_| is_settled)
+    }
+}

@@ -1,0 +1,241 @@
+//! Starts the cache in a node, and connects its data threads to the log and to the election.
+
+mod control;
+mod history;
+mod http;
+mod lifecycle;
+mod metrics;
+mod settings;
+
+use std::io;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_cache_core::{
+    Addresses, DutyInput, Exchange, Map, MapDuties, Picture, Received, ShardId,
+};
+use synod_cluster::config::Node;
+use synod_cluster::listening::{allow_connections, reserve_cache};
+use synod_election::failover::hosted::{self, Assignments};
+use synod_engine::{GroupId, NodeId, Sound};
+use synod_node::{Hosted, Security};
+use synod_runtime::solo::User;
+use synod_runtime::{AnyNode, AnySeed, DutiesHandle, Handle, Oneshot, Reserved, Resolver};
+use synod_tls::Connector;
+use tokio::sync::{mpsc, watch};
+use tokio::time::sleep;
+
+use crate::host::{Host, HostOptions};
+use control::Control;
+pub use lifecycle::CacheLifecycle;
+pub use settings::Settings;
+
+/// Maximum number of statuses from other nodes that wait. Further ones are dropped.
+const MAX_QUEUED_STATUSES: usize = 256;
+/// Pause before the next attempt to open the cache's ports.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+type Election = hosted::Host<Sound>;
+type MapLog = Handle<Map, Oneshot<Map>>;
+type Duties = DutiesHandle<DutyInput, std::convert::Infallible>;
+/// The listeners of the cluster port and of the plain port.
+type Listeners = [Vec<TcpListener>; 2];
+
+/// The groups of the cache in a node.
+#[derive(Clone, Copy, Debug)]
+pub struct Groups {
+    /// The log of the map.
+    pub map: GroupId,
+    /// The engine that elects primaries.
+    pub election: GroupId,
+    /// The engine that carries the status of hosts.
+    pub exchange: GroupId,
+}
+
+/// A cache whose node does not run yet.
+pub struct Dormant {
+    groups: Groups,
+    settings: Settings,
+    duties: Duties,
+    pictures: watch::Sender<Arc<Picture>>,
+    statuses: mpsc::Receiver<Received>,
+}
+
+/// A cache whose node runs, and does not serve clients yet.
+pub struct Opened {
+    control: Arc<Control>,
+    file: Node,
+    duties: Duties,
+    statuses: mpsc::Receiver<Received>,
+    listeners: Option<Listeners>,
+}
+
+impl Dormant {
+    /// Returns the cache, and the seeds of its two engines. `map` is the seed of its log.
+    ///
+    /// # Panics
+    /// If that seed does not have the duties [`MapDuties`], or they are already connected.
+    #[must_use]
+    pub fn new(
+        node: NodeId,
+        settings: Settings,
+        groups: Groups,
+        map: &mut AnySeed,
+    ) -> (Self, [AnySeed; 2]) {
+        let duties = map.connect_duties::<Map, Oneshot<Map>, MapDuties>();
+        let duties = duties.expect("the log of the map has its duties");
+        let pictures = watch::Sender::new(Arc::new(Picture::new(node)));
+        let (received, statuses) = mpsc::channel(MAX_QUEUED_STATUSES);
+        let mut config = hosted::Config::new(node);
+        config.timeout_ms = settings.failover_timeout_ms;
+        let seeds = [
+            AnySeed::engine::<Election, _>(groups.election, config, Publisher(pictures.clone())),
+            AnySeed::engine::<Exchange, _>(groups.exchange, (), Inbox(received)),
+        ];
+        (
+            Self { groups, settings, duties, pictures, statuses },
+            seeds.map(|seed| seed.follows(groups.map)),
+        )
+    }
+
+    /// Opens the cache's ports, if the node's file names the service. A node that joins hosts all
+    /// services, and opens these ports only once it knows that its cluster has a cache.
+    ///
+    /// # Errors
+    /// If a port cannot be opened.
+    ///
+    /// # Panics
+    /// If `node` does not host the cache's groups.
+    pub fn open(self, node: &mut AnyNode, file: &Node) -> Result<Opened, String> {
+        let Self { groups, settings, duties, pictures, statuses } = self;
+        let listeners = file.names_cache().then(|| listen(file, &settings)).transpose()?;
+        let control = Arc::new(Control {
+            me: file.id(),
+            incarnation: node.identity().incarnation.0,
+            settings,
+            log: node.group(groups.map).expect("the node hosts the log of the map"),
+            election: node.engine(groups.election).expect("the node hosts the election"),
+            exchange: node.engine(groups.exchange).expect("the node hosts the exchange"),
+            pictures,
+            reports: watch::Sender::default(),
+            host: Default::default(),
+            state: Default::default(),
+        });
+        node.metrics.register_collector(Box::new(metrics::Counters(control.clone())));
+        Ok(Opened { control, file: file.clone(), duties, statuses, listeners })
+    }
+}
+
+impl Opened {
+    /// The cache's routes and lifecycle.
+    #[must_use]
+    pub fn shown(&self) -> Hosted {
+        http::shown(&self.control).with_lifecycle(CacheLifecycle(self.control.clone()))
+    }
+
+    /// The graceful stop: hands over the primaries, and then closes the ports.
+    pub fn stop(&self) -> impl Future<Output = ()> + use<> {
+        let control = self.control.clone();
+        async move {
+            let Some(host) = control.host.get().cloned() else { return };
+            control.hand_over().await;
+            tokio::task::spawn_blocking(move || host.stop()).await.ok();
+        }
+    }
+
+    /// Serves clients on threads of the cache's own, once the cluster has the service. Must be
+    /// called within a runtime that runs as long as the node.
+    pub fn serve(self, security: Arc<Security>) {
+        let Self { control, file, duties, statuses, mut listeners } = self;
+        tokio::spawn(async move {
+            if listeners.is_none() {
+                control.founded().await;
+            }
+            let addresses = loop {
+                let listeners =
+                    listeners.take().map_or_else(|| listen(&file, &control.settings), Ok);
+                let started =
+                    listeners.and_then(|listeners| start(&control, &file, listeners, &security));
+                control.set_failure(started.as_ref().err());
+                match started {
+                    Ok(addresses) => break addresses,
+                    Err(_) => sleep(RETRY_PAUSE).await,
+                }
+            };
+            control.run(addresses, duties, statuses).await;
+        });
+    }
+}
+
+/// Opens the cluster port and the plain port.
+fn listen(file: &Node, settings: &Settings) -> Result<Listeners, String> {
+    let limits = file.limits.native();
+    let others = limits.max_connections.saturating_add(limits.max_http_connections as u32);
+    allow_connections(others.saturating_add(settings.max_connections).saturating_mul(2));
+    let [cluster, plain] = reserve_cache(file, &Resolver::default()).map_err(|error| error.what)?;
+    let open = |port: Vec<Reserved>| {
+        let listeners: io::Result<_> = port.into_iter().map(Reserved::listen).collect();
+        listeners.map_err(|error| format!("cannot listen for the cache: {error}"))
+    };
+    Ok([open(cluster)?, open(plain)?])
+}
+
+/// Starts the data threads. Returns the addresses to announce.
+fn start(
+    control: &Control,
+    file: &Node,
+    [cluster_listeners, plain_listeners]: Listeners,
+    security: &Arc<Security>,
+) -> Result<Addresses, String> {
+    let cannot = |error: io::Error| format!("cannot start the cache: {error}");
+    let announce = |address: String, listeners: &[TcpListener]| match address.strip_suffix(":0") {
+        Some(host) => listeners[0].local_addr().map(|bound| format!("{host}:{}", bound.port())),
+        None => Ok(address),
+    };
+    let [cluster, plain] = file.cache_ports()?;
+    let addresses = Addresses {
+        cluster: announce(cluster.announced, &cluster_listeners).map_err(cannot)?,
+        plain: announce(plain.announced, &plain_listeners).map_err(cannot)?,
+        peer: file.me().peer.clone(),
+    };
+    let settings = &control.settings;
+    let host = Host::start(HostOptions {
+        cluster_listeners,
+        plain_listeners,
+        security: security.clone(),
+        connector: Connector::current(),
+        picture: control.pictures.subscribe(),
+        reports: control.reports.clone(),
+        threads: settings.threads,
+        max_memory_bytes: settings.max_memory_bytes,
+        eviction: settings.eviction,
+        max_connections: settings.max_connections as usize,
+        replica_timeout_ms: settings.replica_timeout_ms,
+        script_timeout_ms: settings.script_timeout_ms,
+    });
+    let host = host.map_err(cannot)?;
+    control.host.get_or_init(|| host);
+    tracing::info!(cluster = addresses.cluster, plain = addresses.plain, "cache: listening");
+    Ok(addresses)
+}
+
+/// Publishes the election's assignments to the data threads.
+struct Publisher(watch::Sender<Arc<Picture>>);
+
+impl User<Election> for Publisher {
+    fn told(&mut self, Assignments(assignments): Assignments) {
+        let by_shard = assignments.into_iter().map(|next| (ShardId(next.shard), next));
+        self.0.send_modify(|picture| Arc::make_mut(picture).assignments = by_shard.collect());
+    }
+}
+
+/// Queues the statuses of other nodes.
+struct Inbox(mpsc::Sender<Received>);
+
+impl User<Exchange> for Inbox {
+    fn told(&mut self, received: Received) {
+        // Each node repeats its status.
+        self.0.try_send(received).ok();
+    }
+}

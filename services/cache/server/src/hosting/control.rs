@@ -1,0 +1,265 @@
+//! Passes maps, reports and statuses between the log, the election, the data threads and the
+//! other nodes.
+
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
+
+use synod_cache_core::{
+    Addresses, DutyInput, Exchange, HostStatus, Map, Members, Picture, Received, Report, Survey,
+};
+use synod_consensus::{MemberRole, Role};
+use synod_election::failover::hosted::Request;
+use synod_engine::{NodeId, Token};
+use synod_io::sync::lock;
+use synod_lifecycle::{ClusterState, FeatureLevel};
+use synod_runtime::{DutiesSender, EngineHandle, Outcome};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+
+use super::history::History;
+use super::{Duties, Election, MapLog, Settings};
+use crate::clock;
+use crate::host::Host;
+
+/// Interval between the statuses of a host.
+const STATUS_INTERVAL: Duration = Duration::from_millis(200);
+/// Delay before a request that failed is repeated.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Maximum time for which a stopping node waits until its primaries have handed over.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The control plane of one host.
+pub(super) struct Control {
+    pub me: NodeId,
+    pub incarnation: u64,
+    pub settings: Settings,
+    pub log: MapLog,
+    pub election: EngineHandle<Election>,
+    pub exchange: EngineHandle<Exchange>,
+    pub pictures: watch::Sender<Arc<Picture>>,
+    pub reports: watch::Sender<Report>,
+    /// Set once the data threads run.
+    pub host: OnceLock<Arc<Host>>,
+    pub state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// `None` until the node has caught up with the cluster's state.
+    pub cluster: Option<ClusterState>,
+    pub survey: Survey,
+    pub history: History,
+    /// The reason why the data threads do not run.
+    pub failure: Option<String>,
+    is_stopping: bool,
+    /// The input of the duties, while this node leads the log.
+    duties: Option<DutiesSender<DutyInput>>,
+}
+
+impl Control {
+    /// The state, without the hosts that have gone silent.
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = lock(&self.state);
+        state.survey.expire(clock::now());
+        state
+    }
+
+    pub(super) fn picture(&self) -> Arc<Picture> {
+        self.pictures.borrow().clone()
+    }
+
+    /// Records why the data threads do not run, and logs each new reason.
+    pub(super) fn set_failure(&self, failure: Option<&String>) {
+        let earlier = std::mem::replace(&mut self.state().failure, failure.cloned());
+        if let Some(why) = failure.filter(|why| earlier.as_ref() != Some(why)) {
+            tracing::error!("cache: {why}");
+        }
+    }
+
+    /// Waits until the cluster has the service.
+    pub(super) async fn founded(&self) {
+        if self.log.changes().wait_for(|status| !status.log.members.is_empty()).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// The voters, if this node leads, they are not changing, and all can read the map.
+    pub(super) fn members(&self) -> Option<Members> {
+        let (log, cluster) = (self.log.status().log, self.state().cluster.clone()?);
+        cluster.require(FeatureLevel::LEASES).ok()?;
+        if log.role != Role::Leader || !log.members_settled || log.members.is_joint() {
+            return None;
+        }
+        let voters = log.members.iter().filter(|member| member.seat == MemberRole::Voter);
+        let voters = Vec::from_iter(voters.map(|member| member.node));
+        // The survivor of `synod recover` may have been draining.
+        let holds_data = |node: &NodeId| voters.len() == 1 || !cluster.draining.contains(node);
+        let (holders, draining) = voters.iter().copied().partition(holds_data);
+        let restarting =
+            voters.iter().copied().filter(|node| cluster.is_restarting(*node)).collect();
+        Some(Members { holders, draining, restarting })
+    }
+
+    /// Runs for as long as the node does.
+    pub(super) async fn run(
+        self: Arc<Self>,
+        addresses: Addresses,
+        mut duties: Duties,
+        statuses: mpsc::Receiver<Received>,
+    ) {
+        self.founded().await;
+        // Leases depend on these reports, so they must not wait for the thread that serves HTTP.
+        self.host.get().expect("the data threads run").spawn(self.clone().pass_reports());
+        let lead = async {
+            while let Some(session) = duties.next_session().await {
+                let sender = session.sender();
+                self.state().duties = Some(sender.clone());
+                sender.ended().await;
+                self.state().duties = None;
+            }
+        };
+        tokio::join!(lead, self.pass_maps(), self.exchange_statuses(&addresses, statuses));
+    }
+
+    /// Passes each committed map to the data threads, and then to the election.
+    async fn pass_maps(&self) {
+        // The log is replayed after a start. An old map must not be obeyed again.
+        while !matches!(self.log.query(()).await, Outcome::Done(_)) {
+            sleep(RETRY_DELAY).await;
+        }
+        let mut changes = self.log.changes();
+        loop {
+            let applied = changes.borrow_and_update().log.applied;
+            if !self.log.look(Map::clone).await.is_some_and(|map| self.publish(map)) {
+                sleep(RETRY_DELAY).await;
+            } else if changes.wait_for(|status| status.log.applied != applied).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns false if the map must be offered again.
+    fn publish(&self, map: Map) -> bool {
+        // A host on a new directory must not vote in the place of its predecessor.
+        if map.incarnations.get(&self.me).is_some_and(|known| *known != self.incarnation) {
+            return true;
+        }
+        let is_newcomer = self.picture().map.version == 0 && !map.hosts.contains_key(&self.me);
+        if is_newcomer && self.state().survey.may_count_on(self.me, &map) {
+            return false;
+        }
+        let layout = Request::Layout(map.layout());
+        self.pictures.send_modify(|picture| Arc::make_mut(picture).map = Arc::new(map));
+        self.election.request(Token(0), layout).is_ok()
+    }
+
+    async fn pass_reports(self: Arc<Self>) {
+        let mut reports = self.reports.subscribe();
+        while reports.changed().await.is_ok() {
+            let report = reports.borrow_and_update().for_election(clock::now());
+            if self.picture().map.version > 0 {
+                // A refused report is replaced by the next one.
+                self.election.request(Token(0), Request::Report(report)).ok();
+            }
+        }
+    }
+
+    /// Sends this host's status regularly, and at once when a move or a map waits for it.
+    async fn exchange_statuses(
+        &self,
+        addresses: &Addresses,
+        mut statuses: mpsc::Receiver<Received>,
+    ) {
+        let (mut ticks, mut reports) = (interval(STATUS_INTERVAL), self.reports.subscribe());
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut sent = HostStatus::default();
+        loop {
+            let is_news =
+                |report: &Report| report.version != sent.version || report.imports != sent.imports;
+            tokio::select! {
+                _ = ticks.tick() => {}
+                true = async { reports.wait_for(is_news).await.is_ok() } => {}
+                Some(Received(node, status)) = statuses.recv() => {
+                    let is_awaited = status.is_stopping || !self.picture().map.moves.is_empty();
+                    self.observe(node, status);
+                    if is_awaited {
+                        self.plan();
+                    }
+                    continue;
+                }
+            }
+            sent = self.status(addresses);
+            self.exchange.request(Token(0), sent.clone()).ok();
+            self.observe(self.me, sent.clone());
+            self.plan();
+            let picture = self.picture();
+            let State { history, survey, .. } = &mut *self.state();
+            history.observe(&picture, survey, self.settings.safe, clock::now());
+        }
+    }
+
+    fn status(&self, addresses: &Addresses) -> HostStatus {
+        // The report is read first, so that the picture is not older.
+        let report = self.reports.borrow().clone();
+        let is_stopping = self.state().is_stopping;
+        HostStatus {
+            addresses: addresses.clone(),
+            incarnation: self.incarnation,
+            safe: self.settings.safe,
+            max_memory_bytes: self.host.get().map_or(0, |host| host.memory_limit().0),
+            is_stopping,
+            ..HostStatus::new(&self.picture(), &report)
+        }
+    }
+
+    fn observe(&self, node: NodeId, status: HostStatus) {
+        self.tell_duties(|| DutyInput::Status(node, status.clone()));
+        self.state().survey.observe(node, status, clock::now());
+    }
+
+    fn plan(&self) {
+        if let Some(members) = self.members() {
+            self.tell_duties(|| DutyInput::Plan(members, self.settings.planner));
+        }
+    }
+
+    /// Inputs are repeated, so one that the duties refuse is dropped.
+    fn tell_duties(&self, input: impl FnOnce() -> DutyInput) {
+        let duties = self.state().duties.clone();
+        if let Some(duties) = duties {
+            duties.try_send(input()).ok();
+        }
+    }
+
+    /// Asks the leader to prefer other hosts, and waits until no primary here can hand over.
+    pub(super) async fn hand_over(&self) {
+        self.state().is_stopping = true;
+        let can_hand_over = || {
+            let (picture, state) = (self.picture(), self.state());
+            let stays = |node: &NodeId| {
+                state.survey.host(*node).is_some_and(|host| !host.is_stopping)
+                    && !state.cluster.as_ref().is_some_and(|cluster| cluster.is_restarting(*node))
+            };
+            // A shard without a primary needs this host's vote to finish its handover.
+            picture.map.copies_on(self.me).any(|shard| {
+                let mut others =
+                    picture.map.shards[&shard].copies.iter().filter(|node| **node != self.me);
+                let has_data = |node: &NodeId| {
+                    state.survey.copy(*node, shard).is_some_and(|copy| copy.offset.is_some())
+                };
+                picture.primary(shard).is_none_or(|primary| primary == self.me)
+                    && others.any(|node| stays(node) && has_data(node))
+            })
+        };
+        let handed_over = async {
+            while can_hand_over() && self.log.status().log.leader.is_some() {
+                sleep(RETRY_DELAY).await;
+            }
+        };
+        if timeout(HANDOVER_TIMEOUT, handed_over).await.is_err() {
+            tracing::warn!(
+                "cache: a primary has not handed over; its replica takes over after a timeout"
+            );
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! The cache on the node's HTTP server: its readiness, and `GET /cache/status`.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use axum::routing::get;
+use serde_json::json;
+use synod_cache_core::Status;
+use synod_cluster::config::CACHE;
+use synod_engine::NodeId;
+use synod_node::{Hosted, Needs, ReadinessProbe, Service};
+use synod_runtime::{NodeStatus, Outcome};
+
+use super::Control;
+
+pub(super) fn shown(control: &Arc<Control>) -> Hosted {
+    Hosted::new(CacheService(control.clone()))
+}
+
+struct CacheService(Arc<Control>);
+
+impl Service for CacheService {
+    fn name(&self) -> &str {
+        CACHE
+    }
+
+    fn status(&self) -> NodeStatus {
+        self.0.log.status()
+    }
+
+    fn twins(&self) -> Vec<NodeId> {
+        self.0.log.twins()
+    }
+
+    /// A starting node is ready only once its copies are filled, so that a rolling restart does not
+    /// go on to the node with the other copy.
+    fn ask(&self, probe: ReadinessProbe) {
+        let control = self.0.clone();
+        let has_started = {
+            let state = control.state();
+            state.history.has_started || state.failure.is_some()
+        };
+        tokio::spawn(async move {
+            if has_started && matches!(control.log.query(()).await, Outcome::Done(_)) {
+                probe.answered();
+            }
+        });
+    }
+
+    fn routes(&self) -> Router {
+        Router::new().route("/status", get(status)).with_state(self.0.clone())
+    }
+
+    fn needs(&self, path: &str) -> Option<Needs> {
+        (path == "/cache/status").then_some(Needs::User)
+    }
+}
+
+async fn status(State(control): State<Arc<Control>>) -> impl IntoResponse {
+    let picture = control.picture();
+    let status = Status::new(&picture.map, &control.state().survey);
+    ([(CONTENT_TYPE, "application/json")], format!("{}\n", json!(status)))
+}

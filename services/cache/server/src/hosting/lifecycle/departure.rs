@@ -1,0 +1,56 @@
+//! The work that is left until a node can leave, and the keys that would be lost with it now.
+
+use std::collections::BTreeSet;
+
+use synod_cache_core::{CopyStatus, Map, Members, ShardId, Survey};
+use synod_engine::NodeId;
+use synod_lifecycle::{Departure, Problem};
+
+use super::problems::affecting;
+
+pub(super) fn of(node: NodeId, map: &Map, survey: &Survey, members: &Members) -> Departure {
+    // The election keeps a copy beyond the map's word until it has handed over.
+    let running = survey.host(node).into_iter().flat_map(|host| host.copies.keys().copied());
+    let copies = BTreeSet::from_iter(map.copies_on(node).chain(running));
+    let is_leaving = |shard: &&ShardId| {
+        map.shards.get(shard).is_some_and(|shard| shard.home.is_none_or(|home| home == node))
+    };
+    let slots: u64 =
+        copies.iter().filter(is_leaving).map(|shard| u64::from(map.slot_count(*shard))).sum();
+    let has_other_voters = |shard: &ShardId| {
+        let voters = survey.primary(*shard).map(|(_, copy)| BTreeSet::from_iter(&copy.voters));
+        voters.is_some_and(|voters| !voters.into_iter().eq(map.hosts.keys()))
+    };
+    let is_needed_to_vote = map.hosts.len() == 2 && map.hosts.contains_key(&node);
+    let is_unsettled = members.holders.contains(&node)
+        || is_needed_to_vote
+        || map.shards.keys().any(has_other_voters);
+    let pending = slots + copies.len() as u64 + u64::from(is_unsettled);
+
+    let mut progress = format!("{slots} slots to move, {} copies to give up", copies.len());
+    for down in map.hosts.keys().filter(|host| survey.host(**host).is_none()) {
+        progress += &format!("; node {} is down", down.0);
+    }
+
+    // Without one of two voters, the leader has to start new shards.
+    let is_lost = |shard: &ShardId| is_needed_to_vote || is_last_copy(node, *shard, map, survey);
+    let has_keys = |shard: &ShardId| {
+        map.slot_count(*shard) > 0 && survey.primary(*shard).is_none_or(|(_, copy)| copy.keys > 0)
+    };
+    let lost = Vec::from_iter(copies.into_iter().filter(has_keys).filter(is_lost));
+    let loss = Problem::error("last_copy", "the keys of shards", "start the node, and drain it");
+    let losses = (!lost.is_empty()).then(|| affecting(loss, &lost, map));
+    Departure::new(pending, progress, Vec::from_iter(losses))
+}
+
+/// Whether `node` may have the keys of `shard`, and no other running host can take over with them.
+fn is_last_copy(node: NodeId, shard: ShardId, map: &Map, survey: &Survey) -> bool {
+    let is_empty = survey.host(node).is_some()
+        && survey.copy(node, shard).is_none_or(|copy| copy.offset.is_none());
+    let can_take_over = |(other, copy): (NodeId, &CopyStatus)| {
+        other != node
+            && (copy.is_primary
+                || copy.offset.is_some() && (!map.safe || copy.in_sync.contains(&other)))
+    };
+    !is_empty && !survey.copies(shard).any(can_take_over)
+}
