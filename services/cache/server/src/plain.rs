@@ -126,6 +126,8 @@ impl Proxy {
         let command = command(args);
         if !self.is_pending()
             && is_routed_by_keys(command.id)
+            // A script without keys would run here even if this host leads no shard.
+            && command.key_positions(args).next().is_some()
             && session.run_local(args, out).is_ok()
         {
             if command.is_write() || matches!(command.id, Id::Eval | Id::Evalsha) {
