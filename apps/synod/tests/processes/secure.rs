@@ -1,12 +1,14 @@
 //! Clusters with TLS, users and roles. [`connections`] tries who is let in, [`matrix`] who may do what, [`forgery`]
 //! what a user cannot reach by guessing numbers; [`clusters`] follows whole clusters.
 
+mod cache;
 mod clusters;
 mod connections;
 mod forgery;
 mod jobs;
 mod matrix;
 mod mvcc;
+mod plain_port;
 mod setup;
 mod task_files;
 
@@ -40,7 +42,8 @@ impl Secure {
 
     /// Starts nodes that require TLS; commands are root.
     pub(crate) async fn start(nodes: usize, services: &str) -> Self {
-        let mut secure = Self::make(nodes, &format!("services = [{services}]\n{TLS}"));
+        let cache = if services.contains("cache") { crate::cache_cluster::FREE_PORTS } else { "" };
+        let mut secure = Self::make(nodes, &format!("services = [{services}]\n{cache}\n{TLS}"));
         secure.configure_clients();
         secure.0.run_all();
         secure.ready().await;

@@ -37,6 +37,11 @@ impl Access {
         self.caller.is_some()
     }
 
+    /// Whether the connection may send the commands that nodes use among themselves.
+    pub(crate) fn is_trusted_as_node(&self) -> bool {
+        self.caller.as_ref().is_some_and(Caller::is_trusted_as_node)
+    }
+
     /// The user's name, as Redis shows it.
     pub(crate) fn user(&self) -> &str {
         self.caller.as_ref().and_then(Caller::name).unwrap_or("default")
@@ -74,7 +79,7 @@ impl Access {
         Some(command)
     }
 
-    /// Runs `CLIENT RESTRICT [TO kind prefix ...]`. It can only take rights away, so it needs none.
+    /// Runs `CLIENT RESTRICT [TO kind prefix ...]`, which replaces the previous restriction.
     /// Returns `None` if `options` are malformed.
     pub(crate) fn restrict(&mut self, options: &[&[u8]]) -> Option<()> {
         let permission = |pair: &[&[u8]]| {

@@ -141,13 +141,15 @@ impl Connection {
                 break end;
             }
         };
-        let Self { wire, session, .. } = self;
+        let Self { wire, session, proxy, .. } = self;
+        let owes_replies = proxy.is_some_and(|proxy| proxy.is_pending());
         let mut message = Vec::new();
         if end != End::Closed {
             session.host.stats.dropped_connections.fetch_add(1, Ordering::Relaxed);
         }
         match end {
             End::Closed => {}
+            _ if owes_replies => {}
             End::Limit(error) => Reply::new(&mut message, Protocol::Resp2).error(error),
             End::Malformed(error) => {
                 Reply::new(&mut message, Protocol::Resp2).error(&error.to_string());
@@ -233,7 +235,6 @@ impl Connection {
             let fits = self.wire.charge(other_bytes);
             if !fits || !self.session.release_replies().await {
                 // The client cannot know the outcome, just as if this node had failed.
-                self.wire.output.clear();
                 return Err(if fits { End::Closed } else { NO_MEMORY });
             }
         }

@@ -98,6 +98,8 @@ pub(crate) struct Host {
     shards: Mutex<Arc<[Arc<Shard>]>>,
     /// The secret key of the hash tables.
     seed: [u64; 4],
+    /// Chosen at random at each start.
+    run_number: u8,
 }
 
 /// The picture and the copies at one moment. A connection takes a view for each batch of requests.
@@ -126,6 +128,7 @@ impl Host {
         let random = || getrandom::u64().map_err(|error| io::Error::other(error.to_string()));
         let host = Arc::new(Self {
             seed: [random()?, random()?, random()?, random()?],
+            run_number: random()? as u8,
             security: options.security,
             connector: options.connector,
             reports: options.reports,
@@ -221,20 +224,34 @@ impl Host {
         SCRIPTS.with_borrow_mut(|scripts| run(scripts.get_or_insert_with(new)))
     }
 
-    /// The node's memory limit and the eviction policy.
+    /// The node's memory limit and the eviction policy. Safe mode never evicts, whatever the
+    /// node's file says, because that could release a lock.
     pub(crate) fn memory_limit(&self) -> (u64, Policy) {
-        let default = Policy::default_for(self.picture().map.safe);
+        let is_safe = self.picture().map.safe;
         let tunables = lock(&self.tunables);
-        (tunables.max_memory_bytes, tunables.eviction.unwrap_or(default))
+        let chosen = tunables.eviction.filter(|_| !is_safe);
+        (tunables.max_memory_bytes, chosen.unwrap_or(Policy::default_for(is_safe)))
     }
 
-    /// Gives each copy an equal share of the memory limit.
+    /// Divides the memory limit among the copies, by the slots that each has or is receiving.
     pub(crate) fn share_memory(&self) {
-        let ((bytes, policy), shards) = (self.memory_limit(), self.shards());
+        let ((bytes, policy), shards, picture) =
+            (self.memory_limit(), self.shards(), self.picture());
+        let weight = |shard: &Arc<Shard>| {
+            let arriving = picture.map.move_of(shard.id).filter(|moving| moving.to == shard.id);
+            let slots = usize::from(picture.map.slot_count(shard.id));
+            (slots + arriving.map_or(0, |moving| moving.slots.len())).max(1) as u128
+        };
+        let total: u128 = shards.iter().map(weight).sum();
         for shard in &shards {
-            let share = usize::try_from(bytes.div_ceil(shards.len() as u64)).unwrap_or(usize::MAX);
-            shard.lock().keyspace.set_memory_limit(share, policy);
+            let share = (u128::from(bytes) * weight(shard)).div_ceil(total);
+            shard.lock().keyspace.set_memory_limit(share.try_into().unwrap_or(usize::MAX), policy);
         }
+    }
+
+    /// A number of 7 bits that tells this process's order of keys from that of other hosts.
+    pub(crate) fn scan_tag(&self) -> u64 {
+        ((self.picture().me.0 % 16) << 3) | u64::from(self.run_number % 8)
     }
 
     fn change_shards(&self, change: impl FnOnce(&mut Vec<Arc<Shard>>)) {

@@ -19,8 +19,8 @@ pub(crate) struct Limits {
     pub pipeline_bytes: usize,
     /// Maximum size of a transaction's commands and watched keys.
     pub transaction_bytes: usize,
-    /// Maximum size of a transaction's replies.
-    pub transaction_reply_bytes: usize,
+    /// Maximum size of a transaction's replies. Also that of its new data and its effects together.
+    pub transaction_output_bytes: usize,
     /// The size of the [`Budget`].
     pub budget_bytes: usize,
     /// Time for the TLS handshake and authentication. Also the time in which a client must transfer
@@ -34,7 +34,7 @@ impl Default for Limits {
             request: RequestLimits { bytes: (64 << 20) + (64 << 10), arguments: 1 << 20 },
             pipeline_bytes: 128 << 20,
             transaction_bytes: 128 << 20,
-            transaction_reply_bytes: 256 << 20,
+            transaction_output_bytes: 256 << 20,
             budget_bytes: 1 << 30,
             stall_timeout: Duration::from_secs(10),
         }

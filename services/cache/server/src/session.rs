@@ -229,7 +229,10 @@ impl Session {
                 self.is_closing = true;
                 reply.ok();
             }
-            Id::Multi if is_queuing => reply.error("ERR MULTI calls can not be nested"),
+            Id::Multi if is_queuing => {
+                self.fail_transaction();
+                reply.error("ERR MULTI calls can not be nested");
+            }
             Id::Multi => {
                 self.queue = Some(Queue::default());
                 reply.ok();

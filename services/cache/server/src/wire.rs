@@ -109,12 +109,13 @@ impl Wire {
         self.charge.set(self.input.capacity() + self.output.capacity() + other_bytes)
     }
 
-    /// Frees the buffers and closes the connection. The final `message` is sent only if it cannot
-    /// be taken for a part of an unfinished reply.
+    /// Frees the buffers and closes the connection. The final `message` is sent only if no reply
+    /// is dropped. The client would take it for the refusal of a command that has run.
     pub(crate) async fn close(self, message: &[u8]) {
-        let Self { mut stream, input, output, sent, charge, .. } = self;
+        let Self { mut stream, input, output, charge, .. } = self;
+        let message = if output.is_empty() { message } else { &[] };
         drop((input, output, charge));
-        send_and_close(&mut stream, if sent == 0 { message } else { &[] }).await;
+        send_and_close(&mut stream, message).await;
     }
 
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<Result<(), End>> {

@@ -73,7 +73,7 @@ impl Session {
     }
 
     pub(super) fn client(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) {
-        let is_cluster_port = self.port == PortKind::Cluster;
+        let is_from_node = self.port == PortKind::Cluster && self.access.is_trusted_as_node();
         match (subcommand(args).as_str(), &args[2..]) {
             ("id", []) => reply.integer(self.id as i64),
             ("getname", []) => match self.update_info(|info| info.name.clone()) {
@@ -104,11 +104,11 @@ impl Session {
             }
             ("kill", _) => reply.error("ERR CLIENT KILL supports only TYPE replica"),
             // The plain ports of other nodes send the next two.
-            ("restrict", options) if is_cluster_port => match self.access.restrict(options) {
+            ("restrict", options) if is_from_node => match self.access.restrict(options) {
                 Some(()) => reply.ok(),
                 None => reply.error("ERR syntax error"),
             },
-            ("forward", layout @ ([] | [_])) if is_cluster_port => {
+            ("forward", layout @ ([] | [_])) if is_from_node => {
                 let own = || crate::plain::layout(&self.host.picture()).to_string();
                 let agrees = layout.iter().all(|layout| *layout == own().as_bytes());
                 self.forwarding = if agrees { Forwarding::Running } else { Forwarding::Stopped };

@@ -9,6 +9,7 @@ use synod_cache_keyspace::{Command, Id, Kind, Now, Reply, key_slot, parse_i64};
 use synod_cache_scripts::{Call, NON_LOCAL_KEY};
 
 use super::{Forwarding, NOT_AN_INTEGER, Session, Step, cluster};
+use crate::connection::PortKind;
 use crate::host::View;
 use crate::replication::{self, Unavailable};
 use crate::shard::{Shard, ShardState};
@@ -132,6 +133,18 @@ impl Session {
         // A script may use undeclared keys of other slots, if the same shard serves them.
         let check = |called: &Command, args: &[&[u8]]| {
             self.access.check(called, args)?;
+            // A client of the plain port would take one shard's keys for all keys.
+            if (self.port == PortKind::Plain || self.forwarding != Forwarding::No)
+                && matches!(
+                    called.id,
+                    Id::Keys | Id::Scan | Id::Dbsize | Id::Flushall | Id::Flushdb
+                )
+            {
+                return Err(format!(
+                    "ERR a script sees one shard, and cannot call {}",
+                    called.name
+                ));
+            }
             let is_served = |other: Option<u16>| {
                 (other.is_some() && other == slot)
                     || replication.admit(other, called.is_write()).is_ok()

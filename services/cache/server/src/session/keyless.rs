@@ -11,6 +11,9 @@ use super::{Refusal, Session};
 use crate::host::View;
 use crate::shard::{Shard, ShardState};
 
+/// The cursors of a keyspace have at most this many bits.
+const TAG_SHIFT: u32 = 46;
+
 /// Locked copies, in ascending order of their ids.
 pub(super) type Locked<'a> = Vec<(&'a Arc<Shard>, MutexGuard<'a, ShardState>)>;
 
@@ -100,7 +103,7 @@ impl Session {
                     .collect();
                 join_arrays(&parts, reply);
             }
-            (Id::Scan, led @ [_, _, ..]) => self.scan(view, led, command, args, reply),
+            (Id::Scan, led) => self.scan(view, led, command, args, reply),
             (_, [(_, first), ..]) => self.execute(first, None, command, args, view.now, reply),
         }
     }
@@ -145,9 +148,10 @@ impl Session {
         bytes
     }
 
-    /// Continues a scan over several shards. The low bits of a cursor are a slot, and slots ascend.
-    /// A shard's scan knows nothing of the other shards' slots, so a cursor that has passed one of
-    /// them is moved back to it.
+    /// Continues a scan over the shards of this host.
+    ///
+    /// A cursor holds a slot, a position within that slot, and the [tag](crate::host::Host::scan_tag)
+    /// of the host whose order the position refers to. Another host begins the slot again.
     fn scan(
         &mut self,
         view: &View,
@@ -156,29 +160,35 @@ impl Session {
         args: &[&[u8]],
         reply: &mut Reply<'_>,
     ) {
-        let slot_of = |cursor: i64| (cursor % SLOTS as i64) as u16;
-        let Some(cursor) = parse_i64(args[1]).filter(|cursor| *cursor >= 0) else {
-            return reply.error("ERR invalid cursor");
-        };
+        let parse = |text: &[u8]| str::from_utf8(text).ok()?.parse::<u64>().ok();
+        let slot_of = |cursor: u64| (cursor % SLOTS as u64) as u16;
+        let Some(cursor) = parse(args[1]) else { return reply.error("ERR invalid cursor") };
+        let (slot, tag) = (slot_of(cursor), self.host.scan_tag() << TAG_SHIFT);
+        let is_own = (cursor ^ tag) >> TAG_SHIFT == 0;
+        let cursor = if is_own { cursor ^ tag } else { slot.into() }.to_string();
+        let args = [&[args[0], cursor.as_bytes()], &args[2..]].concat();
+
         let ranges = view.picture.map.ranges.iter();
-        let mut ahead =
-            ranges.filter(|range| range.slots.end > slot_of(cursor) && view.leads(range.shard));
+        let mut ahead = ranges.filter(|range| range.slots.end > slot && view.leads(range.shard));
         // Past the last range, any shard's scan ends at once.
         let shard = ahead.next().map_or(led[0].0, |range| range.shard);
         let other = ahead.find(|range| range.shard != shard).map(|range| range.slots.start);
         let (_, state) =
-            led.iter_mut().find(|(id, _)| *id == shard).expect("all led shards are locked");
-        let answer = self.capture(view, state, command, args);
+            led.iter_mut().find(|(id, _)| *id == shard).expect("led shards are locked");
+        let answer = self.capture(view, state, command, &args);
+
         let mut lines = answer.splitn(4, |byte| *byte == b'\n').skip(2);
-        let next = lines.next().and_then(|line| parse_i64(line.trim_ascii()));
-        match (next, lines.next(), other) {
-            (Some(next), Some(keys), Some(other)) if next == 0 || slot_of(next) >= other => {
-                reply.array(2);
-                reply.bulk(other.to_string().as_bytes());
-                reply.raw(keys);
-            }
-            _ => reply.raw(&answer),
-        }
+        let next = lines.next().and_then(|line| parse(line.trim_ascii()));
+        let Some((next, keys)) = next.zip(lines.next()) else { return reply.raw(&answer) };
+        let next = match other {
+            // The shard's scan has passed slots of another shard on this host.
+            Some(other) if next == 0 || slot_of(next) >= other => other.into(),
+            _ if next < SLOTS as u64 => next,
+            _ => next | tag,
+        };
+        reply.array(2);
+        reply.bulk(next.to_string().as_bytes());
+        reply.raw(keys);
     }
 }
 

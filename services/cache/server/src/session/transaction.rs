@@ -11,6 +11,8 @@ use synod_cache_keyspace::{Command, Flags, Id, Now, OOM_ERROR, Reply, Watch};
 use super::data::{common_slot, may_write};
 use super::keyless::Locked;
 use super::{Forwarding, Refusal, Session, Step, needs_shard};
+use crate::access::is_word;
+use crate::clock;
 use crate::connection::PortKind;
 use crate::host::View;
 use crate::plain::Proxy;
@@ -24,6 +26,8 @@ const ITEM_BYTES: usize = 64;
 const WATCH_BYTES: usize = 256;
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
+const TOO_LARGE: &str = "ERR the command has not run: its transaction has produced too much data";
+const TOO_SLOW: &str = "ERR the command has not run: its transaction has taken too long";
 
 /// The commands since `MULTI`.
 #[derive(Default)]
@@ -150,7 +154,9 @@ impl Session {
     ) {
         let reply = &mut Reply::new(out, self.protocol);
         let bytes = ITEM_BYTES + args.iter().map(|arg| arg.len() + ITEM_BYTES).sum::<usize>();
-        if matches!(command.id, Id::Auth | Id::Hello) {
+        let is_between_nodes = command.id == Id::Client
+            && (is_word(args[1], "restrict") || is_word(args[1], "forward"));
+        if is_between_nodes || matches!(command.id, Id::Auth | Id::Hello) {
             reply.error("ERR Command not allowed inside a transaction");
         } else if let Err(refusal) = self.check_route(view, command, args) {
             self.refuse(view, refusal, reply);
@@ -265,12 +271,24 @@ impl Session {
         locked: &mut Locked<'_>,
     ) -> (Vec<u8>, Vec<usize>) {
         let (mut replies, mut ends) = (Vec::new(), Vec::with_capacity(plan.commands.len()));
+        let size = |locked: &Locked<'_>| -> usize {
+            let of = |state: &ShardState| {
+                state.keyspace.stats().used_bytes as usize + state.replication.effects.len()
+            };
+            locked.iter().map(|(_, state)| of(state)).sum()
+        };
+        let max_size = size(locked) + self.host.limits.transaction_output_bytes;
+        let deadline_ms = clock::now_ms() + self.host.script_timeout_ms;
+        let mut discarded_bytes = 0;
         for (command, args) in &plan.commands {
             let start = replies.len();
             let reply = &mut Reply::new(&mut replies, self.protocol);
             let is_script = matches!(command.id, Id::Eval | Id::Evalsha);
             match home {
                 _ if !runs_locked(command) => {}
+                _ if size(locked) + discarded_bytes > max_size => reply.error(TOO_LARGE),
+                // Writes are exempt, so that a stall of the machine cannot split a transaction.
+                _ if !command.is_write() && clock::now_ms() > deadline_ms => reply.error(TOO_SLOW),
                 Some(home) if is_script => {
                     self.execute(&mut locked[home].1, plan.slot, command, args, view.now, reply);
                 }
@@ -286,7 +304,7 @@ impl Session {
                 }
                 _ => self.execute_keyless(view, locked, command, args, reply),
             }
-            self.limit_replies(&mut replies, start, 0);
+            discarded_bytes += self.limit_replies(&mut replies, start, 0);
             ends.push(replies.len());
         }
         (replies, ends)
@@ -314,14 +332,17 @@ impl Session {
     }
 
     /// Replaces the reply at `start` by an error if a transaction's replies have grown too large.
-    /// The transaction goes on, because it must not take effect in part.
-    fn limit_replies(&self, out: &mut Vec<u8>, start: usize, coming_bytes: usize) {
+    /// Returns the number of discarded bytes.
+    fn limit_replies(&self, out: &mut Vec<u8>, start: usize, coming_bytes: usize) -> usize {
         const ERROR: &str = "ERR the command has run, but the replies are too large";
-        let is_over = out.len() + coming_bytes > self.host.limits.transaction_reply_bytes;
-        if is_over && out.len() - start > ERROR.len() {
-            out.truncate(start);
-            Reply::new(out, self.protocol).error(ERROR);
+        let is_over = out.len() + coming_bytes > self.host.limits.transaction_output_bytes;
+        let bytes = out.len() - start;
+        if !is_over || bytes <= ERROR.len() {
+            return 0;
         }
+        out.truncate(start);
+        Reply::new(out, self.protocol).error(ERROR);
+        bytes
     }
 
     /// Checks a command at the cluster port before it is queued, as Redis Cluster does.

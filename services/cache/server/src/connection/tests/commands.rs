@@ -1,6 +1,7 @@
 //! Routing, transactions, and the commands of the connection and of the server.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use synod_cache_keyspace::COMMANDS;
 use synod_election::failover::hosted::Role;
@@ -104,6 +105,7 @@ fn a_transaction_runs_whole_or_not_at_all() {
     for refused in ["SUBSCRIBE a", "GET", "AUTH secret"] {
         assert_contains(&client.ask(&format!("MULTI; INCR a; {refused}; INCR a; EXEC")), ABORTED);
     }
+    assert_contains(&client.ask("MULTI; INCR a; MULTI; EXEC"), ABORTED);
     assert_eq!(client.ask("MULTI; INCR a; DISCARD; GET a"), "OK; QUEUED; OK; 2");
     for (change, outcome) in [("GET b", "[3]"), ("SET b 1", "nil")] {
         assert_eq!(client.ask("WATCH b"), "OK");
@@ -201,5 +203,30 @@ fn a_restriction_holds_in_transactions_and_scripts() {
     }
     assert_contains(&client.ask("SCAN 0 MATCH {a}r* MATCH *"), "NOPERM");
     assert_contains(&client.ask("MULTI; SET {a}w 2; SET {a}r 2; EXEC"), ABORTED);
+    assert_contains(&client.ask("MULTI; CLIENT RESTRICT; EXEC"), ABORTED);
     assert_eq!(client.ask("CLIENT RESTRICT; GET {a}w"), "OK; 1");
+}
+
+#[test]
+fn a_cursor_of_another_host_begins_its_slot_again() {
+    let rig = Rig::start();
+    let mut client = rig.connect();
+    let pairs: String = (0..100).map(|number| format!(" {{a}}{number} 1")).collect();
+    assert_eq!(client.ask(&format!("MSET{pairs}")), "OK");
+    let first = client.ask("SCAN 15495 COUNT 50");
+    let cursor: u64 = first[1..].split(' ').next().unwrap().parse().unwrap();
+    let mut count = |cursor| client.ask(&format!("SCAN {cursor} COUNT 999")).matches("{a}").count();
+    assert_eq!(count(cursor), 100 - first.matches("{a}").count());
+    assert_eq!(count(cursor ^ (1 << 50)), 100);
+}
+
+#[test]
+fn memory_is_shared_by_slots_and_safe_mode_never_evicts() {
+    let rig = Rig::start();
+    let mut client = rig.connect();
+    assert_eq!(client.ask("CONFIG SET maxmemory 1m maxmemory-policy allkeys-random"), "OK");
+    // The shard of `a` has 71 % of the host's slots.
+    assert_eq!(client.ask("SETRANGE a 550000 x; SET {a}2 1; EXISTS a"), "550001; OK; 1");
+    rig.picture.send_modify(|picture| Arc::make_mut(&mut Arc::make_mut(picture).map).safe = true);
+    assert_eq!(client.ask("CONFIG GET maxmemory-policy"), "[maxmemory-policy noeviction]");
 }

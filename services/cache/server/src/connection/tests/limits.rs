@@ -118,7 +118,7 @@ fn connections_share_one_budget_and_small_ones_work_when_it_is_used_up() {
 
 #[test]
 fn a_transaction_has_limits_on_its_commands_its_watches_and_its_replies() {
-    let limits = Limits { transaction_bytes: 10_000, transaction_reply_bytes: 2_500, ..patient() };
+    let limits = Limits { transaction_bytes: 10_000, transaction_output_bytes: 2_500, ..patient() };
     let rig = Rig::with(limits, 100);
     let mut client = client_with_value(&rig, 1_000);
     let long = client.ask(&format!("MULTI;{} EXEC", "INCR b;".repeat(100)));
@@ -129,6 +129,8 @@ fn a_transaction_has_limits_on_its_commands_its_watches_and_its_replies() {
     let large = client.ask("MULTI; GET a; GET a; GET a; DEL a; EXEC");
     assert_contains(&large, "x ERR the command has run, but the replies are too large 1]");
     assert_eq!(client.ask("GET b"), "nil");
+    let growing = client.ask("MULTI; SETRANGE a 3000 x; SETRANGE {a}2 3000 x; EXEC");
+    assert_contains(&growing, "[3001 ERR the command has not run");
 }
 
 #[test]

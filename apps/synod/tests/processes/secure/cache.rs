@@ -1,0 +1,99 @@
+//! The cache of a secure cluster: TLS, `AUTH`, and permissions on keys.
+
+use serde_json::Value;
+use synod_tls::{Connector, Stream};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::time::timeout;
+
+use super::{MINUTE, Secure};
+use crate::cluster::until;
+
+struct Client(BufReader<Stream>);
+
+impl Client {
+    async fn connect(connector: &Connector, address: &str) -> Self {
+        Self(BufReader::new(connector.connect(address).await.unwrap()))
+    }
+
+    /// Sends an inline command, and returns the first line of its reply.
+    async fn ask(&mut self, command: &str) -> String {
+        self.0.write_all(format!("{command}\r\n").as_bytes()).await.unwrap();
+        self.0.flush().await.unwrap();
+        let mut line = String::new();
+        timeout(MINUTE, self.0.read_line(&mut line)).await.unwrap().unwrap();
+        line
+    }
+
+    async fn expect(&mut self, exchanges: &[(&str, &str)]) {
+        for (command, words) in exchanges {
+            let reply = self.ask(command).await;
+            assert!(reply.contains(words), "{command}: {reply}");
+        }
+    }
+}
+
+/// Starts two nodes, and returns the cluster and plain addresses of the first.
+async fn start() -> (Secure, [String; 2]) {
+    let secure = Secure::start(2, r#""kv", "cache""#).await;
+    let addresses = until("each node leads a shard", async || {
+        let (_, answer) = secure.http(&secure.user("root"), "GET /cache/status", "").await;
+        let status: Value = serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()?;
+        let [first, second] = [0, 1].map(|shard| status["shards"][shard]["primary"].as_u64());
+        let address = |port: &str| status["hosts"][0][port].as_str().map(String::from);
+        (first? != second?).then_some([address("cluster")?, address("plain")?])
+    });
+    let addresses = addresses.await;
+    (secure, addresses)
+}
+
+#[tokio::test]
+async fn the_cache_serves_users_over_tls_within_their_permissions() {
+    let (secure, [cluster, plain]) = start().await;
+    secure.done("roles grant app read,write cache app:");
+    let added = secure.with(&[], "users add ann --role app --password", "first secret\n");
+    assert_eq!(added.code, Some(0), "{added:?}");
+    let token = secure.done("users token ann web");
+
+    let socket = tokio::net::TcpStream::connect(&cluster).await.unwrap();
+    Client(BufReader::new(socket.into()))
+        .expect(&[("PING", "-ERR this port speaks TLS only")])
+        .await;
+    let mut stranger = Client::connect(&secure.anonymous(), &cluster).await;
+    let refusals = [
+        ("GET app:1", "-NOAUTH"),
+        ("CLUSTER NODES", "-NOAUTH"),
+        ("HELLO 3", "-NOAUTH"),
+        ("*11", "invalid multibulk length"),
+    ];
+    stranger.expect(&refusals).await;
+
+    let mut root = Client::connect(&secure.user("root"), &plain).await;
+    root.expect(&[("SET secret{a} 1", "+OK"), ("SET secret{b} 1", "+OK")]).await;
+    let mut ann = Client::connect(&secure.anonymous(), &plain).await;
+    ann.expect(&[("AUTH ann 'first secret'", "+OK"), ("AUTH ann wrong", "-WRONGPASS")]).await;
+    // One of these slots is served by the other node.
+    for tag in ["{a}", "{b}"] {
+        let script = |key| format!("EVAL \"return redis.call('incr', '{key}{tag}')\" 1 app:{tag}");
+        let (own, foreign) = (script("app:"), script("secret"));
+        ann.expect(&[(&own, ":1"), (&foreign, "NOPERM")]).await;
+    }
+    let denials = [
+        ("GET secret{a}", "-NOPERM permission denied: ann lacks read on cache"),
+        ("FLUSHALL", "-NOPERM"),
+        ("CONFIG SET maxmemory 1", "-NOPERM"),
+        ("MULTI", "+OK"),
+        ("DEL app:{a}", "+QUEUED"),
+    ];
+    ann.expect(&denials).await;
+    secure.done("roles revoke app write cache app:");
+    ann.expect(&[("EXEC", "-EXECABORT"), ("EXISTS app:{a}", ":1")]).await;
+
+    let mut web = Client::connect(&secure.anonymous(), &plain).await;
+    web.expect(&[(&format!("AUTH {}", token.trim()), "+OK"), ("EXISTS app:{a}", ":1")]).await;
+    secure.done("users revoke-token ann web");
+    web.expect(&[("EXISTS app:{a}", "-NOAUTH")]).await;
+    let mut hello = Client::connect(&secure.anonymous(), &cluster).await;
+    hello.expect(&[("HELLO 3 AUTH ann 'first secret'", "%7")]).await;
+    let mut certified = Client::connect(&secure.user("ann"), &cluster).await;
+    certified.expect(&[("CLIENT RESTRICT", "-ERR unknown subcommand")]).await;
+}
