@@ -13,7 +13,7 @@ pub struct Replica<R = Sound> {
     rules: R,
     /// The end of the last batch, also during a full copy.
     applied: Option<Position>,
-    /// The position that the election is told.
+    /// The position that is reported to the election.
     reported: Option<Position>,
     is_complete: bool,
     map_version: u64,

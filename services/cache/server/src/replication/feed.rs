@@ -27,7 +27,7 @@ const ROUND_BYTES: usize = 256 << 10;
 /// set long before. This only frees the link, and must allow for the transfer of the largest key.
 const ACK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// One link of a replica. Dropping it detaches the replica.
+/// The link to a replica. Dropping it detaches the replica.
 pub(super) struct Feed<'a> {
     host: &'a Host,
     shard: &'a Shard,

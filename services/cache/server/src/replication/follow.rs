@@ -17,7 +17,7 @@ use crate::shard::{Shard, ShardState};
 /// Amount of data after which the thread's other tasks get a turn.
 const TURN_BYTES: usize = 256 << 10;
 
-/// The primary that the election has told a replica to follow.
+/// The primary that a replica is assigned to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Source {
     pub(super) host: NodeId,

@@ -25,7 +25,7 @@ pub(super) enum Progress {
     Failed,
 }
 
-/// The progress that the planner is told, which counts only data that the replicas have too.
+/// The progress for the planner. It counts only data that the replicas have too.
 pub(super) fn report(replication: &ShardReplication) -> Option<Import> {
     let progress = replication.import?;
     let primary = replication.primary()?;

@@ -56,7 +56,7 @@ pub(super) enum Message {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Hello {
-    /// The caller's peer address in the map. Tells apart clusters that use the same node ids.
+    /// The caller's peer address in the map. Distinguishes clusters that use the same node ids.
     pub(super) address: String,
     pub(super) purpose: Purpose,
 }
