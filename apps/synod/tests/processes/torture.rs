@@ -127,6 +127,11 @@ fn the_tunable_store_survives_torture() {
     survives("store");
 }
 
+#[test]
+fn the_cache_survives_torture() {
+    survives("cache");
+}
+
 fn survives(service: &str) {
     let dir = tempfile::tempdir().unwrap();
     let faults = ["--faults", "kill,stop,partition,lead", "--recovery-seconds", "120"];
