@@ -1,3 +1,5 @@
+//! The parser, on input that arrives whole and in pieces.
+
 use synod_cache_client::encode;
 
 use super::{Parser, ProtocolError, RequestLimits};
