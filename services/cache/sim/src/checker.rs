@@ -42,7 +42,9 @@ impl Checker {
     ) -> Result<(), Violation> {
         let Assignment { shard, epoch, .. } = *job;
         let has_data = |host: &&NodeId| self.copies.contains(&(**host, ShardId(shard)));
-        let survivor = job.copies.iter().find(has_data).filter(|_| is_empty);
+        // A slow disk can delay a promotion until a later epoch has begun. It then has no effect.
+        let is_late = self.primaries.range((shard, epoch + 1)..(shard + 1, 0)).next().is_some();
+        let survivor = job.copies.iter().find(has_data).filter(|_| is_empty && !is_late);
         if let Some(survivor) = survivor {
             let detail = format!("{node} leads shard {shard} without the data that {survivor} has");
             return Err(Violation { invariant: "An empty copy replaces no data", detail });

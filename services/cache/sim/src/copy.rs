@@ -274,7 +274,7 @@ impl ShardCopy {
 
     fn handover_ready(&self) -> Option<NodeId> {
         let primary = self.primary()?;
-        self.assignment.handover_to.filter(|heir| primary.has_everything(*heir))
+        self.assignment.handover_to.filter(|successor| primary.has_everything(*successor))
     }
 
     pub(crate) fn report(&self) -> CopyReport {

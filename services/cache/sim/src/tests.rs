@@ -1,5 +1,6 @@
 //! Seeded runs, injected bugs, and scenarios of a cluster.
 
+mod election;
 mod scenarios;
 
 use synod_engine::{Sometimes, Without};
@@ -35,6 +36,18 @@ fn runs_are_sound_and_reach_every_point() {
     for point in POINTS {
         assert!(sometimes.count(point) > 0, "{point}");
     }
+}
+
+/// Two equal copies stood at the same tick, voted for each other, and retried in step.
+#[test]
+fn candidates_that_restart_together_do_not_split_the_votes_forever() {
+    sound([274, 1244, 7024]);
+}
+
+/// A stalled disk delays an empty copy's promotion until its successor has taken writes.
+#[test]
+fn a_promotion_that_arrives_after_the_next_epoch_is_harmless() {
+    sound([1774, 7869, 8382]);
 }
 
 #[test]

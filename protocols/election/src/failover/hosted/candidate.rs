@@ -4,6 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use synod_engine::{Instant, NodeId, Random};
+use synod_quorum::Voters;
 
 use super::message::Holding;
 use super::primary::Primary;
@@ -11,6 +12,10 @@ use super::shard::{Shard, Shared};
 use super::{Config, Loss, Message, Role, Rules, Stamp, Term};
 use crate::failover::ballot::{self, Ballot};
 use crate::failover::{Cause, Progress, Rules as VoteRules};
+
+/// Factor by which the random delay grows after a failed election. Turns are noticed only at the
+/// next input, so the usual delay may not separate candidates whose timers run in step.
+const RETRY_FACTOR: u32 = 4;
 
 /// The state of a copy that may be elected.
 #[derive(Clone, Hash)]
@@ -40,14 +45,17 @@ impl Shard {
             return;
         };
         let (now, stand) = (shared.now, shared.config.stand());
-        let mut wait = || Candidacy::Waiting { turn_at: now + ballot::first_turn(stand, random) };
+        let mut wait =
+            |stand| Candidacy::Waiting { turn_at: now + ballot::first_turn(stand, random) };
         let mut candidacy = match self.candidacy.take() {
-            None if self.heir_of_term() == Some(shared.config.node) => {
+            None if self.first_candidate() == Some(shared.config.node) => {
                 Candidacy::Waiting { turn_at: now }
             }
-            Some(Candidacy::Standing { deadline, .. }) if now >= deadline => wait(),
+            Some(Candidacy::Standing { deadline, .. }) if now >= deadline => {
+                wait(RETRY_FACTOR * stand)
+            }
             Some(candidacy) => candidacy,
-            None => wait(),
+            None => wait(stand),
         };
         if let Candidacy::Waiting { turn_at } = candidacy
             && now >= turn_at + ballot::rank_delay(stand, self.rank(shared))
@@ -68,15 +76,21 @@ impl Shard {
     }
 
     /// The host that should stand first.
-    fn heir_of_term(&self) -> Option<NodeId> {
+    fn first_candidate(&self) -> Option<NodeId> {
         let term = &self.memory.term;
-        if term.primary.is_none() { self.placed.first().copied() } else { term.heir }
+        if term.primary.is_none() { self.placed.first().copied() } else { term.successor }
     }
 
     /// The number of live hosts that should stand before this one.
     fn rank<R>(&self, shared: &Shared<R>) -> u32 {
-        let heir = self.heir_of_term().filter(|heir| *heir != shared.config.node);
-        self.better_copies().count() as u32 + u32::from(heir.is_some())
+        let (node, own) = (shared.config.node, self.holding());
+        let is_equal = |host: &NodeId| self.peers.get(host).is_some_and(|peer| peer.holding == own);
+        let favoured = match self.first_candidate() {
+            Some(successor) => usize::from(successor != node),
+            // Equal copies take turns in the order of their ids.
+            None => self.placed.iter().filter(|host| **host < node && is_equal(host)).count(),
+        };
+        (self.better_copies().count() + favoured) as u32
     }
 
     /// The live hosts that have reported more data than this host has.
@@ -117,16 +131,25 @@ impl Shard {
         {
             return Eligibility::No;
         }
+        let has_reported = |host| self.holding_of(shared, host) != Holding::Changing;
+        if term.primary.is_none() {
+            // A host that replaces the shard's last founder knows no term either. It must not
+            // found the shard again, so a majority of today's hosts must agree that it is new.
+            let hosts = Voters::new(shared.layout.hosts.iter().copied());
+            return if hosts.is_quorum(has_reported) {
+                Eligibility::Yes(None)
+            } else {
+                Eligibility::No
+            };
+        }
         let is_empty = own == Holding::Empty;
         let needs_sync = term.is_safe && rules.candidate_is_in_sync();
-        if term.primary.is_none()
-            || self.is_in_sync(node, own)
+        if self.is_in_sync(node, own)
             || if is_empty { !rules.empty_copy_waits() } else { !needs_sync }
         {
             return Eligibility::Yes(None);
         }
         // Electing this copy loses data, so every host that may have a better one must be heard.
-        let has_reported = |host| self.holding_of(shared, host) != Holding::Changing;
         let is_lost = |holder| {
             term.has_left(holder, &shared.layout)
                 || has_reported(holder) && !self.is_in_sync(holder, self.holding_of(shared, holder))
@@ -192,7 +215,7 @@ impl Shard {
     }
 
     /// Whether these votes, and this host's own, elect it. A candidate votes for itself only when
-    /// that wins the election, so a candidate that nobody hears does not disturb the primary later.
+    /// that wins the election, so an isolated candidate does not disturb the primary later.
     fn wins<R: VoteRules>(&self, shared: &Shared<R>, epoch: u64, votes: &BTreeSet<NodeId>) -> bool {
         let (term, rules) = (&self.memory.term, shared.config.vote_rules);
         let mut votes = votes.clone();
@@ -209,7 +232,7 @@ impl Shard {
             stamp: Stamp { epoch, version: 0 },
             primary: Some(shared.config.node),
             has_ended: false,
-            heir: None,
+            successor: None,
             is_safe: layout.is_safe,
             in_sync: Vec::new(),
             voters: term.electorate(layout).into_owned(),

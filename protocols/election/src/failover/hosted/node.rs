@@ -140,9 +140,9 @@ impl<R: Rules + VoteRules> Host<R> {
         shared.heard.insert(from, shared.now);
         match message {
             Message::Heartbeat(statuses) => {
-                let hear =
-                    |status: Status| shards.get_mut(&status.shard)?.hear(shared, from, status);
-                let grants: Vec<_> = statuses.into_iter().filter_map(hear).collect();
+                let on_status =
+                    |status: Status| shards.get_mut(&status.shard)?.on_status(shared, from, status);
+                let grants: Vec<_> = statuses.into_iter().filter_map(on_status).collect();
                 if !grants.is_empty() {
                     shared.outbox.push((from, Message::Grants(grants)));
                 }

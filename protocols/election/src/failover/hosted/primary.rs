@@ -10,7 +10,7 @@ use super::shard::{Shard, Shared};
 use super::{Grant, Rules, Term};
 
 /// Number of heartbeats without a renewed lease after which a primary no longer changes its term.
-/// A primary that is heard but hears nothing must not declare its successor out of sync.
+/// A primary that can send but not receive must not declare its successor out of sync.
 const MAX_BEATS_TO_CHANGE: u64 = 3;
 
 /// The state of a host that has won the current epoch.
@@ -36,14 +36,14 @@ pub(super) struct Primary {
 #[derive(Clone, Copy, Hash)]
 enum Phase {
     Leading,
-    /// Writes are paused until the heir has all of them.
+    /// Writes are paused until the successor has all of them.
     HandingOver {
-        heir: NodeId,
+        successor: NodeId,
         deadline: Instant,
     },
     /// The term ends once the user confirms that its copy is idle.
     Resigning {
-        heir: Option<NodeId>,
+        successor: Option<NodeId>,
     },
 }
 
@@ -68,7 +68,7 @@ impl Primary {
 
     pub(super) fn handover_to(&self) -> Option<NodeId> {
         match self.phase {
-            Phase::HandingOver { heir, .. } => Some(heir),
+            Phase::HandingOver { successor, .. } => Some(successor),
             Phase::Leading | Phase::Resigning { .. } => None,
         }
     }
@@ -100,8 +100,8 @@ impl Shard {
     }
 
     /// Ends this host's term. The user must have stopped running commands.
-    pub(super) fn end_term<R>(&mut self, shared: &mut Shared<R>, heir: Option<NodeId>) {
-        self.change_term(shared, |term| (term.has_ended, term.heir) = (true, heir));
+    pub(super) fn end_term<R>(&mut self, shared: &mut Shared<R>, successor: Option<NodeId>) {
+        self.change_term(shared, |term| (term.has_ended, term.successor) = (true, successor));
     }
 
     fn change_term<R>(&mut self, shared: &mut Shared<R>, change: impl FnOnce(&mut Term)) {
@@ -114,9 +114,9 @@ impl Shard {
     /// Does the primary's work, if this host is the primary.
     pub(super) fn lead<R: Rules>(&mut self, shared: &mut Shared<R>) {
         let Some(mut primary) = self.primary.take() else { return };
-        if let Phase::Resigning { heir } = primary.phase {
+        if let Phase::Resigning { successor } = primary.phase {
             if self.current_report().is_some() {
-                return self.end_term(shared, heir);
+                return self.end_term(shared, successor);
             }
         } else {
             let is_committed = self.renew_lease(shared, &mut primary);
@@ -167,17 +167,17 @@ impl Shard {
         // makes it count again.
         let is_outvoted = self.peers.values().any(|peer| peer.voted > term.stamp.epoch);
         if is_outvoted || primary.unanswered_beats * config.heartbeat_ms > config.timeout_ms {
-            return Phase::Resigning { heir: Some(config.node) };
+            return Phase::Resigning { successor: Some(config.node) };
         }
         let ready = self.current_report().and_then(|report| report.handover_ready);
         match primary.phase {
             Phase::Leading if is_stable && shared.now >= primary.next_handover_at => {
                 let deadline = shared.now + config.pause();
-                self.heir(shared)
-                    .map_or(Phase::Leading, |heir| Phase::HandingOver { heir, deadline })
+                self.successor(shared)
+                    .map_or(Phase::Leading, |successor| Phase::HandingOver { successor, deadline })
             }
-            Phase::HandingOver { heir, .. } if ready == Some(heir) => {
-                Phase::Resigning { heir: Some(heir) }
+            Phase::HandingOver { successor, .. } if ready == Some(successor) => {
+                Phase::Resigning { successor: Some(successor) }
             }
             Phase::HandingOver { deadline, .. } if shared.now >= deadline => {
                 primary.next_handover_at = shared.now + 2 * config.timeout();
@@ -188,7 +188,7 @@ impl Shard {
     }
 
     /// A replica that the layout prefers to this host, and that could take over now.
-    fn heir<R>(&self, shared: &Shared<R>) -> Option<NodeId> {
+    fn successor<R>(&self, shared: &Shared<R>) -> Option<NodeId> {
         let (report, term) = (self.current_report()?, &self.memory.term);
         let mut preferred =
             self.placed.iter().copied().take_while(|host| *host != shared.config.node);

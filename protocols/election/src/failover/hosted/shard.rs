@@ -107,7 +107,7 @@ impl Shard {
     }
 
     /// Handles a heartbeat, and grants the lease that it requests.
-    pub(super) fn hear<R>(
+    pub(super) fn on_status<R>(
         &mut self,
         shared: &mut Shared<R>,
         from: NodeId,

@@ -29,7 +29,7 @@ pub struct Term {
     /// Whether the primary has stopped for good in this epoch.
     pub(super) has_ended: bool,
     /// The host that should stand first after the end.
-    pub(super) heir: Option<NodeId>,
+    pub(super) successor: Option<NodeId>,
     pub(super) is_safe: bool,
     pub(super) in_sync: Vec<NodeId>,
     pub(super) voters: Voters,
@@ -45,7 +45,7 @@ impl Term {
             stamp: Stamp::default(),
             primary: None,
             has_ended: true,
-            heir: None,
+            successor: None,
             is_safe: false,
             in_sync: Vec::new(),
             voters: Voters::new(placement.founders.iter().copied()),

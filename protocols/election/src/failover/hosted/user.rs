@@ -150,7 +150,9 @@ impl fmt::Display for Assignment {
             Some(primary) => write!(f, ", led by {primary}, in sync {:?}", self.in_sync)?,
             None => write!(f, ", no primary")?,
         }
-        self.handover_to.iter().try_for_each(|heir| write!(f, ", handing over to {heir}"))?;
+        self.handover_to
+            .iter()
+            .try_for_each(|successor| write!(f, ", handing over to {successor}"))?;
         self.loss.iter().try_for_each(|loss| write!(f, " ({loss})"))
     }
 }
