@@ -41,13 +41,19 @@ fn runs_are_sound_and_reach_every_point() {
 /// Two equal copies stood at the same tick, voted for each other, and retried in step.
 #[test]
 fn candidates_that_restart_together_do_not_split_the_votes_forever() {
-    sound([274, 1244, 7024]);
+    sound([274, 1244, 2235, 7024]);
 }
 
 /// A stalled disk delays an empty copy's promotion until its successor has taken writes.
 #[test]
 fn a_promotion_that_arrives_after_the_next_epoch_is_harmless() {
     sound([1774, 7869, 8382]);
+}
+
+/// The target of a move opens a second connection while the source still serves the first.
+#[test]
+fn a_move_survives_a_stale_connection() {
+    sound([2266]);
 }
 
 #[test]

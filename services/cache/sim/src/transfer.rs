@@ -76,7 +76,7 @@ impl ShardCopy {
         if let Some(moving) = self.map.move_of(self.id)
             && (moving.id, moving.from, Some(moving.from_epoch)) == (id, self.id, self.epoch())
             && self.is_map_current()
-            && self.export.is_none()
+            && self.export.as_ref().is_none_or(|export| export.connection != connection)
         {
             let (target, slots) = (moving.to, moving.slots.clone());
             self.export =
