@@ -64,7 +64,9 @@ where
         || IdentityError::Damaged { file: dir.join("identity.toml"), why: "it is missing".into() };
     let identity = lock.read()?.ok_or_else(missing)?;
     let entries = Log::examine(&dir.join("log"))?.map(|recovered| recovered.entries);
-    let groups: BTreeSet<_> = entries.unwrap_or_default().iter().map(|entry| entry.group).collect();
+    let mut kinds = Kinds::read(dir)?;
+    let groups = entries.unwrap_or_default().into_iter().map(|entry| entry.group);
+    let groups: BTreeSet<_> = groups.filter(|group| kinds.is_log(*group)).collect();
     let nothing = || ForceError::Refused("its log is empty: there is nothing to recover".into());
     let groups = Groups::new(groups.into_iter().collect()).ok_or_else(nothing)?;
     let mut engines: Vec<_> =
@@ -73,7 +75,6 @@ where
     let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let (node, cluster) = (identity.node, identity.cluster);
     let config = NodeConfig::new(node, cluster, dir, nowhere, BTreeMap::new());
-    let mut kinds = Kinds::read(dir)?;
     let mut recovery = Recovery::of(&config, &groups, &mut logs, identity.incarnation, &mut kinds)
         .map_err(|error| ForceError::Records(error.to_string()))?;
     let mut batch = recovery.log.batch();

@@ -40,6 +40,12 @@ pub struct GroupKind {
     pub is_on: bool,
 }
 
+impl GroupKind {
+    /// The name in place of a log, for an engine that is no log and writes records. Recovery from
+    /// one survivor leaves its records alone, and a checkup verifies only their checksums.
+    pub const NO_LOG: &str = "none";
+}
+
 impl Lock {
     /// Lists the named groups of the locked directory.
     ///
@@ -129,6 +135,11 @@ impl Kinds {
         self.groups.insert(group, row);
         self.is_changed = true;
         Ok(())
+    }
+
+    /// Whether a group is a replicated log. Unnamed groups are taken for logs.
+    pub(crate) fn is_log(&self, group: GroupId) -> bool {
+        self.groups.get(&group).is_none_or(|row| row.log != GroupKind::NO_LOG)
     }
 
     /// The service that a group is, if it has a name.

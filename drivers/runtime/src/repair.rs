@@ -119,7 +119,7 @@ pub fn examine_mixed(
     let identity = lock.read()?.ok_or_else(missing)?;
     let (log, blobs) = (lock.dir().join("log"), lock.dir().join("blobs"));
     let mut checkup = Checkup { identity, records: 0, torn: None, damage: Vec::new() };
-    let recovered = match Log::examine(&log) {
+    let mut recovered = match Log::examine(&log) {
         Ok(Some(recovered)) => recovered,
         Ok(None) if checkup.identity.had_log() => {
             let why = "it is empty or gone, though this node had a log".into();
@@ -135,6 +135,9 @@ pub fn examine_mixed(
     };
     checkup.records = recovered.entries.len();
     checkup.torn = recovered.cut;
+    if let Ok(kinds) = crate::kinds::Kinds::read(lock.dir()) {
+        recovered.entries.retain(|entry| kinds.is_log(entry.group));
+    }
     match replay(&recovered.entries, &|group| log_of(&checkup.identity, group)) {
         Err(why) => checkup.damage.push(Damage { file: log, offset: None, why }),
         Ok(needed) => {

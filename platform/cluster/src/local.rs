@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use synod_clerk::{Options, Surveyed, survey};
+use synod_clerk::{Options, Surveyed, ask_admin, survey};
 use synod_consensus::Role;
 use synod_engine::ClusterId;
+use synod_lifecycle::{AdminReply, AdminRequest};
 use synod_tls::Connector;
 use tokio::time::sleep;
 
-use crate::config::{Cluster, Node};
+use crate::config::{CACHE, Cluster, Node};
 use crate::error::Result;
 use crate::layout::{self, LocalOptions};
 use crate::lock::DirLock;
@@ -61,6 +62,7 @@ impl Local {
         let addresses: Vec<_> =
             self.described.nodes.iter().map(|node| node.client.clone()).collect();
         let (pids, services) = (self.nodes.pids(), self.services.clone());
+        let has_cache = services.iter().any(|name| name == CACHE);
         let cluster = Some(ClusterId(self.described.cluster));
         let options = Options { cluster, open_timeout_ms: 500, ..Options::default() };
         self.connector.clone().scope(async move {
@@ -74,7 +76,8 @@ impl Local {
                 let reports = || nodes.iter().flat_map(|node| &node.report);
                 let is_late = begin.elapsed() > READY_TIMEOUT;
                 let is_ready = (is_late || reports().all(|report| report.is_ready))
-                    && services.iter().all(|name| serves(name, &nodes, is_late));
+                    && services.iter().all(|name| serves(name, &nodes, is_late))
+                    && (is_late || !has_cache || are_services_ready(&nodes, &options).await);
                 match reports().find(|report| report.log.role == Role::Leader) {
                     Some(leader) if is_ready => return leader.log.node.0,
                     _ => sleep(POLL_INTERVAL).await,
@@ -82,6 +85,17 @@ impl Local {
             }
         })
     }
+}
+
+/// Whether no node reports a service that is not ready. The cache needs more than a leader.
+async fn are_services_ready(nodes: &[Surveyed], options: &Options) -> bool {
+    for node in nodes {
+        let reply = ask_admin(&node.address, &AdminRequest::Health, options).await;
+        if matches!(reply, Ok(Some(AdminReply::Health(health))) if health.not_ready.is_some()) {
+            return false;
+        }
+    }
+    true
 }
 
 /// Whether a service has a leader that all nodes know. If `is_late`, a leader is enough.

@@ -35,6 +35,9 @@ impl Kinds {
         let engine = engine.ok_or_else(|| unknown(&name.unwrap_or_default()))?;
         let mut groups = BTreeMap::new();
         for (group, GroupKind { service, log, is_on, .. }) in lock.groups().map_err(failed)? {
+            if log == GroupKind::NO_LOG {
+                continue;
+            }
             let log = EngineName::named(&log).ok_or_else(|| unknown(&log))?;
             groups.insert(group, (service, log, is_on));
         }

@@ -8,6 +8,8 @@
 mod addresses;
 mod backup;
 mod bad_input;
+mod cache_clients;
+mod cache_cluster;
 mod cast;
 mod chat;
 mod churn;

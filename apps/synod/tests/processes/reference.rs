@@ -26,7 +26,7 @@ fn every_setting_is_in_the_reference() {
     for folder in ["platform/cluster/src", "platform/engines/src"] {
         read_sources(&root().join(folder), &mut sources);
     }
-    for knobs in ["struct LimitSettings {", "struct LogSettings {"] {
+    for knobs in ["struct CacheSettings {", "struct LimitSettings {", "struct LogSettings {"] {
         let (_, fields) = sources.split_once(knobs).expect("it is there");
         let fields = fields.lines().take_while(|line| *line != "}");
         let fields = fields.filter_map(|line| line.trim().split_once(": "));

@@ -21,7 +21,9 @@ use synod_election::failover::hosted::{self, Assignments};
 use synod_engine::{GroupId, NodeId, Sound};
 use synod_node::{Hosted, Security};
 use synod_runtime::solo::User;
-use synod_runtime::{AnyNode, AnySeed, DutiesHandle, Handle, Oneshot, Reserved, Resolver};
+use synod_runtime::{
+    AnyNode, AnySeed, DutiesHandle, GroupKind, Handle, Oneshot, Reserved, Resolver,
+};
 use synod_tls::Connector;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
@@ -90,7 +92,8 @@ impl Dormant {
         let mut config = hosted::Config::new(node);
         config.timeout_ms = settings.failover_timeout_ms;
         let seeds = [
-            AnySeed::engine::<Election, _>(groups.election, config, Publisher(pictures.clone())),
+            AnySeed::engine::<Election, _>(groups.election, config, Publisher(pictures.clone()))
+                .named("cache-election", GroupKind::NO_LOG),
             AnySeed::engine::<Exchange, _>(groups.exchange, (), Inbox(received)),
         ];
         (
@@ -172,7 +175,7 @@ impl Opened {
 fn listen(file: &Node, settings: &Settings) -> Result<Listeners, String> {
     let limits = file.limits.native();
     let others = limits.max_connections.saturating_add(limits.max_http_connections as u32);
-    allow_connections(others.saturating_add(settings.max_connections).saturating_mul(2));
+    allow_connections(others.saturating_mul(2).saturating_add(settings.max_connections));
     let [cluster, plain] = reserve_cache(file, &Resolver::default()).map_err(|error| error.what)?;
     let open = |port: Vec<Reserved>| {
         let listeners: io::Result<_> = port.into_iter().map(Reserved::listen).collect();

@@ -70,6 +70,7 @@ const ROWS: &[(&str, &str)] = &[
     ("GET /store/keys/default", "read store default/"),
     ("DELETE /store/keys/default/a/k", "write store default/a/"),
     ("GET /store/status", ""),
+    ("GET /cache/status", ""),
     (r#"POST /store/keyspaces {"name":"k","n":1}"#, "admin store"),
     (r#"POST /store/keyspaces/drop {"name":"none"}"#, "admin store"),
     ("store put", "write store default/a/"),
@@ -350,7 +351,8 @@ fn permission(need: &str) -> (Value, Vec<Value>) {
 
 #[tokio::test]
 async fn every_request_needs_its_rights_and_no_others() {
-    let secure = Secure::start(1, r#""kv", "queue", "store", "fs", "tasks", "jobs""#).await;
+    let services = r#""kv", "queue", "store", "fs", "tasks", "jobs", "cache""#;
+    let secure = Secure::start(1, services).await;
     secure.done("users add ann");
     assert_eq!(secure.done("tasks run --name first --cpus 0.1 --wait -- echo hello"), "hello\n");
     secure.done("store status --wait");

@@ -18,6 +18,7 @@ impl Planner {
         for id in Vec::from_iter(map.shards.keys().copied()) {
             // Without a primary no copy can be filled, and any copy may be the last one.
             if self.survey.primary(id).is_none() {
+                self.stop_waiting(map, id, members, now);
                 continue;
             }
             let wanted = self.wanted_copies(&map.shards[&id], map, members, now);
@@ -39,6 +40,15 @@ impl Planner {
             if is_complete && self.survey.primary(id).is_some_and(|(node, _)| node == copies[0]) {
                 copies.retain(|node| wanted.contains(node));
             }
+        }
+    }
+
+    /// Lets a shard without a primary go on without its silent copies, for which the election
+    /// waits. Safe mode leaves that to the operator, because they may have acknowledged writes.
+    fn stop_waiting(&self, map: &mut Map, id: ShardId, members: &Members, now: Instant) {
+        let copies = &mut map.shards.get_mut(&id).expect("the id is from this map").copies;
+        if !map.safe && copies.iter().any(|node| self.survey.host(*node).is_some()) {
+            copies.retain(|node| !self.is_given_up(*node, members, now));
         }
     }
 

@@ -158,6 +158,22 @@ fn a_shard_whose_copies_are_all_down_is_kept_until_their_hosts_are_removed() {
 }
 
 #[test]
+fn only_safe_mode_waits_for_a_silent_copy_without_limit() {
+    for (safe, copies) in [(false, vec![2]), (true, vec![2, 3])] {
+        let mut cluster = Cluster::start(3);
+        cluster.map.safe = safe;
+        // Nodes 1 and 2 have restarted, and elect no primaries.
+        cluster.now = cluster.now + Duration::from_secs(60);
+        for node in 1..=2 {
+            cluster.planner.observe(NodeId(node), HostStatus::default(), cluster.now);
+        }
+        let next = cluster.planner.plan(&cluster.map, &cluster.members, cluster.now);
+        cluster.map = next.unwrap_or(cluster.map);
+        assert_eq!(cluster.copies()[1], copies);
+    }
+}
+
+#[test]
 fn slots_stay_until_every_copy_of_the_source_has_seen_the_seal() {
     let mut cluster = Cluster::start(2);
     cluster.stale.insert(NodeId(2));

@@ -50,6 +50,13 @@ impl Settings {
         planner.replace_after_ms =
             within("replace_after_ms", file.replace_after_ms, 2_000..=DAY_MS)?
                 .unwrap_or(planner.replace_after_ms);
+        let replica_timeout_ms =
+            within("replica_timeout_ms", file.replica_timeout_ms, 1_000..=600_000)?
+                .unwrap_or(1_500);
+        // A script blocks its thread. A longer one would cost the shard its lease and its replica.
+        let longest_ms = replica_timeout_ms.min(1_500);
+        let script_timeout_ms =
+            within("script_timeout_ms", file.script_timeout_ms, 1..=longest_ms)?.unwrap_or(1_000);
         Ok(Self {
             safe: file.safe,
             max_memory_bytes,
@@ -64,14 +71,8 @@ impl Settings {
                 2_000..=600_000,
             )?
             .unwrap_or(2_000),
-            replica_timeout_ms: within(
-                "replica_timeout_ms",
-                file.replica_timeout_ms,
-                500..=600_000,
-            )?
-            .unwrap_or(1_500),
-            script_timeout_ms: within("script_timeout_ms", file.script_timeout_ms, 1..=60_000)?
-                .unwrap_or(1_000),
+            replica_timeout_ms,
+            script_timeout_ms,
             planner,
         })
     }

@@ -22,7 +22,11 @@ pub(super) fn of(node: NodeId, map: &Map, survey: &Survey, members: &Members) ->
         voters.is_some_and(|voters| !voters.into_iter().eq(map.hosts.keys()))
     };
     let is_needed_to_vote = map.hosts.len() == 2 && map.hosts.contains_key(&node);
+    // A removal that the map has not followed yet could take the majority of its hosts with this one.
+    let has_left =
+        |host: &NodeId| !members.holders.contains(host) && !members.draining.contains(host);
     let is_unsettled = members.holders.contains(&node)
+        || map.hosts.keys().any(has_left)
         || is_needed_to_vote
         || map.shards.keys().any(has_other_voters);
     let pending = slots + copies.len() as u64 + u64::from(is_unsettled);
@@ -53,4 +57,20 @@ fn is_last_copy(node: NodeId, shard: ShardId, map: &Map, survey: &Survey) -> boo
                 || copy.offset.is_some() && (!map.safe || copy.in_sync.contains(&other)))
     };
     !is_empty && !survey.copies(shard).any(can_take_over)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drained_node_waits_until_the_map_has_followed_an_earlier_removal() {
+        let hosts = (1..=4).map(|node| (NodeId(node), Default::default())).collect();
+        let mut map = Map { hosts, ..Map::default() };
+        let (holders, draining) = ([NodeId(1), NodeId(2)].into(), [NodeId(3)].into());
+        let members = Members { holders, draining, ..Members::default() };
+        assert_eq!(of(NodeId(3), &map, &Survey::default(), &members).pending, 1);
+        map.hosts.remove(&NodeId(4));
+        assert_eq!(of(NodeId(3), &map, &Survey::default(), &members).pending, 0);
+    }
 }
