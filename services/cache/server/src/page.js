@@ -17,7 +17,9 @@ function shardRow(shard) {
   const primary = primaryOf(shard);
   const replicas = shard.copies.filter((copy) => copy !== primary);
   // Hosts report at different moments, so a replica can appear to be ahead.
-  const lags = replicas.filter((copy) => copy.up).map((copy) => Math.max(0, (primary?.offset ?? 0) - (copy.offset ?? 0)));
+  const lags = replicas
+    .filter((copy) => copy.up)
+    .map((copy) => Math.max(0, (primary?.offset ?? 0) - (copy.offset ?? 0)));
   const state = (/** @type {Copy} */ { host, up, in_sync: isInSync }) => {
     if (!up) return badge(`node ${host} down`, "bad");
     return isInSync ? badge(`node ${host} in sync`, "good") : badge(`node ${host} behind`, "warn");
