@@ -6,8 +6,7 @@ use std::str::FromStr;
 /// The settings of a [`Keyspace`](crate::Keyspace).
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Secret key of the hash function, so that clients cannot construct colliding keys. `SCAN`
-    /// cursors are valid on every copy that has the same seed.
+    /// Secret key of the hash function, so that clients cannot construct colliding keys.
     pub seed: [u64; 4],
     /// Limit on the memory of keys, values and tables. Zero means no limit.
     pub max_memory_bytes: usize,
@@ -15,7 +14,7 @@ pub struct Config {
     pub policy: Policy,
     /// Maximum length of a string. The default of 64 MiB is copied in some tens of milliseconds.
     pub max_value_bytes: usize,
-    /// Maximum reply of `MGET` and `HMGET`, which can name one large value many times.
+    /// Maximum length of a reply. `MGET` can name one large value many times.
     pub max_reply_bytes: usize,
 }
 

@@ -167,7 +167,7 @@ impl Entry {
     }
 
     pub(crate) fn deadline_ms(&self) -> Option<u64> {
-        // SAFETY: the flag says that `new` wrote a deadline there.
+        // SAFETY: the flag shows that `new` wrote a deadline there.
         (self.bits() & HAS_DEADLINE != 0).then(|| unsafe { *self.part(size_of::<Header>()) })
     }
 
@@ -176,12 +176,12 @@ impl Entry {
     }
 
     fn object_ref(&self) -> Option<&Object> {
-        // SAFETY: the flag says that `new` wrote a box there.
+        // SAFETY: the flag shows that `new` wrote a box there.
         self.object_pointer().map(|object| unsafe { &**object })
     }
 
     pub(crate) fn object_mut(&mut self) -> Option<&mut Object> {
-        // SAFETY: the flag says that `new` wrote a box there, and `self` is borrowed exclusively.
+        // SAFETY: the flag shows that `new` wrote a box there, and `self` is borrowed exclusively.
         self.object_pointer().map(|object| unsafe { &mut **object })
     }
 
@@ -210,7 +210,7 @@ impl Entry {
         Self::new(key, self.inline(), object, deadline_ms)
     }
 
-    /// A key lives through the whole millisecond of its deadline, so rounding never shortens it.
+    /// A key exists for the whole millisecond of its deadline, so rounding never shortens it.
     pub(crate) fn is_expired(&self, now_ms: u64) -> bool {
         self.deadline_ms().is_some_and(|deadline_ms| deadline_ms < now_ms)
     }

@@ -2,6 +2,9 @@
 //!
 //! A position circles through all keys in hash order. Each eviction takes the next few keys as a
 //! sample and removes the worst. Every key is sampled equally often, whatever the size of its slot.
+//!
+//! Keys of one slot can be alike, so a sample can consist of valuable keys only. A sample therefore
+//! grows until it has a key that is at least as bad as the average.
 
 use std::cell::Cell;
 
@@ -14,7 +17,9 @@ use crate::keyspace::{Keyspace, Now};
 /// The reply to a write that finds no memory.
 pub const OOM_ERROR: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
-/// Keys that are compared per eviction.
+/// Number of recently sampled keys that the average score covers.
+const AVERAGE_KEYS: f64 = 512.0;
+/// Minimum number of keys that are compared per eviction.
 const SAMPLE_KEYS: usize = 10;
 /// Buckets that one step of eviction examines.
 const STEP_BUCKETS: usize = 2000;
@@ -63,6 +68,25 @@ impl Usage {
     }
 }
 
+/// The moving average of the scores of sampled keys.
+#[derive(Default)]
+pub(crate) struct Average {
+    score: f64,
+    keys: f64,
+}
+
+impl Average {
+    fn add(&mut self, score: f64) {
+        self.keys = (self.keys + 1.0).min(AVERAGE_KEYS);
+        self.score += (score - self.score) / self.keys;
+    }
+
+    /// False until the average covers enough keys, so that the first sample is a large one.
+    fn is_reached_by(&self, score: f64) -> bool {
+        self.keys >= AVERAGE_KEYS && score >= self.score.floor()
+    }
+}
+
 fn minute(now_ms: u64) -> u16 {
     (now_ms / 60_000) as u16
 }
@@ -79,12 +103,11 @@ fn is_volatile(policy: Policy) -> bool {
 }
 
 /// The key with the highest score is evicted. `None` protects the key.
-fn score(policy: Policy, entry: &Entry, now_ms: u64) -> Option<u64> {
+fn score(policy: Policy, entry: &Entry, now_ms: u64) -> Option<f64> {
     if is_volatile(policy) {
         entry.deadline_ms()?;
     }
     Some(match policy {
-        _ if entry.is_expired(now_ms) => u64::MAX,
         Policy::NoEviction => return None,
         Policy::AllKeysLru | Policy::VolatileLru => {
             // A minute of slack, because the last use can be slightly in the future.
@@ -92,8 +115,8 @@ fn score(policy: Policy, entry: &Entry, now_ms: u64) -> Option<u64> {
             (tick.wrapping_sub(entry.usage()) & USAGE_MASK).into()
         }
         Policy::AllKeysLfu | Policy::VolatileLfu => (255 - frequency(entry.usage(), now_ms)).into(),
-        Policy::AllKeysRandom | Policy::VolatileRandom => 0,
-        Policy::VolatileTtl => u64::MAX - entry.deadline_ms()?,
+        Policy::AllKeysRandom | Policy::VolatileRandom => 0.0,
+        Policy::VolatileTtl => now_ms as f64 - entry.deadline_ms()? as f64,
     })
 }
 
@@ -150,11 +173,14 @@ impl Keyspace {
     fn sample(&mut self, now_ms: u64, budget: &mut usize) -> Option<(u16, Vec<u8>)> {
         let (store, policy) = (&self.store, self.config.policy);
         let slots = if is_volatile(policy) { &store.expiring } else { &store.occupied };
-        let mut worst: Option<(u64, u16, &Entry)> = None;
+        let mut worst: Option<(f64, u16, &Entry)> = None;
         let mut sampled = 0;
         // A sample that has begun may exceed the budget, so that it is not cut to a single key.
         let mut buckets = *budget + 4 * SAMPLE_KEYS;
-        while sampled < SAMPLE_KEYS && buckets > 0 {
+        while buckets > 0
+            && (sampled < SAMPLE_KEYS
+                || worst.is_none_or(|(score, ..)| !self.average.is_reached_by(score)))
+        {
             let Some(slot) = slots.next(self.hand.slot, Some(&store.hidden)) else {
                 self.hand = Position { slot: slots.next(0, Some(&store.hidden))?, cursor: 0 };
                 continue;
@@ -164,6 +190,8 @@ impl Keyspace {
             for entry in entries {
                 let Some(score) = score(policy, entry, now_ms) else { continue };
                 sampled += 1;
+                self.average.add(score);
+                let score = if entry.is_expired(now_ms) { f64::INFINITY } else { score };
                 if worst.is_none_or(|(highest, ..)| score > highest) {
                     worst = Some((score, slot, entry));
                 }

@@ -6,7 +6,7 @@ use std::fmt;
 use crate::command::{Command, Flags};
 use crate::config::{Config, Policy};
 use crate::effect::{Effect, Op};
-use crate::eviction::{OOM_ERROR, Usage};
+use crate::eviction::{Average, OOM_ERROR, Usage};
 use crate::expiry::Position;
 use crate::reply::Reply;
 use crate::run::Run;
@@ -58,6 +58,7 @@ pub struct Keyspace {
     pub(crate) sweep: Position,
     /// Position of the next eviction sample.
     pub(crate) hand: Position,
+    pub(crate) average: Average,
     /// The wall clock minus the monotonic clock.
     clock_offset_ms: i64,
     pub(crate) hits: Cell<u64>,
@@ -83,6 +84,7 @@ impl Keyspace {
             is_primary: true,
             sweep: Position::default(),
             hand: Position::default(),
+            average: Average::default(),
             clock_offset_ms: 0,
             hits: Cell::new(0),
             misses: Cell::new(0),
@@ -146,6 +148,7 @@ impl Keyspace {
         self.config.max_memory_bytes = max_memory_bytes;
         if std::mem::replace(&mut self.config.policy, policy) != policy {
             self.usage = Usage::new(policy);
+            self.average = Average::default();
         }
     }
 

@@ -154,6 +154,19 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Writes strings, as long as the reply stays within its limit.
+    fn write_all<'i>(
+        &self,
+        items: impl IntoIterator<Item = &'i [u8]>,
+        reply: &mut Reply<'_>,
+    ) -> Outcome {
+        let start = reply.position();
+        items.into_iter().try_for_each(|item| {
+            reply.bulk(item);
+            self.check_reply_length(start, reply)
+        })
+    }
+
     fn wrong_arity(&self) -> Error {
         wrong_arity(self.command.name).into()
     }

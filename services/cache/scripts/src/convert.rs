@@ -3,7 +3,7 @@
 use mlua::{Lua, Result, Table, Value};
 use synod_cache_keyspace::{Protocol, Reply, parse_i64};
 
-use crate::sandbox::Timer;
+use crate::timer::Timer;
 
 /// Maximum nesting of a script's result.
 const MAX_DEPTH: usize = 100;

@@ -20,7 +20,7 @@ const MAX_COMPILED: usize = 1000;
 /// Limits on one run of a script.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Time after which the script is stopped. Its shard serves nobody else until then.
+    /// Processor time after which the script is stopped. Its shard serves nobody else until then.
     pub time: Duration,
     /// Limit on the memory of Lua. It also limits the script's result, and all that it writes.
     pub memory_bytes: usize,
@@ -28,7 +28,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { time: Duration::from_secs(2), memory_bytes: 64 << 20 }
+        Self { time: Duration::from_secs(1), memory_bytes: 64 << 20 }
     }
 }
 
@@ -57,10 +57,13 @@ impl Scripts {
         Self { cache, limits, engine: None }
     }
 
-    /// The memory that Lua holds now.
+    /// The memory that Lua holds after a collection of its garbage.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
-        self.engine.as_ref().map_or(0, |engine| engine.sandbox.lua.used_memory())
+        let Some(Engine { sandbox, .. }) = &self.engine else { return 0 };
+        // Objects with finalisers are freed by the second collection.
+        let _ = sandbox.lua.gc_collect().and_then(|()| sandbox.lua.gc_collect());
+        sandbox.lua.used_memory()
     }
 
     /// Runs `EVAL`, `EVALSHA`, `SCRIPT` or `FUNCTION`, and writes one reply.
@@ -83,11 +86,10 @@ impl Scripts {
             reply.error(&error);
         }
         // One script's garbage must not count against the limit of the next.
-        if self.memory_bytes() > self.limits.memory_bytes / 8
-            || self.engine.as_ref().is_some_and(|engine| engine.compiled.len() > MAX_COMPILED)
-        {
-            self.engine = None;
-        }
+        self.engine.take_if(|engine| {
+            engine.sandbox.lua.used_memory() > self.limits.memory_bytes / 8
+                || engine.compiled.len() > MAX_COMPILED
+        });
     }
 
     fn eval(

@@ -11,7 +11,7 @@
 //! | `engine.rs` | one run of a script |
 //! | `cache.rs`, `source.rs` | the scripts of a host, and their `#!lua` lines |
 //! | `bridge.rs`, `convert.rs` | `redis.call`, and the conversions between RESP and Lua |
-//! | `sandbox.rs`, `sandbox.lua` | the globals that scripts see, and the time limit |
+//! | `sandbox.rs`, `sandbox.lua`, `timer.rs` | the globals that scripts see, and the time limit |
 //! | `pattern.rs`, `bit.rs` | patterns that the time limit can interrupt, and the `bit` library |
 
 mod bit;
@@ -22,6 +22,7 @@ mod engine;
 mod pattern;
 mod sandbox;
 mod source;
+mod timer;
 
 pub use bridge::{Call, Check, NON_LOCAL_KEY};
 pub use cache::ScriptCache;

@@ -5,7 +5,7 @@
 
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Value};
 
-use crate::sandbox::Timer;
+use crate::timer::Timer;
 
 const MAX_DEPTH: usize = 200;
 const MAX_CAPTURES: usize = 32;

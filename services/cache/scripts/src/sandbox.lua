@@ -114,6 +114,8 @@ function globals.collectgarbage(option)
 end
 
 function globals.unpack(list, first, last)
+  -- Arguments count toward Lua's limit of 8,000 results.
+  if not first and not last then return unpack(list) end
   first, last = tonumber(first or 1), tonumber(last or #list)
   -- The subtraction in C would overflow.
   if not (math.abs(first) < 2 ^ 30 and math.abs(last) < 2 ^ 30) then

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::hash::{BuildHasher as _, RandomState};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use mlua::{
     Error, Function, HookTriggers, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value,
@@ -14,40 +14,15 @@ use synod_cache_keyspace::Protocol;
 use crate::bridge::CommandError;
 use crate::engine::Limits;
 use crate::source::{CHUNK_NAME, compile, sha1_hex};
+use crate::timer::Timer;
 use crate::{bit, pattern};
 
 /// Instructions between checks of the time. One instruction can copy megabytes.
-const CHECK_INSTRUCTIONS: u32 = 128;
+const CHECK_INSTRUCTIONS: u32 = 32;
 /// Stack frames that are searched for the line of an error.
 const MAX_FRAMES: usize = 16;
 /// Maximum length of a message of `redis.log`.
 const MAX_LOG_BYTES: usize = 1024;
-
-/// The time limit of the running script.
-pub(crate) struct Timer {
-    limit: Duration,
-    started: Cell<Instant>,
-}
-
-impl Timer {
-    pub(crate) fn start(&self) {
-        self.started.set(Instant::now());
-    }
-
-    fn is_over(&self) -> bool {
-        self.started.get().elapsed() > self.limit
-    }
-
-    pub(crate) fn check(&self) -> Result<()> {
-        if self.is_over() {
-            let limit_ms = self.limit.as_millis();
-            return Err(Error::runtime(format!(
-                "Script exceeded the time limit of {limit_ms} ms."
-            )));
-        }
-        Ok(())
-    }
-}
 
 pub(crate) struct Sandbox {
     pub(crate) lua: Lua,
@@ -65,7 +40,7 @@ pub(crate) struct Sandbox {
 impl Sandbox {
     pub(crate) fn new(limits: Limits) -> Result<Self> {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::new())?;
-        let timer = Rc::new(Timer { limit: limits.time, started: Cell::new(Instant::now()) });
+        let timer = Rc::new(Timer::new(limits.time));
         let (protocol, failed_line) = (Rc::default(), Rc::default());
         let environment = lua.create_table()?;
         let host = lua.create_table()?;

@@ -4,8 +4,8 @@ use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, Table};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-/// The compiler cannot be interrupted, so its input is limited.
-const MAX_SOURCE_BYTES: usize = 1 << 20;
+/// The compiler cannot be interrupted, and takes quadratic time for a long chain of `or`.
+const MAX_SOURCE_BYTES: usize = 128 << 10;
 /// The name of scripts in error messages.
 pub(crate) const CHUNK_NAME: &str = "@user_script";
 

@@ -63,15 +63,11 @@ impl Run<'_> {
             Id::Hgetall => reply.map(length),
             _ => reply.array(length),
         }
-        for field in fields.into_iter().flat_map(Table::iter) {
-            if id != Id::Hvals {
-                reply.bulk(field.key());
-            }
-            if id != Id::Hkeys {
-                reply.bulk(field.field_value());
-            }
-        }
-        Ok(())
+        let items = fields.into_iter().flat_map(Table::iter).flat_map(|field| {
+            let name = (id != Id::Hvals).then(|| field.key());
+            name.into_iter().chain((id != Id::Hkeys).then(|| field.field_value()))
+        });
+        self.write_all(items, reply)
     }
 
     pub(super) fn hdel(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {

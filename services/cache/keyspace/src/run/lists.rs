@@ -48,8 +48,8 @@ impl Run<'_> {
         }
         let items = list.range(0..list.len());
         match end {
-            End::Front => items.take(count).for_each(|item| reply.bulk(item)),
-            End::Back => items.rev().take(count).for_each(|item| reply.bulk(item)),
+            End::Front => self.write_all(items.take(count), reply)?,
+            End::Back => self.write_all(items.rev().take(count), reply)?,
         }
         if count > 0 {
             let op = if end == End::Front { Op::PopFront } else { Op::PopBack };
@@ -77,10 +77,7 @@ impl Run<'_> {
         let list = self.list(key)?;
         let range = resolve(first, last, list.map_or(0, List::len));
         reply.array(range.len());
-        if let Some(list) = list {
-            list.range(range).for_each(|item| reply.bulk(item));
-        }
-        Ok(())
+        list.map_or(Ok(()), |list| self.write_all(list.range(range), reply))
     }
 
     pub(super) fn ltrim(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {

@@ -1,18 +1,23 @@
 //! `KEYS`, `SCAN` and `HSCAN`.
 //!
 //! A cursor of `SCAN` has the slot in its low 14 bits, and the cursor of the slot's table above.
+//! After a failover or a move, a table can have another order. A cursor of `HSCAN` therefore carries
+//! a tag of the hash function, and starts again if it differs. The server does the same for `SCAN`.
 
 use super::{Outcome, Run, SYNTAX, integer, is, type_name};
 use crate::command::Id;
 use crate::entry::Entry;
 use crate::expiry::Position;
-use crate::glob::glob_match;
+use crate::glob::try_match;
 use crate::number::Digits;
 use crate::reply::{Reply, quoted};
 use crate::slot::SLOTS;
 
 /// `COUNT` is a hint. Larger values are reduced to this one, which bounds the time of a call.
 const MAX_COUNT: usize = 100_000;
+/// Bits of the two parts of an `HSCAN` cursor. Together they are exact as a JavaScript number.
+const TAG_BITS: u32 = 21;
+const POSITION_BITS: u32 = 32;
 /// The types of Redis. Clients may filter by those that the cache does not have.
 const TYPES: [&str; 6] = ["string", "list", "hash", "set", "zset", "stream"];
 
@@ -52,13 +57,17 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    fn matches(&self, entry: &Entry) -> bool {
-        self.pattern.is_none_or(|pattern| glob_match(pattern, entry.key()))
+    fn matches(&self, entry: &Entry) -> Outcome<bool> {
+        self.pattern.map_or(Ok(true), |pattern| matches(pattern, entry))
     }
 
     fn accepts_type(&self, entry: &Entry) -> bool {
         self.type_name.is_none_or(|name| is(name, type_name(entry.value())))
     }
+}
+
+fn matches(pattern: &[u8], entry: &Entry) -> Outcome<bool> {
+    Ok(try_match(pattern, entry.key()).ok_or("ERR the pattern takes too long to match")?)
 }
 
 fn parse_cursor(cursor: &[u8]) -> Outcome<u64> {
@@ -71,28 +80,42 @@ fn write_cursor(cursor: u64, reply: &mut Reply<'_>) {
     reply.bulk(Digits::new(cursor as i64).as_bytes());
 }
 
-fn write_entries(entries: &[&Entry], has_values: bool, reply: &mut Reply<'_>) {
-    reply.array(entries.len() * (1 + usize::from(has_values)));
-    for entry in entries {
-        reply.bulk(entry.key());
-        if has_values {
-            reply.bulk(entry.field_value());
-        }
-    }
-}
-
 impl Run<'_> {
+    fn cursor_tag(&self) -> u64 {
+        u64::from(self.keyspace.store.hasher.hash(b"cursor") % (1 << TAG_BITS))
+    }
+
+    fn tagged(&self, position: u32) -> u64 {
+        if position == 0 { 0 } else { self.cursor_tag() << POSITION_BITS | u64::from(position) }
+    }
+
+    fn untagged(&self, cursor: u64) -> u32 {
+        let is_ours = cursor >> POSITION_BITS == self.cursor_tag();
+        if is_ours { cursor as u32 } else { 0 }
+    }
+
+    fn write_entries(
+        &self,
+        entries: &[&Entry],
+        has_values: bool,
+        reply: &mut Reply<'_>,
+    ) -> Outcome {
+        let parts = 1 + usize::from(has_values);
+        reply.array(entries.len() * parts);
+        let items = entries.iter().map(|entry| [entry.key(), entry.field_value()]);
+        self.write_all(items.flat_map(|pair| pair.into_iter().take(parts)), reply)
+    }
+
     pub(super) fn keys(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
         let store = &self.keyspace.store;
         let slots = store.occupied.iter().filter(|slot| !store.hidden.contains(*slot));
-        let found: Vec<_> = slots
-            .filter_map(|slot| store.slot(slot))
-            .flat_map(|slot| slot.table.iter())
-            .filter(|entry| !entry.is_expired(self.now.monotonic_ms))
-            .filter(|entry| glob_match(args[1], entry.key()))
-            .collect();
-        write_entries(&found, false, reply);
-        Ok(())
+        let mut found = Vec::new();
+        for entry in slots.filter_map(|slot| store.slot(slot)).flat_map(|slot| slot.table.iter()) {
+            if !entry.is_expired(self.now.monotonic_ms) && matches(args[1], entry)? {
+                found.push(entry);
+            }
+        }
+        self.write_entries(&found, false, reply)
     }
 
     pub(super) fn scan(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
@@ -111,17 +134,18 @@ impl Run<'_> {
             }
             let table = &store.slot(slot).expect("a visible slot has keys").table;
             let (entries, next) = table.scan(position.cursor);
-            for entry in entries.inspect(|_| examined += 1).filter(|entry| options.matches(entry)) {
+            for entry in entries {
+                examined += 1;
                 if entry.is_expired(self.now.monotonic_ms) {
                     expired.push(entry.key().to_vec());
-                } else if options.accepts_type(entry) {
+                } else if options.accepts_type(entry) && options.matches(entry)? {
                     found.push(entry);
                 }
             }
             position.advance(next);
         };
         write_cursor(cursor, reply);
-        write_entries(&found, false, reply);
+        self.write_entries(&found, false, reply)?;
         for name in expired {
             self.key(&name);
         }
@@ -129,7 +153,7 @@ impl Run<'_> {
     }
 
     pub(super) fn hscan(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
-        let mut cursor = parse_cursor(args[2])? as u32;
+        let mut cursor = self.untagged(parse_cursor(args[2])?);
         let key = self.key(args[1]);
         let Some(fields) = self.hash(key)? else {
             write_cursor(0, reply);
@@ -140,14 +164,18 @@ impl Run<'_> {
         let (mut found, mut examined) = (Vec::new(), 0);
         loop {
             let (entries, next) = fields.scan(cursor);
-            found.extend(entries.inspect(|_| examined += 1).filter(|entry| options.matches(entry)));
+            for entry in entries {
+                examined += 1;
+                if options.matches(entry)? {
+                    found.push(entry);
+                }
+            }
             cursor = next;
             if cursor == 0 || examined >= options.count {
                 break;
             }
         }
-        write_cursor(cursor.into(), reply);
-        write_entries(&found, options.has_values, reply);
-        Ok(())
+        write_cursor(self.tagged(cursor), reply);
+        self.write_entries(&found, options.has_values, reply)
     }
 }

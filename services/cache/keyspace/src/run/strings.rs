@@ -95,14 +95,15 @@ impl Run<'_> {
 
     pub(super) fn getex(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
         let options = Options::parse(&args[2..], false)?;
+        let ttl_ms = options.expiry.map(|(unit, time)| self.positive_ttl_ms(time, unit));
+        let ttl_ms = ttl_ms.transpose()?;
         let key = self.key(args[1]);
         let text = self.text(key)?;
         reply.optional(text);
         if text.is_none() {
             return Ok(());
         }
-        if let Some((unit, time)) = options.expiry {
-            let ttl_ms = self.positive_ttl_ms(time, unit)?;
+        if let Some(ttl_ms) = ttl_ms {
             self.set_ttl(key, ttl_ms);
         } else if options.has_ttl_flag {
             self.remove_ttl(key);

@@ -1,0 +1,129 @@
+//! Effects, and copies of slots.
+
+use synod_cache_keyspace::{Config, MalformedEffects, filter_effects, key_slot};
+
+use crate::{Node, Random};
+
+const WRITES: [&str; 20] = [
+    "SET K N",
+    "SET K N PX N0",
+    "SET K N KEEPTTL",
+    "INCR K",
+    "APPEND K N",
+    "SETRANGE K N x",
+    "DEL K",
+    "RENAME K K",
+    "PEXPIRE K N0",
+    "PERSIST K",
+    "HSET K N N N N",
+    "HSET K N N N N",
+    "HINCRBY K N N",
+    "HDEL K N N",
+    "LPUSH K N N",
+    "RPUSH K N N N",
+    "LPOP K",
+    "RPOP K 2",
+    "LTRIM K 1 -2",
+    "GETDEL K",
+];
+
+fn write_randomly(node: &mut Node, random: &mut Random) {
+    let template = WRITES[random.below(WRITES.len())];
+    let parts = template.split(' ').map(|word| match word {
+        "K" => format!("{{{}}}{}", ["a", "b"][random.below(2)], random.below(40)),
+        "N" | "N0" => word.replace('N', &(1 + random.below(9)).to_string()),
+        _ => word.to_owned(),
+    });
+    node.run(&parts.collect::<Vec<_>>().join(" "));
+}
+
+/// The keys that match `pattern`, with their values and whether they expire.
+fn contents(node: &mut Node, pattern: &str) -> Vec<String> {
+    let mut keys = node.strings(&format!("KEYS {pattern}"));
+    keys.sort();
+    let describe = |key| {
+        let reads = ["GET K", "HGETALL K", "LRANGE K 0 -1"];
+        let values = reads.map(|read| node.run(&read.replace('K', key)));
+        format!("{key} {values:?} {}", node.run(&format!("TTL {key}")) == ":-1")
+    };
+    keys.iter().map(String::as_str).map(describe).collect()
+}
+
+#[test]
+fn a_replica_follows_its_primary() {
+    let mut primary = Node::new();
+    let mut replica = Node::with(Config { seed: [1, 2, 3, 4], ..Config::default() });
+    replica.keyspace.set_primary(false);
+    let mut random = Random(1);
+    for round in 0..100 {
+        for _ in 0..50 {
+            write_randomly(&mut primary, &mut random);
+            primary.wait(1);
+        }
+        if round % 40 == 39 {
+            primary.run("FLUSHALL");
+        }
+        while primary.maintain() {}
+        primary.send_to(&mut replica);
+        assert_eq!(contents(&mut primary, "*"), contents(&mut replica, "*"), "round {round}");
+    }
+}
+
+#[test]
+fn a_slot_is_copied_exactly_while_writes_go_on() {
+    let slot = key_slot(b"a");
+    for seed in 0..40 {
+        let (mut source, mut target, mut random) = (Node::new(), Node::new(), Random(seed));
+        for _ in 0..300 {
+            write_randomly(&mut source, &mut random);
+        }
+        source.effects.clear();
+        let mut cursor = Some(0);
+        while let Some(position) = cursor {
+            cursor = source.keyspace.dump(slot, position, 1, source.now, &mut source.effects);
+            for _ in 0..random.below(6) {
+                write_randomly(&mut source, &mut random);
+            }
+        }
+        let mut stream = Vec::new();
+        filter_effects(&source.effects, |other| other == slot, &mut stream);
+        target.keyspace.apply(&stream, target.now).unwrap();
+        assert_eq!(contents(&mut source, "{a}*"), contents(&mut target, "*"), "seed {seed}");
+    }
+}
+
+#[test]
+fn hscan_misses_no_field_when_it_continues_on_another_copy() {
+    let mut old = Node::new();
+    let mut new = Node::with(Config { seed: [1, 2, 3, 4], ..Config::default() });
+    for index in 0..100 {
+        old.run(&format!("HSET h {index} v"));
+    }
+    old.send_to(&mut new);
+    let mut keys = old.strings("HSCAN h 0 COUNT 50 NOVALUES");
+    let cursor = keys.remove(0);
+    keys.extend(new.strings(&format!("HSCAN h {cursor} COUNT 1000 NOVALUES")).split_off(1));
+    keys.sort();
+    keys.dedup();
+    assert_eq!(keys.len(), 100);
+}
+
+#[test]
+fn a_hidden_slot_is_left_alone() {
+    let mut node = Node::new();
+    node.run("SET a 1 PX 1");
+    node.keyspace.set_hidden(key_slot(b"a"), true);
+    node.expect("DBSIZE => :0\nKEYS * => *0\nSCAN 0 => *2 $1 0 *0\nFLUSHALL => +OK");
+    node.wait(10);
+    node.maintain();
+    assert_eq!(node.keyspace.keys_in_slot(key_slot(b"a"), 10), [b"a"]);
+}
+
+#[test]
+fn truncated_effects_are_refused() {
+    let mut node = Node::new();
+    node.run("HSET key field value");
+    for length in 1..node.effects.len() {
+        assert_eq!(node.keyspace.apply(&node.effects[..length], node.now), Err(MalformedEffects));
+    }
+}
