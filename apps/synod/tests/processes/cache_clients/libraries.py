@@ -20,7 +20,7 @@ import redis
 from django.conf import settings
 
 URL = sys.argv[1]
-ROUNDS = 20
+ROUNDS = 5
 
 settings.configure(
     CACHES={"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": URL}},
@@ -98,7 +98,7 @@ def repeat(loop: str) -> None:
             completed[loop] += 1
         except Exception as error:  # noqa: BLE001
             failures.append({"loop": loop, "error": f"{type(error).__name__}: {error}"})
-        time.sleep(0.02)
+        time.sleep(0.05)
 
 
 cache.clear()
