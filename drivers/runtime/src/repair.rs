@@ -135,7 +135,7 @@ pub fn examine_mixed(
     };
     checkup.records = recovered.entries.len();
     checkup.torn = recovered.cut;
-    if let Ok(kinds) = crate::kinds::Kinds::read(lock.dir()) {
+    if let Ok(kinds) = kinds::Kinds::read(lock.dir()) {
         recovered.entries.retain(|entry| kinds.is_log(entry.group));
     }
     match replay(&recovered.entries, &|group| log_of(&checkup.identity, group)) {
