@@ -7,8 +7,9 @@ use std::hash::{BuildHasher as _, Hasher as _};
 
 use crate::entry::{Entry, Link, allocated};
 
-/// Buckets per allocation.
-const CHUNK: usize = 1024;
+/// Buckets per allocation. Arrays that grow beyond this would leave the allocator's pages of each
+/// size mostly empty, because the tables of all slots grow together.
+const CHUNK: usize = 32;
 
 /// The keyed hash function of a keyspace.
 pub(crate) struct Hasher(ahash::RandomState);
@@ -27,7 +28,7 @@ impl Hasher {
 
 #[derive(Default)]
 pub(crate) struct Table {
-    /// The first [`CHUNK`] buckets. Most tables have no others.
+    /// The first [`CHUNK`] buckets.
     first: Vec<Link>,
     rest: Vec<Box<[Link; CHUNK]>>,
     buckets: usize,
@@ -43,7 +44,8 @@ impl Table {
     /// The memory of the buckets and the entries.
     pub(crate) fn bytes(&self) -> usize {
         let link = size_of::<Link>();
-        self.entry_bytes + allocated(self.first.capacity() * link) + self.rest.len() * CHUNK * link
+        let chunks = self.rest.len() * (CHUNK + 1) * link;
+        self.entry_bytes + allocated(self.first.capacity() * link) + chunks
     }
 
     fn index(&self, hash: u32) -> usize {
