@@ -37,7 +37,9 @@ fn applies(kind: Kind, service: &str) -> bool {
     match kind {
         Kind::Read | Kind::Admin => true,
         Kind::Write => ![CLUSTER, AUTH].contains(&service),
-        Kind::Watch => !WITHOUT_NAMES.contains(&service) && !["store", "fs", "cache"].contains(&service),
+        Kind::Watch => {
+            !WITHOUT_NAMES.contains(&service) && !["store", "fs", "cache"].contains(&service)
+        }
     }
 }
 
