@@ -19,7 +19,7 @@ use crate::{HostStatus, Map, MoveId, Survey};
 /// Time for which a new leader waits for the status of every member, before it plans without some.
 const START_DELAY: Duration = Duration::from_secs(3);
 /// Factor by which a host that announced its restart is awaited longer than one that failed.
-const RESTART_PATIENCE: u32 = 20;
+const RESTART_TIMEOUT_FACTOR: u32 = 20;
 
 /// The settings of a [`Planner`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -108,9 +108,9 @@ impl Planner {
 
     /// Whether `node` has been silent for so long that its copies should be replaced.
     fn is_given_up(&self, node: NodeId, members: &Members, now: Instant) -> bool {
-        let patience = if members.restarting.contains(&node) { RESTART_PATIENCE } else { 1 };
+        let factor = if members.restarting.contains(&node) { RESTART_TIMEOUT_FACTOR } else { 1 };
         let silence = now.since(self.last_heard.get(&node).copied().unwrap_or(self.started));
         self.survey.host(node).is_none()
-            && silence >= Duration::from_millis(self.config.replace_after_ms) * patience
+            && silence >= Duration::from_millis(self.config.replace_after_ms) * factor
     }
 }

@@ -123,13 +123,13 @@ fn remove_host(map: &mut Map, node: NodeId, members: &Members) {
         shard.copies.retain(|copy| *copy != node);
         shard.home.take_if(|home| *home == node);
     }
-    let heir = map.hosts.keys().copied().max_by_key(|host| members.holders.contains(host));
-    let heir = heir.expect("a majority of the hosts remains");
+    let successor = map.hosts.keys().copied().max_by_key(|host| members.holders.contains(host));
+    let successor = successor.expect("a majority of the hosts remains");
     let lost = map.shards.iter().filter(|(_, shard)| shard.copies.is_empty());
     for (old, home) in Vec::from_iter(lost.map(|(id, shard)| (*id, shard.home))) {
         map.shards.remove(&old);
         map.moves.retain(|moving| moving.from != old && moving.to != old);
-        let new = add_shard(map, vec![home.unwrap_or(heir)], home);
+        let new = add_shard(map, vec![home.unwrap_or(successor)], home);
         map.ranges
             .iter_mut()
             .filter(|range| range.shard == old)
