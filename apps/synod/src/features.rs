@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn a_note_names_what_is_missing() {
         let lean = note(FEATURES.iter(), "cargo up").unwrap();
-        assert!(lean.contains("store, fs, tasks") && lean.contains("`cargo up`"), "{lean}");
+        assert!(lean.contains("store, cache, fs, tasks") && lean.contains("`cargo up`"), "{lean}");
         assert_eq!(note([].iter(), "cargo up"), None);
     }
 

@@ -17,9 +17,9 @@ const BATCH: u64 = 50;
 
 /// Starts nodes with the cache and these settings, and waits until it has settled.
 async fn start(nodes: usize, settings: &str) -> Site {
-    let knobs = format!("services = ['kv', 'cache']\n{FREE_PORTS}\n{settings}");
+    let text = format!("services = ['kv', 'cache']\n{FREE_PORTS}\n{settings}");
     let site =
-        Site { cluster: Cluster::start_with(nodes, &knobs).await, members: (1..=nodes).collect() };
+        Site { cluster: Cluster::start_with(nodes, &text).await, members: (1..=nodes).collect() };
     balanced(&site).await;
     site
 }
@@ -162,6 +162,7 @@ async fn doctor_names_missing_replicas_another_mode_and_lost_keys() {
         .await;
     site.cluster.kill_all();
     site.cluster.run_all();
+    site.wait_until_listening(1).await;
     site.doctor_finds(&["started empty"]).await;
 }
 
@@ -186,7 +187,7 @@ async fn a_backup_leaves_the_cache_out_and_a_recovered_node_serves_it_empty() {
 
     site.cluster.kill_all();
     let checked = site.cluster.synod(&["repair", "--dry-run", "node1"]);
-    assert_eq!(checked.code, Some(0), "{checked:?}");
+    assert!(checked.out.contains("Nothing is damaged"), "{checked:?}");
     let recovered = site.cluster.synod(&["recover", "--accept-data-loss", "--json", "node1"]);
     let recovered: serde_json::Value = serde_json::from_str(&recovered.out).unwrap();
     let old = format!("{:016x}", site.cluster.id);

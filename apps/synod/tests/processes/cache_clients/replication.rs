@@ -105,7 +105,11 @@ async fn safe_mode_survives_a_paused_replica_and_a_paused_primary() {
 
     cluster.signal(replica, Signal::STOP);
     insist(&mut client, "SET {b}key alone").await;
-    assert!(!is_replica_in_sync(&cluster, primary, replica).await);
+    // Hosts sample their status every 200 ms.
+    until("the replica is out of sync", async || {
+        (!is_replica_in_sync(&cluster, primary, replica).await).then_some(())
+    })
+    .await;
     cluster.signal(replica, Signal::CONT);
     until("the replica is in sync again", async || {
         is_replica_in_sync(&cluster, primary, replica).await.then_some(())
