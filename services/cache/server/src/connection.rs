@@ -27,7 +27,7 @@ use crate::wire::{End, NO_MEMORY, OUTPUT_BYTES, Wire};
 const MAX_BATCH: u64 = 1_024;
 /// Time for which requests wait for an unavailable shard. A handover or the last phase of a move
 /// is normally much shorter.
-const PATIENCE: Duration = Duration::from_secs(2);
+const SHARD_WAIT: Duration = Duration::from_secs(2);
 /// Interval between attempts to run a request on an unavailable shard.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// Interval between checks whether the client of a blocked command has left.
@@ -117,7 +117,7 @@ struct Connection {
     /// Runs the commands on data at the plain port.
     proxy: Option<Proxy>,
     /// The time until which the requests in the buffer wait for unavailable shards.
-    patience: Option<Instant>,
+    wait_until: Option<Instant>,
     /// The time by which the client must have authenticated.
     login_deadline: Option<Instant>,
 }
@@ -130,7 +130,7 @@ impl Connection {
             parser: Parser::default(),
             current: None,
             proxy: (kind == PortKind::Plain).then(|| Proxy::new(host)),
-            patience: None,
+            wait_until: None,
             login_deadline: None,
         }
     }
@@ -180,7 +180,7 @@ impl Connection {
         self.send(matches!(pause, Pause::NeedsInput)).await?;
         match pause {
             _ if self.session.is_closing => return Err(End::Closed),
-            Pause::NeedsInput => self.patience = None,
+            Pause::NeedsInput => self.wait_until = None,
             Pause::Full | Pause::At(Step::Done | Step::AfterForwarded) => {
                 tokio::task::yield_now().await;
             }
@@ -265,7 +265,7 @@ impl Connection {
 
     /// Pauses before the next attempt of the current request, or refuses it.
     async fn wait_for_shard(&mut self, refusal: Refusal) {
-        if Instant::now() < *self.patience.get_or_insert_with(|| Instant::now() + PATIENCE) {
+        if Instant::now() < *self.wait_until.get_or_insert_with(|| Instant::now() + SHARD_WAIT) {
             return sleep(RETRY_PAUSE).await;
         }
         let view = self.session.host.view();
