@@ -213,7 +213,7 @@ impl Shard {
             // An earlier primary knew a later layout.
         } else if self.memory.term.is_safe != is_safe {
             self.change_term(shared, |term| {
-                (term.is_safe, term.layout_version) = (is_safe, version)
+                (term.is_safe, term.layout_version) = (is_safe, version);
             });
         } else if let Some(voters) = self.next_voters(shared, primary) {
             self.change_term(shared, |term| (term.voters, term.layout_version) = (voters, version));
