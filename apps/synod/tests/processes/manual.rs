@@ -222,7 +222,7 @@ fn commands(text: &str) -> impl Iterator<Item = String> {
                 || letters().count() > 0 && letters().all(char::is_uppercase)
         };
         let is_end = |word: &&str| {
-            matches!(*word, "&" | "&&" | "||" | "--exec")
+            matches!(*word, "&" | "&&" | "||" | "\\" | "--" | "--exec")
                 || word.starts_with('#')
                 // Arguments after a guest program belong to the guest, including `--help`.
                 || word.ends_with(".wasm")
