@@ -30,6 +30,7 @@ impl Hasher {
 pub(crate) struct Table {
     /// The first [`CHUNK`] buckets.
     first: Vec<Link>,
+    #[expect(clippy::vec_box, reason = "growing the table must not copy its buckets")]
     rest: Vec<Box<[Link; CHUNK]>>,
     buckets: usize,
     len: usize,

@@ -67,7 +67,7 @@ impl ResultWriter<'_, '_> {
             }
             Value::Boolean(true) => self.reply.integer(1),
             Value::Table(_) if depth >= MAX_DEPTH => {
-                self.reply.error("ERR reached lua stack limit")
+                self.reply.error("ERR reached lua stack limit");
             }
             Value::Table(table) => {
                 self.timer.check()?;

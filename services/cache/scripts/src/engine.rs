@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::fmt;
 use std::time::Duration;
 
@@ -120,9 +121,8 @@ impl Scripts {
                 empty.insert(Engine { sandbox, compiled: HashMap::new() })
             }
         };
-        if !compiled.contains_key(&sha) {
-            let script = compile_script(&sandbox.lua, source, &sandbox.environment)?;
-            compiled.insert(sha, script);
+        if let Entry::Vacant(entry) = compiled.entry(sha) {
+            entry.insert(compile_script(&sandbox.lua, source, &sandbox.environment)?);
         }
         if id == Id::Eval {
             self.cache.add(sha, source);

@@ -153,7 +153,7 @@ impl Proxy {
             match args {
                 None => pipeline.push(Err(OUT_OF_MEMORY.into())),
                 Some(args) if is_routed_by_keys(command(&args).id) => {
-                    pipeline.push(self.plan(args))
+                    pipeline.push(self.plan(args));
                 }
                 Some(args) => {
                     self.run_pipeline(session, std::mem::take(&mut pipeline), out).await;
@@ -178,7 +178,7 @@ impl Proxy {
     /// the client loaded it.
     fn plan(&self, mut args: Args) -> Result<Split, String> {
         match command(&args).id {
-            Id::Eval => _ = self.host.scripts.insert(&args[1]),
+            Id::Eval => self.host.scripts.insert(&args[1]),
             Id::Evalsha => {
                 if let Some(source) = self.host.scripts.source(&args[1]) {
                     if !self.memory.add(2 * source.len()) {

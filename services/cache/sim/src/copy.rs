@@ -232,7 +232,7 @@ impl ShardCopy {
             }
             Frame::Import(id) => self.begin_export(connection, id),
             Frame::Moved { effects, completes } => {
-                self.load(context, connection, &effects, completes)
+                self.load(context, connection, &effects, completes);
             }
         }
     }

@@ -86,7 +86,7 @@ impl Host {
         match message {
             Message::Election(message) => self.elect(context, Input::Message { from, message }),
             Message::Map(map) if map.version > self.picture.map.version => {
-                self.set_map(context, map)
+                self.set_map(context, map);
             }
             Message::Frame { shard, connection, frame } => {
                 if let Some(copy) = self.copies.get_mut(&shard) {

@@ -132,7 +132,7 @@ impl ShardCopy {
         match self.import {
             Some(Import::Receiving(_, Some((Stage::Sealed, _)))) => {}
             Some(Import::Receiving(own, _)) if own.peer == peer => {
-                self.import = Some(Import::Failed)
+                self.import = Some(Import::Failed);
             }
             Some(Import::Requested(own)) if own.peer == peer => self.import = None,
             _ => {}
