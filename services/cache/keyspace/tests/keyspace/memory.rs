@@ -38,7 +38,7 @@ unsafe impl GlobalAlloc for Counting {
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         HEAP.with(|heap| {
-            heap.update(|old| Heap { bytes: old.bytes - layout.size() as isize, ..old })
+            heap.update(|old| Heap { bytes: old.bytes - layout.size() as isize, ..old });
         });
         // SAFETY: the caller keeps the same contract.
         unsafe { System.dealloc(pointer, layout) }
