@@ -22,7 +22,7 @@ pub(crate) fn now_ms(context: &Context<'_>) -> u64 {
     context.now().as_nanos() / 1_000_000
 }
 
-/// One end of a connection to a copy on another host.
+/// The local end of a connection to a copy on another host.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Connection {
     pub(crate) peer: NodeId,

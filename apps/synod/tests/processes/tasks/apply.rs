@@ -61,7 +61,7 @@ async fn an_app_is_created_updated_and_rolled_back_and_a_repeated_apply_changes_
     let old_addresses = lists.next_line().await.unwrap().unwrap();
     assert_eq!(old_addresses.split(' ').count(), 2);
 
-    // The same definition as Windows saves it, applied through another path.
+    // Applies the same definition with a BOM and CRLF, through another path.
     let windows = format!("\u{feff}{}", APP.replace('\n', "\r\n"));
     fs::write(cluster.path("app/windows.toml"), windows).unwrap();
     let again = format!("apply {}", cluster.path("app/windows.toml").display());

@@ -59,7 +59,7 @@ impl Term {
         self.primary.into_iter().chain(self.in_sync.iter().copied())
     }
 
-    /// Whether `host` has left the cluster. A layout that is older than the term cannot tell.
+    /// Whether `host` has left the cluster. A layout that is older than the term is ignored.
     pub(super) fn has_left(&self, host: NodeId, layout: &Layout) -> bool {
         layout.version >= self.layout_version && !layout.hosts.contains(&host)
     }

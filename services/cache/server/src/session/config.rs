@@ -1,4 +1,4 @@
-//! `CONFIG`. After `CONFIG SET` has answered `OK`, the node behaves as the setting says.
+//! `CONFIG`. After `CONFIG SET` has answered `OK`, the setting is in effect on this node.
 //!
 //! | settings | `CONFIG SET` |
 //! |---|---|
