@@ -21,7 +21,7 @@ const PARTS: &[(&str, &[&str])] = &[
         ],
     ),
     ("ZAB", &["protocols/zab/"]),
-    ("fast leader election, inside ZAB", &["protocols/election/"]),
+    ("all elections, of which ZAB uses one", &["protocols/election/"]),
     ("what all three are made of", &["core/log/"]),
     (
         "the contract and the one face",
