@@ -23,8 +23,10 @@ impl FeatureLevel {
     pub const LIFECYCLE: Self = Self(1);
     /// Adds leases, compaction and nested transactions to the key-value store.
     pub const LEASES: Self = Self(2);
+    /// Adds storage nodes and operations by inode to the file system.
+    pub const INODES: Self = Self(3);
     /// The highest level that this program supports.
-    pub const SUPPORTED: Self = Self::LEASES;
+    pub const SUPPORTED: Self = Self::INODES;
 }
 
 impl fmt::Display for FeatureLevel {

@@ -15,6 +15,7 @@
 //! | 5 | a session begins with node addresses; an undiallable peer fetches snapshots |
 //! | 6 | the frames of 5; the program supports feature level 1 |
 //! | 7 | the frames of 5; the program supports feature level 2 |
+//! | 8 | the frames of 5; the program supports feature level 3 |
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -30,7 +31,7 @@ impl PeerVersion {
     /// The oldest that this program speaks.
     pub const OLDEST: Self = Self(2);
     /// The newest that this program speaks.
-    pub const NEWEST: Self = Self(7);
+    pub const NEWEST: Self = Self(8);
 
     /// The range of supported versions.
     pub const SPOKEN: RangeInclusive<Self> = Self::OLDEST..=Self::NEWEST;

@@ -34,6 +34,7 @@ pub fn peer_version_of(level: FeatureLevel) -> Option<PeerVersion> {
         FeatureLevel::INITIAL => Some(PeerVersion::OLDEST),
         FeatureLevel::LIFECYCLE => Some(PeerVersion(6)),
         FeatureLevel::LEASES => Some(PeerVersion(7)),
+        FeatureLevel::INODES => Some(PeerVersion(8)),
         _ => None,
     }
 }
