@@ -3,28 +3,29 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use axum::http::header::{HOST, LOCATION};
+use axum::http::Uri;
+use axum::http::header::HOST;
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
-use axum::http::{StatusCode, Uri};
-use axum::response::IntoResponse;
 use percent_encoding::percent_decode_str;
-use serde_json::json;
 use synod_engine::NodeId;
 use synod_files::{Access, Client, Path};
-use synod_node::{Caller, escape_target};
+use synod_node::Caller;
 
-use crate::{Exception, PREFIX, Reply, reply};
+use crate::level::Level;
+use crate::{Exception, PREFIX};
 
+#[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) client: Client,
+    pub(crate) level: Level,
     pub(crate) caller: Caller,
     pub(crate) node: NodeId,
     pub(crate) path: Path,
     /// This node, as the client reaches it.
-    host: Authority,
-    uri: Uri,
-    parameters: BTreeMap<String, String>,
+    pub(crate) host: Authority,
+    pub(crate) uri: Uri,
+    parameters: BTreeMap<String, Vec<String>>,
 }
 
 fn decoded(text: &str) -> Result<String, Exception> {
@@ -32,12 +33,17 @@ fn decoded(text: &str) -> Result<String, Exception> {
     text.map(Into::into).map_err(|_| Exception::illegal("the URL is not UTF-8"))
 }
 
-fn invalid(name: &str) -> Exception {
+pub(crate) fn invalid(name: &str) -> Exception {
     Exception::illegal(format!("Invalid value for webhdfs parameter \"{name}\""))
 }
 
 impl Call {
-    pub(crate) fn parse(client: Client, node: NodeId, head: &Parts) -> Result<Self, Exception> {
+    pub(crate) fn parse(
+        client: Client,
+        level: Level,
+        node: NodeId,
+        head: &Parts,
+    ) -> Result<Self, Exception> {
         let uri = head.uri.clone();
         let path = match decoded(&uri.path()[PREFIX.len()..])?.as_str() {
             "" => Path::root(),
@@ -48,17 +54,45 @@ impl Call {
             host.ok_or_else(|| Exception::illegal("the header Host is missing or invalid"))?;
         let query = uri.query().unwrap_or_default().replace('+', " ");
         let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-        let mut parameters = BTreeMap::new();
+        let mut parameters = BTreeMap::<_, Vec<_>>::new();
         for (name, value) in pairs.filter(|(_, value)| !value.is_empty()) {
-            parameters.insert(decoded(name)?.to_ascii_lowercase(), decoded(value)?);
+            parameters
+                .entry(decoded(name)?.to_ascii_lowercase())
+                .or_default()
+                .push(decoded(value)?);
         }
         let caller =
             head.extensions.get().cloned().expect("the node attaches a caller to every request");
-        Ok(Self { client, caller, node, path, host, uri, parameters })
+        Ok(Self { client, level, caller, node, path, host, uri, parameters })
+    }
+
+    /// The values of a parameter that may be repeated.
+    pub(crate) fn all(&self, name: &str) -> &[String] {
+        self.parameters.get(name).map_or(&[], Vec::as_slice)
     }
 
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
-        self.parameters.get(name).map(String::as_str)
+        self.all(name).last().map(String::as_str)
+    }
+
+    /// The items of a parameter that is a list with commas.
+    pub(crate) fn list_of(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.text(name).unwrap_or_default().split_terminator(',').map(str::trim)
+    }
+
+    /// Which of the `known` flags a list has. Any other flag is refused by name.
+    pub(crate) fn flags<const N: usize>(
+        &self,
+        name: &str,
+        known: [&str; N],
+    ) -> Result<[bool; N], Exception> {
+        let mut given = [false; N];
+        for flag in self.list_of(name) {
+            let place = known.iter().position(|known| known.eq_ignore_ascii_case(flag));
+            let refusal = || Exception::unsupported(format!("{name}={flag} is not supported"));
+            given[place.ok_or_else(refusal)?] = true;
+        }
+        Ok(given)
     }
 
     pub(crate) fn optional<T: FromStr>(&self, name: &str) -> Result<Option<T>, Exception> {
@@ -82,36 +116,5 @@ impl Call {
     pub(crate) fn access(&self, mode: u16) -> Result<Access, Exception> {
         let mode = self.text("permission").map_or(Ok(mode), |text| u16::from_str_radix(text, 8));
         Ok(Access::new(self.user(), mode.map_err(|_| invalid("permission"))?))
-    }
-
-    /// Whether this is the second of two steps, in which the bytes move.
-    pub(crate) fn is_redirected(&self) -> Result<bool, Exception> {
-        self.flag("data")
-    }
-
-    /// Sends the client to the second step, at the node with this address or else at this one.
-    pub(crate) fn redirect(&self, address: Option<&str>) -> Reply {
-        let path = escape_target(self.uri.path());
-        let query = escape_target(self.uri.query().unwrap_or_default());
-        let location = match address {
-            // Clients do not take a password along to another host.
-            _ if self.caller.is_secure() => {
-                format!("https://{}{path}?{query}&data=true", self.host)
-            }
-            address => {
-                format!("http://{}{path}?{query}&data=true", address.unwrap_or(self.host.as_str()))
-            }
-        };
-        if self.flag("noredirect")? {
-            return reply(&json!({ "Location": location }));
-        }
-        Ok((StatusCode::TEMPORARY_REDIRECT, [(LOCATION, location)]).into_response())
-    }
-
-    pub(crate) fn created(&self) -> Reply {
-        let scheme = if self.caller.is_secure() { "swebhdfs" } else { "webhdfs" };
-        let path = escape_target(&self.uri.path()[PREFIX.len()..]);
-        let location = format!("{scheme}://{}{path}", self.host);
-        Ok((StatusCode::CREATED, [(LOCATION, location)]).into_response())
     }
 }

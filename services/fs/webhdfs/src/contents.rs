@@ -8,7 +8,8 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
-use synod_files::{Chunk, Error, File, Refusal, Server};
+use synod_files::inode::{Kind, Stat};
+use synod_files::{Chunk, Client, Error, File, Path, Refusal, Server};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
@@ -25,6 +26,15 @@ pub(crate) async fn begin_transfer() -> Result<SemaphorePermit<'static>, Error> 
         .ok_or_else(|| Error::Unavailable("this node has too many transfers".into()))
 }
 
+/// Opens the inode, unless it is a directory, a symbolic link or a special file.
+pub(crate) fn regular(client: &Client, path: &Path, stat: &Stat) -> Result<File, Exception> {
+    if stat.kind == Kind::File {
+        Ok(client.file(path, stat)?)
+    } else {
+        Err(Exception::not_a_file())
+    }
+}
+
 /// A chunk as HDFS shows it.
 struct Block {
     range: Range<u64>,
@@ -35,6 +45,9 @@ struct Block {
 
 impl Call {
     pub(crate) async fn file(&self) -> Result<File, Exception> {
+        if self.is_extended().await? {
+            return regular(&self.client, &self.path, &self.client.stat(&self.path).await?);
+        }
         match self.client.open(&self.path).await {
             Err(Error::Refused(Refusal::IsADirectory)) => Err(Exception::not_a_file()),
             file => Ok(file?),
@@ -57,11 +70,8 @@ impl Call {
             )));
         }
         if !self.is_redirected()? {
-            let blocks = self.blocks(&file, start..start + 1).await?;
-            let elsewhere =
-                blocks.first().filter(|block| !block.chunk.holders.contains(&self.node));
-            return self
-                .redirect(elsewhere.and_then(|block| Some(&*block.servers.first()?.address)));
+            let chunks = file.chunks(start..start + 1).await?;
+            return self.redirect(chunks.first().map_or(&[], |(_, chunk)| &chunk.holders)).await;
         }
         let (permit, mut reader) = (begin_transfer().await?, file.reader(start..end));
         // Until the first byte is sent, a failure can still be an exception. Later it cuts the body short.
@@ -73,21 +83,6 @@ impl Call {
             [(CONTENT_TYPE, "application/octet-stream"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
         let body = Body::from_stream(stream::iter(first.map(Ok)).chain(rest));
         Ok((headers, [(CONTENT_LENGTH, end - start)], body).into_response())
-    }
-
-    /// A hash of the contents, whatever their layout.
-    pub(crate) async fn checksum(&self) -> Reply {
-        let file = self.file().await?;
-        if !self.is_redirected()? {
-            return self.redirect(None);
-        }
-        let _permit = begin_transfer().await?;
-        let (mut reader, mut hash) = (file.reader(0..u64::MAX), synod_codec::Hash::default());
-        while let Some(piece) = reader.next().await? {
-            hash.update(&piece);
-        }
-        let bytes = format!("{:016x}", hash.finish());
-        reply(&json!({ "FileChecksum": { "algorithm": "XXH3-64", "bytes": bytes, "length": 8 } }))
     }
 
     async fn blocks(&self, file: &File, range: Range<u64>) -> Result<Vec<Block>, Error> {
@@ -108,7 +103,7 @@ impl Call {
             json!({
                 "offset": range.start,
                 "length": range.end - range.start,
-                "hosts": each(|server| host_and_port(server).0.into()),
+                "hosts": each(|server| host_and_port(&server.address).0.into()),
                 "names": each(|server| server.address.clone()),
                 "topologyPaths": each(|server| format!("/{}/{}", server.rack, server.address)),
                 "storageTypes": each(|_| "DISK".into()),
@@ -125,7 +120,7 @@ impl Call {
     pub(crate) async fn located_blocks(&self) -> Reply {
         let file = self.file().await?;
         let data_node = |server: &Server| {
-            let (host, port) = host_and_port(server);
+            let (host, port) = host_and_port(&server.address);
             json!({
                 "ipAddr": host, "hostName": host, "storageID": server.address,
                 "xferPort": port, "infoPort": port, "ipcPort": port,
@@ -158,7 +153,7 @@ impl Call {
     }
 }
 
-fn host_and_port(server: &Server) -> (&str, u16) {
-    let (host, port) = server.address.rsplit_once(':').unwrap_or_default();
+pub(crate) fn host_and_port(address: &str) -> (&str, u16) {
+    let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     (host, port.parse().unwrap_or_default())
 }

@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
+use synod_files::inode::InodeError;
 use synod_files::{Error, Path, Refusal};
 use synod_node::Denial;
 
@@ -39,6 +40,18 @@ impl Exception {
         Self { class: NOT_FOUND, message: "Path is not a file".into() }
     }
 
+    pub(crate) fn no_parent() -> Self {
+        Self { class: NOT_FOUND, message: "Parent directory does not exist".into() }
+    }
+
+    pub(crate) fn has_snapshots(directory: &Path) -> Self {
+        let class = "org.apache.hadoop.hdfs.protocol.SnapshotException";
+        Self {
+            class,
+            message: format!("the directory {directory} has snapshots; delete them first"),
+        }
+    }
+
     pub(crate) fn about(self, path: &Path) -> Self {
         Self { message: format!("{}: {path}", self.message), ..self }
     }
@@ -71,7 +84,12 @@ impl From<Error> for Exception {
             // Nothing was changed, so the client may ask another node.
             Error::Unavailable(_) => "org.apache.hadoop.ipc.RetriableException",
             Error::ReservedName => ILLEGAL,
-            Error::Deleted => NOT_FOUND,
+            Error::Deleted | Error::Inode(InodeError::Stale) => NOT_FOUND,
+            Error::Inode(InodeError::NotUpgraded) => UNSUPPORTED,
+            Error::Inode(InodeError::Locked) => {
+                let class = "org.apache.hadoop.hdfs.protocol.AlreadyBeingCreatedException";
+                return Self { class, message: "another client is writing the file".into() };
+            }
             _ => IO,
         };
         Self { class, message: error.to_string() }

@@ -1,13 +1,22 @@
 //! WebHDFS, the REST protocol of Hadoop, on a [`Client`] of the file system.
 //!
-//! Every node is both name node and data node, and keeps no state. `call` reads a request, the table
-//! below dispatches it to `tree`, `contents`, `upload` or `access`, and `exception` words a failure as HDFS does.
+//! Every node is both name node and data node. `call` reads a request, `permit` checks it, the table
+//! below dispatches it, and `exception` words a failure as HDFS does. Writes of contents go through
+//! `lease`, which allows one writer for each file.
 
 mod access;
+mod attributes;
 mod call;
+mod checksum;
 mod contents;
 mod exception;
+mod lease;
+mod length;
+mod level;
 mod permit;
+mod redirect;
+mod snapshots;
+mod status;
 mod tree;
 mod upload;
 
@@ -23,6 +32,7 @@ use synod_files::{Client, Layout};
 
 use call::Call;
 use exception::Exception;
+use level::Level;
 
 /// The common prefix of the WebHDFS routes, which check permissions themselves.
 pub const PREFIX: &str = "/webhdfs/v1";
@@ -31,9 +41,10 @@ type Reply = Result<Response, Exception>;
 
 /// The routes below `/webhdfs/v1`, as served by `node`.
 pub fn routes(client: Client, node: NodeId) -> Router {
+    let level = Level::default();
     let serve = any(async move |request: Request| {
         let (head, body) = request.into_parts();
-        let call = Call::parse(client, node, &head)?;
+        let call = Call::parse(client, level, node, &head)?;
         call.dispatch(head.method.as_str(), body)
             .await
             .map_err(|exception| exception.about(&call.path))
@@ -48,10 +59,15 @@ impl Call {
         self.permit(method, &operation)?;
         match (method, operation.as_str()) {
             ("GET", "OPEN") => self.open().await,
-            ("GET", "GETFILESTATUS") => self.file_status().await,
+            ("GET", "GETFILESTATUS" | "GETFILELINKSTATUS") => self.file_status().await,
+            ("GET", "GETLINKTARGET") => self.link_target().await,
             ("GET", "LISTSTATUS") => self.list().await,
             ("GET", "LISTSTATUS_BATCH") => self.list_batch().await,
             ("GET", "GETCONTENTSUMMARY") => self.content_summary().await,
+            ("GET", "GETQUOTAUSAGE") => self.quota_usage().await,
+            ("GET", "GETSTATUS") => self.space().await,
+            ("GET", "GETXATTRS") => self.get_attributes().await,
+            ("GET", "LISTXATTRS") => self.list_attributes().await,
             ("GET", "GETFILECHECKSUM") => self.checksum().await,
             ("GET", "GETFILEBLOCKLOCATIONS") => self.block_locations().await,
             ("GET", "GET_BLOCK_LOCATIONS") => self.located_blocks().await,
@@ -77,11 +93,15 @@ impl Call {
             ("PUT", "REMOVEACLENTRIES") => self.edit_acl(access::Edit::Remove).await,
             ("PUT", "REMOVEDEFAULTACL") => self.edit_acl(access::Edit::RemoveDefault).await,
             ("PUT", "REMOVEACL") => self.edit_acl(access::Edit::RemoveAll).await,
+            ("PUT", "SETXATTR") => self.set_attribute().await,
+            ("PUT", "REMOVEXATTR") => self.remove_attribute().await,
             ("PUT", "ALLOWSNAPSHOT") => self.allow_snapshots().await,
             ("PUT", "DISALLOWSNAPSHOT") => self.disallow_snapshots().await,
             ("PUT", "CREATESNAPSHOT") => self.create_snapshot().await,
             ("PUT", "RENAMESNAPSHOT") => self.rename_snapshot().await,
             ("POST", "APPEND") => self.append(body).await,
+            ("POST", "CONCAT") => self.concat().await,
+            ("POST", "TRUNCATE") => self.truncate().await,
             ("DELETE", "DELETE") => self.delete().await,
             ("DELETE", "DELETESNAPSHOT") => self.delete_snapshot().await,
             _ => Err(Exception::unsupported(format!(
@@ -101,7 +121,7 @@ fn server_defaults() -> Reply {
         "trashInterval": 0,
         "encryptDataTransfer": false,
         // Clients require the rest, which has no effect over WebHDFS. These are the defaults of HDFS.
-        "bytesPerChecksum": 512,
+        "bytesPerChecksum": checksum::BYTES_PER_CRC,
         "checksumType": 2,
         "writePacketSize": 65_536,
         "fileBufferSize": 4_096,

@@ -20,12 +20,19 @@ impl Call {
                 "GETHOMEDIRECTORY" | "GETTRASHROOT" | "GETSERVERDEFAULTS" | "GETDELEGATIONTOKEN",
             ) => Ok(()),
             ("GET", "GETFILESTATUS") if writes => Ok(()),
+            ("GET", "GETSTATUS") => may(Kind::Read, &Path::root()),
             ("GET", _) => may(Kind::Read, &self.path),
-            // Either shows the contents under another name.
+            // Each of the next three shows the contents under another name.
             (_, "RENAME") => {
                 may(Kind::Write, &self.path)?;
                 may(Kind::Read, &self.path)?;
                 may(Kind::Write, &self.required("destination")?)
+            }
+            (_, "CONCAT") => {
+                may(Kind::Write, &self.path)?;
+                self.sources()?.iter().try_for_each(|source| {
+                    may(Kind::Write, source).and_then(|()| may(Kind::Read, source))
+                })
             }
             (_, "CREATESNAPSHOT" | "RENAMESNAPSHOT") => {
                 may(Kind::Read, &self.path)?;

@@ -1,4 +1,6 @@
-//! WebHDFS, request by request. `benches/fs/clients.py` runs real clients of HDFS against it.
+//! WebHDFS, request by request. `clients.py` and `hadoop.py` in `benches/fs` run real clients of HDFS.
+
+mod operations;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -40,10 +42,25 @@ pub(super) fn json(cluster: &Cluster, method: &str, rest: &str) -> (u16, Value) 
     (status, serde_json::from_str(&body).unwrap())
 }
 
+/// Sends each method, target and body, and expects the status and a part of the answer.
+fn check(cluster: &Cluster, rows: &[(&str, &str, &str, u16, &str)]) {
+    for (method, rest, body, status, expected) in rows {
+        let answer = call(cluster, method, rest, body);
+        assert!(answer.0 == *status && answer.1.contains(expected), "{method} {rest}: {answer:?}");
+    }
+}
+
+async fn start_extended(nodes: usize) -> (Cluster, Client) {
+    let (cluster, client) = start(nodes, "").await;
+    until("the level has risen", async || client.is_extended().await.ok()?.then_some(())).await;
+    (cluster, client)
+}
+
 #[tokio::test]
 async fn operations_and_their_failures_look_as_in_hdfs() {
     let (cluster, client) = start(3, "").await;
-    for (method, rest, body, status, expected) in [
+    let blocks = "x".repeat(300_000);
+    let rows = [
         ("PUT", "/d/f?op=CREATE&user.name=ann&unknown=1", "hello", 201, ""),
         ("PUT", "/d/f?op=CREATE", "", 403, "FileAlreadyExistsException"),
         ("PUT", "/d/f/g?op=MKDIRS", "", 403, "ParentNotDirectoryException"),
@@ -61,6 +78,7 @@ async fn operations_and_their_failures_look_as_in_hdfs() {
         ("GET", "/x?op=LISTSTATUS", "", 404, "FileNotFoundException"),
         ("GET", "/d/%2e%2e?op=LISTSTATUS", "", 400, "IllegalArgumentException"),
         ("GET", "/d?op=DELETE", "", 400, "UnsupportedOperationException"),
+        ("DELETE", "/d?op=DELETESNAPSHOT&snapshotname=s", "", 200, ""),
         ("DELETE", "/d?op=DELETE", "", 403, "PathIsNotEmptyDirectoryException"),
         ("PUT", "/d?op=RENAME&destination=/d/e", "", 200, "false"),
         ("PUT", "/d/f?op=RENAME&destination=/1%25+a%2Bb%0A", "", 200, "true"),
@@ -71,11 +89,9 @@ async fn operations_and_their_failures_look_as_in_hdfs() {
         ("GET", "/?op=GETSERVERDEFAULTS", "", 200, "\"trashInterval\":0"),
         ("PUT", "/d/.snapshot/f?op=CREATE", "", 400, "reserved"),
         ("PUT", "/e/.snapshot?op=MKDIRS", "", 400, "reserved"),
-        ("PUT", "/blocks?op=CREATE&blocksize=65536&replication=1", &"x".repeat(300_000), 201, ""),
-    ] {
-        let answer = call(&cluster, method, rest, body);
-        assert!(answer.0 == status && answer.1.contains(expected), "{method} {rest}: {answer:?}");
-    }
+        ("PUT", "/blocks?op=CREATE&blocksize=65536&replication=1", &blocks, 201, ""),
+    ];
+    check(&cluster, &rows);
     assert_eq!(read(&client, "/1% a+b\n").await.unwrap(), b"hello, world");
 
     let chunks = client.open(&path("/blocks")).await.unwrap().chunks(ALL).await.unwrap();
@@ -101,8 +117,42 @@ async fn begin_upload(cluster: &Cluster, client: &Client, name: &str) -> TcpStre
 }
 
 #[tokio::test]
+async fn a_second_writer_is_refused_and_the_first_goes_on() {
+    let (cluster, client) = start_extended(3).await;
+    assert_eq!(call(&cluster, "PUT", "/other?op=CREATE", "other").0, 201);
+    let (mut stream, mut page) = (begin_upload(&cluster, &client, "/f").await, String::new());
+    for (method, rest) in [
+        ("POST", "/f?op=APPEND&noredirect=true"),
+        ("POST", "/f?op=APPEND&data=true"),
+        ("PUT", "/f?op=CREATE&overwrite=true&noredirect=true"),
+        ("PUT", "/f?op=CREATE&overwrite=true&data=true"),
+        ("POST", "/f?op=TRUNCATE&newlength=0"),
+        ("POST", "/other?op=CONCAT&sources=/f"),
+    ] {
+        let answer = follow(method, &format!("http://{}/webhdfs/v1{rest}", cluster.https[1]), "");
+        assert!(answer.0 == 403 && answer.1.contains("AlreadyBeingCreated"), "{rest}: {answer:?}");
+    }
+    stream.write_all(b"done").unwrap();
+    stream.read_to_string(&mut page).unwrap();
+    assert!(page.contains(" 201 "), "{page}");
+    // The locks are free once the answers have arrived.
+    assert_eq!(call(&cluster, "POST", "/other?op=CONCAT&sources=/f", "").0, 200);
+    assert_eq!(read(&client, "/other").await.unwrap(), b"otherhalfdone");
+
+    let mut stream = TcpStream::connect(&cluster.https[1]).unwrap();
+    let head = "HTTP/1.0\r\nhost: synod\r\ncontent-length: 8\r\n\r\n";
+    write!(stream, "POST /webhdfs/v1/other?op=APPEND&data=true {head}half").unwrap();
+    let answers = async |status| {
+        (call(&cluster, "POST", "/other?op=APPEND&noredirect=true", "").0 == status).then_some(())
+    };
+    until("an APPEND holds the lock", async || answers(403).await).await;
+    drop(stream);
+    until("the broken APPEND has freed the lock", async || answers(200).await).await;
+}
+
+#[tokio::test]
 async fn an_upload_fails_if_its_file_is_deleted_but_not_if_it_is_moved() {
-    let (cluster, client) = start(1, "").await;
+    let (cluster, client) = start_extended(1).await;
     let delete = || Change::Delete { recursive: true };
     for (changes, status) in [
         (vec![delete()], " 404 "),
@@ -122,7 +172,7 @@ async fn an_upload_fails_if_its_file_is_deleted_but_not_if_it_is_moved() {
 
 #[tokio::test]
 async fn an_upload_that_breaks_off_leaves_no_file_and_brings_back_the_replaced_one() {
-    let (cluster, client) = start(1, "").await;
+    let (cluster, client) = start_extended(1).await;
     assert_eq!(call(&cluster, "PUT", "/old?op=CREATE", "precious").0, 201);
     for name in ["/new", "/old"] {
         drop(begin_upload(&cluster, &client, name).await);
