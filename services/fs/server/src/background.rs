@@ -59,8 +59,7 @@ impl Node {
     /// restarting.
     pub(crate) async fn send_rosters(self: Arc<Self>) {
         loop {
-            let cluster = lock(&self.cluster_state).clone();
-            self.master.send_roster(&cluster).await;
+            self.master.send_roster().await;
             sleep(HEARTBEAT).await;
         }
     }

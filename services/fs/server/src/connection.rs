@@ -9,6 +9,7 @@ use axum::extract::{self, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, UPGRADE};
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use hyper::upgrade::OnUpgrade;
 use synod_chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
 use synod_files::wire::{Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, within};
@@ -112,12 +113,43 @@ impl Node {
             return to.send(&Err::<u64, _>(Fault::Invalid)).await;
         }
         let _memory = self.reading.acquire_many(length).await;
-        let read = self.on_disk(move |store| {
-            store.read(handle, stamp, range).map(|bytes| (synod_codec::hash(&bytes), bytes))
-        });
-        let read = read.await;
+        let with_checksum = |bytes: Bytes| (synod_codec::hash(&bytes), bytes);
+        let read = if stamp.is_logged() {
+            self.read_logged(handle, stamp, range).await.map(with_checksum)
+        } else {
+            self.on_disk(move |store| store.read(handle, stamp, range).map(with_checksum)).await
+        };
         to.send(&read.as_ref().map(|(checksum, _)| checksum)).await?;
         let Ok((_, bytes)) = read else { return Ok(()) };
         within(TIMEOUT, to.send_bytes(&bytes)).await
     }
+
+    /// Reads a chunk that began in the master's state, and may have moved to disks since.
+    async fn read_logged(
+        &self,
+        handle: Handle,
+        stamp: Stamp,
+        range: Range<u32>,
+    ) -> Result<Bytes, Fault> {
+        if let Some(contents) = self.master.logged(handle, stamp).await {
+            return Ok(padded(&contents, &range));
+        }
+        let part = range.clone();
+        let stored = self.on_disk(move |store| store.read_if_current(handle, stamp, part)).await;
+        if stored.is_err()
+            && self.master.catch_up().await.is_ok()
+            && let Some(contents) = self.master.logged(handle, stamp).await
+        {
+            return Ok(padded(&contents, &range));
+        }
+        stored
+    }
+}
+
+/// A range of `contents`, with zeros beyond their end.
+fn padded(contents: &[u8], range: &Range<u32>) -> Bytes {
+    let rest = contents.get(range.start as usize..).unwrap_or_default();
+    let mut bytes = rest[..rest.len().min(range.len())].to_vec();
+    bytes.resize(range.len(), 0);
+    bytes.into()
 }

@@ -74,7 +74,7 @@ impl Lifecycle for FileLifecycle {
     }
 
     async fn follow(&self, cluster: &ClusterState) {
-        lock(&self.node.cluster_state).clone_from(cluster);
+        *lock(&self.node.master.cluster_state) = Some(cluster.clone());
     }
 
     async fn disk_usage(&self) -> DiskUsage {

@@ -1,17 +1,25 @@
 //! Commands and queries, to this node's copy of the master.
 
+use std::collections::BTreeSet;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use synod_chunks::{Handle as ChunkHandle, Stamp};
 use synod_consensus::{Outcome, Refusal, Role, StateMachine};
 use synod_engine::NodeId;
 use synod_files::wire::Declined;
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, DiskUsage, FeatureLevel};
+use synod_namespace::disks::{Check, DiskAnswer, DiskQuery, is_disk};
+use synod_namespace::inode::{InodeError, InodeQuery};
 use synod_namespace::{
-    Answer, Command, Entry, Error, Heartbeat, Namespace, Query, Reports, Response, Roster, Survey,
+    Answer, Command, Done, Drain, Entry, Error, Heartbeat, Namespace, Path, Query, Reports,
+    Response, Roster, Survey,
 };
 use synod_runtime::{Handle, Oneshot};
+use tokio::time::sleep;
 
 use crate::scan::Scan;
 
@@ -19,8 +27,12 @@ use crate::scan::Scan;
 const MAX_NAME_BYTES: usize = 261;
 /// Time that chunk servers get to delete the chunks of the trash before a write is refused.
 const RECLAIM_TIME: Duration = Duration::from_secs(5);
+/// Interval between the proposals of a command that needs a reserved directory.
+const RESERVED_PAUSE: Duration = Duration::from_millis(20);
+/// Time after which such a command is refused. A client waits 3 s for one node's answer.
+const RESERVED_TIMEOUT: Duration = Duration::from_secs(2);
 
-type Answered = Result<Answer, Error>;
+pub(crate) type Answered = Result<Answer, Error>;
 
 pub(crate) struct Master {
     pub(crate) group: Handle<Namespace, Oneshot<Namespace>>,
@@ -28,22 +40,95 @@ pub(crate) struct Master {
     current_at: Mutex<Option<Instant>>,
     /// The last time at which a write was waiting for space in the trash.
     reclaiming_at: Mutex<Option<Instant>>,
+    /// Whether the state has been seen to be extended, which it then stays.
+    is_extended: AtomicBool,
+    /// The cluster's state, once this node has been told about it.
+    pub(crate) cluster_state: Mutex<Option<ClusterState>>,
     survey: Scan<Survey>,
     disk_usage: Scan<DiskUsage>,
+    check: Scan<Result<Check, Error>, (Path, u64)>,
+    departure: Scan<Option<Drain>, BTreeSet<NodeId>>,
 }
 
 impl Master {
     pub(crate) fn new(group: Handle<Namespace, Oneshot<Namespace>>) -> Self {
-        let (current_at, reclaiming_at, survey, disk_usage) = Default::default();
-        Self { group, current_at, reclaiming_at, survey, disk_usage }
+        Self {
+            group,
+            current_at: Mutex::default(),
+            reclaiming_at: Mutex::default(),
+            is_extended: AtomicBool::new(false),
+            cluster_state: Mutex::default(),
+            survey: Scan::default(),
+            disk_usage: Scan::default(),
+            check: Scan::default(),
+            departure: Scan::default(),
+        }
+    }
+
+    /// Whether this node's copy accepts the commands for inodes and disks.
+    pub(crate) async fn is_extended(&self) -> bool {
+        if !self.is_extended.load(Ordering::Relaxed)
+            && self.group.look(Namespace::is_extended).await == Some(true)
+        {
+            self.is_extended.store(true, Ordering::Relaxed);
+        }
+        self.is_extended.load(Ordering::Relaxed)
+    }
+
+    /// Returns `false` if some member is too old for inodes and disks. Declines while the state is
+    /// about to be extended, so that the client tries again.
+    async fn await_extension(&self) -> Result<bool, Declined> {
+        if self.is_extended().await {
+            return Ok(true);
+        }
+        self.catch_up().await?;
+        let lacks_level = |cluster: &ClusterState| cluster.require(FeatureLevel::INODES).is_err();
+        match self.is_extended().await {
+            true => Ok(true),
+            false if lock(&self.cluster_state).as_ref().is_some_and(lacks_level) => Ok(false),
+            false => Err(Declined::Refused("the file system is enabling feature level 3".into())),
+        }
+    }
+
+    /// Waits until this node's copy has all that was committed before.
+    pub(crate) async fn catch_up(&self) -> Result<(), Declined> {
+        self.read(Query::Locate(Vec::new())).await.map(drop)
+    }
+
+    /// The contents of a logged chunk, if this node's copy has them.
+    pub(crate) async fn logged(&self, handle: ChunkHandle, stamp: Stamp) -> Option<Bytes> {
+        self.group.look(move |state| state.logged(handle, stamp)).await.flatten()
     }
 
     pub(crate) async fn command(&self, command: Command) -> Result<Response, Declined> {
-        if let Command::Duty(..) = command {
-            return Ok(Err(Error::Malformed));
+        match command {
+            Command::Duty(..) => return Ok(Err(Error::Malformed)),
+            Command::Inode(..) if !self.await_extension().await? => {
+                return Ok(Ok(Done::Inode(Err(InodeError::NotUpgraded))));
+            }
+            Command::Disk(..) if !self.await_extension().await? => {
+                let why = "disks need feature level 3: upgrade and start every node";
+                return Err(Declined::Refused(why.into()));
+            }
+            _ => {}
         }
-        let now_ms = synod_io::clock::now_ms();
-        match self.group.write(Entry { now_ms, command }.encode()).await {
+        let (started_at, mut entry) = (Instant::now(), Entry { now_ms: 0, command });
+        loop {
+            entry.now_ms = synod_io::clock::now_ms();
+            match self.propose(&entry).await? {
+                Ok(Done::Reserved) if started_at.elapsed() < RESERVED_TIMEOUT => {
+                    sleep(RESERVED_PAUSE).await;
+                }
+                Ok(Done::Reserved) => {
+                    return Err(Declined::Refused("a mount has reserved the directory".into()));
+                }
+                response => return Ok(response),
+            }
+        }
+    }
+
+    async fn propose(&self, entry: &Entry) -> Result<Response, Declined> {
+        match self.group.write(entry.encode()).await {
             Outcome::Refused(Refusal::TooLarge { .. }) => Ok(Err(Error::Malformed)),
             // Clients repeat a declined request until their timeout.
             Outcome::Done(Err(Error::Full)) if self.is_reclaiming().await => {
@@ -69,7 +154,29 @@ impl Master {
             {
                 Err(Declined::Refused("the heartbeat is not that of a member".into()))
             }
+            Query::Disk(DiskQuery::Report(report))
+                if !is_disk(report.id) && !self.is_server(report.id).await =>
+            {
+                Err(Declined::Refused("the heartbeat is not that of a member".into()))
+            }
+            Query::Disk(DiskQuery::Check(path, skip)) => {
+                let (state, reports) = self.inspect().await?;
+                let check = move |(path, skip): &(Path, u64)| state.check(&reports, path, *skip);
+                let check = self.check.run((path.clone(), *skip), check).await;
+                Ok(check.ok_or(Declined::Unknown)?.map(DiskAnswer::Check).map(Answer::Disk))
+            }
+            Query::Disk(DiskQuery::Departure(ids)) => {
+                let (state, reports) = self.inspect().await?;
+                let drain =
+                    self.departure.run(ids.clone(), move |ids| state.departure(&reports, ids));
+                Ok(Ok(Answer::Disk(DiskAnswer::Departure(drain.await.ok_or(Declined::Unknown)?))))
+            }
             Query::Roster(_) | Query::Reports => Ok(Err(Error::Malformed)),
+            // The answer would be "no" for a moment after a new cluster's start.
+            Query::Inode(InodeQuery::IsExtended) => {
+                self.await_extension().await?;
+                self.read(query).await
+            }
             Query::Survey => Ok(Ok(Answer::Survey(Box::new(self.survey().await?)))),
             _ => self.read(query).await,
         }
@@ -83,7 +190,8 @@ impl Master {
             || self.group.look(is_leaving).await == Some(true)
     }
 
-    pub(crate) async fn send_roster(&self, cluster: &ClusterState) {
+    pub(crate) async fn send_roster(&self) {
+        let cluster = lock(&self.cluster_state).clone().unwrap_or_default();
         let log = self.group.status().log;
         if log.role != Role::Leader {
             return;
@@ -94,6 +202,7 @@ impl Master {
         };
         let roster = Roster {
             is_upgraded: cluster.require(FeatureLevel::LIFECYCLE).is_ok(),
+            is_extended: cluster.require(FeatureLevel::INODES).is_ok(),
             members: members().collect(),
             draining: cluster.draining.clone(),
             restarting: members().filter(|id| cluster.is_restarting(*id)).collect(),
@@ -115,13 +224,13 @@ impl Master {
 
     pub(crate) async fn survey(&self) -> Result<Survey, Declined> {
         let (state, reports) = self.inspect().await?;
-        self.survey.run(move || state.survey(&reports)).await.ok_or(Declined::Unknown)
+        self.survey.run((), move |()| state.survey(&reports)).await.ok_or(Declined::Unknown)
     }
 
     pub(crate) async fn disk_usage(&self, id: NodeId) -> Option<DiskUsage> {
         let state = self.group.look(Namespace::clone).await?;
-        let measure = move || DiskUsage::new(state.held_bytes(id), state.trashed_bytes(id));
-        self.disk_usage.run(measure).await
+        let measure = move |(): &()| DiskUsage::new(state.held_bytes(id), state.trashed_bytes(id));
+        self.disk_usage.run((), measure).await
     }
 
     /// The members that have announced an HTTP address, and so will run a chunk server.

@@ -5,8 +5,10 @@
 //! the whole file system must therefore state [the file's path](Request::Within), which this node's
 //! copy of the master must confirm.
 
-use synod_auth::{Kind, Names};
+use synod_auth::{CLUSTER, Kind, Names};
 use synod_files::wire::Request;
+use synod_namespace::disks::DiskQuery;
+use synod_namespace::inode::{InodeQuery, Right};
 use synod_namespace::{Change, Command, Namespace, Path, Query};
 use synod_node::{Caller, Denial};
 
@@ -31,6 +33,11 @@ fn may(caller: &Caller, kind: Kind, path: &Path) -> Result<(), Denial> {
 fn may_see(caller: &Caller, path: &Path) -> Result<(), Denial> {
     let writes = caller.has(Kind::Write.on(FS, Names::One(name(path).as_bytes())));
     if writes { Ok(()) } else { may(caller, Kind::Read, path) }
+}
+
+/// Checks that the caller's credential is still valid.
+fn require_user(caller: &Caller) -> Result<(), Denial> {
+    if caller.is_valid() { Ok(()) } else { may(caller, Kind::Read, &Path::root()) }
 }
 
 fn name(path: &Path) -> String {
@@ -74,7 +81,7 @@ impl Node {
         if look().await {
             return Verdict::Allowed;
         }
-        let is_current = self.master.query(Query::Servers).await.is_ok();
+        let is_current = self.master.catch_up().await.is_ok();
         match request {
             _ if is_current && look().await => Verdict::Allowed,
             Request::Read(..) | Request::Write(..) => Verdict::Outdated,
@@ -122,19 +129,40 @@ fn authorize_by_path(caller: &Caller, request: &Request) -> Result<(), Denial> {
             | Change::Purge
             | Change::Set(_) => may(caller, Kind::Write, path),
         },
+        Request::Command(Command::Inode(_, reservation, op)) => {
+            require_user(caller)?;
+            // Only mounts reserve directories, and they name files by number.
+            let reserving = reservation.map(|_| (Right::Write, Path::root()));
+            op.needs().into_iter().chain(reserving).try_for_each(|(right, path)| match right {
+                Right::Read => may(caller, Kind::Read, &path),
+                Right::Write => may(caller, Kind::Write, &path),
+            })
+        }
+        Request::Command(Command::Disk(..)) if caller.has(Kind::Admin.on(FS, Names::All)) => Ok(()),
+        Request::Command(Command::Disk(..)) => caller.may(Kind::Admin.on(CLUSTER, Names::All)),
         Request::Query(query) | Request::StaleQuery(query) => match query {
+            Query::Inode(query) => match (query, query.subject()) {
+                (_, None) => require_user(caller),
+                (InodeQuery::Stat(_) | InodeQuery::Lookup(_), Some(path)) => may_see(caller, &path),
+                (_, Some(path)) => may(caller, Kind::Read, &path),
+            },
             Query::Status(path) => may_see(caller, path),
             Query::Entries(path, _)
             | Query::Usage(path)
             | Query::Trash(path, _)
+            | Query::Disk(DiskQuery::Check(path, _))
             | Query::TrashUsage(path) => may(caller, Kind::Read, path),
-            Query::Servers if caller.is_valid() => Ok(()),
-            Query::Servers | Query::Health | Query::Survey => {
+            Query::Servers => require_user(caller),
+            Query::Health
+            | Query::Survey
+            | Query::Disk(DiskQuery::Space | DiskQuery::Departure(_)) => {
                 may(caller, Kind::Read, &Path::root())
             }
             Query::Chunks(..)
             | Query::Holdings(..)
             | Query::Repairs(..)
+            | Query::Disk(_)
+            | Query::Locate(_)
             | Query::Roster(_)
             | Query::Reports => require_node(),
         },

@@ -6,24 +6,44 @@ use std::time::Instant;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-/// A result is reused for this multiple of the time that it took, so scans use 5 % of a core at most.
+/// A result is reused for this multiple of the time that it took, so equal scans use 5 % of a core
+/// at most. Scans with other arguments run one at a time.
 const REUSE_FACTOR: u32 = 20;
 
-/// The last result, and the time until which it is reused.
-#[derive(Default)]
-pub(crate) struct Scan<T>(Arc<Mutex<Option<(T, Instant)>>>);
+/// The last scan of one kind, which has the result `T` and the arguments `A`.
+pub(crate) struct Scan<T, A = ()>(Arc<Mutex<Option<Last<T, A>>>>);
 
-impl<T: Clone + Send + 'static> Scan<T> {
+struct Last<T, A> {
+    arguments: A,
+    result: T,
+    reused_until: Instant,
+}
+
+impl<T, A> Default for Scan<T, A> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<T: Clone + Send + 'static, A: PartialEq + Send + 'static> Scan<T, A> {
     /// The result is stored even if the caller gives up, so the next caller gets it at once.
-    pub(crate) async fn run(&self, scan: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    pub(crate) async fn run(
+        &self,
+        arguments: A,
+        scan: impl FnOnce(&A) -> T + Send + 'static,
+    ) -> Option<T> {
         let mut last = self.0.clone().lock_owned().await;
-        if let Some((result, _)) = last.as_ref().filter(|(_, until)| Instant::now() < *until) {
-            return Some(result.clone());
+        if let Some(last) = &*last
+            && last.arguments == arguments
+            && Instant::now() < last.reused_until
+        {
+            return Some(last.result.clone());
         }
         let work = spawn_blocking(move || {
             let start = Instant::now();
-            let result = scan();
-            *last = Some((result.clone(), Instant::now() + start.elapsed() * REUSE_FACTOR));
+            let result = scan(&arguments);
+            let reused_until = Instant::now() + start.elapsed() * REUSE_FACTOR;
+            *last = Some(Last { arguments, result: result.clone(), reused_until });
             result
         });
         work.await.ok()

@@ -14,7 +14,6 @@ use synod_fs_core::Sizes;
 use synod_fs_core::server::Buffers;
 use synod_fs_core::server::primaries::Primaries;
 use synod_io::random;
-use synod_lifecycle::ClusterState;
 use synod_namespace::{Namespace, Query};
 use synod_node::{JsonService, Needs};
 use synod_runtime::{Handle, Oneshot};
@@ -57,7 +56,6 @@ pub(crate) struct Node {
     pub(crate) buffering: Arc<Semaphore>,
     pub(crate) reading: Semaphore,
     pub(crate) fetching: Semaphore,
-    pub(crate) cluster_state: Mutex<ClusterState>,
     /// Ends the audit's current pause.
     pub(crate) hurry_audit: Notify,
     pub(crate) stopping: watch::Sender<bool>,
@@ -90,7 +88,6 @@ impl FileServer {
             buffering: Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)),
             reading: Semaphore::new(MAX_READING_BYTES),
             fetching: Semaphore::new(MAX_FETCHING_BYTES),
-            cluster_state: Mutex::default(),
             hurry_audit: Notify::new(),
             stopping: watch::Sender::new(false),
             started_at: Instant::now(),

@@ -130,7 +130,8 @@ impl Store {
     /// a random number, so another cluster's replicas do not match.
     pub(crate) fn prove(&self, chunks: &[Chunk]) -> Result<(), Fault> {
         let Some(owner) = *lock(&self.unproven) else { return Ok(()) };
-        if chunks.iter().any(|chunk| self.is_current(chunk)) {
+        // The stamp of a logged chunk has no random number.
+        if chunks.iter().any(|chunk| !chunk.stamp.is_logged() && self.is_current(chunk)) {
             owner.write(&self.directory.path).map_err(fault)?;
             *lock(&self.unproven) = None;
         }
@@ -156,6 +157,19 @@ impl Store {
         self.require_proof()?;
         let _shared = sync::read(self.chunk_lock(handle));
         replicas::read(&self.directory, handle, stamp, range)
+    }
+
+    /// Like [`read`](Self::read), for a chunk that this server need not hold. A replica that is
+    /// missing or stale is not marked as damaged.
+    pub(crate) fn read_if_current(
+        &self,
+        handle: Handle,
+        stamp: Stamp,
+        range: Range<u32>,
+    ) -> Result<Bytes, Fault> {
+        self.require_proof()?;
+        let _shared = sync::read(self.chunk_lock(handle));
+        replicas::read_if_current(&self.directory, handle, stamp, range)
     }
 
     /// Prepares a mutation, on the `fetched` contents of its base if there are any.

@@ -65,6 +65,19 @@ pub fn read(
     read
 }
 
+/// Like [`read`], for a chunk that the server need not hold. A missing or stale replica is not marked.
+pub fn read_if_current(
+    directory: &impl Directory,
+    handle: Handle,
+    stamp: Stamp,
+    range: Range<u32>,
+) -> Result<Bytes, Fault> {
+    match open(directory, handle, Mode::Read).and_then(|found| found.read(stamp, range.clone())) {
+        Err(Fault::Damaged) => read(directory, handle, stamp, range),
+        result => result,
+    }
+}
+
 /// Whether the directory has exactly this state of the chunk. The blocks are not checked.
 pub fn is_current(directory: &impl Directory, chunk: &Chunk) -> bool {
     open(directory, chunk.handle, Mode::Read).is_ok_and(|replica| replica.has(chunk.stamp))
