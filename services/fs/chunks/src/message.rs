@@ -40,6 +40,12 @@ impl Stamp {
     pub fn precedes(self, other: Self) -> bool {
         (self.version, self.serial) < (other.version, other.serial)
     }
+
+    /// Whether the state began in the master's log, so that the members may still have its bytes.
+    #[must_use]
+    pub fn is_logged(self) -> bool {
+        self.serial == 0 && self != Self::default()
+    }
 }
 
 /// A committed state of a chunk, and where to read it.

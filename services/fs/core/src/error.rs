@@ -5,6 +5,7 @@ use alloc::string::String;
 use core::fmt;
 
 use synod_namespace::Error as Refusal;
+use synod_namespace::inode::InodeError;
 
 /// The reason why a request failed. The request had no effect, except after
 /// [`Unknown`](Self::Unknown) and [`Partial`](Self::Partial).
@@ -35,6 +36,10 @@ pub enum Error {
     ReservedName,
     /// The file was deleted or replaced while it was open, and the written bytes went with it.
     Deleted,
+    /// The file has become shorter than it was when it was opened.
+    Truncated,
+    /// The master refused an operation on an inode, for a reason that is no [`Refusal`].
+    Inode(InodeError),
 }
 
 impl Error {
@@ -66,6 +71,15 @@ impl From<Refusal> for Error {
     }
 }
 
+impl From<InodeError> for Error {
+    fn from(error: InodeError) -> Self {
+        match error {
+            InodeError::Refused(refusal) => Self::Refused(refusal),
+            error => Self::Inode(error),
+        }
+    }
+}
+
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -86,6 +100,8 @@ impl fmt::Display for Error {
             Self::ReservedName => f.write_str(
                 "the name .snapshot is reserved for snapshots; listings and backups leave it out",
             ),
+            Self::Truncated => f.write_str("the file was truncated while it was being read"),
+            Self::Inode(error) => error.fmt(f),
             Self::Deleted => f.write_str(
                 "the file or its directory was deleted or replaced while it was being written",
             ),

@@ -13,14 +13,21 @@ use synod_codec::{decode, encode};
 use synod_consensus::RestoreError;
 use synod_engine::NodeId;
 
+use crate::disks::DiskRow;
+use crate::inode::{Lock, ReservationId, SessionId};
 use crate::leases::{Grant, Slot, Stored};
+use crate::logged::LoggedChunk;
+use crate::mounts::{Reservation, Session};
 use crate::state::Counters;
 use crate::trash::Trashed;
 use crate::tree::Inode;
+use crate::update::Details;
 use crate::{InodeId, Namespace, Response, Server};
 
 /// With the longest paths, a piece has half a MiB.
 const PIECE_ROWS: usize = 64;
+/// The rows per piece of the tables whose rows can have 64 KiB or more.
+const LARGE_PIECE_ROWS: usize = 8;
 
 #[derive(Serialize, Deserialize)]
 enum Row {
@@ -37,6 +44,17 @@ enum Row {
     OldSession(u64, (u64, Response)),
     /// Present only in an upgraded state, since older programs cannot read it.
     Draining(BTreeSet<NodeId>),
+    /// This row and those below are present only in an extended state.
+    Extended,
+    Disk(DiskRow),
+    Details(InodeId, Details),
+    Cut(Slot, u32),
+    Logged(Handle, LoggedChunk),
+    Session(SessionId, Session),
+    Orphan(InodeId, u64),
+    Reservation(ReservationId, Reservation),
+    Reserved(InodeId, ReservationId),
+    Locks(InodeId, Vec<Lock>),
 }
 
 fn rows<'a, K: Clone + 'a, V: Clone + 'a>(
@@ -46,9 +64,18 @@ fn rows<'a, K: Clone + 'a, V: Clone + 'a>(
     table.into_iter().map(move |(key, value)| row(key.clone(), value.clone()))
 }
 
+fn pieces(mut rows: impl Iterator<Item = Row>, piece_rows: usize) -> impl Iterator<Item = Bytes> {
+    from_fn(move || {
+        let page: Vec<Row> = rows.by_ref().take(piece_rows).collect();
+        let mut piece = Vec::new();
+        encode(&page, &mut piece);
+        (!page.is_empty()).then(|| piece.into())
+    })
+}
+
 impl<R: Rules> Namespace<R> {
     pub(crate) fn checkpoint(&self) -> impl Iterator<Item = Bytes> {
-        let mut rows = once(Row::Counters(self.counters))
+        let small = once(Row::Counters(self.counters))
             .chain(rows(&self.servers, Row::Server))
             .chain(rows(&self.inodes, Row::Inode))
             .chain(rows(&self.entries, Row::Entry))
@@ -59,16 +86,22 @@ impl<R: Rules> Namespace<R> {
             .chain(self.freeing.iter().copied().map(Row::Freeing))
             .chain(rows(&self.sessions.young, Row::YoungSession))
             .chain(rows(&self.sessions.old, Row::OldSession))
-            .chain(self.is_upgraded.then(|| Row::Draining(self.draining.clone())));
-        from_fn(move || {
-            let page: Vec<Row> = rows.by_ref().take(PIECE_ROWS).collect();
-            let mut piece = Vec::new();
-            encode(&page, &mut piece);
-            (!page.is_empty()).then(|| piece.into())
-        })
+            .chain(self.is_upgraded.then(|| Row::Draining(self.draining.clone())))
+            .chain(self.is_extended.then_some(Row::Extended))
+            .chain(self.disks.rows().map(Row::Disk))
+            .chain(rows(&self.cuts, Row::Cut))
+            .chain(rows(&self.mounts.orphans, Row::Orphan))
+            .chain(rows(&self.mounts.reservations, Row::Reservation))
+            .chain(rows(&self.mounts.reserved, Row::Reserved));
+        let large = rows(&self.details, Row::Details)
+            .chain(rows(&self.logged.chunks, Row::Logged))
+            .chain(rows(&self.locks, Row::Locks));
+        pieces(small, PIECE_ROWS)
+            .chain(pieces(large, LARGE_PIECE_ROWS))
+            .chain(pieces(rows(&self.mounts.sessions, Row::Session), 1))
     }
 
-    pub(crate) fn load(
+    pub(crate) fn read_checkpoint(
         mut self,
         pieces: impl Iterator<Item = Bytes>,
     ) -> Result<Self, RestoreError> {
@@ -87,15 +120,25 @@ impl<R: Rules> Namespace<R> {
                 let access = self.intern(Arc::unwrap_or_clone(inode.access));
                 self.inodes.insert(id, Inode { access, ..inode });
             }
-            Row::Entry(name, id) => drop(self.entries.insert(name, id)),
+            Row::Entry(name, id) => self.insert_entry(name, id),
             Row::Slot(slot, handle) => drop(self.slots.insert(slot, handle)),
-            Row::Chunk(handle, stored) => drop(self.chunks.insert(handle, stored)),
+            Row::Chunk(handle, stored) => self.put_chunk(handle, stored),
             Row::Grant(handle, grant) => self.insert_grant(handle, grant),
-            Row::Trashed(number, trashed) => drop(self.trash.insert(number, trashed)),
+            Row::Trashed(number, trashed) => self.insert_trashed(number, trashed),
             Row::Freeing(id) => drop(self.freeing.insert(id)),
             Row::YoungSession(id, last) => drop(self.sessions.young.insert(id, last)),
             Row::OldSession(id, last) => drop(self.sessions.old.insert(id, last)),
             Row::Draining(servers) => (self.is_upgraded, self.draining) = (true, servers),
+            Row::Extended => self.is_extended = true,
+            Row::Disk(row) => self.disks.insert(row),
+            Row::Details(id, details) => drop(self.details.insert(id, details)),
+            Row::Cut(slot, length) => drop(self.cuts.insert(slot, length)),
+            Row::Logged(handle, chunk) => self.logged.insert(handle, chunk),
+            Row::Session(id, session) => drop(self.mounts.sessions.insert(id, session)),
+            Row::Orphan(id, number) => drop(self.mounts.orphans.insert(id, number)),
+            Row::Reservation(id, held) => drop(self.mounts.reservations.insert(id, held)),
+            Row::Reserved(directory, id) => self.mounts.add_reserved(directory, id),
+            Row::Locks(file, locks) => drop(self.locks.insert(file, locks)),
         }
     }
 }

@@ -11,13 +11,18 @@ use synod_chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Stamp, Version
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
 
+use crate::disks::{DiskCommand, DiskDuty};
+use crate::inode::{InodeError, Op, Outcome, ReservationId};
 use crate::{Error, Path};
 
 /// The most copies that a file can ask for.
 pub const MAX_COPIES: u8 = 16;
 
+/// The group of a new file or directory. From feature level 3 on, it stands for the parent's group.
+pub(crate) const DEFAULT_GROUP: &str = "supergroup";
+
 /// Identifies a file or directory across renames. Never reused.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct InodeId(pub u64);
 
 /// An entry of the log.
@@ -53,6 +58,11 @@ pub enum Command {
     /// A chunk server has these replicas, and becomes a holder of those that are current:
     /// [`Done::Noted`]. Only for a state that [is upgraded](crate::Namespace::is_upgraded).
     Adopt(NodeId, Vec<(Handle, Stamp)>),
+    /// A client changes an inode, under its reservation if it has one: [`Done::Inode`]. Only for a
+    /// state that [is extended](crate::Namespace::is_extended), like the next.
+    Inode(RequestId, Option<ReservationId>, Op),
+    /// A storage node or an operator adds or changes disks: [`Done::Disk`].
+    Disk(RequestId, DiskCommand),
 }
 
 /// A change of the tree, at a path.
@@ -109,7 +119,7 @@ pub enum Attribute {
     Accessed(u64),
 }
 
-/// Owner and permissions. They are kept for the clients of HDFS, and not enforced.
+/// Owner and permissions. Only mounts enforce them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Access {
     /// The owner's name, at most 255 bytes.
@@ -126,7 +136,7 @@ impl Access {
     /// The access of a new file or directory, with the default group and no ACL.
     #[must_use]
     pub fn new(owner: &str, mode: u16) -> Self {
-        Self { owner: owner.into(), group: "supergroup".into(), mode, acl: String::new() }
+        Self { owner: owner.into(), group: DEFAULT_GROUP.into(), mode, acl: String::new() }
     }
 
     pub(crate) fn check(&self) -> Result<(), Error> {
@@ -203,6 +213,10 @@ pub enum Duty {
     Drain(BTreeSet<NodeId>),
     /// Drops a removed server from the list, unless it holds a chunk.
     Forget(NodeId),
+    /// Allows the commands for inodes and disks. Only proposed at feature level 3, like the next.
+    Extend,
+    /// Records a change of a disk.
+    Disk(DiskDuty),
 }
 
 /// A chunk server.
@@ -241,4 +255,11 @@ pub enum Done {
     /// A commit without writes has changed this chunk's holders, but not its stamp. The lease is
     /// over, and the primary must not build on the stamp that it prepared.
     Moved(Handle),
+    /// The result of an [`Op`].
+    Inode(Result<Box<Outcome>, InodeError>),
+    /// This disk was added or changed.
+    Disk(NodeId),
+    /// A mount has reserved a directory that the command needs, and is asked to release it. Nothing
+    /// was changed. The server proposes the command again.
+    Reserved,
 }

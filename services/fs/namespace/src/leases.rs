@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use synod_chunks::{Chunk, Commit, Handle, Lease, Rules, Stamp, Version};
 use synod_engine::NodeId;
 
-use crate::{Done, Error, InodeId, LeaseRequest, Namespace, Response, Target, placement};
+use crate::inode::Kind;
+use crate::{Done, Error, InodeId, Layout, LeaseRequest, Namespace, Response, Target, placement};
 
 /// Time without a commit after which a lease expires.
 const LEASE_MS: u64 = 60_000;
@@ -31,9 +32,16 @@ pub(crate) struct Stored {
     pub(crate) seed: u32,
     /// The number of slots that reference the chunk.
     pub(crate) references: u32,
-    /// Whether the chunk has been in a snapshot, which makes its contents immutable. This holds
-    /// even with one reference left, because a reader of the other file may still know the handle.
+    /// Whether the chunk has been in a snapshot or was cut, which makes its contents immutable. This
+    /// holds even with one reference left, because a reader of the other file may still know the handle.
     is_sealed: bool,
+}
+
+impl Stored {
+    /// A chunk of one file that no server holds yet.
+    pub(crate) fn first(handle: Handle, stamp: Stamp, length: u32, copies: u8) -> Self {
+        Self { stamp, length, copies, seed: handle.0 as u32, references: 1, ..Self::default() }
+    }
 }
 
 /// The master's record of a [`Lease`].
@@ -56,6 +64,9 @@ impl<R: Rules> Namespace<R> {
         }
         let inode = self.inodes.get(&request.file).ok_or(Error::NotFound)?.writable()?;
         let layout = inode.layout.ok_or(Error::IsADirectory)?;
+        if self.kind(request.file) != Kind::File {
+            return Err(Error::ReadOnly);
+        }
         let index = match request.target {
             Target::Index(index) => index,
             Target::LastFrom(index) => index.max(end_index(inode.size, layout.chunk_bytes)),
@@ -131,6 +142,7 @@ impl<R: Rules> Namespace<R> {
             }
             if !self.chunks.contains_key(&handle) {
                 chunk = Stored { copies: layout.copies, references: 1, is_sealed: false, ..chunk };
+                self.cuts.remove(&slot);
                 if let Some(shared) = self.slots.insert(slot, handle) {
                     self.release(shared);
                 }
@@ -142,7 +154,7 @@ impl<R: Rules> Namespace<R> {
             self.revoke(handle);
             self.revoke_copies_of(handle);
         }
-        self.chunks.insert(handle, chunk);
+        self.put_chunk(handle, chunk);
         Ok(Done::Committed(handle))
     }
 
@@ -155,7 +167,7 @@ impl<R: Rules> Namespace<R> {
                 holders.push(holder);
             }
         }
-        self.chunks[&handle].holders = holders.into();
+        self.set_holders(handle, holders);
         self.revoke(handle);
         self.revoke_copies_of(handle);
     }
@@ -188,11 +200,13 @@ impl<R: Rules> Namespace<R> {
     }
 
     /// The base of a lease on `handle`: that chunk, else the sealed one in its slot, else the empty
-    /// chunk.
-    fn base(&self, handle: Handle, slot: Option<Slot>) -> (Handle, Stored) {
+    /// chunk. Its length ends at the slot's cut.
+    pub(crate) fn base(&self, handle: Handle, slot: Option<Slot>) -> (Handle, Stored) {
         let handle = slot.and_then(|slot| self.slots.get(&slot).copied()).unwrap_or(handle);
         let empty = || Stored { seed: handle.0 as u32, ..Stored::default() };
-        (handle, self.chunks.get(&handle).cloned().unwrap_or_else(empty))
+        let mut chunk = self.chunks.get(&handle).cloned().unwrap_or_else(empty);
+        chunk.length = slot.and_then(|slot| self.cuts.get(&slot).copied()).unwrap_or(chunk.length);
+        (handle, chunk)
     }
 
     fn grant(
@@ -219,7 +233,8 @@ impl<R: Rules> Namespace<R> {
     }
 
     pub(crate) fn locate(&self, handle: Handle, chunk: &Stored) -> Chunk {
-        let mut holders = chunk.holders.to_vec();
+        let is_logged = chunk.holders.is_empty() && self.is_logged(handle);
+        let mut holders = if is_logged { self.logged_sources() } else { chunk.holders.to_vec() };
         holders.sort_by_key(|server| !self.is_up(*server));
         Chunk { handle, stamp: chunk.stamp, length: chunk.length, holders }
     }
@@ -266,6 +281,8 @@ impl<R: Rules> Namespace<R> {
             let chunk = &mut self.chunks[&handle];
             (chunk.references, chunk.is_sealed) = (chunk.references + 1, true);
             self.slots.insert((copy, index), handle);
+            let cut = self.cuts.get(&(original, index)).copied();
+            self.cuts.extend(cut.map(|length| ((copy, index), length)));
         }
     }
 
@@ -278,10 +295,30 @@ impl<R: Rules> Namespace<R> {
         }
     }
 
-    pub(crate) fn release_chunks(&mut self, file: InodeId) {
+    /// Sets the length of a file. No replica changes: a chunk that loses its end is sealed, and the
+    /// next write copies the part that is left.
+    pub(crate) fn resize(&mut self, file: InodeId, layout: Layout, size: u64) {
+        let chunk_bytes = u64::from(layout.chunk_bytes);
+        let (slot, kept) = ((file, end_index(size, layout.chunk_bytes)), (size % chunk_bytes) as u32);
         self.revoke_within(file, 0..=u32::MAX);
-        for (index, handle) in self.slots_of(file, 0).collect::<Vec<_>>() {
+        if let Ok(from) = u32::try_from(size.div_ceil(chunk_bytes)) {
+            self.release_chunks(file, from);
+        }
+        if let Some(&handle) = self.slots.get(&slot).filter(|_| kept > 0)
+            && self.base(handle, Some(slot)).1.length > kept
+        {
+            self.chunks[&handle].is_sealed = true;
+            self.cuts.insert(slot, kept);
+        }
+        self.touch(file).size = size;
+    }
+
+    /// Takes the chunks from this index on out of a file.
+    pub(crate) fn release_chunks(&mut self, file: InodeId, from: u32) {
+        self.revoke_within(file, from..=u32::MAX);
+        for (index, handle) in self.slots_of(file, from).collect::<Vec<_>>() {
             self.slots.remove(&(file, index));
+            self.cuts.remove(&(file, index));
             self.release(handle);
         }
     }
@@ -290,7 +327,7 @@ impl<R: Rules> Namespace<R> {
         let chunk = &mut self.chunks[&handle];
         chunk.references -= 1;
         if chunk.references == 0 {
-            self.chunks.remove(&handle);
+            self.remove_chunk(handle);
             self.revoke(handle);
         }
     }

@@ -17,7 +17,11 @@
 //! returns therefore still holds every chunk that was not written meanwhile. This rule, draining and
 //! adoption start with the first [`Duty::Drain`], which the leader proposes once all nodes are upgraded.
 //!
-//! Read `command` and `query` first, then `state`, which dispatches to `tree`, `trash` and `leases`.
+//! [`inode`] and [`disks`] have the requests of mounts and of storage nodes. They start with
+//! [`Duty::Extend`], at feature level 3.
+//!
+//! Read `command` and `query` first, then `state`, which dispatches to `tree`, `trash`, `leases` and
+//! `ops`.
 
 #![no_std]
 
@@ -26,20 +30,32 @@ extern crate alloc;
 mod checkpoint;
 mod command;
 mod deprecated;
+pub mod disks;
 mod error;
+mod held;
+pub mod inode;
 mod leases;
+mod locks;
+mod logged;
 mod maintenance;
 mod membership;
+mod monitor;
+mod mounts;
+mod names;
+mod ops;
 mod path;
 mod placement;
+mod planner;
 mod query;
 mod reads;
+mod repairs;
 mod reports;
 mod sessions;
 mod state;
 mod survey;
 mod trash;
 mod tree;
+mod update;
 
 pub use command::{
     Access, Attribute, Change, Command, Done, Duty, Entry, InodeId, Layout, LeaseRequest,
@@ -48,6 +64,7 @@ pub use command::{
 #[expect(deprecated)]
 pub use deprecated::Steward;
 pub use error::Error;
+pub use held::Load;
 pub use maintenance::Maintenance;
 pub use membership::Roster;
 pub use path::{Path, SNAPSHOTS};

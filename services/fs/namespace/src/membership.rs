@@ -15,6 +15,8 @@ use crate::{Done, Error, Namespace, Response};
 pub struct Roster {
     /// Whether every member can read the commands for draining and adopting.
     pub is_upgraded: bool,
+    /// Whether every member can read the commands for inodes and disks.
+    pub is_extended: bool,
     /// The members of the cluster. Any other chunk server is drained and then forgotten.
     pub members: BTreeSet<NodeId>,
     /// Members whose chunks move elsewhere.
@@ -58,11 +60,12 @@ impl<R: Rules> Namespace<R> {
 
     /// Drops a server from the list, unless it holds a chunk.
     pub(crate) fn forget(&mut self, server: NodeId) {
-        let is_used = self.chunks.values().any(|chunk| chunk.holders.contains(&server))
+        let is_used = self.load(server).chunks > 0
             || self.grants.values().any(|grant| grant.chain.contains(&server));
         if !is_used {
             self.servers.remove(&server);
             self.draining.remove(&server);
+            self.disks.profiles.remove(&server);
         }
     }
 
@@ -72,11 +75,13 @@ impl<R: Rules> Namespace<R> {
             return Err(Error::NotFound);
         }
         for (handle, stamp) in replicas {
-            if let Some(chunk) = self.chunks.get_mut(&handle)
+            if let Some(chunk) = self.chunks.get(&handle)
+                && !self.is_logged(handle)
                 && chunk.stamp == stamp
                 && !chunk.holders.contains(&server)
             {
-                chunk.holders = chunk.holders.iter().copied().chain([server]).collect();
+                let holders: Vec<_> = chunk.holders.iter().copied().chain([server]).collect();
+                self.set_holders(handle, holders);
             }
         }
         Ok(Done::Noted)

@@ -51,10 +51,13 @@ impl Path {
 
     /// The path of the entry `name` in this directory.
     pub fn join(&self, name: &str) -> Result<Self, Error> {
-        if name.is_empty() || name.contains('/') {
-            return Err(Error::BadPath);
-        }
+        Self::check_name(name)?;
         format!("{self}/{name}").parse()
+    }
+
+    pub(crate) fn check_name(name: &str) -> Result<(), Error> {
+        let is_bad = name.len() > 255 || name.contains(['/', '\0']) || matches!(name, "" | "." | "..");
+        if is_bad { Err(Error::BadPath) } else { Ok(()) }
     }
 
     /// Whether this path equals `other` or lies below it.
@@ -73,11 +76,10 @@ impl FromStr for Path {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let is_bad =
-            |name: &str| name.len() > 255 || name.contains('\0') || matches!(name, "." | "..");
-        if !text.starts_with('/') || text.len() > 8_000 || names(text).any(is_bad) {
+        if !text.starts_with('/') || text.len() > 8_000 {
             return Err(Error::BadPath);
         }
+        names(text).try_for_each(Self::check_name)?;
         let path: String = names(text).flat_map(|name| ["/", name]).collect();
         Ok(if path.is_empty() { Self::root() } else { Self(path) })
     }

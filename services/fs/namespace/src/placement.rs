@@ -1,10 +1,10 @@
-//! Places chunks on servers by rendezvous hashing: each chunk ranks all servers in its own order,
-//! and takes the best of each rack in turn.
+//! Chooses the servers for a chunk. Every node must get the same result for a write.
 //!
-//! This needs no load accounting. A new server gets only its share of new and old chunks, and the
-//! chunks of a dead server spread over all the others.
+//! Copies are spread over racks, and then over hosts. Among the servers that are equally good in
+//! this respect, a few are drawn with a chance that follows their free capacity, and the least
+//! filled of these wins. Until the state is extended, writes use the rendezvous hashing of older
+//! programs.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use synod_chunks::Rules;
@@ -14,73 +14,197 @@ use synod_engine::NodeId;
 use crate::leases::Stored;
 use crate::{Error, Namespace, Server};
 
-type Servers = BTreeMap<NodeId, Server>;
+/// The capacity that is assumed while no server has reported one.
+const DEFAULT_CAPACITY_BYTES: u64 = 1 << 40;
+
+/// A server that is up, as placement sees it.
+pub(crate) struct Candidate<'a> {
+    pub(crate) id: NodeId,
+    pub(crate) server: &'a Server,
+    pub(crate) host: Option<&'a str>,
+    pub(crate) capacity_bytes: u64,
+    pub(crate) used_bytes: u64,
+}
+
+/// The numbers of a chunk's other copies that are in a server's rack and on its host.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) struct Overlap {
+    pub(crate) rack: u8,
+    pub(crate) host: u8,
+}
+
+impl Overlap {
+    fn add(&mut self, candidate: &Candidate<'_>, other: &Candidate<'_>) {
+        self.rack += u8::from(candidate.server.rack == other.server.rack);
+        self.host += u8::from(candidate.host.is_some() && candidate.host == other.host);
+    }
+}
+
+/// The used share of a capacity, as a fixed-point number.
+pub(crate) fn fill(used_bytes: u64, capacity_bytes: u64) -> u128 {
+    (u128::from(used_bytes) << 48) / u128::from(capacity_bytes.max(1))
+}
+
+impl Candidate<'_> {
+    pub(crate) fn fill(&self) -> u128 {
+        fill(self.used_bytes, self.capacity_bytes)
+    }
+
+    pub(crate) fn overlap(&self, others: &[&Self]) -> Overlap {
+        let mut overlap = Overlap::default();
+        for other in others {
+            overlap.add(self, other);
+        }
+        overlap
+    }
+
+    /// The server's place in the random order of `seed`. Free capacity moves it to the front.
+    fn rank(&self, seed: u64) -> u64 {
+        let free_bytes = self.capacity_bytes.saturating_sub(self.used_bytes);
+        hash_chained(self.id.0, &seed.to_le_bytes()) / free_bytes.max(1)
+    }
+}
+
+/// The servers that are up, in the order of their ids. One without a profile gets the mean capacity.
+pub(crate) fn candidates<R: Rules>(state: &Namespace<R>) -> Vec<Candidate<'_>> {
+    let (mut sum, mut count) = (0, 0);
+    for profile in state.disks.profiles.values().filter(|profile| profile.capacity_bytes > 0) {
+        (sum, count) = (sum + u128::from(profile.capacity_bytes), count + 1);
+    }
+    let mean = sum.checked_div(count).map_or(DEFAULT_CAPACITY_BYTES, |mean| mean as u64);
+    let up = state.servers.iter().filter(|(_, server)| server.is_up);
+    up.map(|(&id, server)| {
+        let profile = state.disks.profiles.get(&id);
+        Candidate {
+            id,
+            server,
+            host: profile.map(|profile| profile.host.as_str()),
+            capacity_bytes: profile.map_or(mean, |profile| profile.capacity_bytes),
+            used_bytes: state.load(id).bytes,
+        }
+    })
+    .collect()
+}
+
+/// The parameters of a choice among servers.
+#[derive(Clone, Copy)]
+pub(crate) struct Draw {
+    /// Decides the random order.
+    pub(crate) seed: u64,
+    /// The number of servers whose fill is compared for each copy.
+    pub(crate) sample: usize,
+}
+
+impl Draw {
+    /// Compares all servers.
+    pub(crate) const LEAST_FILLED: Self = Self { seed: 0, sample: usize::MAX };
+
+    pub(crate) fn new(seed: u64, copies: u8) -> Self {
+        Self { seed, sample: 2 * usize::from(copies) }
+    }
+
+    /// Adds servers from `pool` to `chain` until that has `length`. A server that is paired with
+    /// `true` is busy, and is taken only if no other spreads the copies as well.
+    pub(crate) fn extend<'a, 'b>(
+        self,
+        chain: &mut Vec<&'a Candidate<'b>>,
+        length: usize,
+        pool: impl Iterator<Item = (&'a Candidate<'b>, bool)>,
+    ) {
+        if chain.len() >= length {
+            return;
+        }
+        let mut pool: Vec<_> = pool
+            .map(|(candidate, is_busy)| {
+                ((candidate.overlap(chain), is_busy), candidate.rank(self.seed), candidate)
+            })
+            .collect();
+        while chain.len() < length
+            && let Some(best) = pool.iter().map(|(class, ..)| *class).min()
+        {
+            let equals = pool.iter().enumerate().filter(|(_, (class, ..))| *class == best);
+            let mut drawn: Vec<_> = equals.map(|(index, (_, rank, _))| (*rank, index)).collect();
+            if drawn.len() > self.sample {
+                drawn.select_nth_unstable(self.sample);
+                drawn.truncate(self.sample);
+            }
+            let least =
+                drawn.iter().min_by_key(|(rank, index)| (pool[*index].2.fill(), rank, index));
+            let (_, _, chosen) = pool.swap_remove(least.expect("the best class has a server").1);
+            for ((overlap, _), _, candidate) in &mut pool {
+                overlap.add(candidate, chosen);
+            }
+            chain.push(chosen);
+        }
+    }
+}
 
 /// The chain for a write. It prefers the holders, since others must fetch the chunk first.
-/// Draining servers are used only if the write would fail without them, and never alone.
 pub(crate) fn for_write<R: Rules>(
     state: &Namespace<R>,
     chunk: &Stored,
     avoid: &[NodeId],
 ) -> Result<Vec<NodeId>, Error> {
-    let mut ranked = ranked(&state.servers, chunk);
-    if !chunk.holders.is_empty() && !ranked.iter().any(|(id, _)| chunk.holders.contains(id)) {
+    let usable = usable(state, chunk, avoid)?;
+    if !state.is_extended {
+        return Ok(by_rendezvous(usable, chunk));
+    }
+    let is_holder = |candidate: &Candidate<'_>| chunk.holders.contains(&candidate.id);
+    let (mut chain, draw) = (Vec::new(), Draw::new(chunk.seed.into(), chunk.copies));
+    for holds in [true, false] {
+        let pool = usable.iter().filter(|candidate| is_holder(candidate) == holds);
+        draw.extend(&mut chain, chunk.copies.into(), pool.map(|candidate| (candidate, false)));
+    }
+    // The least filled server must not become the primary of every new chunk.
+    chain.sort_by_key(|candidate| (!is_holder(candidate), candidate.rank(draw.seed)));
+    Ok(chain.iter().map(|candidate| candidate.id).collect())
+}
+
+/// The servers that a write may use. Draining servers are used only if the write would fail
+/// without them, and never alone.
+fn usable<'a, R: Rules>(
+    state: &'a Namespace<R>,
+    chunk: &Stored,
+    avoid: &[NodeId],
+) -> Result<Vec<Candidate<'a>>, Error> {
+    let mut usable = candidates(state);
+    if !chunk.holders.is_empty() && !chunk.holders.iter().any(|id| state.is_up(*id)) {
         return Err(Error::NoHolder);
     }
     // An acknowledged write survives the loss of any one disk, unless its file asks for one copy.
-    let is_alone = ranked.iter().any(|(_, server)| server.is_alone)
+    let is_alone = usable.iter().any(|candidate| candidate.server.is_alone)
         || !state.draining.is_empty() && state.staying().count() == 1;
     let least = if chunk.copies == 1 || is_alone { 1 } else { 2 };
-    if ranked.len() < least {
+    if usable.len() < least {
         return Err(Error::TooFewServers);
     }
-    ranked.retain(|(_, server)| !server.is_full);
-    if ranked.len() < least {
+    usable.retain(|candidate| !candidate.server.is_full);
+    if usable.len() < least {
         return Err(Error::Full);
     }
-    let stays = |id: &NodeId| !state.draining.contains(id);
-    if state.staying().next().is_some() && !ranked.iter().any(|(id, _)| stays(id)) {
+    let stays = |candidate: &Candidate<'_>| !state.draining.contains(&candidate.id);
+    if state.staying().next().is_some() && !usable.iter().any(stays) {
         let is_full = state.staying().any(|id| state.is_up(id));
         return Err(if is_full { Error::Full } else { Error::TooFewServers });
     }
     for unwanted in avoid.iter().chain(&state.draining) {
-        if ranked.len() > least && ranked.iter().any(|(id, _)| id != unwanted && stays(id)) {
-            ranked.retain(|(id, _)| id != unwanted);
+        if usable.len() > least && usable.iter().any(|other| other.id != *unwanted && stays(other))
+        {
+            usable.retain(|candidate| candidate.id != *unwanted);
         }
     }
-    ranked.sort_by_key(|(id, _)| !chunk.holders.contains(id));
-    Ok(across_racks(&ranked, chunk.copies))
+    Ok(usable)
 }
 
-/// The servers on which a chunk belongs. A full server keeps an intact copy, and gets no new one.
-/// A draining server keeps its copy only while fewer than `wanted` other servers can have one.
-pub(crate) fn ideal<R: Rules>(
-    state: &Namespace<R>,
-    chunk: &Stored,
-    wanted: usize,
-    is_intact: impl Fn(NodeId) -> bool,
-) -> Vec<NodeId> {
-    let (draining, mut staying): (Vec<_>, Vec<_>) =
-        ranked(&state.servers, chunk).into_iter().partition(|(id, _)| state.draining.contains(id));
-    staying.retain(|(id, server)| !server.is_full || is_intact(*id));
-    let mut chain = across_racks(&staying, chunk.copies);
-    let missing = wanted.saturating_sub(chain.len());
-    chain.extend(draining.into_iter().map(|(id, _)| id).filter(|id| is_intact(*id)).take(missing));
-    chain
-}
-
-fn ranked<'a>(servers: &'a Servers, chunk: &Stored) -> Vec<(NodeId, &'a Server)> {
-    let up = servers.iter().filter(|(_, server)| server.is_up);
-    let mut ranked: Vec<_> = up.map(|(id, server)| (*id, server)).collect();
-    ranked.sort_by_key(|(id, _)| hash_chained(id.0, &chunk.seed.to_le_bytes()));
-    ranked
-}
-
-fn across_racks(ranked: &[(NodeId, &Server)], copies: u8) -> Vec<NodeId> {
+/// Each chunk ranks all servers in its own order, and takes the best of each rack in turn.
+fn by_rendezvous(mut ranked: Vec<Candidate<'_>>, chunk: &Stored) -> Vec<NodeId> {
+    ranked.sort_by_key(|Candidate { id, .. }| {
+        (!chunk.holders.contains(id), hash_chained(id.0, &chunk.seed.to_le_bytes()))
+    });
     let turn = |rank: usize| {
-        ranked[..rank].iter().filter(|(_, other)| other.rack == ranked[rank].1.rack).count()
+        ranked[..rank].iter().filter(|other| other.server.rack == ranked[rank].server.rack).count()
     };
     let mut turns: Vec<_> = (0..ranked.len()).map(|rank| (turn(rank), rank)).collect();
     turns.sort_unstable();
-    turns.into_iter().take(copies.into()).map(|(_, rank)| ranked[rank].0).collect()
+    turns.into_iter().take(chunk.copies.into()).map(|(_, rank)| ranked[rank].id).collect()
 }

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use synod_chunks::{Chunk, Handle, Lease, Version};
 use synod_engine::NodeId;
 
+use crate::disks::{DiskAnswer, DiskQuery};
+use crate::inode::{InodeAnswer, InodeError, InodeQuery};
 use crate::{Access, InodeId, Layout, Path, Reports, Roster, Server, Survey};
 
 /// The most items in one answer. After a full page, ask for the next.
@@ -45,6 +47,12 @@ pub enum Query {
     Survey,
     /// The usage of the trash that was deleted at or below this path.
     TrashUsage(Path),
+    /// A query about an inode.
+    Inode(InodeQuery),
+    /// A query about disks.
+    Disk(DiskQuery),
+    /// The current state of these chunks, at most a [`PAGE`].
+    Locate(Vec<Handle>),
 }
 
 /// The answer to the [`Query`] of the same name.
@@ -76,6 +84,12 @@ pub enum Answer {
     Survey(Box<Survey>),
     /// The sum over the deleted trees.
     TrashUsage(Usage),
+    /// The answer about an inode.
+    Inode(Result<Box<InodeAnswer>, InodeError>),
+    /// The answer about disks.
+    Disk(DiskAnswer),
+    /// For each handle, the chunk if a file has it.
+    Located(Vec<Option<Chunk>>),
 }
 
 /// A file or directory.

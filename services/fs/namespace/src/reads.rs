@@ -1,8 +1,10 @@
 //! The answers that every node can give from its state.
 
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use core::ops::Bound::{Excluded, Included, Unbounded};
 
-use synod_chunks::{Handle, Rules, Version};
+use synod_chunks::{Chunk, Handle, Rules, Version};
 use synod_engine::NodeId;
 
 use crate::tree::Inode;
@@ -26,11 +28,7 @@ impl<R: Rules> Namespace<R> {
             Query::Usage(path) => Answer::Usage(self.usage([self.resolve(path)?])),
             Query::Chunks(file, from) => {
                 let length = self.inodes.get(file).ok_or(Error::NotFound)?.size;
-                let locate = |(index, handle)| (index, self.locate(handle, &self.chunks[&handle]));
-                Answer::Chunks((
-                    length,
-                    self.slots_of(*file, *from).take(PAGE).map(locate).collect(),
-                ))
+                Answer::Chunks((length, self.page(*file, *from, PAGE)))
             }
             Query::Trash(path, from) => {
                 let below =
@@ -48,7 +46,13 @@ impl<R: Rules> Namespace<R> {
                 let below = self.trash.values().filter(|trashed| trashed.path.starts_with(path));
                 Answer::TrashUsage(self.usage(below.map(|trashed| trashed.root)))
             }
+            Query::Inode(query) => Answer::Inode(self.answer_inode_query(query).map(Box::new)),
+            Query::Locate(handles) if handles.len() > PAGE => return Err(Error::Malformed),
+            Query::Locate(handles) => {
+                Answer::Located(handles.iter().map(|handle| self.chunk(*handle)).collect())
+            }
             Query::Health
+            | Query::Disk(_)
             | Query::Repairs(..)
             | Query::Roster(_)
             | Query::Reports
@@ -56,7 +60,16 @@ impl<R: Rules> Namespace<R> {
         })
     }
 
-    fn status(&self, id: InodeId) -> Status {
+    /// At most `count` chunks of a file, from this index on.
+    pub(crate) fn page(&self, file: InodeId, from: u32, count: usize) -> BTreeMap<u32, Chunk> {
+        let locate = |(index, handle)| {
+            let (_, chunk) = self.base(handle, Some((file, index)));
+            (index, self.locate(handle, &chunk))
+        };
+        self.slots_of(file, from).take(count).map(locate).collect()
+    }
+
+    pub(crate) fn status(&self, id: InodeId) -> Status {
         let Inode { layout, size, access, modified_ms, accessed_ms, .. } = self.inodes[&id].clone();
         Status { id, layout, size, access, modified_ms, accessed_ms }
     }
@@ -78,13 +91,13 @@ impl<R: Rules> Namespace<R> {
     }
 
     fn holdings(&self, server: NodeId, from: Handle) -> Holdings {
-        let next = self.chunks.range(from..).nth(HOLDINGS_PAGE).map(|(handle, _)| *handle);
+        let next = self.held_by(server, from).nth(HOLDINGS_PAGE);
         let range = (Included(from), next.map_or(Unbounded, Excluded));
-        let held = self.chunks.range(range).filter(|(_, chunk)| chunk.holders.contains(&server));
+        let held = self.held_by(server, from).take(HOLDINGS_PAGE);
         let leased = self.grants.range(range).filter(|(_, grant)| grant.chain.contains(&server));
         Holdings {
             next,
-            held: held.map(|(handle, chunk)| self.locate(*handle, chunk)).collect(),
+            held: held.map(|handle| self.locate(handle, &self.chunks[&handle])).collect(),
             leased: leased.map(|(handle, _)| *handle).collect(),
             horizon: Version(self.counters.last),
         }

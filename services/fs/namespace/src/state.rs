@@ -2,18 +2,25 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
-use synod_chunks::{Handle, Rules, Version};
+use synod_chunks::{Handle, RequestId, Rules, Version};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use synod_engine::{NodeId, Sound};
 
+use crate::disks::Disks;
+use crate::held::Held;
+use crate::inode::{InodeQuery, Lock};
 use crate::leases::{Grant, Slot, Stored};
+use crate::logged::Logged;
+use crate::mounts::Mounts;
 use crate::sessions::Sessions;
 use crate::trash::Trashed;
 use crate::tree::{Inode, ROOT};
+use crate::update::Details;
 use crate::{
     Access, Answer, Change, Command, Done, Duty, Entry, Error, InodeId, Path, Query, Response,
     Server,
@@ -26,7 +33,7 @@ pub struct Policy {
     /// Time without a heartbeat after which a chunk server is down, and its chunks are copied
     /// elsewhere.
     pub silence_ms: u64,
-    /// Cluster-wide bandwidth limit for repair and rebalancing.
+    /// Each chunk server's bandwidth limit for repair and rebalancing.
     pub repair_bytes_per_s: u64,
     /// Retention time of the trash, counted only while the cluster runs.
     pub trash_ms: u64,
@@ -47,20 +54,35 @@ pub struct Namespace<R = Sound> {
     pub(crate) servers: BTreeMap<NodeId, Server>,
     /// Whether a [`Duty::Drain`] was applied. Until then the state behaves as older programs do.
     pub(crate) is_upgraded: bool,
+    /// Whether a [`Duty::Extend`] was applied. Until then the tables that it needs stay empty.
+    pub(crate) is_extended: bool,
+    pub(crate) disks: Disks,
     /// Servers that get no new chunks, and whose chunks move elsewhere.
     pub(crate) draining: BTreeSet<NodeId>,
     pub(crate) inodes: OrdMap<InodeId, Inode>,
+    pub(crate) details: OrdMap<InodeId, Details>,
     /// By directory and name, so that moving a directory touches nothing in it.
     pub(crate) entries: OrdMap<(InodeId, Arc<str>), InodeId>,
+    /// The entry of each directory that has one. Derived from `entries`, like the next.
+    pub(crate) parents: OrdMap<InodeId, (InodeId, Arc<str>)>,
+    pub(crate) subdirectories: OrdMap<InodeId, u32>,
     pub(crate) slots: OrdMap<Slot, Handle>,
+    /// The slots of truncated files that use only this many bytes of their chunk.
+    pub(crate) cuts: OrdMap<Slot, u32>,
     pub(crate) chunks: OrdMap<Handle, Stored>,
+    pub(crate) held: Held,
+    pub(crate) logged: Logged,
     pub(crate) grants: OrdMap<Handle, Grant>,
     /// The grants that are for writing, by their slot.
     pub(crate) writing: OrdMap<Slot, Handle>,
     pub(crate) trash: OrdMap<u64, Trashed>,
+    /// The roots of the trees in `trash`.
+    pub(crate) trashed: OrdSet<InodeId>,
     /// Roots of trees that have left the trash and are freed bit by bit.
     pub(crate) freeing: OrdSet<InodeId>,
     pub(crate) sessions: Sessions,
+    pub(crate) mounts: Mounts,
+    pub(crate) locks: OrdMap<InodeId, Vec<Lock>>,
     /// Lets inodes share their equal `Access`. It saves memory and has no other effect.
     pub(crate) interned: OrdSet<Arc<Access>>,
 }
@@ -96,16 +118,27 @@ impl<R: Rules> Namespace<R> {
             counters: Counters { last: ROOT.0, ..Counters::default() },
             servers: BTreeMap::new(),
             is_upgraded: false,
+            is_extended: false,
+            disks: Disks::default(),
             draining: BTreeSet::new(),
             inodes: OrdMap::unit(ROOT, root),
+            details: OrdMap::new(),
             entries: OrdMap::new(),
+            parents: OrdMap::new(),
+            subdirectories: OrdMap::new(),
             slots: OrdMap::new(),
+            cuts: OrdMap::new(),
             chunks: OrdMap::new(),
+            held: Held::default(),
+            logged: Logged::default(),
             grants: OrdMap::new(),
             writing: OrdMap::new(),
             trash: OrdMap::new(),
+            trashed: OrdSet::new(),
             freeing: OrdSet::new(),
             sessions: Sessions::default(),
+            mounts: Mounts::default(),
+            locks: OrdMap::new(),
             interned: OrdSet::new(),
         }
     }
@@ -122,13 +155,49 @@ impl<R: Rules> Namespace<R> {
         self.chunks.len()
     }
 
+    /// Whether the log has shown that every member can read the commands for inodes and disks.
+    #[must_use]
+    pub fn is_extended(&self) -> bool {
+        self.is_extended
+    }
+
+    /// Whether a [`Duty::Tick`] could change anything.
+    pub(crate) fn has_expiring(&self) -> bool {
+        !(self.grants.is_empty()
+            && self.trash.is_empty()
+            && self.freeing.is_empty()
+            && self.mounts.is_empty()
+            && self.logged.chunks.is_empty())
+    }
+
     pub(crate) fn next_number(&mut self) -> u64 {
         self.counters.last += 1;
         self.counters.last
     }
 
-    fn change(&mut self, path: &Path, change: Change) -> Result<InodeId, Error> {
-        match change {
+    /// Applies a client's request, unless that has been done.
+    fn once(&mut self, id: RequestId, apply: impl FnOnce(&mut Self) -> Response) -> Response {
+        self.sessions.recall(id).unwrap_or_else(|| {
+            let response = apply(self);
+            if response != Ok(Done::Reserved) {
+                self.sessions.remember(id, response.clone());
+            }
+            response
+        })
+    }
+
+    fn change(&mut self, path: &Path, change: Change) -> Response {
+        let target = match &change {
+            Change::Rename { to, .. } | Change::Snapshot(to) => Some(to),
+            Change::Purge | Change::Set(_) => None,
+            _ => Some(path),
+        };
+        if let Some(target) = target.filter(|_| !self.mounts.reserved.is_empty())
+            && self.recall(&self.touched_by(target), None)
+        {
+            return Ok(Done::Reserved);
+        }
+        let changed = match change {
             Change::MakeDirectory(access) => self.make_directory(path, access),
             Change::Create { access, layout, replace } => {
                 self.create(path, access, layout, replace)
@@ -139,7 +208,8 @@ impl<R: Rules> Namespace<R> {
             Change::Purge => self.purge(path),
             Change::Snapshot(to) => self.snapshot(path, &to),
             Change::Set(attributes) => self.set(path, attributes),
-        }
+        };
+        changed.map(Done::Changed)
     }
 
     fn apply_duty(&mut self, epoch: Epoch, duty: Duty) -> Response {
@@ -161,10 +231,13 @@ impl<R: Rules> Namespace<R> {
             Duty::Tick { elapsed_ms, trash_ms } => {
                 self.counters.uptime_ms += elapsed_ms;
                 self.expire_leases();
+                self.expire_mounts();
                 self.expire_trash(trash_ms);
             }
             Duty::Drain(servers) => self.set_draining(servers),
             Duty::Forget(server) => self.forget(server),
+            Duty::Extend => self.is_extended = true,
+            Duty::Disk(duty) => self.apply_disk_duty(duty),
         }
         Ok(Done::Noted)
     }
@@ -180,22 +253,25 @@ impl<R: Rules> StateMachine for Namespace<R> {
         let Entry { now_ms, command } = synod_codec::decode(entry).map_err(|_| Error::Malformed)?;
         self.counters.now_ms = now_ms;
         match command {
-            Command::Change(id, path, change) => self.sessions.recall(id).unwrap_or_else(|| {
-                let response = self.change(&path, change).map(Done::Changed);
-                self.sessions.remember(id, response.clone());
-                response
-            }),
+            Command::Change(id, path, change) => self.once(id, |state| state.change(&path, change)),
             Command::Lease(request) => {
                 self.sessions.recall(request.id).unwrap_or_else(|| self.lease(&request))
             }
             Command::Commit(commit) => self.commit(&commit),
             Command::Duty(epoch, duty) => self.apply_duty(epoch, duty),
             Command::Adopt(server, replicas) => self.adopt(server, replicas),
+            Command::Inode(id, reservation, op) => {
+                self.once(id, |state| Ok(state.apply_op(reservation, op)))
+            }
+            Command::Disk(id, command) => self.once(id, |state| state.apply_disk_command(command)),
         }
     }
 
     fn is_brief_query(&self, query: &Query) -> bool {
-        matches!(query, Query::Status(_) | Query::Servers | Query::Roster(_))
+        match query {
+            Query::Inode(query) => !matches!(query, InodeQuery::Entries(..)),
+            query => matches!(query, Query::Status(_) | Query::Servers | Query::Roster(_)),
+        }
     }
 
     fn read(&self, query: &Query) -> Self::Answer {
@@ -211,6 +287,6 @@ impl<R: Rules> StateMachine for Namespace<R> {
     }
 
     fn restore(&self, pieces: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
-        Self::new(self.policy, self.rules).load(pieces)
+        Self::new(self.policy, self.rules).read_checkpoint(pieces)
     }
 }

@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 use synod_chunks::{Handle, Rules};
 use synod_engine::NodeId;
 
+use crate::disks::{Check, DamagedFile};
 use crate::tree::ROOT;
-use crate::{Health, Namespace, Reports, ServerHealth};
+use crate::{Error, Health, Namespace, Path, Reports, ServerHealth};
 
 /// Maximum number of paths in one [`Affected`].
 const MAX_PATHS: usize = 200;
@@ -21,6 +22,14 @@ const MAX_PATHS: usize = 200;
 const RUNNING_MS: u64 = 1_000;
 /// The copies of a server that is silent for longer do not count when another server is removed.
 const STOPPED_MS: u64 = 3_000;
+/// Maximum size of the files in one [`Check`].
+const CHECK_PAGE_BYTES: usize = 1 << 20;
+
+enum Condition {
+    Healthy,
+    Short,
+    Lost,
+}
 
 /// Some chunks, and the files that have them.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
@@ -51,7 +60,7 @@ pub struct Survey {
 }
 
 /// The work that is left before a server can be removed.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Drain {
     /// Chunks that the server holds or is about to hold, except those without any available copy.
@@ -73,7 +82,7 @@ impl<R: Rules> Namespace<R> {
             health.servers.insert(id, ServerHealth { server, chunks: 0, bytes: 0, damaged: 0 });
         }
         let staying = self.staying().count().max(1);
-        for (handle, chunk) in &self.chunks {
+        for (handle, chunk) in self.chunks.iter().filter(|(handle, _)| !self.is_logged(**handle)) {
             let available = reports.available(self, *handle, chunk);
             health.unavailable += u64::from(available == 0);
             health.under_replicated += u64::from(available < staying.min(chunk.copies.into()));
@@ -92,12 +101,11 @@ impl<R: Rules> Namespace<R> {
     pub fn survey(&self, reports: &Reports) -> Survey {
         let (mut lost, mut short) = (BTreeSet::new(), BTreeSet::new());
         let staying = self.staying().count().max(1);
-        for (handle, chunk) in &self.chunks {
-            let available = reports.available(self, *handle, chunk);
-            if available + reports.awaited(self, chunk) == 0 {
-                lost.insert(*handle);
-            } else if available < staying.min(chunk.copies.into()) {
-                short.insert(*handle);
+        for handle in self.chunks.keys() {
+            match self.condition(reports, *handle, staying) {
+                Condition::Healthy => {}
+                Condition::Short => drop(short.insert(*handle)),
+                Condition::Lost => drop(lost.insert(*handle)),
             }
         }
         Survey {
@@ -113,8 +121,14 @@ impl<R: Rules> Namespace<R> {
     /// whether another server is running.
     #[must_use]
     pub fn drain(&self, reports: &Reports, server: NodeId) -> Option<Drain> {
+        self.departure(reports, &BTreeSet::from([server]))
+    }
+
+    /// Like [`Self::drain`], for servers that leave together.
+    #[must_use]
+    pub fn departure(&self, reports: &Reports, leaving: &BTreeSet<NodeId>) -> Option<Drain> {
         let mut running = BTreeSet::new();
-        for &id in self.servers.keys().filter(|id| **id != server && self.is_up(**id)) {
+        for &id in self.servers.keys().filter(|id| !leaving.contains(id) && self.is_up(**id)) {
             if reports.last_heartbeat_ms.contains_key(&id) && reports.silent_ms(id) <= RUNNING_MS {
                 running.insert(id);
             } else if reports.silent_ms(id) <= STOPPED_MS {
@@ -122,20 +136,25 @@ impl<R: Rules> Namespace<R> {
             }
         }
         let (mut movable, mut only_copies) = (BTreeSet::new(), BTreeSet::new());
-        for (&handle, chunk) in self.chunks.iter().filter(|(_, c)| c.holders.contains(&server)) {
+        for handle in leaving.iter().flat_map(|id| self.held_by(*id, Handle::default())) {
+            let chunk = &self.chunks[&handle];
             if reports.available(self, handle, chunk) > 0 {
                 movable.insert(handle);
             }
-            if !running.iter().any(|id| reports.is_intact(*id, handle, chunk)) {
+            let mut others = chunk.holders.iter().filter(|id| running.contains(id));
+            if !others.any(|id| reports.is_intact(*id, handle, chunk)) {
                 only_copies.insert(handle);
             }
         }
-        let leased = self.grants.iter().filter(|(_, grant)| grant.chain.contains(&server));
+        let leased = self
+            .grants
+            .iter()
+            .filter(|(_, grant)| grant.chain.iter().any(|id| leaving.contains(id)));
         movable.extend(leased.map(|(handle, _)| *handle).filter(|h| !only_copies.contains(h)));
-        let others = || self.staying().filter(|id| *id != server);
+        let others = || self.staying().filter(|id| !leaving.contains(id));
         Some(Drain {
             chunks: movable.len() as u64,
-            takes_chunks: self.is_up(server) && !self.draining.contains(&server),
+            takes_chunks: leaving.iter().any(|id| self.is_up(*id) && !self.draining.contains(id)),
             only_copies: self.affected(&only_copies),
             down: others().filter(|id| !running.contains(id)).collect(),
             full: others().filter(|id| running.contains(id) && self.servers[id].is_full).collect(),
@@ -145,8 +164,7 @@ impl<R: Rules> Namespace<R> {
     /// The bytes of all chunks that `server` holds.
     #[must_use]
     pub fn held_bytes(&self, server: NodeId) -> u64 {
-        let held = self.chunks.values().filter(|chunk| chunk.holders.contains(&server));
-        held.map(|chunk| u64::from(chunk.length)).sum()
+        self.load(server).bytes
     }
 
     /// The bytes that `server` would free if the trash were emptied.
@@ -162,6 +180,63 @@ impl<R: Rules> Namespace<R> {
             (chunk.references == count && chunk.holders.contains(&server)).then_some(chunk.length)
         });
         freed.map(u64::from).sum()
+    }
+
+    /// Lists the files at or below `path` that lack copies, without the first `skip` of them.
+    ///
+    /// # Errors
+    /// Fails if the path does not exist.
+    pub fn check(&self, reports: &Reports, path: &Path, skip: u64) -> Result<Check, Error> {
+        let (mut check, mut page_bytes) = (Check::default(), 0);
+        let staying = self.staying().count().max(1);
+        let mut stack = vec![(self.resolve(path)?, path.to_string())];
+        while let Some((id, path)) = stack.pop() {
+            if self.inodes[&id].is_directory() {
+                let (first, parent) = (stack.len(), path.trim_end_matches('/'));
+                let children = self.children(id, "");
+                stack.extend(children.map(|(name, child)| (child, format!("{parent}/{name}"))));
+                stack[first..].reverse();
+                continue;
+            }
+            let mut file = DamagedFile { path, chunks: 0, lost: 0, under_replicated: 0 };
+            for (_, handle) in self.slots_of(id, 0) {
+                file.chunks += 1;
+                match self.condition(reports, handle, staying) {
+                    Condition::Healthy => {}
+                    Condition::Short => file.under_replicated += 1,
+                    Condition::Lost => file.lost += 1,
+                }
+            }
+            (check.files, check.chunks) = (check.files + 1, check.chunks + file.chunks);
+            let position = check.lost_files + check.under_replicated_files;
+            match (file.lost, file.under_replicated) {
+                (0, 0) => continue,
+                (0, _) => check.under_replicated_files += 1,
+                _ => check.lost_files += 1,
+            }
+            if position >= skip && check.next.is_none() {
+                page_bytes += size_of::<DamagedFile>() + file.path.len();
+                if page_bytes > CHECK_PAGE_BYTES && !check.damaged.is_empty() {
+                    check.next = Some(position);
+                } else {
+                    check.damaged.push(file);
+                }
+            }
+        }
+        Ok(check)
+    }
+
+    /// The condition of a chunk in a cluster of `staying` servers.
+    fn condition(&self, reports: &Reports, handle: Handle, staying: usize) -> Condition {
+        let chunk = &self.chunks[&handle];
+        let available = reports.available(self, handle, chunk);
+        if self.is_logged(handle) || available >= staying.min(chunk.copies.into()) {
+            Condition::Healthy
+        } else if available + reports.awaited(self, chunk) == 0 {
+            Condition::Lost
+        } else {
+            Condition::Short
+        }
     }
 
     fn affected(&self, chunks: &BTreeSet<Handle>) -> Affected {

@@ -9,13 +9,15 @@ use core::iter::{from_fn, once};
 
 use serde::{Deserialize, Serialize};
 use synod_chunks::Rules;
+use synod_engine::NodeId;
 
+use crate::tree::EntryName;
 use crate::{Error, InodeId, Namespace, Path};
 
 /// Maximum number of deletions in the trash. Beyond it, the oldest is purged early.
 const MAX_TRASHED: usize = 100_000;
 /// Maximum number of entries and inodes that one command frees.
-const FREE_STEPS: usize = 20_000;
+pub(crate) const FREE_STEPS: usize = 20_000;
 /// Maximum number of deleted files that are searched for a chunk on a full server.
 const SEARCH_STEPS: usize = 20_000;
 
@@ -32,24 +34,55 @@ impl<R: Rules> Namespace<R> {
         if !recursive && self.children(root, "").next().is_some() {
             return Err(Error::NotEmpty);
         }
-        self.unlink(entry);
-        let (number, uptime_ms) = (self.next_number(), self.counters.uptime_ms);
-        self.trash.insert(number, Trashed { path: path.clone(), root, uptime_ms });
-        if self.trash.len() > MAX_TRASHED {
-            self.discard(self.trash.keys().take(1).copied().collect());
-        }
+        self.delete_entry(entry, root, Some(path.clone()));
         Ok(root)
+    }
+
+    /// Removes a name. With its last name, the inode goes to the trash if a `path` is given.
+    pub(crate) fn delete_entry(&mut self, entry: EntryName<'_>, root: InodeId, path: Option<Path>) {
+        self.unlink(entry);
+        match path {
+            _ if self.further_links(root) > 0 => self.change_details(root).further_links -= 1,
+            None => self.retire(root, !self.mounts.sessions.is_empty()),
+            Some(path) => {
+                let (number, uptime_ms) = (self.next_number(), self.counters.uptime_ms);
+                self.insert_trashed(number, Trashed { path, root, uptime_ms });
+                if self.trash.len() > MAX_TRASHED {
+                    self.discard(self.trash.keys().take(1).copied().collect());
+                }
+            }
+        }
+    }
+
+    pub(crate) fn insert_trashed(&mut self, number: u64, trashed: Trashed) {
+        self.trashed.insert(trashed.root);
+        self.trash.insert(number, trashed);
+    }
+
+    fn take_trashed(&mut self, number: u64) -> Option<InodeId> {
+        self.trashed.remove(&self.trash.remove(&number)?.root)
     }
 
     pub(crate) fn undelete(&mut self, path: &Path) -> Result<InodeId, Error> {
         let newest = self.trash.iter().rev().find(|(_, trashed)| trashed.path == *path);
-        let (&number, &Trashed { root, .. }) = newest.ok_or(Error::NotFound)?;
-        if self.resolve(path).is_ok() {
+        self.restore_deleted(path, *newest.ok_or(Error::NotFound)?.0, path)
+    }
+
+    /// Moves the deletion with this path and number out of the trash.
+    pub(crate) fn restore_deleted(
+        &mut self,
+        path: &Path,
+        number: u64,
+        to: &Path,
+    ) -> Result<InodeId, Error> {
+        let trashed = self.trash.get(&number).filter(|trashed| trashed.path == *path);
+        let root = trashed.ok_or(Error::NotFound)?.root;
+        if self.resolve(to).is_ok() {
             return Err(Error::Exists);
         }
         let access = self.inodes[&root].access.clone();
-        let entry = self.make_parents(path, &access.owner)?;
-        self.trash.remove(&number);
+        let entry = self.make_parents(to, &access.owner)?;
+        self.take_trashed(number);
         self.link(entry, root);
         Ok(root)
     }
@@ -73,10 +106,7 @@ impl<R: Rules> Namespace<R> {
     /// drops the oldest deletions that hold such space, so the newest ones last longest.
     #[must_use]
     pub fn shortened_trash_ms(&self) -> Option<u64> {
-        let is_full = |id| {
-            self.servers.get(id).is_some_and(|server| server.is_up && server.is_full)
-                && !self.draining.contains(id)
-        };
+        let is_full = |id: &NodeId| self.is_short_of_space(*id);
         self.servers.keys().find(|id| is_full(*id))?;
         let takes_space =
             |file| self.slots_of(file, 0).any(|(_, h)| self.chunks[&h].holders.iter().any(is_full));
@@ -107,18 +137,41 @@ impl<R: Rules> Namespace<R> {
     /// Takes these deletions out of the trash, and frees some of what has left it.
     fn discard(&mut self, numbers: Vec<u64>) {
         for number in numbers {
-            self.freeing.extend(self.trash.remove(&number).map(|trashed| trashed.root));
+            let root = self.take_trashed(number);
+            self.freeing.extend(root);
         }
+        let may_be_open = self.mounts.horizon() != u64::MAX;
         for _ in 0..FREE_STEPS {
             let Some(&id) = self.freeing.get_max() else { return };
             let first = self.children(id, "").next().map(|(name, _)| (id, name.into()));
-            if let Some(entry) = first {
-                self.freeing.extend(self.entries.remove(&entry));
-            } else {
-                self.release_chunks(id);
-                self.inodes.remove(&id);
-                self.freeing.remove(&id);
+            match first.map(|entry| self.remove_entry(&entry)) {
+                Some(child) if self.further_links(child) > 0 => {
+                    self.details[&child].further_links -= 1;
+                }
+                Some(child) => drop(self.freeing.insert(child)),
+                None => {
+                    self.freeing.remove(&id);
+                    self.retire(id, may_be_open);
+                }
             }
         }
+    }
+
+    /// Frees an inode without names or entries. A file that a mount may have open becomes an orphan.
+    fn retire(&mut self, id: InodeId, may_be_open: bool) {
+        if may_be_open && !self.inodes[&id].is_directory() {
+            let number = self.next_number();
+            self.mounts.orphans.insert(id, number);
+        } else {
+            self.free(id);
+        }
+    }
+
+    pub(crate) fn free(&mut self, id: InodeId) {
+        self.release_chunks(id, 0);
+        self.inodes.remove(&id);
+        self.details.remove(&id);
+        self.subdirectories.remove(&id);
+        self.locks.remove(&id);
     }
 }

@@ -1,5 +1,6 @@
 //! Directories and files. Each change checks all that can fail before it touches anything.
 
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -9,6 +10,7 @@ use core::ops::Bound::{Excluded, Unbounded};
 use serde::{Deserialize, Serialize};
 use synod_chunks::Rules;
 
+use crate::command::DEFAULT_GROUP;
 use crate::{Access, Attribute, Error, InodeId, Layout, Namespace, Path, SNAPSHOTS};
 
 pub(crate) const ROOT: InodeId = InodeId(1);
@@ -170,19 +172,36 @@ impl<R: Rules> Namespace<R> {
             return Err(Error::TooManyFiles);
         }
         let is_read_only = to.parent().name() == Some(SNAPSHOTS);
-        let (before, copied_root) = (self.clone(), InodeId(self.next_number()));
+        let (before, copied_root) = (self.clone(), self.copy_inode(root, is_read_only));
+        // The copies of the files that have several names.
+        let mut linked = BTreeMap::new();
         let mut stack = vec![(root, copied_root)];
         while let Some((original, copy)) = stack.pop() {
-            self.inodes.insert(copy, Inode { is_read_only, ..before.inodes[&original].clone() });
-            self.share_chunks(original, copy);
             for (name, child) in before.visible(original, "") {
-                let id = InodeId(self.next_number());
-                self.entries.insert((copy, name.into()), id);
+                if let Some(&id) = linked.get(&child) {
+                    self.details[&id].further_links += 1;
+                    self.insert_entry((copy, name.into()), id);
+                    continue;
+                }
+                let id = self.copy_inode(child, is_read_only);
+                linked.extend((self.further_links(child) > 0).then_some((child, id)));
+                self.insert_entry((copy, name.into()), id);
                 stack.push((child, id));
             }
         }
         self.link(entry, copied_root);
         Ok(copied_root)
+    }
+
+    fn copy_inode(&mut self, original: InodeId, is_read_only: bool) -> InodeId {
+        let copy = InodeId(self.next_number());
+        self.inodes.insert(copy, Inode { is_read_only, ..self.inodes[&original].clone() });
+        if let Some(mut details) = self.details.get(&original).cloned() {
+            details.further_links = 0;
+            self.details.insert(copy, details);
+        }
+        self.share_chunks(original, copy);
+        copy
     }
 
     pub(crate) fn set(
@@ -214,6 +233,7 @@ impl<R: Rules> Namespace<R> {
         {
             self.set_copies(id, layout.copies);
         }
+        self.follow_access(id, &inode.access);
         self.inodes.insert(id, inode);
         Ok(id)
     }
@@ -230,9 +250,7 @@ impl<R: Rules> Namespace<R> {
         path: &'a Path,
         owner: &str,
     ) -> Result<EntryName<'a>, Error> {
-        if self.inodes.len() >= MAX_INODES {
-            return Err(Error::TooManyFiles);
-        }
+        self.check_room()?;
         let mut names = path.names();
         let last = names.next_back().ok_or(Error::IsADirectory)?;
         let mut directory = ROOT;
@@ -245,32 +263,70 @@ impl<R: Rules> Namespace<R> {
         Ok((directory, last))
     }
 
+    pub(crate) fn check_room(&self) -> Result<(), Error> {
+        let count = self.inodes.len().max(self.entries.len());
+        if count < MAX_INODES { Ok(()) } else { Err(Error::TooManyFiles) }
+    }
+
     fn changeable(&self, directory: InodeId) -> Result<InodeId, Error> {
         let is_directory = self.inodes[&directory].writable()?.is_directory();
         if is_directory { Ok(directory) } else { Err(Error::NotADirectory) }
     }
 
     fn add(&mut self, entry: EntryName<'_>, layout: Option<Layout>, access: Access) -> InodeId {
-        let (id, access) = (InodeId(self.next_number()), self.intern(access));
+        let id = InodeId(self.next_number());
+        self.add_as(id, entry, layout, access);
+        id
+    }
+
+    pub(crate) fn add_as(
+        &mut self,
+        id: InodeId,
+        entry: EntryName<'_>,
+        layout: Option<Layout>,
+        mut access: Access,
+    ) {
+        if self.is_extended && access.group == DEFAULT_GROUP {
+            access.group.clone_from(&self.inodes[&entry.0].access.group);
+        }
+        let access = self.intern(access);
         self.inodes.insert(id, Inode::new(layout, access, self.counters.now_ms));
         self.link(entry, id);
-        id
     }
 
     pub(crate) fn link(&mut self, entry: EntryName<'_>, id: InodeId) {
         let (directory, name) = entry;
-        let previous = self.entries.insert((directory, name.into()), id);
-        assert!(previous.is_none(), "a name must be free before it is linked");
+        self.insert_entry((directory, name.into()), id);
         self.touch(directory).size += u64::from(name != SNAPSHOTS);
     }
 
     pub(crate) fn unlink(&mut self, entry: EntryName<'_>) {
         let (directory, name) = entry;
-        self.entries.remove(&(directory, name.into())).expect("the name was looked up before");
+        self.remove_entry(&(directory, name.into()));
         self.touch(directory).size -= u64::from(name != SNAPSHOTS);
     }
 
+    pub(crate) fn insert_entry(&mut self, entry: (InodeId, Arc<str>), id: InodeId) {
+        if self.inodes.get(&id).is_some_and(Inode::is_directory) {
+            *self.subdirectories.entry(entry.0).or_default() += u32::from(&*entry.1 != SNAPSHOTS);
+            self.parents.insert(id, entry.clone());
+        }
+        let previous = self.entries.insert(entry, id);
+        assert!(previous.is_none(), "a name must be free before it is linked");
+    }
+
+    pub(crate) fn remove_entry(&mut self, entry: &(InodeId, Arc<str>)) -> InodeId {
+        let id = self.entries.remove(entry).expect("the name was looked up before");
+        if self.parents.remove(&id).is_some() {
+            self.subdirectories[&entry.0] -= u32::from(&*entry.1 != SNAPSHOTS);
+        }
+        id
+    }
+
     pub(crate) fn touch(&mut self, id: InodeId) -> &mut Inode {
+        if self.details.contains_key(&id) {
+            self.change_details(id);
+        }
         let inode = &mut self.inodes[&id];
         inode.modified_ms = self.counters.now_ms;
         inode

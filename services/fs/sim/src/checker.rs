@@ -112,7 +112,12 @@ impl Checker {
         }
     }
 
-    fn require(&mut self, holds: bool, invariant: &'static str, detail: impl Fn() -> String) {
+    pub(crate) fn require(
+        &mut self,
+        holds: bool,
+        invariant: &'static str,
+        detail: impl Fn() -> String,
+    ) {
         if !holds {
             self.violation.get_or_insert_with(|| Violation { invariant, detail: detail() });
         }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_chunks::{Chunk, Fault, Handle, WriteError};
+use synod_chunks::{Chunk, Fault, Handle, Stamp, WriteError};
 use synod_consensus::{Outcome, Refusal};
 use synod_engine::{Instant, NodeId};
 use synod_fs_core::client::Peers;
@@ -66,6 +66,15 @@ impl Client {
         }
     }
 
+    /// The contents of a chunk, if they are in the master's state.
+    pub(crate) async fn logged(&self, handle: Handle, stamp: Stamp) -> Option<Bytes> {
+        let request = MasterRequest::Read(Lookup::Logged(handle, stamp));
+        match self.master(request, self.deadline()).await.ok()? {
+            MasterReply::Read(Outcome::Done(Found::Logged(contents))) => contents,
+            _ => unreachable!("a lookup of a logged chunk has its contents"),
+        }
+    }
+
     fn deadline(&self) -> Instant {
         self.world.now() + self.timeout
     }
@@ -113,6 +122,9 @@ impl Client {
                     let label = world.label("read", handle);
                     let reply =
                         world.call_server(id, label, READ_TIMEOUT, move |server| async move {
+                            if stamp.is_logged() {
+                                return server.read_logged(handle, stamp, part).await;
+                            }
                             server.serve_read(handle, stamp, part)
                         });
                     let reply = reply.await.inspect_err(|_| {

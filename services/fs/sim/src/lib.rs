@@ -10,18 +10,21 @@
 //! | `master` | the nodes of the simulator, which suffer all faults of the mix |
 //! | `world`, `scheduler`, `network` | everything outside these nodes, as async tasks in virtual time |
 //! | `client`, `server`, `disk` | drivers for the state machines of clients and chunk servers |
-//! | `workload`, `operator`, `faults` | reads and writes; drains and upgrades; crashes and bad disks |
+//! | `workload`, `editor`, `operator`, `faults` | reads and writes; truncation; drains and upgrades; crashes and bad disks |
 //! | `checker` | the invariants |
+//! | `scale` | [`repair_lost_disk`]: the master alone, with up to thousands of modelled disks |
 //! | `lab` | [`LAB`]: the same servers and client under the control of the lab |
 
 mod checker;
 mod client;
 mod disk;
+mod editor;
 mod faults;
 mod lab;
 mod master;
 mod network;
 mod operator;
+mod scale;
 mod scheduler;
 mod server;
 #[cfg(test)]
@@ -31,5 +34,6 @@ mod workload;
 mod world;
 
 pub use lab::LAB;
+pub use scale::{RepairTime, repair_lost_disk};
 pub use synod_chunks::{MEANINGS, RULES};
 pub use trial::{MIXES, POINTS, TRANSPORTS, run};

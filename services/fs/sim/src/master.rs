@@ -1,8 +1,8 @@
-//! The master, with one more query. A real chunk server looks chunks up in its own node's copy of
+//! The master, with two more queries. A real chunk server looks chunks up in its own node's copy of
 //! the master. A simulated one has no such copy, and asks over the network.
 
 use bytes::Bytes;
-use synod_chunks::Handle;
+use synod_chunks::{Handle, Stamp};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use synod_engine::{NodeId, Without};
 use synod_fs_core::server::audit::Locations;
@@ -22,11 +22,13 @@ pub(crate) struct Master(pub(crate) State);
 pub(crate) enum Lookup {
     Query(Query),
     Locate(Vec<Handle>),
+    Logged(Handle, Stamp),
 }
 
 pub(crate) enum Found {
     Answer(Result<Answer, Error>),
     Locations(Locations),
+    Logged(Option<Bytes>),
 }
 
 impl StateMachine for Master {
@@ -43,6 +45,7 @@ impl StateMachine for Master {
         match lookup {
             Lookup::Query(query) => Found::Answer(self.0.read(query)),
             Lookup::Locate(handles) => Found::Locations(Locations::find(&self.0, handles)),
+            Lookup::Logged(handle, stamp) => Found::Logged(self.0.logged(*handle, *stamp)),
         }
     }
 

@@ -17,7 +17,8 @@ impl World {
     pub(crate) fn start_operator(self: &Rc<Self>) {
         // The other runs are upgraded at some point, or never.
         let (is_upgraded, members) = (self.below(5) < 3, self.servers().into_iter().collect());
-        self.roster.replace(Roster { is_upgraded, members, ..Roster::default() });
+        let is_extended = is_upgraded && self.below(4) > 0;
+        self.roster.replace(Roster { is_upgraded, is_extended, members, ..Roster::default() });
         self.tasks.spawn(None, self.clone().send_rosters());
         self.tasks.spawn(None, self.clone().operate());
     }
@@ -55,6 +56,10 @@ impl World {
             (false, 1) => {
                 roster.is_upgraded = true;
                 Some("upgraded")
+            }
+            (true, 5 | 6) if !roster.is_extended => {
+                roster.is_extended = true;
+                Some("extended")
             }
             (true, 1) => roster.draining.pop_first().map(|_| "drain cancelled"),
             // Three servers stay, so that every chunk can have its three copies in the end.

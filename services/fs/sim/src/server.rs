@@ -9,12 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_chunks::{Fault, Handle, Lease, Mutation, Stamp, Write, WriteError};
 use synod_engine::NodeId;
+use synod_fs_core::Error;
 use synod_fs_core::server::audit::{self, Audit};
 use synod_fs_core::server::prepare::{self, Preparation};
 use synod_fs_core::server::primaries::{self, Primaries};
 use synod_fs_core::server::scrub::{self, Pace, Scrub};
 use synod_fs_core::server::{Buffers, Inventory, replicas};
-use synod_namespace::{Answer, Command, Done, Holdings, Query, Server};
+use synod_namespace::disks::{DiskAnswer, DiskQuery, Profile, Report};
+use synod_namespace::{Answer, Command, Done, Heartbeat, Holdings, Query, Server};
 
 use crate::client::Client;
 use crate::disk::SIZES;
@@ -108,6 +110,20 @@ impl ChunkServer {
             Err(fault) => self.narrate(format_args!("refused a read of {chunk} because {fault}")),
         }
         result
+    }
+
+    /// Reads a chunk that began in the master's log, and may have moved to disks since.
+    pub(crate) async fn read_logged(
+        &self,
+        handle: Handle,
+        stamp: Stamp,
+        range: Range<u32>,
+    ) -> Result<Bytes, Fault> {
+        let Some(contents) = self.client.logged(handle, stamp).await else {
+            return replicas::read_if_current(self, handle, stamp, range);
+        };
+        self.world.cover(true, "logged chunk read");
+        Ok(contents.slice(range.start as usize..range.end as usize))
     }
 
     fn read(&self, handle: Handle, stamp: Stamp, range: Range<u32>) -> Result<Bytes, Fault> {
@@ -270,11 +286,32 @@ impl ChunkServer {
             self.buffers.borrow_mut().expire(self.world.now());
             self.primaries.borrow_mut().expire(self.world.now());
             let heartbeat = self.inventory.borrow_mut().heartbeat(server.clone());
-            let answer = self.client.query(Query::Repairs(self.id, heartbeat)).await;
-            if let Ok(Answer::Repairs(leases)) = answer {
+            if let Some(leases) = self.fetch_repairs(heartbeat).await {
                 leases.into_iter().for_each(|lease| self.drive(lease, primaries::Input::Repair));
             }
             self.world.sleep_ms(self.pauses().heartbeat_ms).await;
+        }
+    }
+
+    /// Sends a report once the feature level allows it, and the older heartbeat until the master agrees.
+    async fn fetch_repairs(&self, heartbeat: Heartbeat) -> Option<Vec<Lease>> {
+        if self.world.roster.borrow().is_extended {
+            // Neighbours share a host, and capacities differ, so that chunks move for both reasons.
+            let capacity_bytes = (2 + self.id.0 % 3) << 20;
+            let profile = Profile::new(&(self.id.0 / 2).to_string(), capacity_bytes);
+            let report = Report::new(self.id, heartbeat.clone(), profile, capacity_bytes, 0);
+            match self.client.query(Query::Disk(DiskQuery::Report(Box::new(report)))).await {
+                Ok(Answer::Disk(DiskAnswer::Report(receipt))) => {
+                    self.world.cover(true, "report accepted");
+                    return Some(receipt.repairs);
+                }
+                Err(Error::Refused(synod_namespace::Error::NotFound)) => {}
+                _ => return None,
+            }
+        }
+        match self.client.query(Query::Repairs(self.id, heartbeat)).await {
+            Ok(Answer::Repairs(leases)) => Some(leases),
+            _ => None,
         }
     }
 

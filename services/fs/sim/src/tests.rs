@@ -9,7 +9,7 @@ use synod_fs_core::server::audit::{Audit, Input, Step};
 use synod_namespace::Holdings;
 use synod_sim::{Chance, Mix, Plan, Swarm};
 
-use crate::{MIXES, POINTS, RULES, TRANSPORTS, run};
+use crate::{MIXES, POINTS, RULES, TRANSPORTS, repair_lost_disk, run};
 
 /// The plan that `synod swarm fs` uses for a seed.
 fn plan(seed: u64) -> Plan {
@@ -61,6 +61,14 @@ fn every_pass_of_the_audit_checks_listed_replicas_that_are_missing() {
     };
     assert!(matches!(pass(Vec::new()), Step::Pause));
     assert!(matches!(pass(vec![Chunk::default()]), Step::Check(missing) if missing.len() == 1));
+}
+
+/// The example `repair_scale` does the same with 1,000 disks.
+#[test]
+fn a_larger_cluster_repairs_a_lost_disk_faster() {
+    let [small, large] = [10, 80].map(|disks| repair_lost_disk(disks, disks * 100));
+    assert!(large.chunks * 10 >= small.chunks * 9, "{small:?}, {large:?}");
+    assert!(large.time * 3 < small.time, "{small:?}, {large:?}");
 }
 
 /// Asserts that some run without `rule` ends in `harm`, and that the same seed passes with the

@@ -1,4 +1,4 @@
-//! The run of one seed: three masters, three to five chunk servers, four clients and an operator.
+//! The run of one seed: three masters, three to five chunk servers, five clients and an operator.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -47,6 +47,10 @@ pub const POINTS: &[&str] = &[
     "drain cancelled",
     "planned restart",
     "upgraded",
+    "extended",
+    "file truncated",
+    "logged chunk read",
+    "report accepted",
 ];
 
 /// Time after the last fault within which all damage must be repaired.

@@ -35,6 +35,7 @@ impl World {
         let mut creator = User::new(&self, 0);
         let table = creator.create("/table", Kind::Table).await;
         let log = creator.create("/log", Kind::Log).await;
+        self.tasks.spawn(None, self.clone().edit_files());
         for number in 0..USERS {
             self.tasks.spawn(None, User::new(&self, number).work(table, log));
         }

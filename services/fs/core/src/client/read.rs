@@ -63,7 +63,16 @@ impl PieceRead {
             Input::Ready if self.range.start >= self.chunk.length => {
                 Step::Done(Ok(vec![0; self.range.len()].into()))
             }
-            Input::Ready => Step::Read(self.chunk.clone(), self.range.clone()),
+            // The replicas of a truncated chunk still have the bytes beyond its length.
+            Input::Ready => {
+                let stored = self.range.start..self.range.end.min(self.chunk.length);
+                Step::Read(self.chunk.clone(), stored)
+            }
+            Input::Read(Ok(bytes)) if bytes.len() < self.range.len() => {
+                let mut padded = bytes.to_vec();
+                padded.resize(self.range.len(), 0);
+                Step::Done(Ok(padded.into()))
+            }
             Input::Read(Ok(bytes)) => Step::Done(Ok(bytes)),
             // The chunk may have moved, or been written, since the master was asked.
             Input::Read(Err(fault)) => {

@@ -7,6 +7,9 @@ use bytes::Bytes;
 use synod_chunks::{Chunk, Commit, Handle, Lease, RequestId, Stamp};
 use synod_consensus::{Batch, Epoch, Index, Outcome, Payload};
 use synod_engine::{Instant, NodeId};
+use synod_namespace::disks::{
+    DiskAnswer, DiskCommand, DiskQuery, DiskState, Profile, Report, Space,
+};
 use synod_namespace::{
     Access, Answer, Change, Command, Done, Drain, Entry, Error, Heartbeat, Layout, LeaseRequest,
     Maintenance, Namespace, Query, Reports, Response, Roster, Server, Survey, Target,
@@ -17,6 +20,16 @@ use crate::master::path;
 
 pub(crate) const CHUNK_BYTES: u32 = 1 << 16;
 
+/// The contents of a chunk server's heartbeats.
+#[derive(Default)]
+pub(crate) struct Process {
+    pub(crate) address: String,
+    rack: String,
+    pub(crate) is_alone: bool,
+    pub(crate) profile: Profile,
+    pub(crate) instance: u64,
+}
+
 pub(crate) struct Leader {
     replica: Replica<Namespace, Maintenance>,
     now: Instant,
@@ -24,6 +37,7 @@ pub(crate) struct Leader {
     pub(crate) roster: Roster,
     pub(crate) running: BTreeSet<NodeId>,
     pub(crate) full: BTreeSet<NodeId>,
+    pub(crate) processes: BTreeMap<NodeId, Process>,
     /// The committed state that each server has of each chunk. Nothing is ever deleted.
     pub(crate) disks: BTreeMap<(NodeId, Handle), Stamp>,
     /// The number of replicas that were copied from one server to another.
@@ -44,6 +58,7 @@ impl Leader {
             roster: Roster { is_upgraded, members: members.clone(), ..Roster::default() },
             running: members,
             full: BTreeSet::new(),
+            processes: BTreeMap::new(),
             disks: BTreeMap::new(),
             fetches: 0,
         };
@@ -75,19 +90,76 @@ impl Leader {
         self.replica.attend(self.now, |entry| proposals.push(entry));
         proposals.into_iter().for_each(|entry| drop(self.append(entry)));
         for id in self.running.clone() {
-            let (address, rack, is_full) = (String::new(), String::new(), self.full.contains(&id));
-            let server = Server { address, rack, is_up: true, is_full, is_alone: false };
-            let heartbeat = Heartbeat { server, range: Handle(0)..Handle(0), damaged: Vec::new() };
-            let is_known = self.roster.members.contains(&id) || self.state().has_server(id);
-            if is_known
-                && let Ok(Answer::Repairs(leases)) =
-                    self.replica.read(&Query::Repairs(id, heartbeat))
-            {
-                for lease in leases {
-                    self.round(&lease, Vec::new());
-                }
+            for lease in self.fetch_repairs(id).unwrap_or_default() {
+                self.round(&lease, Vec::new());
             }
         }
+    }
+
+    fn heartbeat(&mut self, id: NodeId) -> Heartbeat {
+        let Process { address, rack, is_alone, .. } = self.processes.entry(id).or_default();
+        let (address, rack, is_full) = (address.clone(), rack.clone(), self.full.contains(&id));
+        let server = Server { address, rack, is_up: true, is_full, is_alone: *is_alone };
+        Heartbeat { server, range: Handle(0)..Handle(0), damaged: Vec::new() }
+    }
+
+    fn fetch_repairs(&mut self, id: NodeId) -> Option<Vec<Lease>> {
+        if self.state().is_extended() {
+            let Ok(DiskAnswer::Report(receipt)) = self.report(id) else { return None };
+            return Some(receipt.repairs);
+        }
+        if !self.roster.members.contains(&id) && !self.state().has_server(id) {
+            return None;
+        }
+        let query = Query::Repairs(id, self.heartbeat(id));
+        let Ok(Answer::Repairs(leases)) = self.replica.read(&query) else { return None };
+        Some(leases)
+    }
+
+    pub(crate) fn report(&mut self, id: NodeId) -> Result<DiskAnswer, Error> {
+        let (heartbeat, process) = (self.heartbeat(id), &self.processes[&id]);
+        let report =
+            Report::new(id, heartbeat, process.profile.clone(), u64::MAX, process.instance);
+        let answer = self.replica.read(&Query::Disk(DiskQuery::Report(Box::new(report))))?;
+        let Answer::Disk(answer) = answer else { panic!() };
+        Ok(answer)
+    }
+
+    /// Raises the feature level. Each member has room for 1,000 chunks.
+    pub(crate) fn extend(&mut self) {
+        for (id, process) in &mut self.processes {
+            process.profile = Profile::new(&id.0.to_string(), 1_000 * u64::from(CHUNK_BYTES));
+        }
+        self.roster.is_extended = true;
+        self.run(1);
+    }
+
+    pub(crate) fn disk_command(&mut self, command: DiskCommand) -> Response {
+        let id = self.request_id();
+        self.apply(Command::Disk(id, command))
+    }
+
+    pub(crate) fn add_disk(&mut self, rack: &str, host: &str, chunks: u64) -> NodeId {
+        let Ok(Done::Disk(id)) = self.disk_command(DiskCommand::Add) else { panic!() };
+        let profile = Profile::new(host, chunks * u64::from(CHUNK_BYTES));
+        self.processes.insert(id, Process { rack: rack.into(), profile, ..Process::default() });
+        self.running.insert(id);
+        id
+    }
+
+    pub(crate) fn set_disk(&mut self, id: NodeId, state: DiskState) {
+        self.disk_command(DiskCommand::Set([id].into(), state)).unwrap();
+    }
+
+    pub(crate) fn space(&mut self) -> Space {
+        let answer = self.replica.read(&Query::Disk(DiskQuery::Space));
+        let Ok(Answer::Disk(DiskAnswer::Space(space))) = answer else { panic!() };
+        space
+    }
+
+    pub(crate) fn departure(&mut self, leaving: &BTreeSet<NodeId>) -> Drain {
+        let reports = self.reports();
+        self.state().departure(&reports, leaving).unwrap()
     }
 
     fn append(&mut self, entry: Bytes) -> Response {
@@ -168,7 +240,7 @@ impl Leader {
         sets.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    fn reports(&mut self) -> Reports {
+    pub(crate) fn reports(&mut self) -> Reports {
         let Ok(Answer::Reports(reports)) = self.replica.read(&Query::Reports) else { panic!() };
         reports
     }

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod disks;
+mod inodes;
 mod leader;
 mod maintenance;
 mod master;

@@ -116,10 +116,9 @@ fn a_planned_restart_copies_nothing_even_if_the_leader_changes() {
 }
 
 #[test]
-fn a_server_that_returns_after_repairs_fetches_only_what_was_written() {
+fn a_server_that_returns_after_repairs_keeps_its_copies_and_the_surplus_is_dropped() {
     let mut leader = Leader::new(4, true);
     leader.put("/f", 3, 20);
-    let before = leader.holders("/f");
     let written = leader.chunks("/f").iter().position(|c| c.holders.contains(&NodeId(1))).unwrap();
     leader.running.remove(&NodeId(1));
     leader.run(15);
@@ -129,7 +128,9 @@ fn a_server_that_returns_after_repairs_fetches_only_what_was_written() {
     leader.fetches = 0;
     leader.running.insert(NodeId(1));
     leader.run(70);
-    assert_eq!((leader.fetches, leader.holders("/f")), (1, before));
+    assert!(leader.fetches <= 1, "{} fetches", leader.fetches);
+    assert!(leader.holders("/f").iter().all(|holders| holders.len() == 3));
+    assert!((14..=16).contains(&leader.state().load(NodeId(1)).chunks));
 }
 
 #[test]

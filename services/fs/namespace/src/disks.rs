@@ -1,0 +1,371 @@
+//! The disks of storage nodes, and the hosts and capacities of all chunk servers.
+//!
+//! Each disk is a chunk server with an id of its own, and no member of the cluster. Its state is
+//! therefore kept here. [`Maintenance`](crate::Maintenance) merges it into the
+//! [`Roster`](crate::Roster), so that disks drain, restart and leave as members do.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::RangeInclusive;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use synod_chunks::{Lease, Rules};
+use synod_engine::NodeId;
+
+use crate::{Done, Drain, Error, Heartbeat, Load, Namespace, Path, Response, Server};
+
+/// Maximum number of disks that are not removed.
+pub const MAX_DISKS: usize = 10_000;
+/// The ids that the master gives to disks. None is used twice.
+const DISK_IDS: RangeInclusive<u64> = 1_000_001..=1_999_999;
+/// Maximum length of a host, rack or address.
+const MAX_NAME_BYTES: usize = 261;
+/// A full disk empties the trash early only if fewer servers than this have room.
+const ROOMY_SERVERS: usize = 3;
+
+/// Whether the id is in the range of disks. Clients use this, since they lack the master's table.
+#[must_use]
+pub fn is_disk(id: NodeId) -> bool {
+    DISK_IDS.contains(&id.0)
+}
+
+/// The facts about a chunk server that placement needs beside its [`Server`].
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Profile {
+    /// Servers of one host may fail together.
+    pub host: String,
+    /// The bytes that the server offers for chunks. A server that offers none is drained. Every
+    /// change is written to the log, so the value must not follow the free space.
+    pub capacity_bytes: u64,
+}
+
+impl Profile {
+    /// The profile of a server on this host.
+    #[must_use]
+    pub fn new(host: &str, capacity_bytes: u64) -> Self {
+        Self { host: host.into(), capacity_bytes }
+    }
+}
+
+/// The place of a chunk server in its lifecycle.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum DiskState {
+    /// The server takes chunks.
+    Active,
+    /// The server is down for a planned restart, and its copies are not replaced. The next process's
+    /// first report ends this state, and so do 10 minutes without one.
+    Restarting,
+    /// The server's chunks move elsewhere.
+    Draining,
+    /// The server's chunks move elsewhere, and then it leaves the list of servers.
+    Removed,
+}
+
+/// A change of the table of disks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum DiskCommand {
+    /// Allocates the id of a new disk. Fails with [`Error::Full`] at [`MAX_DISKS`].
+    Add,
+    /// Sets the state of all these disks, or of none if one is [`Error::NotFound`].
+    /// [`DiskState::Restarting`] affects only those that are active.
+    Set(BTreeSet<NodeId>, DiskState),
+}
+
+/// A change that the leader proposes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum DiskDuty {
+    /// Records the profile of a disk or member.
+    Describe(NodeId, Profile),
+    /// Makes a disk active, if it is restarting.
+    EndRestart(NodeId),
+}
+
+/// A query about chunk servers. Only the leader answers, with the [`DiskAnswer`] of the same name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum DiskQuery {
+    /// The heartbeat of a disk, or of a member of an [extended](Namespace::is_extended) state. Fails
+    /// with [`Error::NotFound`] if the id is unknown, and with [`Error::Malformed`] if a name is too long.
+    Report(Box<Report>),
+    /// The space of each chunk server.
+    Space,
+    /// The damaged files at or below this path, without this many at the start. The leader's server
+    /// computes the answer with [`Namespace::check`].
+    Check(Path, u64),
+    /// The work that is left before these servers can be removed. The leader's server computes the
+    /// answer with [`Namespace::departure`].
+    Departure(BTreeSet<NodeId>),
+}
+
+/// The answer to a [`DiskQuery`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum DiskAnswer {
+    /// The leader has accepted the report.
+    Report(Receipt),
+    /// The leader has ignored the report, because a process at this address has reported for the same
+    /// disk in the last 3 seconds.
+    Duplicate(String),
+    /// The space of each chunk server.
+    Space(Space),
+    /// One page of damaged files.
+    Check(Check),
+    /// `None` for the few seconds in which it is unclear whether another server is running.
+    Departure(Option<Drain>),
+}
+
+/// A chunk server's periodic report.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The disk or member.
+    pub id: NodeId,
+    /// The server's address and damaged replicas.
+    pub heartbeat: Heartbeat,
+    /// The server's host and capacity.
+    pub profile: Profile,
+    /// The bytes that the server can still write, above its reserve.
+    pub available_bytes: u64,
+    /// A random number that the process draws when it opens the disk.
+    pub instance: u64,
+}
+
+impl Report {
+    /// A report with these fields.
+    #[must_use]
+    pub fn new(
+        id: NodeId,
+        heartbeat: Heartbeat,
+        profile: Profile,
+        available_bytes: u64,
+        instance: u64,
+    ) -> Self {
+        Self { id, heartbeat, profile, available_bytes, instance }
+    }
+
+    pub(crate) fn is_valid(&self) -> bool {
+        let Server { address, rack, .. } = &self.heartbeat.server;
+        [address, rack, &self.profile.host].iter().all(|name| name.len() <= MAX_NAME_BYTES)
+    }
+}
+
+/// The leader's answer to a [`Report`].
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Receipt {
+    /// Leases of repairs, of which the server is the primary.
+    pub repairs: Vec<Lease>,
+    /// The bytes of the chunks that the server holds.
+    pub used_bytes: u64,
+    /// Changes whenever the server loses a chunk, so that an audit would find garbage.
+    pub releases: u64,
+    /// Whether the disk was removed and holds no chunk any more. Its server should stop.
+    pub is_removed: bool,
+}
+
+/// The space of all chunk servers.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Space {
+    /// The members and disks that have reported, until they are removed and hold no chunk.
+    pub servers: BTreeMap<NodeId, ServerSpace>,
+}
+
+/// The space of one chunk server.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ServerSpace {
+    /// The server's address and state.
+    pub server: Server,
+    /// Whether the server is a disk of a storage node, and no member.
+    pub is_disk: bool,
+    /// `None` until the server has sent a [`Report`].
+    pub profile: Option<Profile>,
+    /// The server's place in its lifecycle.
+    pub state: DiskState,
+    /// The chunks that the server holds.
+    pub load: Load,
+    /// The bytes that the server can still write. Zero if it is down or full.
+    pub available_bytes: u64,
+    /// The number of replicas that the server reports as damaged, stale or missing.
+    pub damaged: u64,
+}
+
+/// Sums over the servers that are up or in a planned restart. Every copy of a chunk counts.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Totals {
+    /// The capacity. A draining server counts only with the bytes that it holds.
+    pub capacity_bytes: u64,
+    /// The bytes of chunks.
+    pub used_bytes: u64,
+    /// The bytes that active servers can still write.
+    pub available_bytes: u64,
+}
+
+impl Space {
+    /// The sums over all servers.
+    #[must_use]
+    pub fn totals(&self) -> Totals {
+        let mut totals = Totals::default();
+        for space in self.servers.values() {
+            let is_restarting = space.state == DiskState::Restarting;
+            if !space.server.is_up && !is_restarting {
+                continue;
+            }
+            let stays = is_restarting || space.state == DiskState::Active;
+            let profile = space.profile.as_ref().filter(|_| stays);
+            let capacity =
+                profile.map_or(0, |profile| profile.capacity_bytes).max(space.load.bytes);
+            let available = if stays { space.available_bytes } else { 0 };
+            totals.capacity_bytes = totals.capacity_bytes.saturating_add(capacity);
+            totals.used_bytes += space.load.bytes;
+            totals.available_bytes = totals.available_bytes.saturating_add(available);
+        }
+        totals
+    }
+}
+
+/// The state of the files in a tree. The counts cover the whole tree, and `damaged` one page.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Check {
+    /// The number of files.
+    pub files: u64,
+    /// The number of their chunks.
+    pub chunks: u64,
+    /// The number of files with a lost chunk.
+    pub lost_files: u64,
+    /// The number of other files with a chunk that has too few copies.
+    pub under_replicated_files: u64,
+    /// Files of both kinds, in the order of a listing.
+    pub damaged: Vec<DamagedFile>,
+    /// The number of files to skip for the next page; `None` if this is the last.
+    pub next: Option<u64>,
+}
+
+/// A file that lacks copies.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DamagedFile {
+    /// The file's path.
+    pub path: String,
+    /// The number of its chunks.
+    pub chunks: u64,
+    /// Chunks without an intact copy on a server that is up or in a planned restart.
+    pub lost: u64,
+    /// The other chunks that have too few copies.
+    pub under_replicated: u64,
+}
+
+/// The replicated tables.
+#[derive(Clone, Default)]
+pub(crate) struct Disks {
+    /// Removed disks stay, so that their ids are not reused and their reports are recognized.
+    pub(crate) states: OrdMap<NodeId, DiskState>,
+    pub(crate) profiles: OrdMap<NodeId, Profile>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum DiskRow {
+    State(NodeId, DiskState),
+    Profile(NodeId, Profile),
+}
+
+impl Disks {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = DiskRow> {
+        let states = self.states.iter().map(|(id, state)| DiskRow::State(*id, *state));
+        states
+            .chain(self.profiles.iter().map(|(id, profile)| DiskRow::Profile(*id, profile.clone())))
+    }
+
+    pub(crate) fn insert(&mut self, row: DiskRow) {
+        match row {
+            DiskRow::State(id, state) => drop(self.states.insert(id, state)),
+            DiskRow::Profile(id, profile) => drop(self.profiles.insert(id, profile)),
+        }
+    }
+}
+
+impl<R: Rules> Namespace<R> {
+    /// The state of a disk; `None` if the id is not that of a disk.
+    #[must_use]
+    pub fn disk_state(&self, id: NodeId) -> Option<DiskState> {
+        self.disks.states.get(&id).copied()
+    }
+
+    pub(crate) fn is_disk(&self, id: NodeId) -> bool {
+        self.disks.states.contains_key(&id)
+    }
+
+    /// Whether this server's lack of space is a reason to empty the trash early.
+    pub(crate) fn is_short_of_space(&self, id: NodeId) -> bool {
+        let has_room = |id: &NodeId| self.is_up(*id) && !self.servers[id].is_full;
+        self.servers.get(&id).is_some_and(|server| server.is_up && server.is_full)
+            && (!self.is_disk(id)
+                || self.staying().filter(has_room).nth(ROOMY_SERVERS - 1).is_none())
+    }
+
+    pub(crate) fn apply_disk_command(&mut self, command: DiskCommand) -> Response {
+        if !self.is_extended {
+            return Err(Error::Malformed);
+        }
+        match command {
+            DiskCommand::Add => self.add_disk(),
+            DiskCommand::Set(ids, state) => self.set_disks(&ids, state),
+        }
+        .map(Done::Disk)
+    }
+
+    fn disks_in_use(&self) -> usize {
+        self.disks.states.values().filter(|state| **state != DiskState::Removed).count()
+    }
+
+    fn add_disk(&mut self) -> Result<NodeId, Error> {
+        let first = self.disks.states.get_max().map_or(*DISK_IDS.start(), |(id, _)| id.0 + 1);
+        let free = (first..=*DISK_IDS.end()).map(NodeId).find(|id| !self.has_server(*id));
+        let id = free.filter(|_| self.disks_in_use() < MAX_DISKS).ok_or(Error::Full)?;
+        self.disks.states.insert(id, DiskState::Active);
+        Ok(id)
+    }
+
+    fn set_disks(&mut self, ids: &BTreeSet<NodeId>, state: DiskState) -> Result<NodeId, Error> {
+        let first = *ids.first().ok_or(Error::Malformed)?;
+        if !ids.iter().all(|id| self.is_disk(*id)) {
+            return Err(Error::NotFound);
+        }
+        let removed = ids.iter().filter(|id| self.disks.states[*id] == DiskState::Removed).count();
+        let revives = matches!(state, DiskState::Active | DiskState::Draining);
+        if revives && self.disks_in_use() + removed > MAX_DISKS {
+            return Err(Error::Full);
+        }
+        for id in ids {
+            if state == DiskState::Restarting {
+                if self.disks.states[id] != DiskState::Active {
+                    continue;
+                }
+                self.servers.entry(*id).and_modify(|server| server.is_up = false);
+            }
+            self.disks.states.insert(*id, state);
+        }
+        Ok(first)
+    }
+
+    pub(crate) fn apply_disk_duty(&mut self, duty: DiskDuty) {
+        match duty {
+            DiskDuty::Describe(id, profile) => drop(self.disks.profiles.insert(id, profile)),
+            DiskDuty::EndRestart(id) => {
+                if self.disk_state(id) == Some(DiskState::Restarting) {
+                    self.disks.states.insert(id, DiskState::Active);
+                }
+            }
+        }
+    }
+}

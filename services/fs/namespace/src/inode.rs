@@ -1,0 +1,512 @@
+//! The requests that a POSIX file system needs beyond [`Change`](crate::Change), and their answers.
+//!
+//! A master accepts them once it [is extended](crate::Namespace::is_extended). Owners and modes are
+//! stored here, and enforced by the kernel of a mount.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::fmt;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use synod_chunks::Chunk;
+
+use crate::{Error, InodeId, Layout, Path, Status};
+
+/// The largest [contents](Update::contents) that a command may carry.
+pub const MAX_CONTENTS_BYTES: usize = 64 << 10;
+/// The largest sum of the names and values of one inode's extended attributes.
+pub const MAX_ATTRIBUTES_BYTES: usize = 64 << 10;
+/// The most open files that one [`Renewal`] may list.
+pub const MAX_OPEN_FILES: usize = 100_000;
+/// The most directories of one reservation.
+pub const MAX_RESERVED_DIRECTORIES: usize = 4_096;
+/// The time after sending a command for which a client may rely on its reservation.
+pub const RESERVATION_MS: u64 = 1_000;
+
+/// A file or directory that a request is about.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Subject {
+    /// By its number. This needs rights to the whole file system.
+    Id(InodeId),
+    /// By its path. Symbolic links are not followed.
+    Path(Path),
+}
+
+impl From<InodeId> for Subject {
+    fn from(id: InodeId) -> Self {
+        Self::Id(id)
+    }
+}
+
+impl From<&Path> for Subject {
+    fn from(path: &Path) -> Self {
+        Self::Path(path.clone())
+    }
+}
+
+/// A name in a directory.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Name {
+    /// By the directory's number. This needs rights to the whole file system.
+    In(InodeId, String),
+    /// By the whole path.
+    Path(Path),
+}
+
+impl From<&Path> for Name {
+    fn from(path: &Path) -> Self {
+        Self::Path(path.clone())
+    }
+}
+
+/// The type of an inode. Requests by [`Change`](crate::Change) see all but directories as files.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Kind {
+    /// A regular file.
+    File,
+    /// A directory.
+    Directory,
+    /// A symbolic link to this target of 1 to 4,095 bytes.
+    Symlink(Bytes),
+    /// A named pipe.
+    Fifo,
+    /// A Unix socket.
+    Socket,
+    /// A block device with this number.
+    BlockDevice(u32),
+    /// A character device with this number.
+    CharDevice(u32),
+}
+
+/// A point in time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Time {
+    /// Seconds since 1970.
+    pub seconds: i64,
+    /// Nanoseconds after that second.
+    pub nanos: u32,
+}
+
+impl Time {
+    /// The time this many milliseconds after 1970.
+    #[must_use]
+    pub fn from_ms(time_ms: u64) -> Self {
+        Self { seconds: (time_ms / 1_000) as i64, nanos: (time_ms % 1_000) as u32 * 1_000_000 }
+    }
+
+    /// Milliseconds since 1970; zero for an earlier time.
+    #[must_use]
+    pub fn to_ms(self) -> u64 {
+        let Ok(seconds) = u64::try_from(self.seconds) else { return 0 };
+        seconds.saturating_mul(1_000).saturating_add(u64::from(self.nanos / 1_000_000))
+    }
+}
+
+/// A user or a group.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Owner {
+    /// The name, which clients other than mounts see.
+    pub name: String,
+    /// The number, if a mount has set it.
+    pub id: Option<u32>,
+}
+
+/// The attributes of an inode.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Stat {
+    /// The attributes that all clients see.
+    pub status: Status,
+    /// The type.
+    pub kind: Kind,
+    /// The owner's number, if a mount has set it.
+    pub uid: Option<u32>,
+    /// The group's number, if a mount has set it.
+    pub gid: Option<u32>,
+    /// The permission bits with setuid, setgid and sticky.
+    pub mode: u16,
+    /// The number of names; zero after the deletion.
+    pub links: u32,
+    /// The time of access, which reads do not change.
+    pub accessed: Time,
+    /// The last change of the contents.
+    pub modified: Time,
+    /// The last change of the inode.
+    pub changed: Time,
+    /// Whether the inode has extended attributes.
+    pub has_attributes: bool,
+    /// Whether the inode is part of a read-only snapshot.
+    pub is_read_only: bool,
+}
+
+/// Changes to one inode, which take effect together. `None` keeps a value.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Update {
+    /// The permission bits, at most `0o7777`.
+    pub mode: Option<u16>,
+    /// The owner.
+    pub owner: Option<Owner>,
+    /// The group.
+    pub group: Option<Owner>,
+    /// The length of a file, which is cut or padded with zeros.
+    pub size: Option<u64>,
+    /// The time of access.
+    pub accessed: Option<Time>,
+    /// The time of modification.
+    pub modified: Option<Time>,
+    /// The bytes of a file that is empty so far. They are kept in the master's state until a repair
+    /// moves them to chunk servers. After [`InodeError::NoRoom`], write them as usual.
+    pub contents: Option<Bytes>,
+}
+
+/// A new inode. Its directory must exist.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Make {
+    /// The name.
+    pub name: Name,
+    /// The type.
+    pub kind: Kind,
+    /// The replication and chunk size of a file.
+    pub layout: Layout,
+    /// The first attributes. The defaults are the owner `synod`, the directory's group, and the
+    /// mode 644 or 755.
+    pub update: Update,
+    /// Whether a file that has the name is removed, unless it has an upload lock.
+    pub replace: bool,
+    /// A lock to take on the new file.
+    pub lock: Option<Lock>,
+    /// The inode's number, if the client was given [`numbers`](Self::numbers) earlier.
+    pub id: Option<InodeId>,
+    /// The count of numbers after the new inode's own that the client may give to later inodes.
+    pub numbers: u16,
+}
+
+impl Make {
+    /// An inode with default attributes, at a name that must be free.
+    #[must_use]
+    pub fn new(name: impl Into<Name>, kind: Kind) -> Self {
+        let (name, layout, update) = (name.into(), Layout::default(), Update::default());
+        Self { name, kind, layout, update, replace: false, lock: None, id: None, numbers: 0 }
+    }
+}
+
+/// A random number that identifies a client that holds locks or open files.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct SessionId(pub u64);
+
+/// A random number under which a mount reserves the directories that it makes.
+///
+/// No other client can add a name to a reserved directory. The mount therefore knows which names are
+/// free, and can create a file together with its contents when it is closed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct ReservationId(pub u64);
+
+/// Locks of different families do not conflict.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum LockFamily {
+    /// The locks of `fcntl`.
+    Posix,
+    /// The locks of `flock`.
+    Flock,
+    /// The one writer that HDFS allows for a file.
+    Upload,
+}
+
+/// The state to which a range is set.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum LockMode {
+    /// Not locked.
+    Free,
+    /// Locked for reading.
+    Shared,
+    /// Locked for writing.
+    Exclusive,
+}
+
+/// An advisory lock on a range of a file. It ends with its session.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Lock {
+    /// The session of the holder.
+    pub session: SessionId,
+    /// The holder within its session.
+    pub owner: u64,
+    /// The family.
+    pub family: LockFamily,
+    /// The mode.
+    pub mode: LockMode,
+    /// The first byte.
+    pub first: u64,
+    /// The last byte.
+    pub last: u64,
+    /// The holder's process, for `F_GETLK`.
+    pub pid: u32,
+}
+
+/// Begins or extends a session.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Renewal {
+    /// The session.
+    pub session: SessionId,
+    /// The time without a renewal after which the session ends: at most an hour, and zero to end it.
+    pub timeout_ms: u32,
+    /// The files that the client has open, if that has changed. Their data outlives their deletion.
+    pub open: Option<BTreeSet<InodeId>>,
+    /// The [`Outcome::number`] of a renewal that ended before the client listed its open files. Files
+    /// that were deleted later are kept. `u64::MAX` for a client that keeps no files.
+    pub seen: u64,
+}
+
+/// A change. Each variant documents its [`Outcome::stats`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Op {
+    /// Makes an inode: the inode and its directory.
+    Make(Box<Make>),
+    /// Gives a file another name: the file and the directory.
+    Link(Subject, Name),
+    /// Removes a name: the inode and the directory.
+    Remove {
+        /// The name. A file that loses its last name goes to the trash, unless the name is given by
+        /// its directory's number and the file is empty or younger than ten minutes.
+        name: Name,
+        /// Whether the name must be that of an empty directory, or must not be a directory's.
+        is_directory: bool,
+    },
+    /// Moves a name: the inode, both directories, and a replaced inode.
+    Rename {
+        /// The old name.
+        from: Name,
+        /// The new name.
+        to: Name,
+        /// Whether an inode that has the new name is removed.
+        replace: bool,
+    },
+    /// Changes attributes: the inode.
+    Update(Subject, Box<Update>),
+    /// Sets or removes an extended attribute: the inode.
+    SetAttribute {
+        /// The inode.
+        subject: Subject,
+        /// The name, of 1 to 255 bytes.
+        name: String,
+        /// The new value; `None` removes the attribute.
+        value: Option<Bytes>,
+        /// Whether the attribute must exist, or must not exist.
+        exists: Option<bool>,
+    },
+    /// Restores a deletion: the inode.
+    Undelete {
+        /// The path before the deletion.
+        path: Path,
+        /// The [number](crate::Deleted::number) of the deletion.
+        number: u64,
+        /// The new path. Missing parents are made.
+        to: Path,
+    },
+    /// Locks or unlocks a range: the file, unless it is gone.
+    Lock(Subject, Lock),
+    /// Begins, extends or ends a session: nothing.
+    Renew(Renewal),
+    /// Ends the command's reservation: nothing.
+    Release,
+}
+
+/// A right that a request needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Right {
+    /// To read a path and all below it.
+    Read,
+    /// To write a path and all below it.
+    Write,
+}
+
+impl Subject {
+    /// The path to which a caller needs rights.
+    #[must_use]
+    pub fn scope(&self) -> Path {
+        match self {
+            Self::Id(_) => Path::root(),
+            Self::Path(path) => path.clone(),
+        }
+    }
+}
+
+impl Name {
+    /// The path to which a caller needs rights.
+    #[must_use]
+    pub fn scope(&self) -> Path {
+        match self {
+            Self::In(..) => Path::root(),
+            Self::Path(path) => path.clone(),
+        }
+    }
+}
+
+impl Op {
+    /// The rights that the caller needs. Without any, it must still be a valid user.
+    #[must_use]
+    pub fn needs(&self) -> Vec<(Right, Path)> {
+        // A new name shows the contents, and lets its holder change them.
+        let moving = |from: Path, to: Path| {
+            vec![(Right::Read, from.clone()), (Right::Write, from), (Right::Write, to)]
+        };
+        match self {
+            Self::Make(make) if make.id.is_some() || make.numbers > 0 => {
+                vec![(Right::Write, Path::root())]
+            }
+            Self::Make(make) => vec![(Right::Write, make.name.scope())],
+            Self::Link(subject, name) => moving(subject.scope(), name.scope()),
+            Self::Remove { name, .. } => vec![(Right::Write, name.scope())],
+            Self::Rename { from, to, .. } => moving(from.scope(), to.scope()),
+            Self::Undelete { path, to, .. } if path == to => vec![(Right::Write, to.clone())],
+            Self::Undelete { path, to, .. } => moving(path.clone(), to.clone()),
+            Self::Lock(Subject::Id(_), Lock { mode: LockMode::Free, .. }) => Vec::new(),
+            Self::Lock(subject @ Subject::Id(_), Lock { mode: LockMode::Shared, .. }) => {
+                vec![(Right::Read, subject.scope())]
+            }
+            Self::Update(subject, _)
+            | Self::SetAttribute { subject, .. }
+            | Self::Lock(subject, _) => vec![(Right::Write, subject.scope())],
+            Self::Renew(Renewal { open: None, seen: u64::MAX, .. }) => Vec::new(),
+            Self::Renew(_) => vec![(Right::Read, Path::root())],
+            Self::Release => vec![(Right::Write, Path::root())],
+        }
+    }
+}
+
+/// The result of an [`Op`].
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// The inodes that the operation has changed, as they are now.
+    pub stats: Vec<Stat>,
+    /// Whether the command has begun or extended its reservation.
+    pub is_reserved: bool,
+    /// Whether a renewal has begun its session, so that earlier locks are gone.
+    pub is_new_session: bool,
+    /// A number that is higher than those of all earlier deletions.
+    pub number: u64,
+}
+
+/// A read-only request. Each variant has an [`InodeAnswer`] of the same name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum InodeQuery {
+    /// Whether the master accepts an [`Op`].
+    IsExtended,
+    /// The attributes of an inode.
+    Stat(Subject),
+    /// The attributes of the inode that has this name.
+    Lookup(Name),
+    /// The attributes of a file, and what a reader needs first.
+    Open(Subject),
+    /// The entries of a directory after this name, at most a [`PAGE`](crate::PAGE).
+    Entries(Subject, String),
+    /// The extended attributes of an inode.
+    Attributes(Subject),
+    /// The lock that stands in the way of this one.
+    Conflict(Subject, Lock),
+}
+
+impl InodeQuery {
+    /// The path that the caller must be allowed to read; `None` if any valid user may ask.
+    #[must_use]
+    pub fn subject(&self) -> Option<Path> {
+        match self {
+            Self::IsExtended => None,
+            Self::Lookup(name) => Some(name.scope()),
+            Self::Stat(subject)
+            | Self::Open(subject)
+            | Self::Entries(subject, _)
+            | Self::Attributes(subject)
+            | Self::Conflict(subject, _) => Some(subject.scope()),
+        }
+    }
+}
+
+/// The answer to the [`InodeQuery`] of the same name.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum InodeAnswer {
+    /// Whether the master accepts an [`Op`].
+    IsExtended(bool),
+    /// The attributes.
+    Stat(Stat),
+    /// The attributes; `None` if the directory has no such name.
+    Lookup(Option<Stat>),
+    /// The file.
+    Open(Opened),
+    /// The number of the directory's parent, and the entries in the order of their names' bytes.
+    Entries((InodeId, Vec<(String, Stat)>)),
+    /// The values by name.
+    Attributes(BTreeMap<String, Bytes>),
+    /// The lock, if there is one.
+    Conflict(Option<Lock>),
+}
+
+/// A file as it is when it is opened.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Opened {
+    /// The attributes.
+    pub stat: Stat,
+    /// The first chunks, by index.
+    pub chunks: BTreeMap<u32, Chunk>,
+    /// The whole file, if it is in the master's state.
+    pub contents: Option<Bytes>,
+}
+
+/// The reason why an [`Op`] was refused. Nothing was changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum InodeError {
+    /// A reason that requests by path have too.
+    Refused(Error),
+    /// Some member cannot read the command yet.
+    NotUpgraded,
+    /// The inode that was named by its number is deleted.
+    Stale,
+    /// The operation does not apply to this kind of inode.
+    WrongKind,
+    /// The file has the most names possible.
+    TooManyLinks,
+    /// The inode has no such extended attribute.
+    NoAttribute,
+    /// A length, a link's target, the extended attributes or the locks would exceed their limit.
+    TooLarge,
+    /// The master cannot take the [contents](Update::contents).
+    NoRoom,
+    /// Another holder has a conflicting lock.
+    Locked,
+    /// The lock's session has ended.
+    SessionEnded,
+}
+
+impl From<Error> for InodeError {
+    fn from(error: Error) -> Self {
+        Self::Refused(error)
+    }
+}
+
+impl fmt::Display for InodeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Refused(error) => return error.fmt(f),
+            Self::NotUpgraded => "this needs feature level 3: upgrade and start every node",
+            Self::Stale => "the file or directory was deleted",
+            Self::WrongKind => "the operation does not apply to this kind of file",
+            Self::TooManyLinks => "a file has at most 65,000 names",
+            Self::NoAttribute => "there is no such extended attribute",
+            Self::TooLarge => "a length, a link's target, the attributes or the locks are too large",
+            Self::NoRoom => "the master has no room for the contents",
+            Self::Locked => "another client has locked the file",
+            Self::SessionEnded => "the session has timed out, and its locks are lost",
+        })
+    }
+}
+
+impl core::error::Error for InodeError {}
