@@ -1,10 +1,13 @@
 //! The file system on real nodes, through its client, its commands and WebHDFS.
 
 mod commands;
+mod copying;
 mod faults;
 mod full_disk;
 mod hadoop;
 mod lifecycle;
+mod mount;
+mod programs;
 mod shell;
 mod webhdfs;
 

@@ -26,9 +26,9 @@ pub struct FsArgs {
     /// A cluster.toml, or any addresses of nodes: `host:port,host:port` [default: the running `synod up`]
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER", global = true)]
     pub(crate) cluster: Option<String>,
-    /// Timeout of each request or piece of a file, including retries, in milliseconds
-    #[arg(long, global = true, default_value_t = 30_000, value_parser = value_parser!(u32).range(1..))]
-    pub(crate) timeout_ms: u32,
+    /// Timeout of each request or piece of a file, including retries, in milliseconds [default: 30000]
+    #[arg(long, global = true, value_parser = value_parser!(u32).range(1..))]
+    pub(crate) timeout_ms: Option<u32>,
     /// Print JSON, for programs
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -38,7 +38,8 @@ pub struct FsArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Upload local files or folders; each file appears when it is complete
+    /// Upload local files or folders; each file appears when it is complete. A repeated `put -r`
+    /// skips the files that have the same size and time
     #[command(visible_alias = "set")]
     Put {
         /// The files or folders to copy; - is standard input
@@ -85,6 +86,15 @@ pub(crate) enum Command {
         #[arg(long)]
         offset: u64,
     },
+    /// Cut a file to a size, or pad it with zeros; the bytes that are cut do not go to the trash
+    Truncate {
+        /// The file, which must exist
+        #[arg(value_parser = parse_path)]
+        path: Path,
+        /// The new size in bytes
+        #[arg(long, value_name = "N")]
+        size: u64,
+    },
     /// Append records, each whole and once, while others append too
     Append {
         /// The file; it is created if it is missing
@@ -100,8 +110,19 @@ pub(crate) enum Command {
     Stat(ReadArgs),
     /// Count the files and bytes of a tree, and of what was deleted from it
     Du(UsageArgs),
-    /// Show each chunk server's disk: its size, the bytes of chunks on it, and the room for more
+    /// Show each chunk server's capacity, the bytes of chunks on it, and the room for more
     Df(SizeArgs),
+    /// List, drain or remove the disks of storage nodes
+    Disks(crate::disks::DisksArgs),
+    /// Name the files that are lost or lack copies; exit code 1 if there is one
+    Check {
+        /// The file or directory to check
+        #[arg(default_value = "/", value_parser = parse_path)]
+        path: Path,
+        /// Also read every copy, to find damage that the chunk servers have not noticed yet
+        #[arg(long)]
+        verify: bool,
+    },
     /// Create directories and their missing parents; a directory that exists is no error
     Mkdir {
         /// The directories
@@ -158,12 +179,8 @@ pub(crate) enum Command {
         #[command(flatten)]
         absent: AbsentArgs,
     },
-    /// Restore the most recent deletion at a path
-    Undelete {
-        /// The path that was given to `rm`
-        #[arg(value_parser = parse_path)]
-        path: Path,
-    },
+    /// Restore a file or directory from the trash
+    Undelete(UndeleteArgs),
     /// List the deletions that can be restored, or free their space
     Trash {
         /// Select only deletions at or below this path
@@ -269,9 +286,22 @@ pub(crate) struct CpArgs {
     force: bool,
 }
 
+#[derive(Args, Debug)]
+pub(crate) struct UndeleteArgs {
+    /// The path that was deleted or replaced
+    #[arg(value_parser = parse_path)]
+    pub(crate) path: Path,
+    /// The deletion to restore, by the number that `fs trash` shows [default: the most recent]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) deletion: Option<u64>,
+    /// Restore to this path, or into this directory
+    #[arg(long, value_name = "PATH")]
+    pub(crate) to: Option<Destination>,
+}
+
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct CopyArgs {
-    /// Copy a folder with all its contents
+    /// Copy a folder with all its contents, and keep modes, times and symbolic links
     #[arg(long, short, short_alias = 'R')]
     pub(crate) recursive: bool,
     /// Replace existing files

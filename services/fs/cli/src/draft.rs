@@ -11,10 +11,23 @@ use crate::show::one_line;
 
 /// Timeout for removing one file or directory after a failure.
 pub(crate) const CLEANUP: Duration = Duration::from_secs(5);
+/// The length of the random end of a draft's name.
+const RANDOM_DIGITS: usize = 8;
 
 /// A new temporary name in the directory of `path`.
 pub(crate) fn beside(path: &Path) -> Result<Path, Refusal> {
-    path.parent().join(&format!(".put-{:016x}", random::u64()))
+    format!("{}{:0RANDOM_DIGITS$x}", stem(path), random::u64() as u32).parse()
+}
+
+/// The beginning that all drafts of `path` have in common.
+pub(crate) fn stem(path: &Path) -> String {
+    let hash = synod_codec::hash(path.name().unwrap_or_default().as_bytes());
+    format!("{}/.put-{hash:016x}", path.parent().as_str().trim_end_matches('/'))
+}
+
+/// The [`stem`] that `draft` has, if it is a draft.
+pub(crate) fn stem_of_draft(draft: &Path) -> Option<&str> {
+    draft.as_str().get(..draft.as_str().len().checked_sub(RANDOM_DIGITS)?)
 }
 
 /// Permanently removes a draft, if it exists. Warns if that fails, or if the draft's creation is not
@@ -44,7 +57,8 @@ pub(crate) async fn discard_directories(
     }
 }
 
-async fn erase(client: &Client, path: &Path) -> Result<(), Error> {
+/// Permanently removes a file or an empty directory, if it exists.
+pub(crate) async fn erase(client: &Client, path: &Path) -> Result<(), Error> {
     for change in [Change::Delete { recursive: false }, Change::Purge] {
         match client.change(path, change).await {
             Ok(()) | Err(Error::Refused(Refusal::NotFound)) => {}

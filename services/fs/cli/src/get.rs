@@ -1,23 +1,31 @@
 //! `get`. Each file is written under another name and renamed when it is complete. A lost file does not
 //! keep the others from being copied.
+//!
+//! Nothing is written through a symbolic link below the destination: the plan refuses those that
+//! exist where a directory or file belongs, and new ones are made after all files.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::fs::{self, Permissions};
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::PathBuf;
 
 use indicatif::ProgressBar;
 use synod_cli::exit::{Failure, Result};
 use synod_cli::note;
+use synod_files::inode::Kind;
 use synod_files::{Client, Error, LossDetector, Path, Refusal, SNAPSHOTS};
 
 use crate::About;
 use crate::args::CopyArgs;
+use crate::attributes::Attributes;
+use crate::entry::{self, in_words};
 use crate::pattern::{expand, for_each};
 use crate::plan::{
-    NEEDS_DIRECTORY, NEEDS_FORCE, NEEDS_RECURSIVE, NOT_A_FILE, Plan, SAME_NAME, refuse,
+    Item, NEEDS_DIRECTORY, NEEDS_FORCE, NEEDS_RECURSIVE, NOT_A_FILE, Plan, SAME_NAME, refuse,
 };
 use crate::show::{done, one_line};
 use crate::stream::{blocking, cat};
@@ -43,12 +51,13 @@ pub(crate) async fn get(
         return for_each(&sources, print, json).await;
     }
     let plan = plan(client, sources, &to, flags).await?;
-    for (local, _) in &plan.directories {
-        fs::create_dir_all(local).about(local.display())?;
+    for item in &plan.directories {
+        make_directory(item).about(item.local.display())?;
     }
     let (detector, failed) = (LossDetector::new(client), RefCell::new(Vec::new()));
-    let copied = plan.run(async |(local, path), progress| {
-        let downloaded = download(client, &detector, path, local, progress).await;
+    let copied = plan.run(async |item, progress| {
+        let Item { local, path, .. } = item;
+        let downloaded = download(client, &detector, item, progress).await;
         let Err(error) = downloaded.about(local.display())? else { return Ok(()) };
         // The user may have deleted the file since it was listed.
         let is_gone = error == Error::Refused(Refusal::NotFound);
@@ -63,6 +72,11 @@ pub(crate) async fn get(
         }
     });
     let mut summary = copied.await?;
+    for item in &plan.symlinks {
+        make_symlink(item).about(item.local.display())?;
+    }
+    // A directory's new mode may deny access to its subdirectories.
+    plan.directories.iter().rev().for_each(|item| keep_attributes(item, &item.local));
     summary["local"] = to.to_string_lossy().into();
     let mut failed = failed.into_inner();
     failed.sort_by(|a, b| a.0.cmp(&b.0));
@@ -78,14 +92,42 @@ pub(crate) async fn get(
     Err(Failure::new(exit, what))
 }
 
+/// Makes a directory that its owner can fill, and that others can see no more of than the original.
+fn make_directory(item: &Item) -> io::Result<()> {
+    item.local.parent().map(fs::create_dir_all).transpose()?;
+    let mode = item.attributes.map_or(0o777, |attributes| attributes.mode | 0o700);
+    DirBuilder::new().recursive(true).mode(mode.into()).create(&item.local)
+}
+
+fn make_symlink(item: &Item) -> io::Result<()> {
+    let Item { local, kind: Kind::Symlink(target), .. } = item else { return Ok(()) };
+    let draft = tempfile::Builder::new().make_in(local.parent().unwrap_or(local), |name| {
+        symlink(OsStr::from_bytes(target), name)
+    })?;
+    keep_attributes(item, draft.path());
+    Ok(draft.into_temp_path().persist(local)?)
+}
+
+/// Sets the mode and times of `copy`. Some local file systems have none, so a failure is only a warning.
+fn keep_attributes(item: &Item, copy: &std::path::Path) {
+    let Some(attributes) = item.attributes else { return };
+    let result = match item.kind {
+        Kind::Symlink(_) => attributes.set_times_locally(copy),
+        _ => attributes.set_locally(copy),
+    };
+    if let Err(error) = result {
+        note!("{}: cannot set the mode and times: {error}", one_line(item.local.display()));
+    }
+}
+
 /// Copies one file. The outer error is local, and the inner one is the file system's.
 async fn download(
     client: &Client,
     detector: &LossDetector,
-    path: &Path,
-    local: &std::path::Path,
+    item: &Item,
     progress: &ProgressBar,
 ) -> io::Result<std::result::Result<(), Error>> {
+    let Item { local, path, attributes, .. } = item;
     let open = async {
         let file = client.open(path).await?;
         detector.check(&file, 0..u64::MAX).await.map(|()| file.reader(0..u64::MAX))
@@ -96,13 +138,16 @@ async fn download(
     };
     // The draft's name stays in this task, so that an interruption removes the file at once.
     let (mut file, draft) = tempfile::Builder::new()
-        .permissions(Permissions::from_mode(0o666))
+        .permissions(Permissions::from_mode(attributes.map_or(0o666, |kept| kept.mode).into()))
         .tempfile_in(local.parent().unwrap_or(local))?
         .into_parts();
     loop {
         let piece = match reader.next().await {
             Ok(Some(piece)) => piece,
-            Ok(None) => return Ok(Ok(draft.persist(local)?)),
+            Ok(None) => {
+                keep_attributes(item, &draft);
+                return Ok(Ok(draft.persist(local)?));
+            }
             Err(error) => return Ok(Err(error)),
         };
         progress.inc(piece.len() as u64);
@@ -126,35 +171,63 @@ async fn plan(
         if !taken.insert(local.clone()) {
             return refuse(local.display(), SAME_NAME);
         }
-        let status = client.status(&from).await.about(&from)?;
-        stack.push((local, from, status));
-    }
-    while let Some((local, path, status)) = stack.pop() {
-        if !status.is_directory() {
-            match local.symlink_metadata() {
-                Ok(found) if !found.is_file() => return refuse(local.display(), NOT_A_FILE),
-                Ok(_) if !flags.force => return refuse(local.display(), NEEDS_FORCE),
-                Ok(_) | Err(_) => {}
+        let entry = entry::at(client, &from).await?;
+        match entry.kind {
+            Kind::File => {}
+            Kind::Directory | Kind::Symlink(_) if flags.recursive => {}
+            Kind::Directory => return refuse(from, NEEDS_RECURSIVE),
+            Kind::Symlink(_) => {
+                return refuse(from, &format!("is {}, which -r copies", in_words(&entry.kind)));
             }
-            plan.bytes = plan.bytes.saturating_add(status.size);
-            plan.files.push((local, path));
-            continue;
+            kind => return refuse(from, &format!("is {}, which has no contents", in_words(&kind))),
         }
-        if !flags.recursive {
-            return refuse(path, NEEDS_RECURSIVE);
+        stack.push((local, from, entry));
+    }
+    while let Some((local, path, entry)) = stack.pop() {
+        // The root is copied into the folder that the user has named, which keeps its attributes.
+        let is_named_folder = local == to && to.is_dir();
+        let attributes = (flags.recursive && !is_named_folder).then(|| Attributes::from(&entry));
+        let item = Item { local, path, bytes: entry.status.length(), kind: entry.kind, attributes };
+        if !is_named_folder {
+            check_destination(&item, flags)?;
         }
-        for (name, status) in client.list(&path).await.about(&path)? {
-            // Joining checks the name, so it cannot lead out of the local folder.
-            let child = path.join(&name).about(&name)?;
-            stack.push((local.join(name), child, status));
+        match &item.kind {
+            Kind::File => plan.files.push(item),
+            Kind::Symlink(_) => plan.symlinks.push(item),
+            Kind::Directory => {
+                for (name, entry) in entry::list(client, &item.path).await? {
+                    // Joining checks the name, so it cannot lead out of the local folder.
+                    let child = item.path.join(&name).about(&name)?;
+                    stack.push((item.local.join(name), child, entry));
+                }
+                note_snapshots(client, &item.path).await?;
+                plan.directories.push(item);
+            }
+            kind => note!("{} is left out: it is {}", one_line(&item.path), in_words(kind)),
         }
-        if let Ok(hidden) = path.join(SNAPSHOTS)
-            && let Some(status) = client.find(&hidden).await.about(&hidden)?
-            && (!status.is_directory() || status.size > 0)
-        {
-            note!("{} is left out: name it in a `get -r` of its own", one_line(hidden));
-        }
-        plan.directories.push((local, path));
     }
     Ok(plan)
+}
+
+/// Checks what has the local name of `item` now.
+fn check_destination(item: &Item, flags: CopyArgs) -> Result<()> {
+    let Ok(found) = item.local.symlink_metadata() else { return Ok(()) };
+    let why = match item.kind {
+        Kind::Directory if found.is_symlink() => "is a symbolic link, which `get` does not follow",
+        Kind::File if !found.is_file() => NOT_A_FILE,
+        Kind::Symlink(_) if !found.is_file() && !found.is_symlink() => NOT_A_FILE,
+        Kind::File | Kind::Symlink(_) if !flags.force => NEEDS_FORCE,
+        _ => return Ok(()),
+    };
+    refuse(item.local.display(), why)
+}
+
+async fn note_snapshots(client: &Client, directory: &Path) -> Result<()> {
+    if let Ok(hidden) = directory.join(SNAPSHOTS)
+        && let Some(status) = client.find(&hidden).await.about(&hidden)?
+        && (!status.is_directory() || status.size > 0)
+    {
+        note!("{} is left out: name it in a `get -r` of its own", one_line(hidden));
+    }
+    Ok(())
 }

@@ -1,17 +1,24 @@
 //! `synod fs`: the commands of the file system.
 //!
-//! `args` defines the arguments. `put` and `get` copy files and folders according to a `plan`.
+//! `args` defines the arguments. `put` and `get` copy files and folders according to a `plan`,
+//! keep their `attributes`, and `put` can `resume`. `entry` tells links and special files from files.
 //! `stream` handles standard input and output, `tree` changes names, and `draft` cleans up after a
-//! failure. `list`, `space` and `show` print metadata. `pattern` expands wildcards.
+//! failure. `list`, `describe`, `space` and `show` print metadata. `pattern` expands wildcards.
 
 mod args;
+mod attributes;
+mod check;
+mod describe;
 mod destination;
+mod disks;
 mod draft;
+mod entry;
 mod get;
 mod list;
 mod pattern;
 mod plan;
 mod put;
+mod resume;
 mod show;
 mod space;
 mod stream;
@@ -33,8 +40,12 @@ use show::done;
 
 /// Runs the command.
 pub fn run(args: FsArgs) -> Result<Exit> {
-    let FsArgs { cluster, timeout_ms, json, command } = args;
+    let FsArgs { cluster, timeout_ms, json, mut command } = args;
+    if let Command::Disks(disks) = &mut command {
+        disks.timeout_ms = timeout_ms;
+    }
     let mut options = Options::default();
+    let timeout_ms = timeout_ms.unwrap_or(options.timeout_ms);
     (options.timeout_ms, options.stale_reads) = (timeout_ms, command.is_stale());
     let is_stale = options.stale_reads;
     let done = block_on(async {
@@ -54,10 +65,15 @@ pub fn run(args: FsArgs) -> Result<Exit> {
 
 fn connect(cluster: Option<String>, mut options: Options) -> Result<Client> {
     let target = ClusterArgs { cluster, timeout_ms: None, json: false }.target()?;
-    options.user = std::env::var("USER").unwrap_or(options.user);
+    options.user = user();
     let Some(described) = target.cluster else { return Ok(Client::new(target.addresses, options)) };
     options.cluster = Some(described.cluster);
     Ok(Client::new(described.nodes.into_iter().filter_map(|node| node.http), options))
+}
+
+/// The owner of new files and directories.
+fn user() -> String {
+    std::env::var("USER").unwrap_or_else(|_| Options::default().user)
 }
 
 async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit> {
@@ -81,6 +97,7 @@ async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit>
             let bytes = stream::write(client, &path, offset).await?;
             done(json, &json!({ "path": path, "offset": offset, "bytes": bytes }));
         }
+        Command::Truncate { path, size } => stream::truncate(client, &path, size, json).await?,
         Command::Append { path, records } => {
             let records = stream::append(client, &path, &records).await?;
             done(json, &json!({ "path": path, "records": records }));
@@ -90,7 +107,7 @@ async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit>
             for_each(&expand(client, &args.source.paths).await?, list, json).await?;
         }
         Command::Stat(source) => {
-            let status = async |path: &Path| show::status(client, path, json).await;
+            let status = async |path: &Path| describe::status(client, path, json).await;
             for_each(&expand(client, &source.paths).await?, status, json).await?;
         }
         Command::Du(args) => {
@@ -98,6 +115,8 @@ async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit>
             for_each(&expand(client, &args.source.paths).await?, usage, json).await?;
         }
         Command::Df(sizes) => space::free(client, sizes.human_readable, json).await?,
+        Command::Disks(args) => disks::run(client, args, json).await?,
+        Command::Check { path, verify } => return check::check(client, &path, verify, json).await,
         Command::Health => return show::health(client, json).await,
         Command::Mkdir { paths, parents: _ } => {
             tree::make_directories(client, &paths, json).await?;
@@ -119,8 +138,8 @@ async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit>
         Command::Rm { paths, recursive, force, absent } => {
             tree::remove(client, &paths, recursive, force || absent.if_exists, json).await?;
         }
-        Command::Undelete { path } => tree::undelete(client, &path, json).await?,
-        Command::Trash { path, empty: false } => show::trash(client, &path, json).await?,
+        Command::Undelete(args) => tree::undelete(client, &args, json).await?,
+        Command::Trash { path, empty: false } => describe::trash(client, &path, json).await?,
         Command::Trash { path, empty: true } => tree::purge(client, &path, json).await?,
     }
     Ok(Exit::Done)

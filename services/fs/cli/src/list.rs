@@ -1,68 +1,49 @@
 //! `ls`.
 
-use std::time::Duration;
-
 use synod_cli::exit::Result;
 use synod_cli::outln;
-use synod_files::{Access, Client, Path, SNAPSHOTS, Status};
+use synod_cli::output::print_json;
+use synod_files::{Client, Path, SNAPSHOTS};
 
-use crate::About;
 use crate::args::ListArgs;
-use crate::show::{self, one_line};
+use crate::entry::{self, Entry};
+use crate::show::one_line;
+use crate::{About, describe};
 
 pub(crate) async fn list(client: &Client, root: &Path, args: &ListArgs, json: bool) -> Result<()> {
-    let mut stack = vec![(root.clone(), client.status(root).await.about(root)?)];
-    while let Some((path, status)) = stack.pop() {
+    let mut stack = vec![(root.clone(), entry::at(client, root).await?)];
+    while let Some((path, entry)) = stack.pop() {
         let is_opened =
-            status.is_directory() && !args.directory && (args.recursive || path == *root);
+            entry.status.is_directory() && !args.directory && (args.recursive || path == *root);
         if path != *root || !is_opened {
-            print(&path, &status, args, json);
+            print(&path, &entry, args, json);
         }
         if !is_opened {
             continue;
         }
-        let mut entries = client.list(&path).await.about(&path)?;
+        let mut entries = entry::list(client, &path).await?;
         if args.all
             && let Ok(hidden) = path.join(SNAPSHOTS)
-            && let Some(status) = client.find(&hidden).await.about(&hidden)?
+            && let Some(entry) = entry::find(client, &hidden).await?
         {
-            entries.insert(0, (SNAPSHOTS.into(), status));
+            entries.insert(0, (SNAPSHOTS.into(), entry));
         }
-        for (name, status) in entries.into_iter().rev() {
-            stack.push((path.join(&name).about(&name)?, status));
+        for (name, entry) in entries.into_iter().rev() {
+            stack.push((path.join(&name).about(&name)?, entry));
         }
     }
     Ok(())
 }
 
-fn print(path: &Path, status: &Status, args: &ListArgs, json: bool) {
+fn print(path: &Path, entry: &Entry, args: &ListArgs, json: bool) {
+    let is_human = args.sizes.human_readable;
     if args.paths_only {
-        return outln!("{}", one_line(path));
+        outln!("{}", one_line(path));
+    } else if json {
+        print_json(&describe::as_json(path, entry));
+    } else if args.long {
+        outln!("{}", describe::long_line(path, entry, is_human));
+    } else {
+        outln!("{}", describe::short_line(path, entry, is_human));
     }
-    if json || !args.long {
-        return show::entry(path, status, args.sizes.human_readable, json);
-    }
-    let Access { owner, group, .. } = &*status.access;
-    let (copies, size) = match status.layout {
-        Some(layout) => {
-            (layout.copies.to_string(), show::size(status.size, args.sizes.human_readable))
-        }
-        None => ("-".into(), "-".into()),
-    };
-    let time = synod_io::clock::format(Duration::from_millis(status.modified_ms));
-    let [owner, group, path] = [owner, group, path.as_str()].map(one_line);
-    outln!("{} {copies:>2} {owner:<8} {group:<10} {size:>13}  {time}  {path}", mode(status));
-}
-
-/// Formats the type and the permission bits, such as `drwxr-xr-x`.
-fn mode(status: &Status) -> String {
-    let bits = status.access.mode;
-    let letter = |(index, letter): (usize, char)| match bits & (0o400 >> index) != 0 {
-        true if index == 8 && bits & 0o1000 != 0 => 't',
-        false if index == 8 && bits & 0o1000 != 0 => 'T',
-        true => letter,
-        false => '-',
-    };
-    let kind = if status.is_directory() { 'd' } else { '-' };
-    std::iter::once(kind).chain("rwxrwxrwx".chars().enumerate().map(letter)).collect()
 }

@@ -8,29 +8,42 @@ use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_files::Path;
+use synod_files::inode::Kind;
 
+use crate::attributes::Attributes;
 use crate::failure;
 
 /// Small files wait for syncs most of the time, so several are copied at once.
-const PARALLEL: usize = 8;
+pub(crate) const PARALLEL: usize = 8;
 
-/// The directories and files to copy, each with its local name and its path.
+/// A file, directory or symbolic link to copy.
+pub(crate) struct Item {
+    pub(crate) local: PathBuf,
+    pub(crate) path: Path,
+    pub(crate) kind: Kind,
+    /// The length of a file.
+    pub(crate) bytes: u64,
+    /// The mode and the times, if the copy keeps them.
+    pub(crate) attributes: Option<Attributes>,
+}
+
+/// All that a command copies. Directories precede their subdirectories.
 #[derive(Default)]
 pub(crate) struct Plan {
-    pub(crate) directories: Vec<(PathBuf, Path)>,
-    pub(crate) files: Vec<(PathBuf, Path)>,
-    pub(crate) bytes: u64,
+    pub(crate) directories: Vec<Item>,
+    pub(crate) files: Vec<Item>,
+    pub(crate) symlinks: Vec<Item>,
 }
 
 impl Plan {
     /// Copies each file, until one fails or the user interrupts. Returns a summary for JSON output.
     pub(crate) async fn run(
         &self,
-        copy: impl AsyncFn(&(PathBuf, Path), &ProgressBar) -> Result<()>,
+        copy: impl AsyncFn(&Item, &ProgressBar) -> Result<()>,
     ) -> Result<Value> {
         let style = ProgressStyle::with_template("{bar:40} {bytes}/{total_bytes}, {bytes_per_sec}");
-        let progress =
-            ProgressBar::new(self.bytes).with_style(style.expect("the template is valid"));
+        let total = self.files.iter().fold(0, |sum, file| file.bytes.saturating_add(sum));
+        let progress = ProgressBar::new(total).with_style(style.expect("the template is valid"));
         let (files, mut stop) = (stream::iter(&self.files).map(Ok), Stop::listen()?);
         let copied = tokio::select! {
             copied = files.try_for_each_concurrent(PARALLEL, |file| copy(file, &progress)) => copied,
@@ -39,8 +52,10 @@ impl Plan {
         let bytes = progress.position();
         progress.finish_and_clear();
         copied?;
+        let [files, directories, symlinks] =
+            [&self.files, &self.directories, &self.symlinks].map(Vec::len);
         Ok(
-            json!({ "files": self.files.len(), "directories": self.directories.len(), "bytes": bytes }),
+            json!({ "files": files, "directories": directories, "symlinks": symlinks, "bytes": bytes }),
         )
     }
 }

@@ -4,25 +4,36 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Read};
+use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 use synod_cli::exit::Result;
 use synod_cli::note;
-use synod_files::{Change, Client, Error, Layout, Path, check_visible};
+use synod_files::inode::{Kind, Make, Owner};
+use synod_files::{Access, Change, Client, Error, Layout, Path, Refusal, check_visible};
 use tokio::sync::RwLock;
 use tokio::time::timeout;
 
-use crate::About;
 use crate::args::CopyArgs;
+use crate::attributes::Attributes;
 use crate::draft::{self, CLEANUP};
-use crate::plan::{
-    NEEDS_DIRECTORY, NEEDS_FORCE, NEEDS_RECURSIVE, NOT_A_FILE, Plan, SAME_NAME, refuse,
-};
+use crate::entry::is_extended;
+use crate::plan::{Item, NEEDS_DIRECTORY, NEEDS_RECURSIVE, PARALLEL, Plan, SAME_NAME, refuse};
+use crate::resume::{self, Existing};
 use crate::show::one_line;
 use crate::stream::upload;
+use crate::{About, user};
+
+/// The sources, each with its path.
+struct Roots {
+    pairs: Vec<(PathBuf, Path)>,
+    /// The [marker](resume::marker), if a folder is copied under a new name.
+    marker: Option<Path>,
+}
 
 /// Returns a summary for JSON output. After a failure, only complete files and their directories remain.
 pub(crate) async fn put(
@@ -32,17 +43,23 @@ pub(crate) async fn put(
     flags: CopyArgs,
     layout: Layout,
 ) -> Result<Value> {
-    let roots = destinations(client, sources, &to).await?;
-    let path = if let [(_, path)] = &roots[..] { path.clone() } else { to };
-    let plan = plan_put(roots, flags)?;
-    for (_, path) in plan.directories.iter().chain(&plan.files) {
+    let Roots { pairs, marker } = destinations(client, sources, &to).await?;
+    let roots: Vec<Path> = pairs.iter().map(|(_, path)| path.clone()).collect();
+    let path = if let [path] = &roots[..] { path.clone() } else { to };
+    let mut plan = plan_put(pairs, flags)?;
+    for Item { path, .. } in plan.directories.iter().chain(&plan.files).chain(&plan.symlinks) {
         check_visible(path).about(path)?;
     }
-    for (_, path) in &plan.files {
-        match client.find(path).await.about(path)? {
-            Some(found) if found.is_directory() => return refuse(path, NOT_A_FILE),
-            Some(_) if !flags.force => return refuse(path, NEEDS_FORCE),
-            Some(_) | None => {}
+    if !plan.symlinks.is_empty() && !is_extended(client).await.about(&path)? {
+        for Item { local, .. } in plan.symlinks.drain(..) {
+            note!("{} is left out: symbolic links need feature level 3", one_line(local.display()));
+        }
+    }
+    let existing = Existing::find(client, &plan, &roots).await?;
+    let skipped = existing.skip_finished(&mut plan, flags)?;
+    if !flags.force {
+        for draft in existing.drafts(&plan) {
+            draft::discard(client, draft, true).await;
         }
     }
     // The missing parents are created with the first file or directory.
@@ -52,34 +69,44 @@ pub(crate) async fn put(
         parent = parent.parent();
     }
     let copied = async {
-        for (_, path) in &plan.directories {
-            if created.contains(&path.parent()) || client.find(path).await.about(path)?.is_none() {
-                created.insert(path.clone());
+        for item in plan.directories.iter().filter(|item| !existing.is_directory(&item.path)) {
+            if !existing.contains(&item.path) {
+                created.insert(item.path.clone());
             }
-            client.make_directory(path).await.about(path)?;
+            make_directory(client, item, marker.as_ref()).await.about(&item.path)?;
         }
+        make_symlinks(client, &plan, flags).await?;
         upload_files(client, &plan, flags, layout).await
     };
     let copied = copied.await;
     if copied.is_err() {
-        draft::discard_directories(client, created.iter()).await;
+        clean_up(client, &created, marker.as_ref()).await;
     }
     let mut summary = copied?;
-    summary["path"] = json!(path);
+    // `put -r . /existing` adds to a directory that is no copy of the folder.
+    plan.directories.retain(|item| {
+        marker.is_some() || item.local.file_name().is_some() || !existing.contains(&item.path)
+    });
+    finish_directories(client, &plan.directories, marker.as_ref()).await?;
+    (summary["path"], summary["skipped"]) = (json!(path), json!(skipped));
     Ok(summary)
 }
 
 /// Pairs each source with its path. As with `cp`, a directory means the entry of the source's name in it.
-async fn destinations(
-    client: &Client,
-    sources: Vec<PathBuf>,
-    to: &Path,
-) -> Result<Vec<(PathBuf, Path)>> {
-    let is_directory = client.find(to).await.about(to)?.is_some_and(|found| found.is_directory());
+async fn destinations(client: &Client, sources: Vec<PathBuf>, to: &Path) -> Result<Roots> {
+    let found = client.find(to).await.about(to)?;
+    let is_directory = found.as_ref().is_some_and(|found| found.is_directory());
+    if let [local] = &sources[..]
+        && local.is_dir()
+        && let Some(marker) = resume::marker(local, to)
+        && (found.is_none() || client.find(&marker).await.about(to)?.is_some())
+    {
+        return Ok(Roots { pairs: vec![(local.clone(), to.clone())], marker: Some(marker) });
+    }
     if sources.len() > 1 && !is_directory {
         return refuse(to, NEEDS_DIRECTORY);
     }
-    let (mut roots, mut taken) = (Vec::new(), BTreeSet::new());
+    let (mut pairs, mut taken) = (Vec::new(), BTreeSet::new());
     for local in sources {
         let path = match local.file_name().and_then(|name| name.to_str()) {
             Some(name) if is_directory && local.as_os_str() != "-" => to.join(name).about(name)?,
@@ -88,9 +115,66 @@ async fn destinations(
         if !taken.insert(path.clone()) {
             return refuse(path, SAME_NAME);
         }
-        roots.push((local, path));
+        pairs.push((local, path));
     }
-    Ok(roots)
+    Ok(Roots { pairs, marker: None })
+}
+
+async fn make_directory(
+    client: &Client,
+    item: &Item,
+    marker: Option<&Path>,
+) -> std::result::Result<(), Error> {
+    let mode = item.attributes.map_or(0o755, |attributes| attributes.mode);
+    client.change(&item.path, Change::MakeDirectory(Access::new(&user(), mode))).await?;
+    let Some(marker) = marker.filter(|marker| marker.parent() == item.path) else { return Ok(()) };
+    match client.create(marker, Layout::default()).await {
+        Err(Error::Refused(Refusal::Exists)) => Ok(()),
+        created => created.map(drop),
+    }
+}
+
+async fn make_symlinks(client: &Client, plan: &Plan, flags: CopyArgs) -> Result<()> {
+    let make_one = async |Item { path, kind, attributes, .. }: &Item| {
+        let mut make = Make::new(path, kind.clone());
+        make.update = attributes.as_ref().map(Attributes::as_update).unwrap_or_default();
+        (make.update.owner, make.replace) = (Some(Owner { name: user(), id: None }), flags.force);
+        client.make(make).await.about(path).map(drop)
+    };
+    stream::iter(&plan.symlinks).map(Ok).try_for_each_concurrent(PARALLEL, &make_one).await
+}
+
+/// Sets the modes and times of directories, which must have all their entries by now.
+async fn finish_directories(
+    client: &Client,
+    directories: &[Item],
+    marker: Option<&Path>,
+) -> Result<()> {
+    let finish = async |Item { path, attributes, .. }: &Item| match attributes {
+        Some(attributes) => attributes.set(client, path).await.about(path),
+        None => Ok(()),
+    };
+    let Some((first, others)) = directories.split_first() else { return Ok(()) };
+    stream::iter(others).map(Ok).try_for_each_concurrent(PARALLEL, &finish).await?;
+    // Removing the marker changes the time of the first directory.
+    if let Some(marker) = marker {
+        draft::erase(client, marker).await.about(marker)?;
+    }
+    finish(first).await
+}
+
+/// Removes the new directories that are empty. The marker stays if there is anything to resume.
+async fn clean_up(client: &Client, created: &BTreeSet<Path>, marker: Option<&Path>) {
+    draft::discard_directories(client, created.iter()).await;
+    let Some(marker) = marker else { return };
+    let root = marker.parent();
+    if created.contains(&root)
+        && matches!(timeout(CLEANUP, client.status(&root)).await, Ok(Ok(status)) if status.size == 1)
+    {
+        draft::discard(client, marker, true).await;
+        let above = created.iter().filter(|directory| root.starts_with(directory));
+        draft::discard_directories(client, above).await;
+    }
 }
 
 async fn upload_files(
@@ -100,19 +184,20 @@ async fn upload_files(
     layout: Layout,
 ) -> Result<Value> {
     let (unfinished, creating) = (RefCell::new(BTreeSet::new()), Arc::new(RwLock::new(())));
-    let copied = plan.run(async |(local, path), progress| {
+    let copied = plan.run(async |Item { local, path, attributes, .. }, progress| {
         let source: Box<dyn Read + Send> = match local.as_os_str() == "-" {
             true => Box::new(io::stdin()),
             false => Box::new(fs::File::open(local).about(local.display())?),
         };
         let draft = draft::beside(path).about(path)?;
         unfinished.borrow_mut().insert(draft.clone());
+        let access = Access::new(&user(), attributes.map_or(0o644, |attributes| attributes.mode));
         // A cancelled creation could take effect after the cleanup, so it always runs to its end.
         let (guard, creator, name) =
             (creating.clone().read_owned().await, client.clone(), draft.clone());
         let creation = tokio::spawn(async move {
             let _guard = guard;
-            creator.create(&name, layout).await
+            creator.create_as(&name, layout, access, false).await
         });
         let file = creation.await.expect("creating a file does not panic").about(path)?;
         // A partial write does not matter, because the draft is removed.
@@ -121,6 +206,10 @@ async fn upload_files(
             error => Err(error).about(path),
         };
         upload(source, file.writer(0), explain, progress).await?;
+        // The time is from before the upload, so the copy of a file that has changed since differs.
+        if let Some(attributes) = attributes {
+            attributes.set(client, &draft).await.about(path)?;
+        }
         client
             .change(&draft, Change::Rename { to: path.clone(), replace: flags.force })
             .await
@@ -135,18 +224,21 @@ async fn upload_files(
     copied
 }
 
+/// Follows the symbolic links that the user has named, and no others.
 fn plan_put(mut stack: Vec<(PathBuf, Path)>, flags: CopyArgs) -> Result<Plan> {
     let mut plan = Plan::default();
     while let Some((local, path)) = stack.pop() {
         if local.as_os_str() == "-" {
-            plan.files.push((local, path));
+            plan.files.push(Item { local, path, kind: Kind::File, bytes: 0, attributes: None });
             continue;
         }
         let metadata =
             fs::metadata(&local).or_else(|error| refuse(local.display(), &error.to_string()))?;
+        let is_kept = flags.recursive && (metadata.is_dir() || metadata.is_file());
+        let attributes = is_kept.then(|| Attributes::from(&metadata));
         if !metadata.is_dir() {
-            plan.bytes += metadata.len();
-            plan.files.push((local, path));
+            let bytes = metadata.len();
+            plan.files.push(Item { local, path, kind: Kind::File, bytes, attributes });
             continue;
         }
         if !flags.recursive {
@@ -155,20 +247,27 @@ fn plan_put(mut stack: Vec<(PathBuf, Path)>, flags: CopyArgs) -> Result<Plan> {
         for entry in fs::read_dir(&local).about(local.display())? {
             let entry = entry.about(local.display())?;
             let (child, kind) = (entry.path(), entry.file_type().about(local.display())?);
-            if !kind.is_dir() && !kind.is_file() {
-                note!(
-                    "{} is left out: it is neither a plain file nor a folder",
-                    one_line(child.display())
-                );
+            if !kind.is_dir() && !kind.is_file() && !kind.is_symlink() {
+                note!("{} is left out: it is a special file", one_line(child.display()));
                 continue;
             }
             let name = entry
                 .file_name()
                 .into_string()
                 .or_else(|_| refuse(child.display(), "its name is not UTF-8"))?;
-            stack.push((child, path.join(&name).about(&name)?));
+            let path = path.join(&name).about(&name)?;
+            match kind.is_symlink() {
+                true => plan.symlinks.push(symlink(&child, path).about(child.display())?),
+                false => stack.push((child, path)),
+            }
         }
-        plan.directories.push((local, path));
+        plan.directories.push(Item { local, path, kind: Kind::Directory, bytes: 0, attributes });
     }
     Ok(plan)
+}
+
+fn symlink(local: &std::path::Path, path: Path) -> io::Result<Item> {
+    let attributes = Some(Attributes::from(&local.symlink_metadata()?));
+    let kind = Kind::Symlink(local.read_link()?.into_os_string().into_vec().into());
+    Ok(Item { local: local.into(), path, kind, bytes: 0, attributes })
 }

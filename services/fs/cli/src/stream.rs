@@ -11,7 +11,8 @@ use synod_cli::output::{as_text, bytes_as_json, escape_for_terminal};
 use synod_files::{Client, Error, File, Layout, Path, Refusal, Writer, check_visible};
 use tokio::task::spawn_blocking;
 
-use crate::{About, failure};
+use crate::entry::{open_regular, require_extended};
+use crate::{About, failure, show};
 
 /// The piece size that a writer sends without copying.
 const PIECE_BYTES: u64 = 8 << 20;
@@ -50,7 +51,7 @@ pub(crate) async fn upload(
 
 /// Returns the number of bytes written.
 pub(crate) async fn write(client: &Client, path: &Path, offset: u64) -> Result<u64> {
-    let file = open_or_create(client, path).await.about(path)?;
+    let file = open_or_create(client, path).await?;
     let explain = |error| Err(error).about(path);
     let progress = ProgressBar::hidden();
     upload(Box::new(io::stdin()), file.writer(offset), explain, &progress).await?;
@@ -60,7 +61,7 @@ pub(crate) async fn write(client: &Client, path: &Path, offset: u64) -> Result<u
 
 /// Returns the number of records appended.
 pub(crate) async fn append(client: &Client, path: &Path, records: &[String]) -> Result<u64> {
-    let file = open_or_create(client, path).await.about(path)?;
+    let file = open_or_create(client, path).await?;
     let count = if records.is_empty() {
         append_lines(&file, path).await?
     } else {
@@ -111,24 +112,32 @@ fn failed_append<T>(path: &Path, error: Error) -> Result<T> {
     }
 }
 
-async fn open_or_create(client: &Client, path: &Path) -> std::result::Result<File, Error> {
+async fn open_or_create(client: &Client, path: &Path) -> Result<File> {
     if let Err(reserved) = check_visible(path) {
-        return if client.find(path).await?.is_some() {
-            client.open(path).await
-        } else {
-            Err(reserved)
+        return match client.find(path).await.about(path)? {
+            Some(_) => open_regular(client, path).await,
+            None => Err(reserved).about(path),
         };
     }
     match client.create(path, Layout::default()).await {
-        Err(Error::Refused(Refusal::Exists)) => client.open(path).await,
-        created => created,
+        Err(Error::Refused(Refusal::Exists)) => open_regular(client, path).await,
+        created => created.about(path),
     }
+}
+
+/// Cuts a file to `size` bytes, or pads it with zeros.
+pub(crate) async fn truncate(client: &Client, path: &Path, size: u64, json: bool) -> Result<()> {
+    open_regular(client, path).await?;
+    require_extended(client, path).await?;
+    client.truncate(path, size).await.about(path)?;
+    show::done(json, &json!({ "path": path, "bytes": size }));
+    Ok(())
 }
 
 /// Prints a range of a file; in JSON, as one object for each piece.
 pub(crate) async fn cat(client: &Client, path: &Path, range: Range<u64>, json: bool) -> Result<()> {
     let mut offset = range.start;
-    let mut reader = client.open(path).await.about(path)?.reader(range);
+    let mut reader = open_regular(client, path).await?.reader(range);
     while let Some(piece) = reader.next().await.about(path)? {
         let length = piece.len() as u64;
         let output = match json {
@@ -148,7 +157,7 @@ pub(crate) async fn cat(client: &Client, path: &Path, range: Range<u64>, json: b
 }
 
 pub(crate) async fn cat_records(client: &Client, path: &Path, json: bool) -> Result<()> {
-    let (mut records, mut lines) = (client.open(path).await.about(path)?.records(), Vec::new());
+    let (mut records, mut lines) = (open_regular(client, path).await?.records(), Vec::new());
     loop {
         let next = records.next().await.about(path);
         let Ok(Some(record)) = next else { return print(lines.into()).await.and(next.map(drop)) };

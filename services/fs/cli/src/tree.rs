@@ -1,12 +1,14 @@
 //! Changes of the tree that move no bytes: `mkdir`, `cp`, `mv`, `rm`, `undelete` and `trash --empty`.
 
 use serde_json::json;
-use synod_cli::exit::{Exit, Result};
-use synod_files::{Change, Client, Error, Path, Refusal, Status, check_visible};
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_files::inode::Op;
+use synod_files::{Change, Client, Deleted, Error, Path, Refusal, Status, check_visible};
 
-use crate::args::CpArgs;
+use crate::args::{CpArgs, UndeleteArgs};
 use crate::destination::Destination;
 use crate::draft;
+use crate::entry::require_extended;
 use crate::pattern::{expand, for_each};
 use crate::plan::{NEEDS_DIRECTORY, NEEDS_RECURSIVE, refuse};
 use crate::show::done;
@@ -39,15 +41,49 @@ pub(crate) async fn remove(
     for_each(&expand(client, patterns).await?, remove_one, json).await
 }
 
-pub(crate) async fn undelete(client: &Client, path: &Path, json: bool) -> Result<()> {
-    match client.change(path, Change::Undelete).await {
-        Err(Error::Refused(Refusal::NotFound)) => {
-            return Err(failure(Exit::No, path, "is not in the trash; `fs trash` lists what is"));
+pub(crate) async fn undelete(client: &Client, args: &UndeleteArgs, json: bool) -> Result<()> {
+    let path = &args.path;
+    let (undeleted, to) = if args.deletion.is_none() && args.to.is_none() {
+        (client.change(path, Change::Undelete).await, path.clone())
+    } else {
+        let (number, to) = choose_deletion(client, args).await?;
+        require_extended(client, path).await?;
+        let op = Op::Undelete { path: path.clone(), number, to: to.clone() };
+        (client.perform(op).await.map(drop), to)
+    };
+    match undeleted {
+        Err(Error::Refused(Refusal::NotFound)) => return Err(not_in_trash(args)),
+        Err(Error::Refused(exists @ Refusal::Exists)) => {
+            return Err(failure(Exit::NotDone, to, format!("{exists}; --to names another path")));
         }
-        undeleted => undeleted.about(path)?,
+        undeleted => undeleted.about(&to)?,
     }
-    done(json, &json!({ "path": path }));
+    done(json, &json!({ "path": path, "to": to }));
     Ok(())
+}
+
+/// The number of the deletion to restore, and its new path.
+async fn choose_deletion(client: &Client, args: &UndeleteArgs) -> Result<(u64, Path)> {
+    let path = &args.path;
+    let is_chosen = |deleted: &Deleted| {
+        deleted.path == *path && args.deletion.is_none_or(|number| number == deleted.number)
+    };
+    let trash = client.trash(path).await.about(path)?;
+    let deleted = trash.into_iter().rfind(is_chosen).ok_or_else(|| not_in_trash(args))?;
+    let Some(to) = &args.to else { return Ok((deleted.number, path.clone())) };
+    if !deleted.status.is_directory() {
+        to.check_for_file(client).await?;
+    }
+    let to = inside(client, to.path.clone(), path.name()).await?;
+    check_visible(&to).about(&to)?;
+    Ok((deleted.number, to))
+}
+
+fn not_in_trash(args: &UndeleteArgs) -> Failure {
+    let as_number = args.deletion.map(|number| format!(" as deletion {number}"));
+    let why =
+        format!("is not in the trash{}; `fs trash` lists what is", as_number.unwrap_or_default());
+    failure(Exit::No, &args.path, why)
 }
 
 pub(crate) async fn purge(client: &Client, path: &Path, json: bool) -> Result<()> {

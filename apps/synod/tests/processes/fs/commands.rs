@@ -28,7 +28,7 @@ async fn folders_with_odd_names_go_in_and_come_out_and_mistakes_are_explained() 
         ("put in /", "", 2, "-r copies"),
         ("put nothing /", "", 2, "No such file"),
         ("put -r in / --chunk-bytes 65536", "", 0, ""),
-        ("put -r in /", "", 2, "already exists"),
+        ("put -r in / --json", "", 0, "\"skipped\":5"),
         ("ls /in", "", 0, "/in/two\\nlines\n"),
         ("du /in --json", "", 0, "\"bytes\":400000"),
         ("mv /in /in/sub", "", 3, "cannot be moved into itself"),

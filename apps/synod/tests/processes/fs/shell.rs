@@ -99,7 +99,7 @@ fn copy_move_and_remove(cluster: &Cluster) {
 }
 
 fn print_objects(cluster: &Cluster) {
-    let put = json!({ "path": "/a.txt", "files": 1, "directories": 0, "bytes": 3 });
+    let put = json!({ "path": "/a.txt", "files": 1, "directories": 0, "symlinks": 0, "skipped": 0, "bytes": 3 });
     assert_eq!(objects(cluster, "fs put a.txt /", 0), [put]);
     assert_eq!(
         objects(cluster, "fs cat /a.txt --offset 1", 0),

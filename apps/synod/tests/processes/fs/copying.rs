@@ -1,0 +1,190 @@
+//! What `put -r` and `get -r` keep, resuming, links and special files, `truncate` and `undelete`.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::os::unix::net::UnixListener;
+use std::time::{Duration, UNIX_EPOCH};
+
+use synod_files::inode::{Kind, Make};
+use synod_files::{Client, Options};
+
+use super::{healthy, path, start};
+use crate::cluster::{Cluster, until};
+use crate::verbs::{expect, expect_all, objects};
+
+/// Local files and folders with their modes, each folder after its entries.
+const TREE: [(&str, u32); 4] =
+    [("in/run", 0o751), ("in/sub/secret", 0o600), ("in/sub", 0o710), ("in", 0o750)];
+const MODIFIED: Duration = Duration::new(1_000_000_000, 123_456_789);
+
+fn set_time(cluster: &Cluster, name: &str, time: Duration) {
+    fs::File::open(cluster.path(name)).unwrap().set_modified(UNIX_EPOCH + time).unwrap();
+}
+
+fn make_tree(cluster: &Cluster) {
+    fs::create_dir_all(cluster.path("in/sub")).unwrap();
+    fs::write(cluster.path("in/run"), "one").unwrap();
+    fs::write(cluster.path("in/sub/secret"), "two").unwrap();
+    symlink("../run", cluster.path("in/sub/link")).unwrap();
+    UnixListener::bind(cluster.path("in/socket")).unwrap();
+    for (name, mode) in TREE {
+        set_time(cluster, name, MODIFIED);
+        fs::set_permissions(cluster.path(name), Permissions::from_mode(mode)).unwrap();
+    }
+}
+
+/// Downloads `/in` as `out`, and compares the modes and times.
+fn check_copy(cluster: &Cluster, nanos: i64) {
+    expect(cluster, "fs get -r /in out", 0);
+    for (name, mode) in TREE {
+        let copy = fs::metadata(cluster.path(&name.replacen("in", "out", 1))).unwrap();
+        let found = (copy.mode() & 0o7777, copy.mtime(), copy.mtime_nsec());
+        assert_eq!(found, (mode, MODIFIED.as_secs() as i64, nanos), "{name}");
+    }
+}
+
+/// Runs `put`, and returns the numbers of copied and of skipped files.
+fn put(cluster: &Cluster, words: &str) -> [u64; 2] {
+    let summary = &objects(cluster, &format!("fs put {words}"), 0)[0];
+    ["files", "skipped"].map(|field| summary[field].as_u64().unwrap())
+}
+
+async fn start_extended() -> (Cluster, Client) {
+    let (cluster, client) = start(1, "").await;
+    until("the level is 3", async || client.is_extended().await.ok()?.then_some(())).await;
+    (cluster, client)
+}
+
+#[tokio::test]
+async fn a_tree_keeps_its_modes_times_and_links_and_no_link_is_followed() {
+    let (cluster, client) = start_extended().await;
+    make_tree(&cluster);
+    expect_all(&cluster, &[("fs put -r in /in", 0, "in/socket is left out")]);
+    check_copy(&cluster, 123_456_789);
+    assert_eq!(fs::read_link(cluster.path("out/sub/link")).unwrap().to_str(), Some("../run"));
+
+    assert_eq!(put(&cluster, "-r in /"), [0, 3]);
+    fs::write(cluster.path("in/run"), "new").unwrap();
+    expect_all(&cluster, &[("fs put -r in /", 2, "/in/run: already exists with another size")]);
+    fs::write(cluster.path("in/run"), "longer").unwrap();
+    set_time(&cluster, "in/run", MODIFIED);
+    expect(&cluster, "fs put -r in /", 2);
+    assert_eq!(put(&cluster, "-rf in /"), [2, 0]);
+
+    fs::create_dir(cluster.path("outside")).unwrap();
+    let outside = Kind::Symlink(cluster.path("outside").to_str().unwrap().to_owned().into());
+    client.make(Make::new(&path("/in/escape"), outside)).await.unwrap();
+    let mut pipe = Make::new(&path("/in/pipe"), Kind::Fifo);
+    pipe.update.mode = Some(0o6744);
+    client.make(pipe).await.unwrap();
+    expect_all(
+        &cluster,
+        &[
+            ("fs ls -l /in/sub", 0, "\n-rw-------  3 "),
+            ("fs ls -l /in/sub/link", 0, "lrwxrwxrwx  - "),
+            ("fs ls /in/sub", 0, "/in/sub/link -> ../run\n"),
+            ("fs ls -l /in", 0, "prwsr-Sr--"),
+            ("fs stat /in/sub/link --json", 0, r#""target":"../run""#),
+            ("fs stat /in/pipe --json", 0, r#""type":"fifo""#),
+            ("fs cat /in/sub/link", 3, "is a symbolic link to ../run"),
+            ("fs cat /in/pipe --records", 3, "is a named pipe"),
+            ("fs append /in/sub/link record", 3, "is a symbolic link"),
+            ("fs get /in/sub/link -", 3, "is a symbolic link"),
+            ("fs get /in/sub/link", 2, "which -r copies"),
+            ("fs get -r /in/pipe", 2, "is a named pipe"),
+            ("fs get -r /in out", 0, "/in/pipe is left out: it is a named pipe"),
+            ("fs get -rf /in out", 0, ""),
+            // The link of the earlier download now stands where a directory, and then a file, belongs.
+            ("fs rm /in/escape", 0, ""),
+            ("fs put in/run /in/escape/file", 0, ""),
+            ("fs get -rf /in out", 2, "does not follow"),
+            ("fs get -rf /in/escape out/in", 2, "does not follow"),
+            ("fs rm -r /in/escape", 0, ""),
+            ("fs put in/run /in/escape", 0, ""),
+            ("fs get -rf /in out", 2, "no plain file"),
+        ],
+    );
+    assert_eq!(fs::read_dir(cluster.path("outside")).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn a_killed_upload_is_resumed_by_the_same_command() {
+    let (cluster, client) = start_extended().await;
+    fs::create_dir(cluster.path("in")).unwrap();
+    (0..3).for_each(|name| fs::write(cluster.path(&format!("in/{name}")), "text").unwrap());
+    // This file is too large to be finished before the kill.
+    fs::File::create(cluster.path("in/large")).unwrap().set_len(8 << 30).unwrap();
+    let mut upload = cluster.command(&["fs", "put", "-r", "in", "/copy"]).spawn().unwrap();
+    let is_halfway = async || {
+        let entries = client.list(&path("/copy")).await.ok()?;
+        let finished = entries.iter().filter(|(name, _)| !name.starts_with('.')).count();
+        (finished == 3 && entries.len() == 5).then_some(())
+    };
+    until("the small files are finished, beside a marker and a draft", is_halfway).await;
+    upload.kill().unwrap();
+    upload.wait().unwrap();
+
+    fs::write(cluster.path("in/large"), "smaller").unwrap();
+    assert_eq!(put(&cluster, "-r in /copy"), [1, 3]);
+    assert_eq!(
+        expect(&cluster, "fs ls -1R /copy", 0).out,
+        "/copy/0\n/copy/1\n/copy/2\n/copy/large\n"
+    );
+    assert_eq!(expect(&cluster, "fs cat /copy/large", 0).out, "smaller");
+    assert_eq!(expect(&cluster, "fs trash", 0).out, "");
+
+    restore_older_versions(&cluster);
+    expect_all(
+        &cluster,
+        &[
+            ("fs truncate /copy/0 --size 2", 0, ""),
+            ("fs truncate /copy/0 --size 4", 0, ""),
+            ("fs cat /copy/0", 0, "te\0\0"),
+            ("fs truncate /copy --size 0", 3, "is a directory"),
+            ("fs truncate /none --size 0", 1, "does not exist"),
+            ("fs truncate /copy/0 --size 18446744073709551615", 3, "too large"),
+        ],
+    );
+}
+
+fn restore_older_versions(cluster: &Cluster) {
+    for text in ["first", "second", "third"] {
+        fs::write(cluster.path("draft"), text).unwrap();
+        expect(cluster, "fs put -f draft /text", 0);
+    }
+    let first = &objects(cluster, "fs trash /text", 0)[0]["deletion"];
+    expect_all(
+        cluster,
+        &[
+            ("fs trash", 0, &format!("/text\t--deletion {first}\n")),
+            (&format!("fs undelete /text --deletion {first}"), 3, "--to names another path"),
+            ("fs undelete /text --deletion 1 --to /old", 1, "not in the trash as deletion 1"),
+            ("fs undelete /text --to /none/", 2, "is no directory"),
+            (&format!("fs undelete /text --deletion {first} --to /old"), 0, ""),
+            ("fs undelete /text --to /copy", 0, ""),
+            ("fs cat /old /copy/text /text", 0, "firstsecondthird"),
+        ],
+    );
+}
+
+#[tokio::test]
+async fn below_feature_level_3_copies_keep_milliseconds_and_new_operations_are_refused() {
+    let mut cluster = Cluster::make(1, "services = [\"kv\", \"fs\"]\n[limits]\npeer_version = 7");
+    cluster.run_all();
+    cluster.ready().await;
+    healthy(&Client::new(&cluster.https, Options::default()), 1).await;
+    make_tree(&cluster);
+    expect_all(&cluster, &[("fs put -r in /in", 0, "symbolic links need feature level 3")]);
+    check_copy(&cluster, 123_000_000);
+    assert_eq!(put(&cluster, "-r in /"), [0, 2]);
+    expect_all(
+        &cluster,
+        &[
+            ("fs truncate /in/run --size 0", 3, "feature level 3"),
+            ("fs rm /in/run", 0, ""),
+            ("fs undelete /in/run --to /other", 3, "feature level 3"),
+            ("fs undelete /in/run", 0, ""),
+            ("fs ls -l /in/run", 0, "-rwxr-x--x"),
+        ],
+    );
+}

@@ -1,0 +1,94 @@
+//! Lets a repeated `put -r` continue an unfinished one.
+//!
+//! A file gets its name only when it has all its bytes and its time. A file with the size and the
+//! time of its source is therefore complete.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::ffi::OsStrExt;
+
+use synod_cli::exit::Result;
+use synod_files::inode::Kind;
+use synod_files::{Client, Path};
+
+use crate::args::CopyArgs;
+use crate::entry::{self, Entry};
+use crate::plan::{Item, NEEDS_FORCE, NOT_A_FILE, Plan, refuse};
+use crate::{About, draft};
+
+const DIFFERS: &str = "already exists with another size or time; use --force to replace it";
+
+/// The empty file that marks `copy` as an unfinished copy of the folder `source`. Without it, the
+/// repeated command would copy the folder into `copy`, which exists by then.
+pub(crate) fn marker(source: &std::path::Path, copy: &Path) -> Option<Path> {
+    let hash = synod_codec::hash(source.canonicalize().ok()?.as_os_str().as_bytes());
+    copy.join(&format!(".put-unfinished-{hash:016x}")).ok()
+}
+
+/// The entries that exist at the paths of a plan, and in its directories.
+pub(crate) struct Existing(BTreeMap<Path, Entry>);
+
+impl Existing {
+    /// Takes one request per page of an existing directory, and none for a new directory's entries.
+    pub(crate) async fn find(client: &Client, plan: &Plan, roots: &[Path]) -> Result<Self> {
+        let mut found = BTreeMap::new();
+        for root in roots {
+            found.extend(entry::find(client, root).await?.map(|entry| (root.clone(), entry)));
+        }
+        for Item { path, .. } in &plan.directories {
+            if found.get(path).is_some_and(|entry| entry.status.is_directory()) {
+                for (name, entry) in entry::list(client, path).await? {
+                    found.insert(path.join(&name).about(&name)?, entry);
+                }
+            }
+        }
+        Ok(Self(found))
+    }
+
+    pub(crate) fn contains(&self, path: &Path) -> bool {
+        self.0.contains_key(path)
+    }
+
+    pub(crate) fn is_directory(&self, path: &Path) -> bool {
+        self.0.get(path).is_some_and(|entry| entry.status.is_directory())
+    }
+
+    /// Takes the finished files and links out of the plan, and returns their number. Fails if another
+    /// one would replace something without `--force`.
+    pub(crate) fn skip_finished(&self, plan: &mut Plan, flags: CopyArgs) -> Result<usize> {
+        let mut skipped = 0;
+        for items in [&mut plan.files, &mut plan.symlinks] {
+            for item in std::mem::take(items) {
+                match self.0.get(&item.path) {
+                    Some(found) if found.status.is_directory() => {
+                        return refuse(item.path, NOT_A_FILE);
+                    }
+                    Some(found) if !flags.force && is_copy(found, &item) => skipped += 1,
+                    Some(_) if !flags.force => {
+                        let is_compared = item.kind == Kind::File && item.attributes.is_some();
+                        return refuse(item.path, if is_compared { DIFFERS } else { NEEDS_FORCE });
+                    }
+                    Some(_) | None => items.push(item),
+                }
+            }
+        }
+        Ok(skipped)
+    }
+
+    /// The drafts that a killed command has left of the files that are still to be copied.
+    pub(crate) fn drafts(&self, plan: &Plan) -> Vec<&Path> {
+        let paths = || plan.files.iter().map(|item| &item.path);
+        let (stems, sources): (BTreeSet<_>, BTreeSet<_>) =
+            (paths().map(draft::stem).collect(), paths().collect());
+        let is_draft = |path: &&Path| {
+            draft::stem_of_draft(path).is_some_and(|stem| stems.contains(stem))
+                && !sources.contains(path)
+        };
+        self.0.keys().filter(is_draft).collect()
+    }
+}
+
+fn is_copy(found: &Entry, item: &Item) -> bool {
+    let Some(attributes) = item.attributes else { return false };
+    let is_equal = found.status.size == item.bytes && attributes.has_time_of(found);
+    found.kind == item.kind && (is_equal || item.kind != Kind::File)
+}
