@@ -1,5 +1,6 @@
 //! Backups of clusters that serve and fail, and the clusters that are made of them.
 
+mod inodes;
 mod outside;
 
 use std::cell::{Cell, RefCell};

@@ -2,7 +2,10 @@
 //!
 //! A walk of the live tree would miss a file that is moved meanwhile, so the copy is made of a snapshot.
 
-use std::collections::BTreeSet;
+mod piece;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -10,14 +13,16 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{StreamExt, TryStreamExt};
-use serde::{Deserialize, Serialize};
+use synod_files::inode::{InodeError, Stat};
 use synod_files::{
-    Access, Attribute, Change, Client, Error, File, Layout, LossDetector, Options, Path, Refusal,
-    SNAPSHOTS, Status,
+    Change, Client, Error, File, InodeId, LossDetector, Options, Path, Refusal, SNAPSHOTS,
 };
 use synod_io::clock::now;
 use synod_io::random;
 use synod_node::backup::external::{ExternalData, Sink, Source, Step, Transfer};
+use tokio::time::{Instant, sleep};
+
+use piece::{Extension, Piece};
 
 /// The functions that back up and restore files.
 pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
@@ -36,67 +41,10 @@ const PARALLEL: usize = 16;
 const PREFIX: &str = "backup-";
 /// Age at which a snapshot counts as left behind by a killed backup.
 const ABANDONED: Duration = Duration::from_hours(72);
+/// Interval between checks whether a new cluster has reached feature level 3.
+const LEVEL_POLL: Duration = Duration::from_millis(200);
 
 type Done<T = ()> = Result<T, Error>;
-
-/// One chunk of a backup: a part of a file, or a directory. A directory follows its entries, since
-/// creating them changes its time. The fields are part of the backup format.
-#[derive(Clone, Serialize, Deserialize)]
-struct Piece {
-    path: Path,
-    /// `None` for a directory.
-    layout: Option<Layout>,
-    access: Access,
-    modified_ms: u64,
-    accessed_ms: u64,
-    is_first: bool,
-    is_last: bool,
-    offset: u64,
-    bytes: Bytes,
-}
-
-impl Piece {
-    /// The only piece of a directory or an empty file.
-    fn of(path: Path, status: &Status) -> Self {
-        let &Status { layout, modified_ms, accessed_ms, .. } = status;
-        let (access, is_first, is_last) = ((*status.access).clone(), true, true);
-        let (offset, bytes) = (0, Bytes::new());
-        Self { path, layout, access, modified_ms, accessed_ms, is_first, is_last, offset, bytes }
-    }
-
-    fn decode(chunk: &[u8]) -> Result<Self, String> {
-        synod_codec::decode(chunk).map_err(|error| error.to_string())
-    }
-
-    fn save(&self, sink: &mut dyn Sink) -> Result<(), String> {
-        let mut chunk = Vec::new();
-        synod_codec::encode(self, &mut chunk);
-        sink.chunk(&chunk)
-    }
-
-    /// Whether the piece is a whole file, and so independent of all other pieces.
-    fn is_whole_file(&self) -> bool {
-        self.layout.is_some() && self.is_first && self.is_last
-    }
-
-    async fn write(self, client: &Client) -> Done {
-        let (path, access) = (&self.path, &self.access);
-        let mut attributes =
-            vec![Attribute::Modified(self.modified_ms), Attribute::Accessed(self.accessed_ms)];
-        if let Some(layout) = self.layout {
-            let file = match self.is_first {
-                true => client.create_as(path, layout, access.clone(), true).await?,
-                false => client.open(path).await?,
-            };
-            file.write(self.offset, self.bytes).await?;
-        } else {
-            client.make_directory(path).await?;
-            let from = (*client.status(path).await?.access).clone();
-            attributes.push(Attribute::Access { from, to: access.clone() });
-        }
-        if self.is_last { client.change(path, Change::Set(attributes)).await } else { Ok(()) }
-    }
-}
 
 /// A range of a file that is still to be read into its piece.
 struct Unread {
@@ -105,9 +53,21 @@ struct Unread {
     piece: Piece,
 }
 
+/// The state of a backup's walk through its snapshot.
+#[derive(Default)]
+struct Walk {
+    /// Whether the cluster is at feature level 3, so that files can have extensions.
+    is_extended: bool,
+    /// The first name of each file that has several.
+    originals: BTreeMap<InodeId, Path>,
+    /// The files that could not be read.
+    lost: BTreeSet<Path>,
+}
+
 /// The state of one backup or restore.
 struct Files {
     client: Client,
+    timeout: Duration,
     detector: LossDetector,
     /// The path of the backup's snapshot, which may not exist yet.
     snapshot: Path,
@@ -135,7 +95,7 @@ impl Transfer for Files {
     }
 
     fn write_back<'a>(&'a self, source: Source<'a>) -> Step<'a> {
-        Box::pin(write_back(&self.client, source))
+        Box::pin(self.restore(source))
     }
 }
 
@@ -147,15 +107,17 @@ impl Files {
         let snapshot =
             format!("/{SNAPSHOTS}/{PREFIX}{}-{:08x}", now().as_secs(), random::u64() as u32);
         let snapshot = snapshot.parse().expect("this is a valid path");
-        Self { detector: LossDetector::new(&client), client, snapshot }
+        Self { detector: LossDetector::new(&client), client, timeout, snapshot }
     }
 
     async fn save_tree(&self, sink: &mut dyn Sink) -> Result<(), String> {
-        let root = about(self.snapshot.clone(), self.take_snapshot()).await?;
+        let mut walk = Walk::default();
+        let root = about(self.snapshot.clone(), self.begin(&mut walk)).await?;
         // Directories, each with the name after which its listing resumes.
-        let mut stack = vec![(Piece::of(Path::root(), &root), String::new())];
+        let mut stack = vec![(root, String::new())];
         while let Some((directory, after)) = stack.pop() {
-            let listed = about(directory.path.clone(), self.list(&directory.path, &after)).await?;
+            let listed = self.list(&directory.path, &after, &mut walk);
+            let listed = about(directory.path.clone(), listed).await?;
             let Some(last) = listed.last().and_then(|entry| entry.path.name()) else {
                 directory.save(sink)?;
                 continue;
@@ -164,16 +126,30 @@ impl Files {
             let (files, directories): (Vec<_>, Vec<_>) =
                 listed.into_iter().partition(|entry| entry.layout.is_some());
             stack.extend(directories.into_iter().map(|entry| (entry, String::new())));
-            self.save_files(files, sink).await?;
+            let (named, regular): (Vec<_>, Vec<_>) = files
+                .into_iter()
+                .partition(|file| file.original().is_some() || file.special().is_some());
+            self.save_files(regular, &mut walk.lost, sink).await?;
+            for piece in named {
+                match piece.original().filter(|original| walk.lost.contains(original)) {
+                    Some(original) => sink.missing(piece.path.as_str(), &linked_to(original))?,
+                    None => piece.save(sink)?,
+                }
+            }
         }
         Ok(())
     }
 
     /// No request is in flight while the sink is called, since a slow sink would make it time out.
-    async fn save_files(&self, files: Vec<Piece>, sink: &mut dyn Sink) -> Result<(), String> {
+    async fn save_files(
+        &self,
+        files: Vec<Piece>,
+        lost: &mut BTreeSet<Path>,
+        sink: &mut dyn Sink,
+    ) -> Result<(), String> {
         let cuts = stream::iter(files).map(|file| about(file.path.clone(), self.cut(file)));
         let cuts: Vec<_> = cuts.buffered(PARALLEL).try_collect().await?;
-        let (mut unread, mut lost) = (cuts.into_iter().flatten(), BTreeSet::new());
+        let mut unread = cuts.into_iter().flatten();
         loop {
             let wanted = unread.by_ref().filter(|unread| !lost.contains(&unread.piece.path));
             let batch: Vec<_> = wanted.take(PARALLEL).collect();
@@ -181,10 +157,13 @@ impl Files {
                 return Ok(());
             }
             let read = join_all(batch.iter().map(|unread| self.read(unread))).await;
-            for (Unread { range, piece, .. }, bytes) in batch.into_iter().zip(read) {
+            for (Unread { range, mut piece, .. }, bytes) in batch.into_iter().zip(read) {
                 match bytes {
                     _ if lost.contains(&piece.path) => {}
-                    Ok(bytes) => Piece { offset: range.start, bytes, ..piece }.save(sink)?,
+                    Ok(bytes) => {
+                        (piece.offset, piece.bytes) = (range.start, bytes);
+                        piece.save(sink)?;
+                    }
                     Err(error) if self.detector.is_loss(&error).await => {
                         sink.missing(piece.path.as_str(), &error.to_string())?;
                         lost.insert(piece.path);
@@ -200,8 +179,19 @@ impl Files {
         Ok(file.read(range.clone()).await?.into())
     }
 
+    /// Takes the snapshot, and returns the piece of its root.
+    async fn begin(&self, walk: &mut Walk) -> Done<Piece> {
+        self.take_snapshot().await?;
+        // The level never falls, so a snapshot that was taken below it has no extensions.
+        walk.is_extended = self.client.is_extended().await?;
+        match walk.is_extended {
+            true => self.describe(Path::root(), self.client.stat(&self.snapshot).await?).await,
+            false => Ok(Piece::of(Path::root(), &self.client.status(&self.snapshot).await?)),
+        }
+    }
+
     /// Takes the snapshot, and removes abandoned ones.
-    async fn take_snapshot(&self) -> Done<Status> {
+    async fn take_snapshot(&self) -> Done {
         let (client, all) = (&self.client, self.snapshot.parent());
         client.make_directory(&all).await?;
         for (name, _) in client.list(&all).await? {
@@ -211,17 +201,44 @@ impl Files {
                 remove(client, &all.join(&name)?).await?;
             }
         }
-        client.change(&Path::root(), Change::Snapshot(self.snapshot.clone())).await?;
-        client.status(&self.snapshot).await
+        client.change(&Path::root(), Change::Snapshot(self.snapshot.clone())).await
     }
 
     fn inside(&self, path: &Path) -> Done<Path> {
         Ok(path.names().try_fold(self.snapshot.clone(), |path, name| path.join(name))?)
     }
 
-    async fn list(&self, directory: &Path, after: &str) -> Done<Vec<Piece>> {
-        let entries = self.client.list_after(&self.inside(directory)?, after).await?;
-        entries.iter().map(|(name, status)| Ok(Piece::of(directory.join(name)?, status))).collect()
+    /// A page of a directory's entries. Only extended attributes cost further requests.
+    async fn list(&self, directory: &Path, after: &str, walk: &mut Walk) -> Done<Vec<Piece>> {
+        let inside = self.inside(directory)?;
+        if !walk.is_extended {
+            let entries = self.client.list_after(&inside, after).await?.into_iter();
+            return entries
+                .map(|(name, status)| Ok(Piece::of(directory.join(&name)?, &status)))
+                .collect();
+        }
+        let mut pieces = Vec::new();
+        for (name, stat) in self.client.entries_after(&inside, after).await?.1 {
+            let path = directory.join(&name)?;
+            let original = (stat.links > 1 && !stat.status.is_directory())
+                .then(|| walk.originals.entry(stat.status.id).or_insert(path.clone()).clone())
+                .filter(|original| *original != path);
+            pieces.push(async move {
+                let Some(original) = original else { return self.describe(path, stat).await };
+                let mut piece = Piece::of(path, &stat.status);
+                piece.extension = Some(Extension::HardLink(original));
+                Ok(piece)
+            });
+        }
+        stream::iter(pieces).buffered(PARALLEL).try_collect().await
+    }
+
+    async fn describe(&self, path: Path, stat: Stat) -> Done<Piece> {
+        let attributes = match stat.has_attributes {
+            true => self.client.attributes(&self.inside(&path)?).await?,
+            false => BTreeMap::new(),
+        };
+        Ok(Piece::of_inode(path, stat, attributes))
     }
 
     /// The reads that make the pieces of a file. Holes stay holes.
@@ -232,9 +249,68 @@ impl Files {
         let ranges = ranges(chunks, file.length());
         let last = ranges.len() - 1;
         Ok(ranges.into_iter().enumerate().map(move |(number, range)| {
-            let piece = Piece { is_first: number == 0, is_last: number == last, ..empty.clone() };
+            let mut piece = empty.clone();
+            (piece.is_first, piece.is_last) = (number == 0, number == last);
             Unread { file: file.clone(), range, piece }
         }))
+    }
+
+    async fn restore(&self, source: Source<'_>) -> Result<(), String> {
+        let Source { chunks, missing, refused } = source;
+        let rejected = RefCell::new(BTreeSet::new());
+        let write = async |piece: Piece| {
+            // The cluster has something else at the name of a rejected original.
+            let why = match piece.original().filter(|path| rejected.borrow().contains(*path)) {
+                Some(original) => linked_to(original),
+                None => match piece.write(&self.client).await {
+                    Err(Error::Refused(
+                        why @ (Refusal::IsADirectory | Refusal::NotADirectory | Refusal::Exists),
+                    )) => why.to_string(),
+                    written => return written.map_err(|error| named(&piece.path, &error)),
+                },
+            };
+            refused(piece.path.as_str(), &why);
+            rejected.borrow_mut().insert(piece.path);
+            Ok(())
+        };
+        let (mut in_flight, mut was_link, mut has_level) = (FuturesUnordered::new(), false, false);
+        for chunk in chunks {
+            let piece = Piece::decode(&chunk)?;
+            // The beginning of a lost file must not pass for the file.
+            if missing.contains(piece.path.as_str()) {
+                continue;
+            }
+            // A run of hard links waits for the files before it.
+            let is_link = piece.original().is_some();
+            let needs_level = piece.extension.is_some() && !has_level;
+            let is_parallel = piece.is_whole_file() && (was_link || !is_link) && !needs_level;
+            let others = if is_parallel { PARALLEL - 1 } else { 0 };
+            was_link = is_link;
+            while in_flight.len() > others {
+                in_flight.try_next().await?;
+            }
+            if needs_level {
+                about(piece.path.clone(), self.await_level()).await?;
+                has_level = true;
+            }
+            match piece.is_whole_file() {
+                true => in_flight.push(write(piece)),
+                false => write(piece).await?,
+            }
+        }
+        in_flight.try_collect().await
+    }
+
+    /// Waits for feature level 3, which a new cluster reaches soon after all its nodes have started.
+    async fn await_level(&self) -> Done {
+        let deadline = Instant::now() + self.timeout;
+        while !self.client.is_extended().await? {
+            if Instant::now() >= deadline {
+                return Err(InodeError::NotUpgraded.into());
+            }
+            sleep(LEVEL_POLL).await;
+        }
+        Ok(())
     }
 }
 
@@ -259,6 +335,10 @@ fn named(path: &Path, error: &Error) -> String {
     format!("{:?}: {error}", path.as_str())
 }
 
+fn linked_to(original: &Path) -> String {
+    format!("it is a hard link to {:?}", original.as_str())
+}
+
 async fn remove(client: &Client, path: &Path) -> Done {
     for change in [Change::Delete { recursive: true }, Change::Purge] {
         match client.change(path, change).await {
@@ -267,35 +347,4 @@ async fn remove(client: &Client, path: &Path) -> Done {
         }
     }
     Ok(())
-}
-
-async fn write_back(client: &Client, source: Source<'_>) -> Result<(), String> {
-    let Source { chunks, missing, refused } = source;
-    let write = async |piece: Piece| {
-        let path = piece.path.clone();
-        match piece.write(client).await {
-            Err(Error::Refused(
-                why @ (Refusal::IsADirectory | Refusal::NotADirectory | Refusal::Exists),
-            )) => refused(path.as_str(), &why.to_string()),
-            written => written.map_err(|error| named(&path, &error))?,
-        }
-        Ok::<_, String>(())
-    };
-    let mut in_flight = FuturesUnordered::new();
-    for chunk in chunks {
-        let piece = Piece::decode(&chunk)?;
-        // The beginning of a lost file must not pass for the file.
-        if missing.contains(piece.path.as_str()) {
-            continue;
-        }
-        let others = if piece.is_whole_file() { PARALLEL - 1 } else { 0 };
-        while in_flight.len() > others {
-            in_flight.try_next().await?;
-        }
-        match piece.is_whole_file() {
-            true => in_flight.push(write(piece)),
-            false => write(piece).await?,
-        }
-    }
-    in_flight.try_collect().await
 }

@@ -1,0 +1,105 @@
+//! Backups of what a mount creates: links, special files, owners, exact times and extended attributes.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use bytes::Bytes;
+use synod_files::inode::{Kind, Make, Op, Owner, Stat, Time, Update};
+use synod_files::{Client, InodeId, Layout, Options, Path};
+
+use super::{json_output, words};
+use crate::cluster::{Cluster, until};
+
+const SERVICES: &str = r#"services = ["kv", "fs"]"#;
+const BELOW_LEVEL_3: &str = "peer_version = 7";
+
+fn path(text: &str) -> Path {
+    text.parse().unwrap()
+}
+
+async fn start(settings: &str) -> (Cluster, Client) {
+    let cluster = Cluster::start_with(1, settings).await;
+    let client = Client::new(&cluster.https, Options::default());
+    until("the chunk server is known", async || client.servers().await.ok()?.pop_first()).await;
+    (cluster, client)
+}
+
+async fn add_inodes(client: &Client) {
+    client.make_directory(&path("/links/only")).await.unwrap();
+    for (name, kind) in [
+        ("/links/only/symlink", Kind::Symlink(Bytes::from_static(b"../\xff"))),
+        ("/d/pipe", Kind::Fifo),
+        ("/d/device", Kind::CharDevice(259)),
+    ] {
+        client.make(Make::new(&path(name), kind)).await.unwrap();
+    }
+    for (original, name) in [("/d/f", "/d/g"), ("/d/f", "/links/f"), ("/d/pipe", "/d/same")] {
+        client.perform(Op::Link((&path(original)).into(), (&path(name)).into())).await.unwrap();
+    }
+    for name in ["/", "/d", "/d/f", "/d/pipe"] {
+        let mut update = Update::default();
+        update.mode = Some(0o6750);
+        update.owner = Some(Owner { name: "ann".into(), id: Some(1_001) });
+        update.group = Some(Owner { name: "staff".into(), id: Some(50) });
+        update.accessed = Some(Time { seconds: -5, nanos: 1 });
+        update.modified = Some(Time { seconds: 7, nanos: 123_456_789 });
+        client.update(&path(name), update).await.unwrap();
+        let (subject, value) = ((&path(name)).into(), Some(name.into()));
+        let set = Op::SetAttribute { subject, name: "user.name".into(), value, exists: None };
+        client.perform(set).await.unwrap();
+    }
+}
+
+/// Each path with its attributes and contents. Inodes are numbered in the order of the walk.
+async fn tree(client: &Client) -> BTreeMap<Path, (Stat, BTreeMap<String, Bytes>, Vec<u8>)> {
+    let (mut tree, mut ids, mut stack) = (BTreeMap::new(), BTreeMap::new(), vec![Path::root()]);
+    while let Some(path) = stack.pop() {
+        let (mut stat, mut contents) = (client.stat(&path).await.unwrap(), Vec::new());
+        if stat.kind == Kind::Directory {
+            let entries = client.list(&path).await.unwrap();
+            stack.extend(entries.iter().map(|(name, _)| path.join(name).unwrap()));
+        } else if stat.kind == Kind::File {
+            contents = client.open(&path).await.unwrap().read(0..u64::MAX).await.unwrap();
+        }
+        let next = InodeId(ids.len() as u64);
+        stat.status.id = *ids.entry(stat.status.id).or_insert(next);
+        stat.changed = Time::from_ms(0);
+        let attributes = client.attributes(&path).await.unwrap();
+        tree.insert(path, (stat, attributes, contents));
+    }
+    tree
+}
+
+#[tokio::test]
+async fn links_owners_and_attributes_survive_and_only_they_need_feature_level_3() {
+    let (old, files) = start(SERVICES).await;
+    until("the level is 3", async || files.is_extended().await.ok()?.then_some(())).await;
+    for name in ["/d/f", "/d/plain"] {
+        let layout = Layout { copies: 1, chunk_bytes: 64 << 10 };
+        files.create(&path(name), layout).await.unwrap().write(0, vec![7; 70_000]).await.unwrap();
+    }
+    json_output(&old.synod_with_long_timeout(&words("backup plain --json")));
+    add_inodes(&files).await;
+    let expected = tree(&files).await;
+    json_output(&old.synod_with_long_timeout(&words("backup full --json")));
+
+    let (mut new, restored) = start(&format!("{SERVICES}\n[limits]\n{BELOW_LEVEL_3}")).await;
+    for name in ["plain", "full"] {
+        fs::copy(old.path(name), new.path(name)).unwrap();
+    }
+    json_output(&new.synod_with_long_timeout(&words("restore plain --into cluster.toml --json")));
+    let restore = "restore full --into cluster.toml --overwrite --json";
+    let early = new.synod(&words(&format!("{restore} --timeout-ms 3000")));
+    assert!(early.code == Some(4) && (early.out + &early.err).contains("feature level 3"));
+
+    new.kill_all();
+    let config = fs::read_to_string(new.config(1)).unwrap();
+    fs::write(new.config(1), config.replace(BELOW_LEVEL_3, "")).unwrap();
+    new.run(1);
+    new.ready().await;
+    // The second restore finds every name taken, and directories with another group than /d/plain.
+    for _ in 0..2 {
+        json_output(&new.synod_with_long_timeout(&words(restore)));
+        assert!(tree(&restored).await == expected, "{:?}", tree(&restored).await.keys());
+    }
+}

@@ -1,0 +1,212 @@
+//! The chunks of a backup of files, and how each is written back.
+//!
+//! A chunk is a [`Piece`]. An [`Extension`] follows the piece only if it needs one, so older programs
+//! can restore every backup without links, special files and the like. They reject the others.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use synod_files::inode::{Kind, Make, Op, Owner, Stat, Time, Update};
+use synod_files::{Access, Attribute, Change, Client, Error, Layout, Path, Refusal, Status};
+use synod_node::backup::external::Sink;
+
+use super::Done;
+
+/// A part of a file, or a directory. A directory follows its entries, since creating them changes
+/// its time. The fields are part of the backup format.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Piece {
+    pub(super) path: Path,
+    /// `None` for a directory.
+    pub(super) layout: Option<Layout>,
+    access: Access,
+    modified_ms: u64,
+    accessed_ms: u64,
+    pub(super) is_first: bool,
+    pub(super) is_last: bool,
+    pub(super) offset: u64,
+    pub(super) bytes: Bytes,
+    /// Only the last piece of a file can have one.
+    #[serde(skip)]
+    pub(super) extension: Option<Extension>,
+}
+
+/// The part of a file or directory that needs feature level 3. It is part of the backup format.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Extension {
+    Details(Box<Details>),
+    /// The piece is another name of the file that the backup has at this earlier path.
+    HardLink(Path),
+}
+
+/// The attributes that a [`Status`] lacks.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Details {
+    kind: Kind,
+    uid: Option<u32>,
+    gid: Option<u32>,
+    mode: u16,
+    accessed: Time,
+    modified: Time,
+    attributes: BTreeMap<String, Bytes>,
+}
+
+impl Piece {
+    /// The only piece of a directory or an empty file.
+    pub(super) fn of(path: Path, status: &Status) -> Self {
+        Self {
+            path,
+            layout: status.layout,
+            access: Access::clone(&status.access),
+            modified_ms: status.modified_ms,
+            accessed_ms: status.accessed_ms,
+            is_first: true,
+            is_last: true,
+            offset: 0,
+            bytes: Bytes::new(),
+            extension: None,
+        }
+    }
+
+    /// Like `of`, with an extension if the status does not say everything.
+    pub(super) fn of_inode(path: Path, stat: Stat, attributes: BTreeMap<String, Bytes>) -> Self {
+        let Stat { status, kind, uid, gid, mode, accessed, modified, .. } = stat;
+        let is_plain = matches!(kind, Kind::File | Kind::Directory)
+            && (uid, gid, mode) == (None, None, status.access.mode)
+            && [accessed, modified] == [status.accessed_ms, status.modified_ms].map(Time::from_ms)
+            && attributes.is_empty();
+        let details = Details { kind, uid, gid, mode, accessed, modified, attributes };
+        let extension = (!is_plain).then(|| Extension::Details(details.into()));
+        Self { extension, ..Self::of(path, &status) }
+    }
+
+    pub(super) fn decode(chunk: &[u8]) -> Result<Self, String> {
+        synod_codec::decode(chunk).or_else(|_| {
+            let (piece, extension) = synod_codec::decode::<(Self, Extension)>(chunk)
+                .map_err(|error| error.to_string())?;
+            Ok(Self { extension: Some(extension), ..piece })
+        })
+    }
+
+    pub(super) fn save(&self, sink: &mut dyn Sink) -> Result<(), String> {
+        let mut chunk = Vec::new();
+        synod_codec::encode(self, &mut chunk);
+        if let Some(extension) = self.extension.as_ref().filter(|_| self.is_last) {
+            synod_codec::encode(extension, &mut chunk);
+        }
+        sink.chunk(&chunk)
+    }
+
+    /// Whether the piece is a whole file, and so independent of all other files.
+    pub(super) fn is_whole_file(&self) -> bool {
+        self.layout.is_some() && self.is_first && self.is_last
+    }
+
+    /// The earlier name of the file, if the piece is a hard link.
+    pub(super) fn original(&self) -> Option<&Path> {
+        match &self.extension {
+            Some(Extension::HardLink(original)) => Some(original),
+            Some(Extension::Details(_)) | None => None,
+        }
+    }
+
+    fn details(&self) -> Option<&Details> {
+        match &self.extension {
+            Some(Extension::Details(details)) => Some(details),
+            Some(Extension::HardLink(_)) | None => None,
+        }
+    }
+
+    /// The kind of a symbolic link or a special file.
+    pub(super) fn special(&self) -> Option<&Kind> {
+        let kind = &self.details()?.kind;
+        (!matches!(kind, Kind::File | Kind::Directory)).then_some(kind)
+    }
+
+    /// Writes the piece in place of what has its name. Can be repeated.
+    pub(super) async fn write(&self, client: &Client) -> Done {
+        let path = &self.path;
+        if let Some(original) = self.original() {
+            return self.link(client, original).await;
+        }
+        if let Some(kind) = self.special() {
+            let mut make = Make::new(path, kind.clone());
+            (make.layout, make.replace) = (self.layout.unwrap_or_default(), true);
+            self.add_name(client, Op::Make(make.into())).await?;
+        } else if let Some(layout) = self.layout {
+            let file = match self.is_first {
+                true => client.create_as(path, layout, self.access.clone(), true).await?,
+                false => client.open(path).await?,
+            };
+            file.write(self.offset, self.bytes.clone()).await?;
+        } else {
+            client.make_directory(path).await?;
+        }
+        if !self.is_last {
+            return Ok(());
+        }
+        let Some(details) = self.details() else { return self.set_status(client).await };
+        // A file was created with its ACL, and the details set everything else.
+        if details.kind != Kind::File {
+            self.set_status(client).await?;
+        }
+        self.set_details(client, details).await
+    }
+
+    async fn set_status(&self, client: &Client) -> Done {
+        let set = async |from: Access| {
+            let attributes = vec![
+                Attribute::Modified(self.modified_ms),
+                Attribute::Accessed(self.accessed_ms),
+                Attribute::Access { from, to: self.access.clone() },
+            ];
+            client.change(&self.path, Change::Set(attributes)).await
+        };
+        // A file has its access already, unless it has inherited the group of its directory.
+        if self.layout.is_some() && self.special().is_none() {
+            match set(self.access.clone()).await {
+                Err(Error::Refused(Refusal::Superseded)) => {}
+                result => return result,
+            }
+        }
+        set(Access::clone(&client.status(&self.path).await?.access)).await
+    }
+
+    async fn set_details(&self, client: &Client, details: &Details) -> Done {
+        for (name, value) in &details.attributes {
+            let (subject, name, value) = ((&self.path).into(), name.clone(), Some(value.clone()));
+            client.perform(Op::SetAttribute { subject, name, value, exists: None }).await?;
+        }
+        let mut update = Update::default();
+        update.mode = Some(details.mode);
+        update.owner = Some(Owner { name: self.access.owner.clone(), id: details.uid });
+        update.group = Some(Owner { name: self.access.group.clone(), id: details.gid });
+        (update.accessed, update.modified) = (Some(details.accessed), Some(details.modified));
+        client.update(&self.path, update).await.map(drop)
+    }
+
+    async fn link(&self, client: &Client, original: &Path) -> Done {
+        let link = Op::Link(original.into(), (&self.path).into());
+        match self.add_name(client, link.clone()).await {
+            Err(Error::Refused(Refusal::Exists)) => {
+                client
+                    .perform(Op::Remove { name: (&self.path).into(), is_directory: false })
+                    .await?;
+                self.add_name(client, link).await
+            }
+            result => result,
+        }
+    }
+
+    /// Performs an operation that needs the piece's directory, which comes later in the backup.
+    async fn add_name(&self, client: &Client, op: Op) -> Done {
+        match client.perform(op.clone()).await {
+            Err(Error::Refused(Refusal::NotFound)) => {
+                client.make_directory(&self.path.parent()).await?;
+                client.perform(op).await.map(drop)
+            }
+            result => result.map(drop),
+        }
+    }
+}
