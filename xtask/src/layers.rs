@@ -37,6 +37,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("services/*/client", &["core/*", "drivers/tls", "services/OWN/core"]),
     ("services/fs/client", &["services/fs/chunks", "services/fs/namespace"]),
     ("services/*/server", SERVER),
+    ("services/fs/mount", &["services/fs/client"]),
     ("services/fs/webhdfs", SERVER),
     ("services/kv/etcd", SERVER),
     ("services/tasks/agent", SERVER),

@@ -11,7 +11,7 @@ use synod_io::clock;
 use synod_tls::DENIED;
 use tokio::sync::watch;
 
-use crate::{Gate, Origin, Security};
+use crate::{Gate, Origin, Security, Unidentified};
 
 /// An identified caller. HTTP routes receive it as an `Extension`.
 #[derive(Clone)]
@@ -98,6 +98,22 @@ impl Caller {
     /// The same caller on another connection.
     pub(crate) fn at(self, origin: &Origin) -> Self {
         Self { address: origin.address, ..self }
+    }
+
+    /// Identifies a client of this caller, which must be a node without a list of users. The
+    /// arguments are those of [`Security::identify`].
+    ///
+    /// # Errors
+    /// If this caller is not a node, or this node would refuse the client.
+    pub async fn identify_client(
+        &self,
+        origin: &Origin,
+        authorization: Option<&[u8]>,
+    ) -> Result<Self, Unidentified> {
+        if !self.is_trusted_as_node() {
+            return Err(Unidentified::Denied(self.deny("only nodes speak for others".into()).0));
+        }
+        self.security.identify(origin, authorization).await
     }
 
     /// The user's name; `None` for an anonymous caller.

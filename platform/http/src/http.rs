@@ -44,7 +44,7 @@ use crate::slots::{ConnectionSlot, ConnectionSlots, SlotLimits};
 use crate::{Page, browser, machine, pages};
 
 /// Time that a new connection has to send a request before it can be evicted, in milliseconds.
-const MIN_IDLE_MS: u64 = 20;
+pub(crate) const MIN_IDLE_MS: u64 = 20;
 /// Silence after which a client's host counts as gone.
 pub(crate) const SILENCE_MS: u64 = if cfg!(test) { 1_000 } else { 15_000 };
 /// Time that an evicted connection has to finish a response from the node's own routes.
@@ -450,7 +450,7 @@ impl SharedProtocol for Http {
 }
 
 /// A complete HTTP response that closes the connection, whatever the request.
-fn final_response(code: StatusCode, headers: &str, what: &str) -> Vec<u8> {
+pub(crate) fn final_response(code: StatusCode, headers: &str, what: &str) -> Vec<u8> {
     let length = what.len();
     format!(
         "HTTP/1.1 {code}\r\ncontent-length: {length}\r\n{headers}connection: close\r\n\r\n{what}"

@@ -56,6 +56,7 @@ mod security;
 mod service;
 mod sessions;
 mod slots;
+mod standalone;
 #[cfg(test)]
 mod tests;
 
@@ -79,6 +80,7 @@ pub use request::{RequestContext, refuse};
 pub use security::{Gate, Origin, Security, Unidentified, Verified};
 pub use service::Service;
 pub use slots::{ConnectionSlot, ConnectionSlots, SlotLimits};
+pub use standalone::StandaloneServer;
 #[allow(deprecated)]
 pub use synod_tls::farewell;
 pub use synod_tls::send_and_close;

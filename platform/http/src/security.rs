@@ -109,6 +109,18 @@ impl Origin {
         self.is_secure
     }
 
+    /// The name in the caller's certificate, if it has presented one.
+    #[must_use]
+    pub fn certificate_name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    /// The origin of a connection that another process has accepted.
+    #[must_use]
+    pub fn new(address: IpAddr, is_secure: bool, certificate_name: Option<String>) -> Self {
+        Self { address, is_secure, name: certificate_name.filter(|_| is_secure) }
+    }
+
     /// Reads the origin of a stream.
     #[must_use]
     pub fn of(stream: &Stream) -> Self {

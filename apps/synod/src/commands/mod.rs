@@ -48,7 +48,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         #[cfg(feature = "ops")]
         Command::Ops(command) => synod_ops_cli::run(command),
         #[cfg(feature = "fs")]
-        Command::Fs(args) => synod_fs_cli::run(args),
+        Command::Fs(args) => synod_fs_cli::run_with_log(args, cli.log_format),
         #[cfg(feature = "cast")]
         Command::Chat(args) => synod_cast_cli::chat::run(&args, cli.log_format),
         #[cfg(feature = "cast")]

@@ -193,6 +193,10 @@ pub(crate) enum Command {
     /// Show the chunk servers and the files that lack copies; exit code 1 if a chunk lacks copies
     #[command(visible_alias = "status")]
     Health,
+    /// Mount the file system on a local directory, until Ctrl-C or `umount`
+    Mount(crate::mount::MountArgs),
+    /// Run a storage node, which adds this machine's disks to the file system
+    Serve(Box<crate::serve::ServeArgs>),
 }
 
 /// Parses a path, also as `synod job` writes it: `synod:///PATH`.

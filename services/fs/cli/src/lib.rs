@@ -4,6 +4,7 @@
 //! keep their `attributes`, and `put` can `resume`. `entry` tells links and special files from files.
 //! `stream` handles standard input and output, `tree` changes names, and `draft` cleans up after a
 //! failure. `list`, `describe`, `space` and `show` print metadata. `pattern` expands wildcards.
+//! `serve` runs a storage node, `disks` and `check` look after the disks, and `mount` serves a mount.
 
 mod args;
 mod attributes;
@@ -15,10 +16,12 @@ mod draft;
 mod entry;
 mod get;
 mod list;
+mod mount;
 mod pattern;
 mod plan;
 mod put;
 mod resume;
+mod serve;
 mod show;
 mod space;
 mod stream;
@@ -30,7 +33,7 @@ use std::io;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::target::ClusterArgs;
-use synod_cli::{block_on, note};
+use synod_cli::{LogFormat, block_on, note};
 use synod_files::{Attribute, Change, Client, Error, Options, Path, Refusal};
 
 use args::Command;
@@ -40,9 +43,21 @@ use show::done;
 
 /// Runs the command.
 pub fn run(args: FsArgs) -> Result<Exit> {
+    run_with_log(args, LogFormat::Text)
+}
+
+/// Runs the command. One that keeps running writes its log in `log_format`.
+pub fn run_with_log(args: FsArgs, log_format: LogFormat) -> Result<Exit> {
     let FsArgs { cluster, timeout_ms, json, mut command } = args;
+    if let Command::Serve(args) = &command {
+        let served = serve::run(args, cluster, timeout_ms.is_some(), json, log_format);
+        return served.map_err(|failure| failure.in_json(json));
+    }
     if let Command::Disks(disks) = &mut command {
         disks.timeout_ms = timeout_ms;
+    }
+    if let Command::Mount(mount) = &mut command {
+        mount.log_format = log_format;
     }
     let mut options = Options::default();
     let timeout_ms = timeout_ms.unwrap_or(options.timeout_ms);
@@ -117,6 +132,8 @@ async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit>
         Command::Df(sizes) => space::free(client, sizes.human_readable, json).await?,
         Command::Disks(args) => disks::run(client, args, json).await?,
         Command::Check { path, verify } => return check::check(client, &path, verify, json).await,
+        Command::Serve(_) => unreachable!("a storage node needs no client"),
+        Command::Mount(args) => mount::mount(client, args, json).await?,
         Command::Health => return show::health(client, json).await,
         Command::Mkdir { paths, parents: _ } => {
             tree::make_directories(client, &paths, json).await?;

@@ -1,4 +1,4 @@
-//! Prints the master's metadata, as text or as one JSON object per line.
+//! `health`, and the formatting that several commands share.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
-use synod_files::{Affected, Chunk, Client, Error, Health, Path, Status};
+use synod_files::disks::{DiskState, Space};
+use synod_files::{Affected, Client, Error, Health, Server};
 
 use crate::About;
 
@@ -33,59 +34,6 @@ pub(crate) fn size(bytes: u64, is_human: bool) -> String {
     if is_human { HumanBytes(bytes).to_string() } else { bytes.to_string() }
 }
 
-fn as_json(path: &Path, status: &Status) -> Value {
-    json!({
-        "path": path.as_str(),
-        "type": if status.is_directory() { "directory" } else { "file" },
-        "bytes": status.length(),
-        "copies": status.layout.map(|layout| layout.copies),
-        "chunk_bytes": status.layout.map(|layout| layout.chunk_bytes),
-        "owner": status.access.owner,
-        "group": status.access.group,
-        "mode": format!("{:o}", status.access.mode),
-        "modified_ms": status.modified_ms,
-    })
-}
-
-pub(crate) fn entry(path: &Path, status: &Status, is_human: bool, json: bool) {
-    if json {
-        return print_json(&as_json(path, status));
-    }
-    let time = Duration::from_millis(status.modified_ms);
-    let (time, path) = (synod_io::clock::format(time), one_line(path));
-    match status.layout {
-        Some(layout) => {
-            outln!("{:>2}x {:>13}  {time}  {path}", layout.copies, size(status.size, is_human));
-        }
-        None => outln!("dir {:>13}  {time}  {path}", "-"),
-    }
-}
-
-pub(crate) async fn status(client: &Client, path: &Path, json: bool) -> Result<()> {
-    let status = client.status(path).await.about(path)?;
-    let chunks = match status.is_directory() {
-        true => Vec::new(),
-        false => client.open(path).await.about(path)?.chunks(0..u64::MAX).await.about(path)?,
-    };
-    if json {
-        let chunk = |(offset, Chunk { handle, stamp, length, holders })| json!({ "offset": offset, "bytes": length, "handle": handle.to_string(), "version": stamp.version, "nodes": holders });
-        let mut value = as_json(path, &status);
-        value["chunks"] = chunks.into_iter().map(chunk).collect();
-        print_json(&value);
-        return Ok(());
-    }
-    entry(path, &status, false, false);
-    let mut rows = table(&["offset", "bytes", "chunk", "version", "nodes"]);
-    for (offset, Chunk { handle, stamp, length, holders }) in &chunks {
-        let nodes: Vec<String> = holders.iter().map(|node| node.0.to_string()).collect();
-        rows.add_row([offset as &dyn Display, length, handle, &stamp.version.0, &nodes.join(" ")]);
-    }
-    if !chunks.is_empty() {
-        outln!("{rows}");
-    }
-    Ok(())
-}
-
 /// Waits for optional details of a command's output, and prints a note if they do not arrive.
 pub(crate) async fn details<T>(
     what: &str,
@@ -98,13 +46,6 @@ pub(crate) async fn details<T>(
     };
     note!("{what} cannot be shown: {why}");
     None
-}
-
-pub(crate) async fn trash(client: &Client, path: &Path, json: bool) -> Result<()> {
-    for deleted in client.trash(path).await.about(path)? {
-        entry(&deleted.path, &deleted.status, false, json);
-    }
-    Ok(())
 }
 
 pub(crate) async fn health(client: &Client, json: bool) -> Result<Exit> {
@@ -123,7 +64,12 @@ pub(crate) async fn health(client: &Client, json: bool) -> Result<Exit> {
         (value["lost_files"], value["under_replicated_files"]) = (json!(lost), json!(short));
         print_json(&value);
     } else {
-        servers(&health);
+        // A cluster that is not upgraded has no disks, and does not answer this query.
+        let space = match health.servers.keys().any(|id| synod_files::disks::is_disk(*id)) {
+            true => details("the state of the disks", client.space()).await,
+            false => None,
+        };
+        servers(&health, &space.unwrap_or_default());
         files("lost", &lost, usize::MAX);
         files("under-replicated", &short, 10);
         outln!(
@@ -133,14 +79,22 @@ pub(crate) async fn health(client: &Client, json: bool) -> Result<Exit> {
     Ok(if under_replicated == 0 { Exit::Done } else { Exit::No })
 }
 
-fn servers(health: &Health) {
+/// Names the state of a chunk server in one word.
+pub(crate) fn state(server: &Server, lifecycle: Option<DiskState>) -> &'static str {
+    match lifecycle {
+        Some(DiskState::Removed) => "removed",
+        Some(DiskState::Restarting) if !server.is_up => "restarting",
+        _ if !server.is_up => "down",
+        Some(DiskState::Draining) => "draining",
+        _ if server.is_full => "full",
+        _ => "up",
+    }
+}
+
+fn servers(health: &Health, space: &Space) {
     let mut rows = table(&["node", "address", "rack", "state", "chunks", "size", "damaged"]);
     for (id, node) in &health.servers {
-        let state = match (node.server.is_up, node.server.is_full) {
-            (false, _) => "down",
-            (true, true) => "full",
-            (true, false) => "up",
-        };
+        let state = state(&node.server, space.servers.get(id).map(|found| found.state));
         let (address, rack) = (one_line(&node.server.address), one_line(&node.server.rack));
         rows.add_row([
             &id.0 as &dyn Display,

@@ -5,11 +5,12 @@ use serde_json::json;
 use synod_cli::exit::Result;
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
-use synod_files::{Client, Path, Usage};
+use synod_files::disks::DiskState;
+use synod_files::{Client, NodeId, Path, Server, Usage};
 
 use crate::About;
 use crate::args::UsageArgs;
-use crate::show::{details, one_line, size};
+use crate::show::{details, one_line, size, state};
 
 /// Prints the usage of `root`, after that of its subdirectories down to `--max-depth`.
 pub(crate) async fn usage(
@@ -55,44 +56,101 @@ pub(crate) async fn usage(
     Ok(())
 }
 
-/// Prints a row for each chunk server. Sizes that a server does not report are left out.
-pub(crate) async fn free(client: &Client, is_human: bool, json: bool) -> Result<()> {
-    let servers = client.health().await.about("df")?.servers;
-    let spaces = servers.iter().map(async |(id, node)| match node.server.is_up {
-        true => details(&format!("the disk of node {}", id.0), client.disk_space(*id)).await,
-        false => None,
-    });
-    let spaces = join_all(spaces).await;
-    let mut rows = table(&["node", "address", "size", "used by chunks", "available", "use"]);
-    for ((id, node), space) in servers.iter().zip(spaces) {
-        let (size_bytes, available_bytes) =
-            space.map(|space| (space.size_bytes, space.available_bytes)).unzip();
-        if json {
-            print_json(&json!({
-                "node": id.0,
-                "address": node.server.address,
-                "size_bytes": size_bytes,
-                "used_bytes": node.bytes,
-                "available_bytes": available_bytes,
-            }));
-            continue;
+/// One line of `df`. Sizes are in bytes, and absent if the server does not report them.
+struct Row {
+    id: NodeId,
+    address: String,
+    host: Option<String>,
+    state: &'static str,
+    /// The size of a member's file system, or the capacity of a disk.
+    size: Option<u64>,
+    capacity: Option<u64>,
+    used: u64,
+    available: Option<u64>,
+}
+
+impl Row {
+    fn new(id: NodeId, server: &Server, lifecycle: Option<DiskState>, used: u64) -> Self {
+        let (address, state) = (server.address.clone(), state(server, lifecycle));
+        Self { id, address, host: None, state, size: None, capacity: None, used, available: None }
+    }
+
+    /// Asks a member for its sizes, which the master knows only from feature level 3 on.
+    async fn measure(mut self, client: &Client, server: &Server) -> Self {
+        let what = format!("the disk of node {}", self.id.0);
+        if server.is_up
+            && let Some(space) = details(&what, client.disk_space(self.id)).await
+        {
+            self.size = Some(space.size_bytes);
+            self.available.get_or_insert(space.available_bytes);
+            self.capacity.get_or_insert(self.used + space.available_bytes);
         }
-        let cell = |bytes: Option<u64>| bytes.map_or("-".into(), |bytes| size(bytes, is_human));
-        let percent = available_bytes.map_or("-".into(), |available| {
-            format!("{}%", (100 * node.bytes).div_ceil((node.bytes + available).max(1)))
+        self
+    }
+}
+
+/// The rows of `df`, and the cluster's capacity, used and available bytes.
+async fn rows(client: &Client) -> Result<(Vec<Row>, [u64; 3])> {
+    if !client.is_extended().await.about("df")? {
+        let servers = client.health().await.about("df")?.servers;
+        let rows = servers.iter().map(|(id, node)| {
+            Row::new(*id, &node.server, None, node.bytes).measure(client, &node.server)
         });
-        let [size, used, available] = [size_bytes, Some(node.bytes), available_bytes].map(cell);
-        rows.add_row([
-            id.0.to_string(),
-            one_line(&node.server.address),
-            size,
-            used,
-            available,
-            percent,
-        ]);
+        let rows = join_all(rows).await;
+        let sizes = rows.iter().filter_map(|row| Some([row.capacity?, row.used, row.available?]));
+        let totals = sizes.fold([0; 3], |sums, sizes| [0, 1, 2].map(|at| sums[at] + sizes[at]));
+        return Ok((rows, totals));
     }
-    if !json {
-        outln!("{rows}");
+    let space = client.space().await.about("df")?;
+    let rows = space.servers.iter().map(async |(id, found)| {
+        let mut row = Row::new(*id, &found.server, Some(found.state), found.load.bytes);
+        if let Some(profile) = &found.profile {
+            (row.host, row.capacity) = (Some(profile.host.clone()), Some(profile.capacity_bytes));
+            row.available = found.server.is_up.then_some(found.available_bytes);
+        }
+        match found.is_disk {
+            true => Row { size: row.capacity, ..row },
+            false => row.measure(client, &found.server).await,
+        }
+    });
+    let totals = space.totals();
+    Ok((join_all(rows).await, [totals.capacity_bytes, totals.used_bytes, totals.available_bytes]))
+}
+
+/// Prints a row for each chunk server, and as text also the total of those that are up.
+pub(crate) async fn free(client: &Client, is_human: bool, json: bool) -> Result<()> {
+    let (rows, [capacity, used, available]) = rows(client).await?;
+    if json {
+        for row in rows {
+            print_json(&json!({
+                "node": row.id.0,
+                "address": row.address,
+                "host": row.host,
+                "state": row.state,
+                "size_bytes": row.size,
+                "capacity_bytes": row.capacity,
+                "used_bytes": row.used,
+                "available_bytes": row.available,
+            }));
+        }
+        return Ok(());
     }
+    let cell = |bytes: Option<u64>| bytes.map_or("-".into(), |bytes| size(bytes, is_human));
+    let sizes = |capacity: Option<u64>, used: u64, available: Option<u64>| {
+        let percent = |capacity| format!("{}%", (100 * used).div_ceil(capacity));
+        let fill = capacity.filter(|bytes| *bytes > 0).map_or("-".into(), percent);
+        [cell(capacity), cell(Some(used)), cell(available), fill]
+    };
+    let mut lines =
+        table(&["node", "host", "address", "capacity", "used", "available", "fill", "state"]);
+    for row in rows {
+        let host = row.host.map_or("-".into(), one_line);
+        let names = [row.id.0.to_string(), host, one_line(row.address)].into_iter();
+        let sizes = sizes(row.capacity, row.used, row.available);
+        lines.add_row(names.chain(sizes).chain([row.state.into()]));
+    }
+    let names = ["total", "", ""].map(String::from).into_iter();
+    lines.add_row(names.chain(sizes(Some(capacity), used, Some(available))));
+    outln!("{lines}");
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind::PermissionDenied;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -56,6 +57,7 @@ struct Shared {
     links: Links,
     sessions: Mutex<Sessions>,
     staleness: Mutex<Option<Duration>>,
+    is_extended: AtomicBool,
 }
 
 /// Checks that a new file at `path` would appear in listings, snapshots and backups.
@@ -83,7 +85,7 @@ impl Client {
         let addresses = addresses.into_iter().map(Into::into).collect();
         let links = Links::new(addresses, options.cluster, options.near);
         let (sessions, staleness) = (Mutex::default(), Mutex::new(Some(Duration::ZERO)));
-        Self(Arc::new(Shared { options, links, sessions, staleness }))
+        Self(Arc::new(Shared { options, links, sessions, staleness, is_extended: false.into() }))
     }
 
     /// The status of the file or directory at `path`.
@@ -241,6 +243,11 @@ impl Client {
         Ok(inode)
     }
 
+    /// Whether the client may read from a node that lags.
+    pub(crate) fn reads_stale(&self) -> bool {
+        self.0.options.stale_reads
+    }
+
     pub(crate) async fn query(&self, query: Query, within: Option<&Path>) -> Result<Answer, Error> {
         let (links, time) = (self.links(), self.timeout());
         if !self.0.options.stale_reads {
@@ -260,7 +267,15 @@ impl Client {
         self.links().now() + self.timeout()
     }
 
-    fn timeout(&self) -> Duration {
+    pub(crate) fn knows_extended(&self) -> bool {
+        self.0.is_extended.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_extended(&self, is_extended: bool) -> bool {
+        self.0.is_extended.fetch_or(is_extended, Ordering::Relaxed) || is_extended
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
         Duration::from_millis(self.0.options.timeout_ms.into())
     }
 

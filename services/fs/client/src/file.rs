@@ -85,6 +85,17 @@ impl File {
         Reader::new(self.clone(), range.start..range.end.min(self.length))
     }
 
+    /// Reads a range within `chunk`, which an earlier answer has listed for it. A hole is the default
+    /// chunk. The range has at most 8 MiB, and may lie beyond the end of the file.
+    pub async fn read_in(&self, chunk: Chunk, range: Range<u64>) -> Result<Bytes, Error> {
+        let (index, start) = self.split(range.start)?;
+        let length = range.end.saturating_sub(range.start);
+        if length > (self.layout.chunk_bytes - start).min(MAX_PIECE_BYTES).into() {
+            return Err(Error::OffsetTooLarge);
+        }
+        crate::read::read(self.clone(), index, chunk, start..start + length as u32).await
+    }
+
     /// Reads what [`append`](Self::append) has written.
     #[must_use]
     pub fn records(&self) -> Records {
@@ -96,6 +107,13 @@ impl File {
         let mut writer = self.writer(offset);
         writer.write(bytes.into()).await?;
         writer.finish().await
+    }
+
+    /// Writes no bytes to the first chunk, which moves a chunk from the master's log to its chunk
+    /// servers. It counts as a write, and so changes the time of modification.
+    pub async fn rewrite_first_chunk(&self) -> Result<(), Error> {
+        let (target, position) = (Target::Index(0), Position::At(0));
+        PendingWrite::new(self.clone(), target, position, Bytes::new()).finish().await.map(drop)
     }
 
     /// Writes piece by piece, from an offset on.
@@ -179,7 +197,10 @@ impl File {
                 return Ok(false);
             }
             // This fails once the file has left the trash.
-            self.page(u32::MAX).await?;
+            match self.page(u32::MAX).await {
+                Ok(_) | Err(Error::Truncated) => {}
+                Err(error) => return Err(error),
+            }
             // Deletions and files are numbered by one counter.
             Ok(self.client.trash(&Path::root()).await?.iter().any(|deleted| {
                 let is_above =
@@ -203,14 +224,18 @@ impl File {
         status.id == self.id
     }
 
-    pub(crate) async fn page(&self, from: u32) -> Result<BTreeMap<u32, Chunk>, Error> {
+    /// Up to 500 chunks from this index on. Holes are absent.
+    pub async fn page(&self, from: u32) -> Result<BTreeMap<u32, Chunk>, Error> {
         let answer = self.client.query(Query::Chunks(self.id, from), self.path.as_deref()).await?;
         let Answer::Chunks((length, chunks)) = answer else { return Err(Error::unexpected()) };
         // With stale reads, a node that lags would pass off what it lacks as holes.
-        if length < self.length {
-            return Err(Error::Unavailable("the node that answers now is further behind".into()));
+        match length < self.length {
+            true if self.client.reads_stale() => {
+                Err(Error::Unavailable("the node that answers now is further behind".into()))
+            }
+            true => Err(Error::Truncated),
+            false => Ok(chunks),
         }
-        Ok(chunks)
     }
 
     /// The index of the chunk that has this offset of the file, and the offset in that chunk.

@@ -20,16 +20,19 @@
 //! The HTTP address of any one node will do. The client finds the leader, goes around dead servers and
 //! damaged copies, and repeats a request until its time is up. A repeated request takes effect once.
 //!
-//! [`Client`] has the tree, [`File`] the contents. [`wire`] and [`Links`] are the protocol, which chunk
+//! [`Client`] has the tree, [`File`] the contents, and [`Session`] the locks. [`wire`] and [`Links`] are the protocol, which chunk
 //! servers also speak among themselves. The decisions are made by the state machines of
 //! `synod-fs-core`; this crate adds sockets and time.
 
 mod client;
 mod deprecated;
+pub mod disks;
 mod file;
+mod inodes;
 mod links;
 mod lost;
 mod read;
+mod session;
 pub mod wire;
 mod write;
 
@@ -38,10 +41,12 @@ pub use file::File;
 pub use links::Links;
 pub use lost::LossDetector;
 pub use read::{Reader, Records};
-pub use synod_chunks::Chunk;
+pub use session::Session;
+pub use synod_chunks::{Chunk, Fault};
+pub use synod_engine::NodeId;
 pub use synod_fs_core::Error;
 pub use synod_namespace::{
-    Access, Affected, Attribute, Change, Deleted, Error as Refusal, Health, Layout, Path,
-    SNAPSHOTS, Server, Status, Survey, Usage,
+    Access, Affected, Attribute, Change, Deleted, Error as Refusal, Health, InodeId, Layout, Path,
+    SNAPSHOTS, Server, Status, Survey, Usage, inode,
 };
 pub use write::Writer;

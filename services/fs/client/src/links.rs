@@ -11,10 +11,11 @@ use serde::de::DeserializeOwned;
 use synod_chunks::{Chunk, Fault};
 use synod_engine::NodeId;
 use synod_fs_core::Sizes;
-use synod_fs_core::client::Peers;
 use synod_fs_core::client::holders::{HolderRead, Input, Step};
 use synod_fs_core::client::master::{Failure, MasterCall, Masters};
+use synod_fs_core::client::{Peers, host_of};
 use synod_io::sync::lock;
+use synod_namespace::disks::is_disk;
 use synod_namespace::{Answer, Path, Query, Server};
 use synod_net::http::{self, Timeouts};
 use synod_tls::{Connector, DENIED};
@@ -27,6 +28,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for one node's answer to a master request, before another node is tried.
 const MASTER_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_IDLE_CONNECTIONS: usize = 64;
+
+/// The reply to a stale query: the answer and its age.
+type StaleReply = Result<(Result<Answer, Refusal>, Option<Duration>), Declined>;
 
 /// The connections of a client or a chunk server.
 pub struct Links {
@@ -75,6 +79,11 @@ impl Links {
         lock(&self.known)
     }
 
+    /// The address that the next request to the master goes to.
+    pub fn master_address(&self) -> Option<String> {
+        lock(&self.masters).first().ok()
+    }
+
     /// Sends a request to the master, wherever that is, until it is answered or `time` is up.
     pub async fn master<T: DeserializeOwned>(
         &self,
@@ -116,6 +125,29 @@ impl Links {
         reply
     }
 
+    /// Whether a running member closes the connection on this stale query, as an older version does
+    /// on one that it cannot decode.
+    pub(crate) async fn some_member_hangs_up_on(&self, query: &Request) -> bool {
+        let hangs_up = async |address: &str| {
+            let (_, mut connection) = self.dial(address).await?;
+            let reply = connection.call::<StaleReply>(query).await;
+            // A member that has crashed closes its connections too, but accepts no new one.
+            Connection::open(&self.http, address).await?;
+            Ok(reply.is_err_and(|error| error.kind() == io::ErrorKind::UnexpectedEof))
+        };
+        let members: Vec<_> = {
+            let known = self.known();
+            let members = known.servers.iter().filter(|(id, _)| !is_disk(**id));
+            members.map(|(_, member)| member.address.clone()).collect()
+        };
+        for address in &members {
+            if within(CONNECT_TIMEOUT, hangs_up(address)).await.unwrap_or(false) {
+                return true;
+            }
+        }
+        false
+    }
+
     async fn dial(&self, address: &str) -> io::Result<(NodeId, Connection)> {
         if let Some(idle) = self.known().take_idle(address) {
             return Ok(idle);
@@ -124,12 +156,20 @@ impl Links {
         if *self.known().cluster.get_or_insert(hello.cluster) != hello.cluster {
             return Err(io::Error::other("it belongs to another cluster"));
         }
-        // With the other nodes' addresses, the client outlives the one that it was given.
-        let reply: Result<(Result<Answer, Refusal>, Option<Duration>), Declined> =
-            connection.call(&Request::StaleQuery(Query::Servers)).await?;
-        if let Ok((Ok(Answer::Servers(servers)), _)) = reply {
-            self.learn(servers);
+        let (own_ip, is_same_machine) = connection.local_ip()?;
+        self.peers().add_own_host(&own_ip.to_string());
+        if is_same_machine {
+            self.peers().add_own_host(host_of(address));
         }
+        // With the other nodes' addresses, the client outlives the one that it was given. A disk has
+        // no list of servers.
+        if !is_disk(hello.node) {
+            let reply: StaleReply = connection.call(&Request::StaleQuery(Query::Servers)).await?;
+            if let Ok((Ok(Answer::Servers(servers)), _)) = reply {
+                self.learn(servers);
+            }
+        }
+        self.peers().set_up(hello.node, true);
         lock(&self.masters).connected(&address.into(), hello.leader);
         self.known().greeted.insert(address.into(), hello.node);
         Ok((hello.node, connection))
@@ -214,7 +254,8 @@ impl Links {
         }
     }
 
-    async fn read_from(
+    /// Sends a read request to one server, once.
+    pub(crate) async fn read_from(
         &self,
         server: NodeId,
         request: &Request,
@@ -234,12 +275,18 @@ impl Links {
         within(TIMEOUT, exchange).await.map_err(fault)?.map(Bytes::from)
     }
 
+    /// Records that `server` cannot be reached.
     fn suspect(&self, server: NodeId) {
-        self.peers().suspect(server, self.now());
+        let mut peers = self.peers();
+        peers.suspect(server, self.now());
+        peers.set_up(server, false);
     }
 
     fn learn(&self, servers: BTreeMap<NodeId, Server>) {
-        servers.values().for_each(|server| lock(&self.masters).add(&server.address));
+        for (_, member) in servers.iter().filter(|(id, _)| !is_disk(**id)) {
+            lock(&self.masters).add(&member.address);
+        }
+        self.peers().locate(&servers);
         self.known().servers.extend(servers);
     }
 }

@@ -62,7 +62,12 @@ impl Drop for Reader {
     }
 }
 
-async fn read(file: File, index: u32, chunk: Chunk, range: Range<u32>) -> Result<Bytes, Error> {
+pub(crate) async fn read(
+    file: File,
+    index: u32,
+    chunk: Chunk,
+    range: Range<u32>,
+) -> Result<Bytes, Error> {
     let (links, path) = (file.client.links(), file.path.as_deref());
     let mut machine = PieceRead::new(chunk, file.start(index), range, file.client.deadline());
     let mut input = Input::Ready;

@@ -4,9 +4,10 @@
 //! file system needs no port of its own. The node then sends [`Hello`], and answers one [`Request`] at a
 //! time. A message is its length, its checksum and its encoding; bulk bytes follow it as they are.
 
-use std::io;
+use std::net::IpAddr;
 use std::ops::Range;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::{Buf, BufMut, BytesMut};
 use serde::de::DeserializeOwned;
@@ -15,9 +16,9 @@ use synod_chunks::{Fault, Handle, Lease, Mutation, Stamp, Write};
 use synod_codec::{decode, encode, hash};
 use synod_engine::NodeId;
 use synod_namespace::{Command, Path, Query};
-use synod_net::http::{self, StatusCode};
+use synod_net::http::{self, StatusCode, Timeouts};
 use synod_net::{Framed, Outcome};
-use synod_tls::Stream;
+use synod_tls::{Connector, Stream};
 use tokio::time::timeout;
 
 #[expect(deprecated)]
@@ -74,6 +75,66 @@ pub enum Request {
     Within(Path, Vec<u8>),
     /// `Result<DiskSpace, Fault>`. Nodes of an older version close the connection.
     DiskSpace,
+    /// `Result<Verdict, Declined>`. A storage node sends this to a member.
+    Authorize(Box<Inquiry>),
+}
+
+/// A storage node's question whether one of its callers may do something.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Inquiry {
+    /// The caller.
+    pub caller: Presented,
+    /// The number of certificates in the storage node's revocation lists.
+    pub revoked: u64,
+    /// The caller's request.
+    pub action: Action,
+}
+
+/// The facts by which a caller is identified.
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Presented {
+    /// The caller's IP address, for the audit log.
+    pub address: IpAddr,
+    /// Whether the connection uses TLS.
+    pub is_secure: bool,
+    /// The name in the caller's verified certificate.
+    pub certificate_name: Option<String>,
+    /// The value of the header `Authorization`.
+    pub authorization: Option<Vec<u8>>,
+}
+
+/// Leaves out the password or token.
+impl fmt::Debug for Presented {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Presented").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+/// The subject of an [`Inquiry`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Action {
+    /// Opening a connection.
+    Connect,
+    /// Reading `/metrics`.
+    ReadMetrics,
+    /// Sending this encoded [`Request`], about the file at this path.
+    Send(Option<Path>, Vec<u8>),
+}
+
+/// The result of a permission check.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// The caller may do this.
+    Allowed,
+    /// The caller may do this, and may read and write all files.
+    Unrestricted,
+    /// The caller lacks a permission, which the message names.
+    Denied(String),
+    /// The chunk or the lease is not, or no longer, one of that file. An honest client asks the
+    /// master again.
+    Outdated,
 }
 
 /// The disk that holds a chunk server's directory.
@@ -170,6 +231,13 @@ impl Connection {
         self.0.is_idle()
     }
 
+    /// The IP address of this end, and whether the other end has the same.
+    pub(crate) fn local_ip(&self) -> io::Result<(IpAddr, bool)> {
+        let socket = self.0.stream().socket();
+        let local = socket.local_addr()?.ip();
+        Ok((local, socket.peer_addr()?.ip() == local))
+    }
+
     /// Replies to any request with a denial, because the caller lacks a permission.
     pub async fn deny(&mut self, why: &str) -> io::Result<()> {
         self.send_bytes(&DENIAL.to_le_bytes()).await?;
@@ -228,6 +296,15 @@ impl Connection {
         let missing = length - bytes.len();
         self.0.receive_raw(bytes, missing).await
     }
+}
+
+/// Returns the greeting of the node at `address`, and the local IP address that reaches it. The
+/// caller applies a timeout.
+pub async fn greet(address: &str) -> io::Result<(Hello, IpAddr)> {
+    let client =
+        http::Client::new(Connector::current(), Timeouts::new(Duration::MAX, Duration::MAX));
+    let (connection, hello) = Connection::open(&client, address).await?;
+    Ok((hello, connection.local_ip()?.0))
 }
 
 /// Takes one message from the front of `buffer`. Returns whether it is a denial, and its encoding.

@@ -71,6 +71,22 @@ impl Writer {
         Ok(())
     }
 
+    /// Like `write`, but sends all bytes now, without copying them.
+    pub async fn write_unbuffered(&mut self, mut bytes: Bytes) -> Result<(), Error> {
+        self.enter()?;
+        let buffered = self.buffer.split().freeze();
+        if !buffered.is_empty() {
+            self.send(buffered).await?;
+        }
+        while !bytes.is_empty() {
+            let (_, start) = self.file.split(self.offset)?;
+            let room = MAX_PIECE_BYTES.min(self.file.layout.chunk_bytes - start) as usize;
+            self.send(bytes.split_to(bytes.len().min(room))).await?;
+        }
+        self.is_broken = false;
+        Ok(())
+    }
+
     /// Writes the rest, and waits until all is durable.
     pub async fn finish(mut self) -> Result<(), Error> {
         self.enter()?;

@@ -8,5 +8,5 @@ pub mod read;
 mod sessions;
 pub mod write;
 
-pub use peers::Peers;
+pub use peers::{Peers, host_of};
 pub use sessions::Sessions;

@@ -445,7 +445,7 @@ pub enum InodeAnswer {
     Entries((InodeId, Vec<(String, Stat)>)),
     /// The values by name.
     Attributes(BTreeMap<String, Bytes>),
-    /// The lock, if there is one.
+    /// The lock, if there is one. Its session is withheld, and given as zero.
     Conflict(Option<Lock>),
 }
 
@@ -501,7 +501,9 @@ impl fmt::Display for InodeError {
             Self::WrongKind => "the operation does not apply to this kind of file",
             Self::TooManyLinks => "a file has at most 65,000 names",
             Self::NoAttribute => "there is no such extended attribute",
-            Self::TooLarge => "a length, a link's target, the attributes or the locks are too large",
+            Self::TooLarge => {
+                "a length, a link's target, the attributes or the locks are too large"
+            }
             Self::NoRoom => "the master has no room for the contents",
             Self::Locked => "another client has locked the file",
             Self::SessionEnded => "the session has timed out, and its locks are lost",

@@ -299,7 +299,8 @@ impl<R: Rules> Namespace<R> {
     /// next write copies the part that is left.
     pub(crate) fn resize(&mut self, file: InodeId, layout: Layout, size: u64) {
         let chunk_bytes = u64::from(layout.chunk_bytes);
-        let (slot, kept) = ((file, end_index(size, layout.chunk_bytes)), (size % chunk_bytes) as u32);
+        let (slot, kept) =
+            ((file, end_index(size, layout.chunk_bytes)), (size % chunk_bytes) as u32);
         self.revoke_within(file, 0..=u32::MAX);
         if let Ok(from) = u32::try_from(size.div_ceil(chunk_bytes)) {
             self.release_chunks(file, from);

@@ -32,7 +32,8 @@ fn with(locks: &[Lock], mut new: Lock) -> Vec<Lock> {
         if old.has_holder_of(&range) && old.mode == range.mode && old.touches(&range) {
             (new.first, new.last) = (new.first.min(old.first), new.last.max(old.last));
         } else if old.has_holder_of(&range) && old.overlaps(&range) {
-            result.extend((old.first < range.first).then(|| Lock { last: range.first - 1, ..*old }));
+            result
+                .extend((old.first < range.first).then(|| Lock { last: range.first - 1, ..*old }));
             result.extend((old.last > range.last).then(|| Lock { first: range.last + 1, ..*old }));
         } else {
             result.push(*old);

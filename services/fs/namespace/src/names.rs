@@ -47,7 +47,8 @@ impl<R: Rules> Namespace<R> {
     fn changeable_entry<'a>(&self, name: &'a Name) -> Result<EntryName<'a>, InodeError> {
         let (directory, name) = self.entry_of(name)?;
         self.inodes[&directory].writable()?;
-        let holds_snapshots = self.parents.get(&directory).is_some_and(|(_, own)| &**own == SNAPSHOTS);
+        let holds_snapshots =
+            self.parents.get(&directory).is_some_and(|(_, own)| &**own == SNAPSHOTS);
         if name == SNAPSHOTS || holds_snapshots {
             return Err(Error::ReadOnly.into());
         }
@@ -85,10 +86,16 @@ impl<R: Rules> Namespace<R> {
         let layout = (kind != Kind::Directory).then(|| layout.check()).transpose()?;
         update.check(&kind, layout)?;
         lock.as_ref().map(|lock| self.check_lock(lock)).transpose()?;
-        if matches!(&kind, Kind::Symlink(target) if !(1..=MAX_TARGET_BYTES).contains(&target.len())) {
+        if matches!(&kind, Kind::Symlink(target) if !(1..=MAX_TARGET_BYTES).contains(&target.len()))
+        {
             return Err(InodeError::TooLarge);
         }
-        if id.is_some_and(|id| id.0 > self.counters.last || self.inodes.contains_key(&id)) {
+        let is_unusable = |id: InodeId| {
+            !(1..=self.counters.last).contains(&id.0)
+                || self.inodes.contains_key(&id)
+                || self.mounts.reserved.contains_key(&id)
+        };
+        if id.is_some_and(is_unusable) {
             return Err(Error::Malformed.into());
         }
         let replaced = self.lookup(entry);
@@ -179,7 +186,8 @@ impl<R: Rules> Namespace<R> {
     /// Removes the name of a file or of an empty directory.
     fn remove_name(&mut self, name: &Name, entry: EntryName<'_>, id: InodeId) {
         let created_ms = self.details.get(&id).map_or(0, |details| details.created_ms);
-        let is_young = created_ms > 0 && self.counters.now_ms < created_ms.saturating_add(TEMPORARY_MS);
+        let is_young =
+            created_ms > 0 && self.counters.now_ms < created_ms.saturating_add(TEMPORARY_MS);
         let is_temporary = matches!(name, Name::In(..)) && (is_young || self.inodes[&id].size == 0);
         let path = if is_temporary { None } else { self.path_of(entry).ok() };
         self.change_details(id);

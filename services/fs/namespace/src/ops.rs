@@ -8,7 +8,7 @@ use synod_chunks::Rules;
 
 use crate::inode::{
     InodeAnswer, InodeError, InodeQuery, Kind, Lock, LockMode, Name, Op, Opened, Outcome,
-    ReservationId, Subject,
+    ReservationId, SessionId, Subject,
 };
 use crate::{Done, Error, InodeId, Namespace, PAGE};
 
@@ -30,7 +30,11 @@ impl<R: Rules> Namespace<R> {
     fn touched_by_op(&self, op: &Op) -> Vec<InodeId> {
         let touched = |name: &Name| {
             let entry = self.entry_of(name).ok();
-            entry.into_iter().flat_map(|entry| [Some(entry.0), self.lookup(entry)]).flatten().collect()
+            entry
+                .into_iter()
+                .flat_map(|entry| [Some(entry.0), self.lookup(entry)])
+                .flatten()
+                .collect()
         };
         match op {
             Op::Make(make) => touched(&make.name),
@@ -38,13 +42,19 @@ impl<R: Rules> Namespace<R> {
                 touched(name)
             }
             Op::Undelete { to, .. } => self.touched_by(to).into(),
-            Op::Update(..) | Op::SetAttribute { .. } | Op::Lock(..) | Op::Renew(_) | Op::Release => {
-                Vec::new()
-            }
+            Op::Update(..)
+            | Op::SetAttribute { .. }
+            | Op::Lock(..)
+            | Op::Renew(_)
+            | Op::Release => Vec::new(),
         }
     }
 
-    fn perform(&mut self, reservation: Option<ReservationId>, op: Op) -> Result<Outcome, InodeError> {
+    fn perform(
+        &mut self,
+        reservation: Option<ReservationId>,
+        op: Op,
+    ) -> Result<Outcome, InodeError> {
         let mut outcome = Outcome::default();
         let changed = match op {
             Op::Make(make) => {
@@ -117,7 +127,9 @@ impl<R: Rules> Namespace<R> {
                 InodeAnswer::Attributes(self.attributes(self.subject(subject)?))
             }
             InodeQuery::Conflict(subject, lock) => {
-                InodeAnswer::Conflict(self.conflict(self.subject(subject)?, lock))
+                let held = self.conflict(self.subject(subject)?, lock);
+                // Whoever knows the id of a session can end it.
+                InodeAnswer::Conflict(held.map(|held| Lock { session: SessionId(0), ..held }))
             }
         })
     }

@@ -56,7 +56,8 @@ impl Path {
     }
 
     pub(crate) fn check_name(name: &str) -> Result<(), Error> {
-        let is_bad = name.len() > 255 || name.contains(['/', '\0']) || matches!(name, "" | "." | "..");
+        let is_bad =
+            name.len() > 255 || name.contains(['/', '\0']) || matches!(name, "" | "." | "..");
         if is_bad { Err(Error::BadPath) } else { Ok(()) }
     }
 

@@ -6,22 +6,54 @@ use std::time::Duration;
 use synod_chunks::Handle;
 use synod_files::wire::{Request, TIMEOUT};
 use synod_fs_core::server::audit::{Audit, Input, Locations, Step};
-use synod_namespace::{Namespace, Response};
+use synod_namespace::{Answer, Query, Response};
 use tokio::time::{sleep, timeout};
 
+use crate::heartbeat::Standing;
 use crate::server::Node;
 
 /// The pause between two pages, except in the first pass.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The longest pause between two passes of a disk. Such a pass finds the garbage of failed writes.
+const PASS_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Node {
     pub(crate) async fn audit(self: Arc<Self>) {
         self.prove_ownership().await;
         let (mut audit, mut input) = (Audit::new(self.id), Input::Ready);
+        let mut releases = self.await_pass(None).await;
         loop {
+            let has_failed = matches!(input, Input::Failed);
             let step = audit.step(input, &mut self.store.inventory());
+            let ends_pass = matches!(step, Step::Pause) && audit.is_at_start() && !has_failed;
             input = self.perform_audit_step(step).await.unwrap_or(Input::Failed);
+            if ends_pass {
+                releases = self.await_pass(releases).await;
+            }
         }
+    }
+
+    /// Delays a disk's next pass, because each page costs the leader a query. Waits until the leader
+    /// has accepted a report whose count of releases is not `last`, and returns that count.
+    async fn await_pass(&self, last: Option<u64>) -> Option<u64> {
+        if self.local_master().is_some() {
+            return None;
+        }
+        let releases = |standing: &Standing| standing.accepted_at.map(|_| standing.releases);
+        let mut standing = self.standing.subscribe();
+        let limit = if last.is_some() { PASS_INTERVAL } else { Duration::MAX };
+        drop(timeout(limit, standing.wait_for(|standing| releases(standing) != last)).await);
+        releases(&self.standing.borrow())
+    }
+
+    async fn locate(&self, handles: Vec<Handle>) -> Option<Locations> {
+        if let Some(master) = self.local_master() {
+            return master.group.look(move |state| Locations::find(state, &handles)).await;
+        }
+        let Answer::Located(chunks) = self.query(Query::Locate(handles.clone())).await? else {
+            return None;
+        };
+        Some(Locations::of_answer(handles, chunks))
     }
 
     /// Waits until a replica has a stamp from the master's log, if the directory needs that proof.
@@ -54,10 +86,7 @@ impl Node {
                 });
                 check.await.ok()?
             }
-            Step::Locate(handles) => {
-                let locate = move |state: &Namespace| Locations::find(state, &handles);
-                Input::Located(self.master.group.look(locate).await?)
-            }
+            Step::Locate(handles) => Input::Located(self.locate(handles).await?),
             Step::Probe(chunk) => Input::Probed(links.read(&chunk, 0..1).await.map(drop)),
             Step::Delete(garbage, horizon) => {
                 self.on_disk(move |store| store.delete(&garbage, horizon)).await.ok()?;

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use synod_namespace::Policy;
 
+use crate::StorageOptions;
+
 const FILE: &str = "fs.toml";
 const MAX_FILE_BYTES: usize = 64 << 10;
 
@@ -17,7 +19,9 @@ pub struct Config {
     pub(crate) dir: PathBuf,
     #[serde(skip)]
     pub(crate) node_dir: PathBuf,
+    pub(crate) host: Option<String>,
     pub(crate) rack: Option<String>,
+    pub(crate) capacity_bytes: Option<u64>,
     pub(crate) reserve_bytes: Option<u64>,
     pub(crate) scrub_bytes_per_s: u64,
     pub(crate) scrub_pause_ms: u64,
@@ -32,7 +36,9 @@ impl Default for Config {
         Self {
             dir: "chunks".into(),
             node_dir: PathBuf::new(),
+            host: None,
             rack: None,
+            capacity_bytes: None,
             reserve_bytes: None,
             scrub_bytes_per_s: 8 << 20,
             scrub_pause_ms: 60_000,
@@ -62,6 +68,14 @@ impl Config {
         Ok(Self { dir: dir.join(&config.dir), node_dir: dir.to_owned(), ..config })
     }
 
+    /// The settings of the disk with this `index` of a storage node, which has no `fs.toml`.
+    pub(crate) fn of_disk(options: &StorageOptions, index: usize) -> Self {
+        let (dir, capacity_bytes) = options.disks[index].clone();
+        let (host, rack) = (options.host.clone(), options.rack.clone());
+        let reserve_bytes = options.reserve_bytes;
+        Self { dir, host, rack, capacity_bytes, reserve_bytes, ..Self::default() }
+    }
+
     fn checked(self) -> Result<Self, String> {
         for (key, value, least) in [
             ("silence_ms", self.silence_ms, 1_000),
@@ -72,8 +86,10 @@ impl Config {
                 return Err(format!("{key} must be {least} at least"));
             }
         }
-        if self.rack.as_ref().is_some_and(|rack| !(1..=255).contains(&rack.len())) {
-            return Err("rack must have 1 to 255 bytes".into());
+        for (key, name) in [("host", &self.host), ("rack", &self.rack)] {
+            if name.as_ref().is_some_and(|name| !(1..=255).contains(&name.len())) {
+                return Err(format!("{key} must have 1 to 255 bytes"));
+            }
         }
         Ok(self)
     }

@@ -12,59 +12,83 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use hyper::upgrade::OnUpgrade;
 use synod_chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
-use synod_files::wire::{Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, within};
+use synod_files::wire::{
+    Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, Verdict, within,
+};
+use synod_namespace::Path;
 use synod_node::{Caller, refuse};
 
-use crate::permit::Verdict;
+use crate::master::Master;
 use crate::server::Node;
+use crate::storage::Visitor;
+
+/// The other end of a connection.
+pub(crate) enum Requester {
+    /// The caller of a member, which knows the users.
+    Caller(Caller),
+    /// The caller of a storage node's disk.
+    Visitor(Visitor),
+}
 
 pub(crate) async fn upgrade(
     State(node): State<Arc<Node>>,
     Extension(caller): Extension<Caller>,
     request: extract::Request,
 ) -> Response {
-    let headers = [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)];
-    if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
-        let why = format!("this is for clients that speak {PROTOCOL}; WebHDFS is at /webhdfs/v1/");
-        return (headers, refuse(StatusCode::UPGRADE_REQUIRED, why)).into_response();
-    }
-    let Ok(permit) = node.connections.clone().try_acquire_owned() else {
-        return refuse(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "all connections of the file system are taken",
-        );
-    };
-    let upgraded = hyper::upgrade::on(request);
-    tokio::spawn(async move {
-        if let Err(error) = node.serve(upgraded, caller).await {
-            tracing::debug!(%error, "a connection of the file system has ended");
-        }
-        drop(permit);
-    });
-    (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
+    node.upgrade(Requester::Caller(caller), request)
+}
+
+/// Whether the reply to `request` comes from the master, and so may be [`Declined`].
+fn is_for_master(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Command(_) | Request::Query(_) | Request::StaleQuery(_) | Request::Authorize(_)
+    )
 }
 
 impl Node {
-    async fn serve(self: Arc<Self>, upgraded: OnUpgrade, mut caller: Caller) -> io::Result<()> {
+    pub(crate) fn upgrade(self: Arc<Self>, from: Requester, request: extract::Request) -> Response {
+        let headers = [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)];
+        if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
+            let why =
+                format!("this is for clients that speak {PROTOCOL}; WebHDFS is at /webhdfs/v1/");
+            return (headers, refuse(StatusCode::UPGRADE_REQUIRED, why)).into_response();
+        }
+        let Ok(permit) = self.connections.clone().try_acquire_owned() else {
+            let why = "all connections of the file system are taken";
+            return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+        };
+        let upgraded = hyper::upgrade::on(request);
+        tokio::spawn(async move {
+            if let Err(error) = self.serve(upgraded, from).await {
+                tracing::debug!(%error, "a connection of the file system has ended");
+            }
+            drop(permit);
+        });
+        (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
+    }
+
+    async fn serve(self: Arc<Self>, upgraded: OnUpgrade, mut from: Requester) -> io::Result<()> {
         let stream = synod_net::http::upgraded(upgraded.await.map_err(io::Error::other)?)?;
         let (mut connection, mut stopping) = (Connection::from(stream), self.stopping.subscribe());
-        connection
-            .send(&Hello { cluster: self.cluster.0, node: self.id, leader: self.master.leader() })
-            .await?;
+        let hello = Hello { cluster: self.cluster.0, node: self.id, leader: self.leader() };
+        connection.send(&hello).await?;
         loop {
             let request = tokio::select! {
                 request = within(IDLE, connection.receive()) => request?,
                 _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
             };
-            caller.refresh();
-            within(2 * IDLE, self.admit(&caller, request, &mut connection)).await?;
+            if let Requester::Caller(caller) = &mut from {
+                caller.refresh();
+            }
+            within(2 * IDLE, self.admit(&from, request, &mut connection)).await?;
         }
     }
 
     /// Answers a request if its caller is authorized.
     async fn admit(
         self: &Arc<Self>,
-        caller: &Caller,
+        from: &Requester,
         request: Request,
         to: &mut Connection,
     ) -> io::Result<()> {
@@ -74,30 +98,78 @@ impl Node {
             }
             request => (request, None),
         };
-        match (self.authorize(caller, &request, path).await, request) {
-            (Verdict::Allowed, request) => self.answer(request, to).await,
-            (Verdict::Denied(denial), _) => to.deny(&denial.to_string()).await,
-            (Verdict::Outdated, Request::Read(..)) => to.send(&Err::<u64, _>(Fault::Busy)).await,
-            (Verdict::Outdated, Request::Write(..)) => {
-                to.send(&Err::<u32, _>(WriteError::LeaseOver)).await
+        match (self.authorize(from, &request, path).await?, request) {
+            (Verdict::Allowed | Verdict::Unrestricted, request) => {
+                self.answer(from, request, to).await
             }
-            (Verdict::Outdated, _) => {
-                to.send(&Err::<(), _>(Declined::NotLeader(self.master.leader()))).await
-            }
+            (Verdict::Denied(why), _) => to.deny(&why).await,
+            (_, Request::Read(..)) => to.send(&Err::<u64, _>(Fault::Busy)).await,
+            (_, Request::Write(..)) => to.send(&Err::<u32, _>(WriteError::LeaseOver)).await,
+            _ => self.redirect(to).await,
         }
     }
 
-    async fn answer(self: &Arc<Self>, request: Request, to: &mut Connection) -> io::Result<()> {
-        match request {
-            Request::Command(command) => to.send(&self.master.command(command).await).await,
-            Request::Query(query) => to.send(&self.master.query(query).await).await,
-            Request::StaleQuery(query) => to.send(&self.master.stale_query(query).await).await,
-            Request::Push(push) => self.receive_push(push, to).await,
-            Request::Write(lease, write) => to.send(&self.write(lease, write).await).await,
-            Request::Prepare(mutation) => to.send(&self.prepare(mutation).await).await,
-            Request::Read(handle, stamp, range) => self.read(handle, stamp, range, to).await,
-            Request::DiskSpace => to.send(&self.on_disk(|store| store.space.measure()).await).await,
-            Request::Within(..) => Err(io::Error::other("a request is within two paths")),
+    async fn authorize(
+        &self,
+        from: &Requester,
+        request: &Request,
+        path: Option<Path>,
+    ) -> io::Result<Verdict> {
+        match (from, self.local_master()) {
+            (Requester::Caller(caller), Some(master)) => {
+                Ok(master.authorize(caller, request, path).await)
+            }
+            (Requester::Caller(_), None) => Err(io::Error::other("a disk cannot check a caller")),
+            // A disk only names the leader, which makes its own check.
+            (Requester::Visitor(_), _) if is_for_master(request) => Ok(Verdict::Allowed),
+            (Requester::Visitor(visitor), _) => visitor
+                .authorize(self.client.links(), request, path)
+                .await
+                .map_err(io::Error::other),
+        }
+    }
+
+    async fn redirect(&self, to: &mut Connection) -> io::Result<()> {
+        to.send(&Err::<(), _>(Declined::NotLeader(self.leader()))).await
+    }
+
+    async fn answer(
+        self: &Arc<Self>,
+        from: &Requester,
+        request: Request,
+        to: &mut Connection,
+    ) -> io::Result<()> {
+        let member = match from {
+            Requester::Caller(caller) => self.local_master().map(|master| (master, caller)),
+            Requester::Visitor(_) => None,
+        };
+        match (request, member) {
+            (Request::Command(command), Some((master, _))) => {
+                to.send(&master.command(command).await).await
+            }
+            (Request::Query(query), Some((master, _))) => to.send(&master.query(query).await).await,
+            (Request::StaleQuery(query), Some((master, _))) => {
+                to.send(&master.stale_query(query).await).await
+            }
+            (Request::Authorize(inquiry), Some((master, caller))) => {
+                to.send(&master.answer_inquiry(caller, *inquiry).await).await
+            }
+            (
+                Request::Command(_)
+                | Request::Query(_)
+                | Request::StaleQuery(_)
+                | Request::Authorize(_),
+                None,
+            ) => self.redirect(to).await,
+            (Request::Push(push), _) => self.receive_push(push, to).await,
+            (Request::Write(lease, write), _) => to.send(&self.write(lease, write).await).await,
+            (Request::Prepare(mutation), _) => to.send(&self.prepare(mutation).await).await,
+            (Request::Read(handle, stamp, range), _) => self.read(handle, stamp, range, to).await,
+            (Request::DiskSpace, _) => {
+                let space = self.on_disk(|store| store.space.measure()).await;
+                to.send(&space.map(|space| self.within_capacity(space))).await
+            }
+            (Request::Within(..), _) => Err(io::Error::other("a request is within two paths")),
         }
     }
 
@@ -114,8 +186,8 @@ impl Node {
         }
         let _memory = self.reading.acquire_many(length).await;
         let with_checksum = |bytes: Bytes| (synod_codec::hash(&bytes), bytes);
-        let read = if stamp.is_logged() {
-            self.read_logged(handle, stamp, range).await.map(with_checksum)
+        let read = if let Some(master) = self.local_master().filter(|_| stamp.is_logged()) {
+            self.read_logged(master, handle, stamp, range).await.map(with_checksum)
         } else {
             self.on_disk(move |store| store.read(handle, stamp, range).map(with_checksum)).await
         };
@@ -127,18 +199,19 @@ impl Node {
     /// Reads a chunk that began in the master's state, and may have moved to disks since.
     async fn read_logged(
         &self,
+        master: &Master,
         handle: Handle,
         stamp: Stamp,
         range: Range<u32>,
     ) -> Result<Bytes, Fault> {
-        if let Some(contents) = self.master.logged(handle, stamp).await {
+        if let Some(contents) = master.logged(handle, stamp).await {
             return Ok(padded(&contents, &range));
         }
         let part = range.clone();
         let stored = self.on_disk(move |store| store.read_if_current(handle, stamp, part)).await;
         if stored.is_err()
-            && self.master.catch_up().await.is_ok()
-            && let Some(contents) = self.master.logged(handle, stamp).await
+            && master.catch_up().await.is_ok()
+            && let Some(contents) = master.logged(handle, stamp).await
         {
             return Ok(padded(&contents, &range));
         }

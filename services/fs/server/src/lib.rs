@@ -1,4 +1,5 @@
-//! A node's part of the file system: a chunk server, and the interface to its copy of the master.
+//! The file system's servers. A member runs a [`FileServer`]: a chunk server, and the interface to its
+//! copy of the master. A [`StorageNode`] runs the same chunk server for each of its disks.
 //!
 //! `synod-fs-core`, `synod-chunks` and `synod-namespace` make the decisions. This crate adds files,
 //! sockets and time. Bulk data never passes through the log or its connections.
@@ -8,11 +9,13 @@
 //! | `config` | the file `fs.toml` |
 //! | `server`, `connection` | start and stop; the dispatch of requests |
 //! | `master` | commands and queries to this node's copy of the master |
+//! | `permit`, `inquiry` | permission checks, for a member's callers and for those of storage nodes |
+//! | `storage` | storage nodes |
 //! | `push` | forwards data along a chain |
 //! | `rounds` | the primary's rounds, and a replica's part in them |
 //! | `store`, `directory`, `owner`, `space` | locks; chunk files; their ownership; the disk reserve |
-//! | `background`, `audit` | heartbeats and the scrub; garbage collection and adoption |
-//! | `lifecycle`, `scan` | answers to operator commands |
+//! | `heartbeat`, `background`, `audit` | reports to the leader; the scrub; garbage collection and adoption |
+//! | `lifecycle`, `scan`, `stalls` | answers to operator commands |
 //! | `backup` | saves the files through a client, and restores them |
 
 mod audit;
@@ -21,6 +24,8 @@ mod backup;
 mod config;
 mod connection;
 mod directory;
+mod heartbeat;
+mod inquiry;
 mod lifecycle;
 mod master;
 mod owner;
@@ -30,9 +35,12 @@ mod rounds;
 mod scan;
 mod server;
 mod space;
+mod stalls;
+mod storage;
 mod store;
 
 pub use config::Config;
 pub use lifecycle::FileLifecycle;
 pub use server::FileServer;
+pub use storage::{StorageError, StorageNode, StorageOptions};
 pub use store::Store;

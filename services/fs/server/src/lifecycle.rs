@@ -8,22 +8,28 @@ use std::time::{Duration, Instant};
 use synod_engine::{ClusterId, NodeId};
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
+use synod_namespace::disks::is_disk;
 use synod_namespace::{Affected, Drain, Namespace, Survey};
 use synod_node::backup::external::ExternalData;
 use synod_node::{Lifecycle, Page, Setup};
 use synod_runtime::DiskReserve;
 use tokio::task::spawn_blocking;
 
+use crate::master::Master;
 use crate::owner::Owner;
 use crate::server::Node;
+use crate::stalls::STUCK_TIME;
 use crate::{Config, Store};
 
 /// Time that a drain waits for the first heartbeat of a new member.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of nodes, and of disks, that a message names.
+const MAX_NAMED: usize = 20;
 
 /// The [`Lifecycle`] of a [`FileServer`](crate::FileServer).
 pub struct FileLifecycle {
     node: Arc<Node>,
+    master: Arc<Master>,
     /// Members without a chunk server, and the time at which a drain first waited for each.
     unregistered: Mutex<BTreeMap<NodeId, Instant>>,
 }
@@ -54,15 +60,16 @@ impl Lifecycle for FileLifecycle {
     async fn health(&self) -> Health {
         let mut health = Health::default();
         health.problems.extend(self.local_problem().await);
-        if let Ok(survey) = self.node.master.survey().await {
+        if let Ok(survey) = self.master.survey().await {
             add_chunk_health(&mut health, &survey);
             add_server_health(&mut health, &survey);
+            add_disk_health(&mut health, &survey, &lock(&self.master.stalls).stuck());
         }
         health
     }
 
     async fn departure(&self, node: NodeId) -> Option<Departure> {
-        let master = &self.node.master;
+        let master = &self.master;
         if master.members() == 0 {
             // This node has joined a cluster without a file system, or is still catching up.
             return None;
@@ -74,11 +81,11 @@ impl Lifecycle for FileLifecycle {
     }
 
     async fn follow(&self, cluster: &ClusterState) {
-        *lock(&self.node.master.cluster_state) = Some(cluster.clone());
+        *lock(&self.master.cluster_state) = Some(cluster.clone());
     }
 
     async fn disk_usage(&self) -> DiskUsage {
-        self.node.master.disk_usage(self.node.id).await.unwrap_or_default()
+        self.master.disk_usage(self.node.id).await.unwrap_or_default()
     }
 
     async fn reclaim(&self) {
@@ -92,15 +99,15 @@ impl Lifecycle for FileLifecycle {
 }
 
 impl FileLifecycle {
-    pub(crate) fn new(node: Arc<Node>) -> Self {
-        Self { node, unregistered: Mutex::default() }
+    pub(crate) fn new(node: Arc<Node>, master: Arc<Master>) -> Self {
+        Self { node, master, unregistered: Mutex::default() }
     }
 
     /// A member that was added a moment ago, and should get its share of the `leaving` node's chunks.
     fn starting_member(&self, state: &Namespace, leaving: NodeId) -> Option<NodeId> {
         let mut since = lock(&self.unregistered);
         since.retain(|id, _| !state.has_server(*id));
-        let mut members = self.node.master.http_members();
+        let mut members = self.master.http_members();
         members.find(|id| {
             *id != leaving
                 && !state.has_server(*id)
@@ -120,7 +127,14 @@ impl FileLifecycle {
                 format!("{place} cannot be used: {fault}"),
                 "mount or replace the disk, or set `dir` in fs.toml, and restart the node",
             )),
+            Ok((false, _)) if self.node.is_at_capacity() => Some(Problem::warning(
+                "chunk_disk_full",
+                format!("{place} takes no chunks: it has reached its capacity"),
+                "delete files, add a disk, or raise `capacity_bytes` in fs.toml",
+            )),
             Ok((false, _)) => None,
+            // A member that offers no space is not expected to take chunks.
+            Ok(_) if self.node.config.capacity_bytes == Some(0) => None,
             Ok((true, lacks_inodes)) => Some(Problem::warning(
                 "chunk_disk_full",
                 match lacks_inodes {
@@ -141,9 +155,20 @@ fn chunks(count: u64) -> String {
     format!("{count} chunk{}", if count == 1 { "" } else { "s" })
 }
 
+/// Names chunk servers, such as "node 2 and disks 1000001, 1000002".
 fn nodes(ids: &[NodeId]) -> String {
-    let numbers: Vec<_> = ids.iter().map(|id| id.0.to_string()).collect();
-    format!("node{} {}", if ids.len() == 1 { "" } else { "s" }, numbers.join(", "))
+    let (disks, members): (Vec<_>, Vec<_>) = ids.iter().partition(|id| is_disk(**id));
+    let name = |noun: &str, ids: &[&NodeId]| {
+        let shown: Vec<_> = ids.iter().take(MAX_NAMED).map(|id| id.0.to_string()).collect();
+        let more = match ids.len() - shown.len() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        let plural = if ids.len() == 1 { "" } else { "s" };
+        (!ids.is_empty()).then(|| format!("{noun}{plural} {}{more}", shown.join(", ")))
+    };
+    let names: Vec<_> = name("node", &members).into_iter().chain(name("disk", &disks)).collect();
+    names.join(" and ")
 }
 
 fn add_chunk_health(health: &mut Health, survey: &Survey) {
@@ -152,7 +177,7 @@ fn add_chunk_health(health: &mut Health, survey: &Survey) {
         let problem = Problem::error(
             "chunks_lost",
             format!("no running node has an intact copy of {}", chunks(lost.chunks)),
-            "start the nodes that are down, or put their chunk directories into other nodes; \
+            "start the nodes that are down, or give their chunk directories to a storage node; \
              otherwise delete the files that `synod fs health` lists, empty the trash, and restore \
              them from a backup",
         );
@@ -177,7 +202,7 @@ fn add_server_health(health: &mut Health, survey: &Survey) {
     let (up, down): (Vec<_>, Vec<_>) = servers.partition(|(_, node)| node.server.is_up);
     let with_room = up.iter().filter(|(_, node)| !node.server.is_full).count();
     let failed = down.iter().map(|(id, _)| **id).filter(|id| !survey.restarting.contains(id));
-    let failed: Vec<_> = failed.collect();
+    let failed: Vec<_> = failed.filter(|id| !is_disk(*id)).collect();
     if !failed.is_empty() {
         health.problems.push(Problem::warning(
             "chunk_servers_down",
@@ -185,16 +210,57 @@ fn add_server_health(health: &mut Health, survey: &Survey) {
             "start the node and check its HTTP port, or remove it with `synod members remove`",
         ));
     }
-    if with_room < up.len().min(2) {
+    if with_room < up.len().min(2) || up.is_empty() && !survey.draining.is_empty() {
         health.problems.push(Problem::error(
             "no_space",
             "files cannot be written: too few chunk servers have room",
-            "delete files, or add a node",
+            "delete files, add a node or a disk, or end a drain with `synod fs disks resume ID`",
         ));
     }
     let full = up.len() - with_room;
     health.gauge("chunk_servers_down", "Chunk servers that send no heartbeats.", down.len() as u64);
     health.gauge("chunk_servers_full", "Chunk servers that take no chunks.", full as u64);
+}
+
+fn add_disk_health(health: &mut Health, survey: &Survey, stuck: &[NodeId]) {
+    let disks = || survey.health.servers.iter().filter(|(id, _)| is_disk(**id));
+    let (mut down, mut full) = (Vec::new(), Vec::new());
+    for (id, disk) in disks().filter(|(id, _)| !survey.draining.contains(id)) {
+        if !disk.server.is_up && !survey.restarting.contains(id) {
+            down.push(*id);
+        } else if disk.server.is_up && disk.server.is_full {
+            full.push(*id);
+        }
+    }
+    let stuck: Vec<_> = stuck.iter().copied().filter(|id| survey.draining.contains(id)).collect();
+    if !down.is_empty() {
+        health.problems.push(Problem::warning(
+            "disks_down",
+            format!("the leader gets no heartbeats from {}", nodes(&down)),
+            "`synod fs disks` shows the address; start the storage node and read its log, or give \
+             the disk up with `synod fs disks remove ID`",
+        ));
+    }
+    if !full.is_empty() {
+        health.problems.push(Problem::warning(
+            "disks_full",
+            format!("there is no room for chunks on {}", nodes(&full)),
+            "delete files, add a disk, or raise --capacity; see `synod fs df`",
+        ));
+    }
+    if !stuck.is_empty() {
+        health.problems.push(Problem::warning(
+            "disk_drain_stuck",
+            format!("no chunk has left {} for {} s", nodes(&stuck), STUCK_TIME.as_secs()),
+            "add disks with room, and start those that are down; `synod fs disks drain ID` shows \
+             what is left, and `synod fs disks resume ID` ends the drain",
+        ));
+    }
+    let draining = disks().filter(|(id, _)| survey.draining.contains(id)).count();
+    health.gauge("disks", "Disks of storage nodes.", disks().count() as u64);
+    health.gauge("disks_down", "Disks that are unexpectedly silent.", down.len() as u64);
+    health.gauge("disks_full", "Disks that take no chunks.", full.len() as u64);
+    health.gauge("disks_draining", "Disks that are drained or draining.", draining as u64);
 }
 
 fn departure(node: NodeId, drain: &Drain, starting: Option<NodeId>) -> Departure {

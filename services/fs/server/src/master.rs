@@ -19,9 +19,12 @@ use synod_namespace::{
     Response, Roster, Survey,
 };
 use synod_runtime::{Handle, Oneshot};
+use synod_tls::Connector;
 use tokio::time::sleep;
 
+use crate::inquiry::Callers;
 use crate::scan::Scan;
+use crate::stalls::Stalls;
 
 /// The longest name of a host, with a port.
 const MAX_NAME_BYTES: usize = 261;
@@ -44,6 +47,8 @@ pub(crate) struct Master {
     is_extended: AtomicBool,
     /// The cluster's state, once this node has been told about it.
     pub(crate) cluster_state: Mutex<Option<ClusterState>>,
+    pub(crate) callers: Callers,
+    pub(crate) stalls: Mutex<Stalls>,
     survey: Scan<Survey>,
     disk_usage: Scan<DiskUsage>,
     check: Scan<Result<Check, Error>, (Path, u64)>,
@@ -58,6 +63,8 @@ impl Master {
             reclaiming_at: Mutex::default(),
             is_extended: AtomicBool::new(false),
             cluster_state: Mutex::default(),
+            callers: Callers::new(Connector::current().tls().cloned()),
+            stalls: Mutex::default(),
             survey: Scan::default(),
             disk_usage: Scan::default(),
             check: Scan::default(),

@@ -6,22 +6,27 @@
 //! copy of the master must confirm.
 
 use synod_auth::{CLUSTER, Kind, Names};
-use synod_files::wire::Request;
+use synod_files::wire::{Request, Verdict};
 use synod_namespace::disks::DiskQuery;
 use synod_namespace::inode::{InodeQuery, Right};
 use synod_namespace::{Change, Command, Namespace, Path, Query};
 use synod_node::{Caller, Denial};
 
-use crate::server::Node;
+use crate::master::Master;
 
 const FS: &str = "fs";
 
-/// The result of a permission check.
-pub(crate) enum Verdict {
-    Allowed,
-    Denied(Denial),
-    /// The chunk or the lease is not, or no longer, one of that file. An honest client asks the master again.
-    Outdated,
+pub(crate) fn verdict(check: Result<(), Denial>) -> Verdict {
+    check.map_or_else(|denial| Verdict::Denied(denial.to_string()), |()| Verdict::Allowed)
+}
+
+fn has_all(caller: &Caller, kind: Kind) -> bool {
+    caller.has(kind.on(FS, Names::One(b"/")))
+}
+
+/// Whether the caller may read and write all files.
+pub(crate) fn is_unrestricted(caller: &Caller) -> bool {
+    has_all(caller, Kind::Read) && has_all(caller, Kind::Write)
 }
 
 fn may(caller: &Caller, kind: Kind, path: &Path) -> Result<(), Denial> {
@@ -44,7 +49,7 @@ fn name(path: &Path) -> String {
     format!("{}/", path.as_str().trim_end_matches('/'))
 }
 
-impl Node {
+impl Master {
     /// Checks whether `caller` may send `request`. `within` is the path that it states for the file.
     pub(crate) async fn authorize(
         &self,
@@ -57,38 +62,33 @@ impl Node {
             | Request::Query(Query::Chunks(..))
             | Request::StaleQuery(Query::Chunks(..)) => Kind::Read,
             Request::Write(..) | Request::Command(Command::Lease(_)) => Kind::Write,
-            _ => {
-                return authorize_by_path(caller, request)
-                    .map_or_else(Verdict::Denied, |()| Verdict::Allowed);
-            }
+            _ => return verdict(authorize_by_path(caller, request)),
         };
         // Writing under an unchecked lease can copy any chunk, so it also needs read access to
         // everything.
-        let has_all = |kind: Kind| caller.has(kind.on(FS, Names::One(b"/")));
-        if has_all(kind) && has_all(Kind::Read) {
+        if has_all(caller, kind) && has_all(caller, Kind::Read) {
             return Verdict::Allowed;
         }
         let path = within.unwrap_or_else(Path::root);
         if let Err(denial) = may(caller, kind, &path) {
-            return Verdict::Denied(denial);
+            return verdict(Err(denial));
         }
         let look = async || {
             let (request, path) = (request.clone(), path.clone());
-            self.master.group.look(move |state| is_about(state, &request, &path)).await
-                == Some(true)
+            self.group.look(move |state| is_about(state, &request, &path)).await == Some(true)
         };
         // This copy may be behind the one that the client has asked.
         if look().await {
             return Verdict::Allowed;
         }
-        let is_current = self.master.catch_up().await.is_ok();
+        let is_current = self.catch_up().await.is_ok();
         match request {
             _ if is_current && look().await => Verdict::Allowed,
             Request::Read(..) | Request::Write(..) => Verdict::Outdated,
             _ if !is_current => Verdict::Outdated,
-            _ => Verdict::Denied(
-                caller.deny(format!("the file is not at {:?} any more", path.as_str())),
-            ),
+            _ => verdict(Err(
+                caller.deny(format!("the file is not at {:?} any more", path.as_str()))
+            )),
         }
     }
 }
@@ -173,6 +173,7 @@ fn authorize_by_path(caller: &Caller, request: &Request) -> Result<(), Denial> {
         )
         | Request::Write(..)
         | Request::Prepare(_)
+        | Request::Authorize(_)
         | Request::Read(..)
         | Request::Within(..) => require_node(),
     }

@@ -1,4 +1,4 @@
-//! The state that the tasks of one node share, and their start and stop.
+//! The state that the tasks of one chunk server share, and the start and stop of a member's.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -8,20 +8,21 @@ use axum::routing::get;
 use serde_json::json;
 use synod_chunks::Fault;
 use synod_engine::{ClusterId, NodeId};
-use synod_files::wire::ROUTE;
+use synod_files::wire::{ROUTE, Request, TIMEOUT};
 use synod_files::{Client, Options};
 use synod_fs_core::Sizes;
 use synod_fs_core::server::Buffers;
 use synod_fs_core::server::primaries::Primaries;
 use synod_io::random;
-use synod_namespace::{Namespace, Query};
+use synod_namespace::{Answer, Namespace, Query};
 use synod_node::{JsonService, Needs};
 use synod_runtime::{Handle, Oneshot};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
-use crate::master::Master;
+use crate::heartbeat::Standing;
+use crate::master::{Answered, Master};
 use crate::rounds::Waiter;
 use crate::{Config, FileLifecycle, Store, connection};
 
@@ -35,18 +36,28 @@ const MAX_FETCHING_BYTES: usize = 128 << 20;
 /// Time allowed for in-flight requests when the node stops.
 const DRAIN: Duration = Duration::from_secs(1);
 
-/// The running file system of one node.
+/// The running file system of one member.
 pub struct FileServer {
     node: Arc<Node>,
+    master: Arc<Master>,
     background: JoinSet<()>,
 }
 
+/// The way in which a chunk server reads the master's state.
+pub(crate) enum MasterAccess {
+    /// A member has a copy of the master.
+    Local(Arc<Master>),
+    /// A disk of a storage node asks the members.
+    Remote,
+}
+
+/// A chunk server: that of a member, or one disk of a storage node.
 pub(crate) struct Node {
     pub(crate) cluster: ClusterId,
     pub(crate) id: NodeId,
     pub(crate) address: String,
     pub(crate) config: Config,
-    pub(crate) master: Master,
+    pub(crate) master: MasterAccess,
     /// The connections to the leader and the other chunk servers.
     pub(crate) client: Client,
     pub(crate) store: Arc<Store>,
@@ -56,6 +67,7 @@ pub(crate) struct Node {
     pub(crate) buffering: Arc<Semaphore>,
     pub(crate) reading: Semaphore,
     pub(crate) fetching: Semaphore,
+    pub(crate) standing: watch::Sender<Standing>,
     /// Ends the audit's current pause.
     pub(crate) hurry_audit: Notify,
     pub(crate) stopping: watch::Sender<bool>,
@@ -72,32 +84,14 @@ impl FileServer {
         store: Store,
         group: Handle<Namespace, Oneshot<Namespace>>,
     ) -> Self {
-        let mut options = Options::default();
-        (options.cluster, options.near) = (Some(cluster.0), Some(id));
-        let node = Arc::new(Node {
-            cluster,
-            id,
-            client: Client::new([&address], options),
-            address,
-            config,
-            master: Master::new(group),
-            store: Arc::new(store),
-            buffers: Mutex::default(),
-            primaries: Mutex::new(Primaries::new(id, Sizes::REAL, random::u64())),
-            connections: Arc::new(Semaphore::new(MAX_CONNECTIONS as usize)),
-            buffering: Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)),
-            reading: Semaphore::new(MAX_READING_BYTES),
-            fetching: Semaphore::new(MAX_FETCHING_BYTES),
-            hurry_audit: Notify::new(),
-            stopping: watch::Sender::new(false),
-            started_at: Instant::now(),
-        });
+        let master = Arc::new(Master::new(group));
+        let (access, members) = (MasterAccess::Local(master.clone()), vec![address.clone()]);
+        let node = Node::new((cluster, id), address, config, Arc::new(store), access, members);
         let mut background = JoinSet::new();
-        background.spawn(node.clone().send_heartbeats());
-        background.spawn(node.clone().send_rosters());
-        background.spawn(node.clone().audit());
-        background.spawn(node.clone().scrub());
-        Self { node, background }
+        node.spawn_tasks(&mut background);
+        background.spawn(master.clone().send_rosters());
+        background.spawn(master.clone().watch_drains());
+        Self { node, master, background }
     }
 
     /// A client that prefers this node's replicas, for fronts such as WebHDFS.
@@ -109,13 +103,13 @@ impl FileServer {
     /// The server's part in operator commands.
     #[must_use]
     pub fn lifecycle(&self) -> FileLifecycle {
-        FileLifecycle::new(self.node.clone())
+        FileLifecycle::new(self.node.clone(), self.master.clone())
     }
 
     /// The service that the node's HTTP server must host for the file system to work.
     #[must_use]
     pub fn shown(&self) -> JsonService<Namespace> {
-        JsonService::new("fs", self.node.master.group.clone(), Query::Servers)
+        JsonService::new("fs", self.master.group.clone(), Query::Servers)
             .shows(|state| json!({ "inodes": state.inode_count(), "chunks": state.chunk_count() }))
             .needs(ROUTE, Needs::User)
             .streaming(
@@ -126,13 +120,81 @@ impl FileServer {
     /// Waits a bounded time for requests in flight to finish. Their clients continue with other
     /// nodes.
     pub async fn stop(mut self) {
-        self.node.stopping.send_replace(true);
         self.background.shutdown().await;
-        drop(timeout(DRAIN, self.node.connections.acquire_many(MAX_CONNECTIONS)).await);
+        self.node.finish_requests().await;
     }
 }
 
 impl Node {
+    /// A chunk server that others reach at `address`, and that finds the master through `members`.
+    pub(crate) fn new(
+        (cluster, id): (ClusterId, NodeId),
+        address: String,
+        config: Config,
+        store: Arc<Store>,
+        master: MasterAccess,
+        members: Vec<String>,
+    ) -> Arc<Self> {
+        let mut options = Options::default();
+        (options.cluster, options.near) = (Some(cluster.0), Some(id));
+        Arc::new(Self {
+            cluster,
+            id,
+            client: Client::new(members, options),
+            address,
+            config,
+            master,
+            store,
+            buffers: Mutex::default(),
+            primaries: Mutex::new(Primaries::new(id, Sizes::REAL, random::u64())),
+            connections: Arc::new(Semaphore::new(MAX_CONNECTIONS as usize)),
+            buffering: Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)),
+            reading: Semaphore::new(MAX_READING_BYTES),
+            fetching: Semaphore::new(MAX_FETCHING_BYTES),
+            standing: watch::Sender::default(),
+            hurry_audit: Notify::new(),
+            stopping: watch::Sender::new(false),
+            started_at: Instant::now(),
+        })
+    }
+
+    pub(crate) fn spawn_tasks(self: &Arc<Self>, background: &mut JoinSet<()>) {
+        background.spawn(self.clone().send_heartbeats());
+        background.spawn(self.clone().audit());
+        background.spawn(self.clone().scrub());
+    }
+
+    /// Closes the connections, and waits a bounded time for their requests.
+    pub(crate) async fn finish_requests(&self) {
+        self.stopping.send_replace(true);
+        drop(timeout(DRAIN, self.connections.acquire_many(MAX_CONNECTIONS)).await);
+    }
+
+    /// A member's copy of the master.
+    pub(crate) fn local_master(&self) -> Option<&Master> {
+        match &self.master {
+            MasterAccess::Local(master) => Some(master),
+            MasterAccess::Remote => None,
+        }
+    }
+
+    /// The leader's address, if that is known and not this server's.
+    pub(crate) fn leader(&self) -> Option<String> {
+        self.local_master().map_or_else(|| self.standing.borrow().leader.clone(), Master::leader)
+    }
+
+    /// Sends a linearizable query to the master. Returns `None` if it gets no answer.
+    pub(crate) async fn query(&self, query: Query) -> Option<Answer> {
+        let answer: Answered = match &self.master {
+            MasterAccess::Local(master) if master.members() == 0 => return None,
+            MasterAccess::Local(master) => master.query(query).await.ok()?,
+            MasterAccess::Remote => {
+                self.client.links().master(&Request::Query(query), TIMEOUT).await.ok()?
+            }
+        };
+        answer.ok()
+    }
+
     /// The time that the state machines see.
     pub(crate) fn now(&self) -> synod_engine::Instant {
         synod_engine::Instant::START + self.started_at.elapsed()

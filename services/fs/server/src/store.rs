@@ -88,50 +88,67 @@ impl Store {
     }
 
     fn load(config: &Config, owner: Owner) -> io::Result<Self> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&config.dir)?;
+        let store = Self::lock(config)?;
+        let is_certain = claim(config, owner)? == Claim::Certain;
+        store.take_over(is_certain.then_some(owner))?;
+        *lock(&store.unproven) = (!is_certain).then_some(owner);
+        Ok(store)
+    }
+
+    /// Locks and lists the directory, and changes nothing in it.
+    pub(crate) fn lock(config: &Config) -> io::Result<Self> {
         let path = config.dir.clone();
-        DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
-        let directory = File::open(&path)?;
-        if let Err(TryLockError::WouldBlock) = directory.try_lock() {
+        let file = File::open(&path)?;
+        if let Err(TryLockError::WouldBlock) = file.try_lock() {
             return Err(io::Error::other("another node uses it; nothing was changed"));
         }
-        let claim = claim(config, owner)?;
-        if directory.metadata()?.mode() & 0o077 != 0
-            && let Err(error) = directory.set_permissions(Permissions::from_mode(0o700))
-        {
-            tracing::warn!(dir = %path.display(), %error, "the chunk directory is not private");
-        }
-        if claim == Claim::Certain {
-            owner.write(&path)?;
-        }
-        for handle in list(&path, "fetched")? {
-            fs::remove_file(path.join(format!("{}.fetched", handle?)))?;
-        }
-        directory.sync_all()?;
-        synod_io::file::sync_dir(&path.join(".."))?;
         let reserve_bytes = config.reserve_bytes.unwrap_or(DEFAULT_RESERVE_BYTES);
         let present = list(&path, "chunk")?.collect::<io::Result<_>>()?;
         Ok(Self {
-            unproven: Mutex::new((claim == Claim::Unproven).then_some(owner)),
+            unproven: Mutex::default(),
             space: Space::new(&path, DiskReserve::new(FreeSpace::default(), reserve_bytes)),
             locks: (0..LOCKS).map(|_| RwLock::default()).collect(),
             directory: ChunkDirectory {
                 path,
-                file: directory,
+                file,
                 inventory: Mutex::new(Inventory::new(present)),
             },
         })
+    }
+
+    /// Makes the directory private, records its `owner` if given, and deletes incomplete copies.
+    pub(crate) fn take_over(&self, owner: Option<Owner>) -> io::Result<()> {
+        let ChunkDirectory { path, file, .. } = &self.directory;
+        if file.metadata()?.mode() & 0o077 != 0
+            && let Err(error) = file.set_permissions(Permissions::from_mode(0o700))
+        {
+            tracing::warn!(dir = %path.display(), %error, "the chunk directory is not private");
+        }
+        if let Some(owner) = owner {
+            owner.write(path)?;
+        }
+        for handle in list(path, "fetched")? {
+            fs::remove_file(path.join(format!("{}.fetched", handle?)))?;
+        }
+        file.sync_all()?;
+        synod_io::file::sync_dir(&path.join(".."))
     }
 
     pub(crate) fn is_unproven(&self) -> bool {
         lock(&self.unproven).is_some()
     }
 
-    /// Takes the directory over if it has the current state of one of these chunks. Stamps contain
-    /// a random number, so another cluster's replicas do not match.
+    /// Whether the directory has the current state of one of these chunks. Stamps contain a random
+    /// number, except those of logged chunks, so another cluster's replicas do not match.
+    pub(crate) fn has_proof(&self, chunks: &[Chunk]) -> bool {
+        chunks.iter().any(|chunk| !chunk.stamp.is_logged() && self.is_current(chunk))
+    }
+
+    /// Takes the directory over if it [has a proof](Self::has_proof) among these chunks.
     pub(crate) fn prove(&self, chunks: &[Chunk]) -> Result<(), Fault> {
         let Some(owner) = *lock(&self.unproven) else { return Ok(()) };
-        // The stamp of a logged chunk has no random number.
-        if chunks.iter().any(|chunk| !chunk.stamp.is_logged() && self.is_current(chunk)) {
+        if self.has_proof(chunks) {
             owner.write(&self.directory.path).map_err(fault)?;
             *lock(&self.unproven) = None;
         }

@@ -85,7 +85,7 @@ impl<'a> HolderRead<'a> {
         }
         let suspects = peers.suspects(now);
         (self.untried, self.failure) = (self.holders.to_vec(), None);
-        self.untried.sort_by_key(|server| (suspects.contains(server), Some(*server) != peers.near));
+        self.untried.sort_by_key(|server| (suspects.contains(server), peers.distance(*server)));
         self.untried.reverse();
         self.next_holder(now, peers)
     }

@@ -185,9 +185,8 @@ impl PieceWrite {
         if bytes.len() <= self.inline_bytes as usize {
             return self.submit(Payload::Inline(bytes));
         }
-        let mut onward = chain.clone();
-        let nearest = onward.iter().position(|server| Some(*server) == peers.near);
-        Step::Push(onward.remove(nearest.unwrap_or(0)), onward, bytes)
+        let mut onward = peers.push_order(chain);
+        Step::Push(onward.remove(0), onward, bytes)
     }
 
     fn submit(&self, payload: Payload) -> Step {

@@ -72,6 +72,13 @@ impl Locations {
         let chunks = handles.iter().map(|&handle| (handle, state.chunk(handle))).collect();
         Self { may_offer: state.is_upgraded(), chunks }
     }
+
+    /// The locations in the answer to a [`Query::Locate`](synod_namespace::Query::Locate) of
+    /// `handles`. A master that has disks accepts offers.
+    #[must_use]
+    pub fn of_answer(handles: Vec<Handle>, chunks: Vec<Option<Chunk>>) -> Self {
+        Self { may_offer: true, chunks: handles.into_iter().zip(chunks).collect() }
+    }
 }
 
 /// The endless audit of one server.
@@ -104,6 +111,12 @@ impl Audit {
     #[must_use]
     pub fn new(server: NodeId) -> Self {
         Self { server, is_first_pass: true, from: Handle::default(), page: Page::default() }
+    }
+
+    /// Whether the current page is the first of a pass.
+    #[must_use]
+    pub fn is_at_start(&self) -> bool {
+        self.from == Handle::default()
     }
 
     /// Handles one input.

@@ -23,6 +23,18 @@ impl Inventory {
         Self { present, ..Self::default() }
     }
 
+    /// The handles of the replicas from this one on, at most a [`PAGE`].
+    #[must_use]
+    pub fn page(&self, from: Handle) -> Vec<Handle> {
+        self.present.range(from..).copied().take(PAGE).collect()
+    }
+
+    /// The number of replicas, and the number of those that are damaged, stale or missing.
+    #[must_use]
+    pub fn counts(&self) -> (usize, usize) {
+        (self.present.len(), self.damaged.len())
+    }
+
     /// The next heartbeat of `server`. Each reports one page of the damaged replicas, in turn.
     pub fn heartbeat(&mut self, server: Server) -> Heartbeat {
         let mut handles = self.damaged.range(self.report_from..).copied();

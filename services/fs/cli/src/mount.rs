@@ -1,0 +1,89 @@
+//! `mount`: serves a mount in the foreground until it is unmounted or gets a signal.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, value_parser};
+use synod_cli::LogFormat;
+use synod_cli::exit::{Failure, Result};
+use synod_files::{Client, Layout, Path};
+
+use crate::args::parse_path;
+
+#[derive(Args, Debug)]
+pub(crate) struct MountArgs {
+    /// The local directory to mount on
+    directory: PathBuf,
+    /// The directory of the file system to mount
+    #[arg(long, value_name = "PATH", default_value = "/", value_parser = parse_path)]
+    root: Path,
+    /// Refuse all changes
+    #[arg(long)]
+    read_only: bool,
+    /// Let other users of this machine in, as the modes allow
+    #[arg(long)]
+    allow_other: bool,
+    /// Time for which attributes and the names of directories are cached
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = synod_io::duration::parse)]
+    cache_time: Duration,
+    /// Time without contact to the cluster after which this mount's locks are lost: 1s to 1h
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_session_timeout)]
+    session_timeout: Duration,
+    /// The number of servers that keep each chunk of a new file
+    #[arg(long, default_value_t = Layout::default().copies, value_parser = value_parser!(u8).range(1..=16))]
+    copies: u8,
+    #[arg(skip = LogFormat::Text)]
+    pub(crate) log_format: LogFormat,
+}
+
+fn parse_session_timeout(text: &str) -> std::result::Result<Duration, String> {
+    let timeout = synod_io::duration::parse(text)?;
+    let is_valid = (Duration::from_secs(1)..=Duration::from_hours(1)).contains(&timeout);
+    if is_valid { Ok(timeout) } else { Err("it must be between 1s and 1h".into()) }
+}
+
+#[cfg(target_os = "linux")]
+pub(crate) async fn mount(client: &Client, args: MountArgs, json: bool) -> Result<()> {
+    use serde_json::json;
+    use synod_cli::exit::Exit;
+    use synod_cli::interrupt::Stop;
+    use synod_cli::outln;
+    use synod_cli::output::{print_json, start_logging};
+    use synod_fs_mount::{MountError, Mounted, Options};
+
+    use crate::About;
+
+    let (mut options, directory) = (Options::default(), args.directory.display());
+    (options.root, options.layout.copies) = (args.root.clone(), args.copies);
+    (options.is_read_only, options.allows_others) = (args.read_only, args.allow_other);
+    (options.cache_time, options.session_timeout) = (args.cache_time, args.session_timeout);
+    let mut stop = Stop::listen()?;
+    let mounted = tokio::select! {
+        mounted = Mounted::new(client, &args.directory, options) => mounted,
+        () = stop.requested() => return Err(Failure::new(Exit::NotDone, "stopped; nothing was mounted")),
+    };
+    let mut mounted = match mounted {
+        Ok(mounted) => mounted,
+        Err(MountError::Cluster(error)) => return Err(error).about(&args.root),
+        Err(error) => {
+            let hint = "a mount needs an existing directory that is not a dead mount, /dev/fuse, \
+                        and root or fusermount3";
+            return Err(crate::failure(Exit::NotDone, directory, format!("{error}; {hint}")));
+        }
+    };
+    match json {
+        true => print_json(&json!({ "path": args.root, "mounted": directory.to_string() })),
+        false => outln!("mounted {} on {directory}; Ctrl-C unmounts it", args.root),
+    }
+    start_logging(args.log_format, "warn,fuser=error")?;
+    tokio::select! {
+        () = mounted.unmounted() => {}
+        () = stop.requested() => {}
+    }
+    mounted.unmount().await.about(directory)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) async fn mount(_: &Client, args: MountArgs, _: bool) -> Result<()> {
+    Err(Failure::usage(format!("{}: mounting needs Linux", args.directory.display())))
+}

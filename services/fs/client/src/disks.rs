@@ -1,0 +1,95 @@
+//! Requests of operators: the space and state of chunk servers, and checks of files.
+//!
+//! Requests to the master fail with [`InodeError::NotUpgraded`] below feature level 3.
+
+use std::collections::BTreeSet;
+
+use synod_chunks::{Chunk, Fault};
+use synod_engine::NodeId;
+pub use synod_namespace::disks::{
+    Check, DamagedFile, DiskState, Profile, ServerSpace, Space, Totals, is_disk,
+};
+use synod_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery};
+use synod_namespace::inode::InodeError;
+use synod_namespace::{Answer, Command, Done, Query, Response};
+pub use synod_namespace::{Drain, Load};
+
+use crate::wire::Request;
+use crate::{Client, Error, File, Path, Refusal};
+
+/// Size of the reads that verify a copy.
+const VERIFY_BYTES: u32 = 1 << 20;
+
+impl Client {
+    /// The capacity, load and state of each chunk server.
+    pub async fn space(&self) -> Result<Space, Error> {
+        match self.query_disks(DiskQuery::Space).await? {
+            DiskAnswer::Space(space) => Ok(space),
+            _ => Err(Error::unexpected()),
+        }
+    }
+
+    /// The files at or below `path` that lack copies, as far as the master knows. The result has
+    /// all pages.
+    pub async fn check(&self, path: &Path) -> Result<Check, Error> {
+        let (mut damaged, mut skip) = (Vec::new(), 0);
+        loop {
+            let answer = self.query_disks(DiskQuery::Check(path.clone(), skip)).await?;
+            let DiskAnswer::Check(mut page) = answer else { return Err(Error::unexpected()) };
+            damaged.append(&mut page.damaged);
+            let Some(next) = page.next else {
+                page.damaged = damaged;
+                return Ok(page);
+            };
+            skip = next;
+        }
+    }
+
+    /// The work that is left before `servers` can be removed. `None` for the few seconds in which
+    /// it is unclear whether another server is running.
+    pub async fn departure(&self, servers: &BTreeSet<NodeId>) -> Result<Option<Drain>, Error> {
+        match self.query_disks(DiskQuery::Departure(servers.clone())).await? {
+            DiskAnswer::Departure(drain) => Ok(drain),
+            _ => Err(Error::unexpected()),
+        }
+    }
+
+    /// Sets the state of all `disks`, or of none if one is unknown. Check the
+    /// [`departure`](Self::departure) before [`DiskState::Removed`], which may drop last copies.
+    pub async fn set_disks(&self, disks: &BTreeSet<NodeId>, state: DiskState) -> Result<(), Error> {
+        self.require_extended().await?;
+        let id = self.begin_request();
+        let request = Request::Command(Command::Disk(id, DiskCommand::Set(disks.clone(), state)));
+        let response: Response = self.links().master(&request, self.timeout()).await?;
+        self.end_request(id);
+        let Done::Disk(_) = response? else { return Err(Error::unexpected()) };
+        Ok(())
+    }
+
+    async fn query_disks(&self, query: DiskQuery) -> Result<DiskAnswer, Error> {
+        self.require_extended().await?;
+        let request = Request::Query(Query::Disk(query));
+        match self.links().master::<Result<_, Refusal>>(&request, self.timeout()).await?? {
+            Answer::Disk(answer) => Ok(answer),
+            _ => Err(Error::unexpected()),
+        }
+    }
+
+    async fn require_extended(&self) -> Result<(), Error> {
+        if self.is_extended().await? { Ok(()) } else { Err(InodeError::NotUpgraded.into()) }
+    }
+}
+
+impl File {
+    /// Reads all of `holder`'s copy of a chunk of this file, so that the holder compares it with its
+    /// checksums. A holder that finds damage also reports it to the master.
+    pub async fn verify_copy(&self, chunk: &Chunk, holder: NodeId) -> Result<(), Fault> {
+        for start in (0..chunk.length).step_by(VERIFY_BYTES as usize) {
+            let range = start..chunk.length.min(start + VERIFY_BYTES);
+            let length = range.len();
+            let read = Request::Read(chunk.handle, chunk.stamp, range).within(self.path.as_deref());
+            self.client.links().read_from(holder, &read, length).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,153 @@
+//! Requests about inodes: links, special files, numeric owners, truncation and extended attributes.
+//!
+//! Changes fail with [`InodeError::NotUpgraded`] below feature level 3. Nodes of an older version
+//! close the connection instead, so that a request ends only with its timeout.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_namespace::inode::{
+    InodeAnswer, InodeError, InodeQuery, Kind, Lock, Make, Name, Op, Opened, Outcome,
+    ReservationId, Stat, Subject, Update,
+};
+use synod_namespace::{Answer, Command, Done, InodeId, Query, Response};
+use tokio::time::sleep;
+
+use crate::wire::Request;
+use crate::{Client, Error, File, Path, Refusal};
+
+/// Time without an answer after which the members are checked for an older version.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Sends the query of this name, and unwraps the answer of the same name.
+macro_rules! ask {
+    ($client:expr, $name:ident($($argument:expr),+)) => {
+        match $client.query_inode(InodeQuery::$name($($argument),+)).await? {
+            InodeAnswer::$name(answer) => answer,
+            _ => return Err(Error::unexpected()),
+        }
+    };
+}
+
+impl Client {
+    /// Whether the cluster accepts an [`Op`]. Once that is true, no request is sent.
+    pub async fn is_extended(&self) -> Result<bool, Error> {
+        if self.knows_extended() {
+            return Ok(true);
+        }
+        // A slow or unreachable cluster must not pass for an old one.
+        let old_member_found = async {
+            let request = Request::StaleQuery(Query::Inode(InodeQuery::IsExtended));
+            loop {
+                sleep(PROBE_INTERVAL).await;
+                if self.links().some_member_hangs_up_on(&request).await {
+                    break;
+                }
+            }
+        };
+        let is_extended = tokio::select! {
+            answer = self.query_inode(InodeQuery::IsExtended) => answer? == InodeAnswer::IsExtended(true),
+            () = old_member_found => false,
+        };
+        Ok(self.set_extended(is_extended))
+    }
+
+    /// The attributes of an inode.
+    pub async fn stat(&self, subject: impl Into<Subject>) -> Result<Stat, Error> {
+        Ok(ask!(self, Stat(subject.into())))
+    }
+
+    /// The attributes of the inode that has this name, if there is one.
+    pub async fn lookup(&self, name: impl Into<Name>) -> Result<Option<Stat>, Error> {
+        Ok(ask!(self, Lookup(name.into())))
+    }
+
+    /// The attributes of a file, with its first chunks.
+    pub async fn open_inode(&self, subject: impl Into<Subject>) -> Result<Opened, Error> {
+        Ok(ask!(self, Open(subject.into())))
+    }
+
+    /// A directory's parent, and up to 500 entries whose names come after `after`.
+    pub async fn entries_after(
+        &self,
+        directory: impl Into<Subject>,
+        after: &str,
+    ) -> Result<(InodeId, Vec<(String, Stat)>), Error> {
+        Ok(ask!(self, Entries(directory.into(), after.into())))
+    }
+
+    /// The extended attributes of an inode.
+    pub async fn attributes(
+        &self,
+        subject: impl Into<Subject>,
+    ) -> Result<BTreeMap<String, Bytes>, Error> {
+        Ok(ask!(self, Attributes(subject.into())))
+    }
+
+    /// The lock of another holder that stands in the way of `lock`.
+    pub async fn conflict(
+        &self,
+        subject: impl Into<Subject>,
+        lock: Lock,
+    ) -> Result<Option<Lock>, Error> {
+        Ok(ask!(self, Conflict(subject.into(), lock)))
+    }
+
+    /// Makes an inode in a directory that exists.
+    pub async fn make(&self, make: Make) -> Result<Stat, Error> {
+        first_stat(self.perform(Op::Make(make.into())).await?)
+    }
+
+    /// Changes the attributes or the length of an inode, atomically.
+    pub async fn update(&self, subject: impl Into<Subject>, update: Update) -> Result<Stat, Error> {
+        first_stat(self.perform(Op::Update(subject.into(), update.into())).await?)
+    }
+
+    /// Cuts a file to `size` bytes, or pads it with zeros.
+    pub async fn truncate(&self, subject: impl Into<Subject>, size: u64) -> Result<Stat, Error> {
+        let mut update = Update::default();
+        update.size = Some(size);
+        self.update(subject, update).await
+    }
+
+    /// Performs an operation, atomically and once.
+    pub async fn perform(&self, op: Op) -> Result<Outcome, Error> {
+        self.perform_under(None, op).await
+    }
+
+    /// Like `perform`, for a mount that reserves the directories that it makes.
+    pub async fn perform_under(
+        &self,
+        reservation: Option<ReservationId>,
+        op: Op,
+    ) -> Result<Outcome, Error> {
+        let id = self.begin_request();
+        let request = Request::Command(Command::Inode(id, reservation, op));
+        let response: Response = self.links().master(&request, self.timeout()).await?;
+        self.end_request(id);
+        let Done::Inode(outcome) = response? else { return Err(Error::unexpected()) };
+        Ok(*outcome?)
+    }
+
+    /// Opens the file that `stat` describes, without a request. A user who has rights to a part of
+    /// the file system only must give its `path`; others may give the root.
+    pub fn file(&self, path: &Path, stat: &Stat) -> Result<File, Error> {
+        let layout = stat.status.layout.ok_or(Refusal::IsADirectory)?;
+        if stat.kind != Kind::File {
+            return Err(InodeError::WrongKind.into());
+        }
+        Ok(File::new(self.clone(), path, stat.status.id, layout, stat.status.size))
+    }
+
+    async fn query_inode(&self, query: InodeQuery) -> Result<InodeAnswer, Error> {
+        match self.query(Query::Inode(query), None).await? {
+            Answer::Inode(answer) => Ok(*answer?),
+            _ => Err(Error::unexpected()),
+        }
+    }
+}
+
+fn first_stat(outcome: Outcome) -> Result<Stat, Error> {
+    outcome.stats.into_iter().next().ok_or_else(Error::unexpected)
+}

@@ -1,0 +1,182 @@
+//! A session with the master, under which a client holds locks and keeps deleted files open.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use synod_io::random;
+use synod_io::sync::lock;
+use synod_namespace::InodeId;
+use synod_namespace::inode::{Lock, LockFamily, LockMode, Op, Renewal, SessionId};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use crate::{Client, Error};
+
+/// The longest pause between renewals. Deleted files are freed once every session has renewed twice.
+const MAX_PAUSE: Duration = Duration::from_secs(2);
+
+type OpenFiles = Box<dyn Fn() -> BTreeSet<InodeId> + Send + Sync>;
+
+/// A session that is renewed in the background until it is dropped. It then ends with its timeout.
+pub struct Session {
+    shared: Arc<Shared>,
+    renewals: JoinHandle<()>,
+}
+
+struct Shared {
+    client: Client,
+    timeout: Duration,
+    open_files: Option<OpenFiles>,
+    state: Mutex<State>,
+    /// Held during a renewal, so that lists of open files arrive in order.
+    renewing: tokio::sync::Mutex<()>,
+}
+
+/// One incarnation of the session.
+struct State {
+    id: SessionId,
+    /// The time until which the master keeps the session for certain; `None` before it begins.
+    until: Option<Instant>,
+    has_failed: bool,
+    seen: u64,
+    /// The list of open files that the master has.
+    listed: Option<BTreeSet<InodeId>>,
+}
+
+impl Session {
+    /// Begins a session for locks. It ends if the master hears nothing for `timeout`.
+    pub async fn begin(client: &Client, timeout: Duration) -> Result<Self, Error> {
+        Self::start(client, timeout, None).await
+    }
+
+    /// Like `begin`. The data of the files that `open_files` lists outlives their deletion. A file
+    /// must be listed before the client asks the master to open it.
+    pub async fn begin_with_files(
+        client: &Client,
+        timeout: Duration,
+        open_files: impl Fn() -> BTreeSet<InodeId> + Send + Sync + 'static,
+    ) -> Result<Self, Error> {
+        Self::start(client, timeout, Some(Box::new(open_files))).await
+    }
+
+    async fn start(
+        client: &Client,
+        timeout: Duration,
+        open_files: Option<OpenFiles>,
+    ) -> Result<Self, Error> {
+        let (client, state) = (client.clone(), Mutex::new(State::new()));
+        let shared = Arc::new(Shared { client, timeout, open_files, state, renewing: ().into() });
+        shared.renew().await?;
+        let renewed = shared.clone();
+        let renewals = tokio::spawn(async move {
+            loop {
+                sleep(MAX_PAUSE.min(timeout / 4)).await;
+                // After a failure, `incarnation` tells the users once the session is in doubt.
+                renewed.renew().await.ok();
+            }
+        });
+        Ok(Self { shared, renewals })
+    }
+
+    /// A lock of this session on a whole file. Take it with [`Op::Lock`].
+    #[must_use]
+    pub fn lock(&self, family: LockFamily, owner: u64, mode: LockMode) -> Lock {
+        let session = lock(&self.shared.state).id;
+        Lock { session, owner, family, mode, first: 0, last: u64::MAX, pid: 0 }
+    }
+
+    /// A number that changes when the session's locks are lost; `None` while they are in doubt. A
+    /// lock holds if this has the value that it had before the lock was requested.
+    #[must_use]
+    pub fn incarnation(&self) -> Option<u64> {
+        let state = lock(&self.shared.state);
+        (Some(Instant::now()) < state.until).then_some(state.id.0)
+    }
+
+    /// The [incarnation](Self::incarnation), after a renewal if the session is in doubt.
+    pub async fn confirm(&self) -> Result<u64, Error> {
+        if let Some(incarnation) = self.incarnation() {
+            return Ok(incarnation);
+        }
+        self.shared.renew().await?;
+        self.incarnation().ok_or_else(|| Error::Unavailable("the master is too slow".into()))
+    }
+
+    /// Whether the session has timed out, and the last attempt to begin it again has failed.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        let state = lock(&self.shared.state);
+        state.has_failed && Some(Instant::now()) >= state.until
+    }
+
+    /// Gives up all locks without a request. The master frees them after the timeout.
+    pub fn abandon(&self) {
+        *lock(&self.shared.state) = State::new();
+    }
+
+    /// Ends the session, and so frees its locks.
+    pub async fn end(&self) -> Result<(), Error> {
+        self.renewals.abort();
+        let session = lock(&self.shared.state).id;
+        let renewal = Renewal { session, timeout_ms: 0, open: None, seen: u64::MAX };
+        self.shared.client.perform(Op::Renew(renewal)).await.map(drop)
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.renewals.abort();
+    }
+}
+
+impl State {
+    fn new() -> Self {
+        Self { id: SessionId(random::u64()), until: None, has_failed: false, seen: 0, listed: None }
+    }
+}
+
+impl Shared {
+    async fn renew(&self) -> Result<(), Error> {
+        let _renewing = self.renewing.lock().await;
+        // A renewal that ends too late is followed by one under a new id.
+        if !self.send().await? {
+            self.send().await?;
+        }
+        Ok(())
+    }
+
+    /// Sends one renewal. Returns whether the session is valid afterwards.
+    async fn send(&self) -> Result<bool, Error> {
+        let sent_at = Instant::now();
+        let (session, seen, listed) = {
+            let mut state = lock(&self.state);
+            // The master may have ended the session. Its id is not used again, so that no lock
+            // remains that the client believes to be lost.
+            if state.until.is_some_and(|until| sent_at >= until) {
+                *state = State { has_failed: state.has_failed, ..State::new() };
+            }
+            // After a failure it is unknown which list the master has.
+            (state.id, state.seen, state.listed.take())
+        };
+        let open = self.open_files.as_ref().map(|open_files| open_files());
+        let renewal = Renewal {
+            session,
+            timeout_ms: self.timeout.as_millis().try_into().unwrap_or(u32::MAX),
+            open: open.clone().filter(|open| Some(open) != listed.as_ref()),
+            seen: if open.is_some() { seen } else { u64::MAX },
+        };
+        let outcome = self.client.perform(Op::Renew(renewal)).await;
+        let mut state = lock(&self.state);
+        state.has_failed = outcome.is_err();
+        let (outcome, now) = (outcome?, Instant::now());
+        let has_ended = state.until.is_some_and(|until| outcome.is_new_session || now >= until);
+        if state.id != session || has_ended {
+            *state = State::new();
+            return Ok(false);
+        }
+        (state.until, state.seen, state.listed) =
+            (Some(sent_at + self.timeout), outcome.number, open);
+        Ok(now < sent_at + self.timeout)
+    }
+}

@@ -1,0 +1,44 @@
+//! Mounts the file system by FUSE.
+//!
+//! The kernel checks modes and caches pages. This crate turns its requests into those of
+//! `synod-files`, and keeps three promises:
+//!
+//! 1. **Close to open.** `close` returns once the cluster has all writes, and `open` asks the master.
+//!    Unlocking and locking do the same.
+//! 2. **No silent loss.** If buffered writes fail, every handle that was open gets the error from
+//!    all later calls, including `fsync` and `close`.
+//! 3. **Names are exact.** The master decides on every name, except in directories that this mount
+//!    has reserved. Only the names of directories and the attributes are cached for a time.
+//!
+//! | module | job |
+//! |---|---|
+//! | `mounted` | mounting, background tasks and unmounting |
+//! | `fuse`, `dispatch` | the table of the kernel's requests; running and answering them |
+//! | `mount`, `node` | the shared state; an inode that the kernel knows |
+//! | `tree`, `reserved`, `listing` | names; reserved directories; open directories |
+//! | `attributes`, `owners`, `errno` | attributes, and conversions for the kernel |
+//! | `files`, `contents` | opening and reading; reading ahead |
+//! | `writes`, `extents`, `upload` | buffering and writing back |
+//! | `locks` | `fcntl` and `flock` |
+
+#![cfg(target_os = "linux")]
+
+mod attributes;
+mod contents;
+mod dispatch;
+mod errno;
+mod extents;
+mod files;
+mod fuse;
+mod listing;
+mod locks;
+mod mount;
+mod mounted;
+mod node;
+mod owners;
+mod reserved;
+mod tree;
+mod upload;
+mod writes;
+
+pub use mounted::{MountError, Mounted, Options};

@@ -1,0 +1,151 @@
+//! The locks of `fcntl` and `flock`, which the master keeps under the mount's session.
+//!
+//! Buffered changes are written back before a lock changes, and caches are dropped after one is
+//! taken. The holder of a lock therefore sees all writes of the holders before it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fuser::Errno;
+use synod_files::Session;
+use synod_files::inode::{Lock, LockFamily, LockMode, Op};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::errno::{Result, errno};
+use crate::files::Handle;
+use crate::mount::Mount;
+use crate::node::Node;
+use crate::writes::Data;
+
+/// The first and the longest pause of a waiter between two questions to the master.
+const MIN_PAUSE: Duration = Duration::from_millis(1);
+const MAX_PAUSE: Duration = Duration::from_millis(100);
+/// The last byte of a lock that reaches to the end of the file.
+pub(crate) const END: u64 = i64::MAX as u64;
+
+/// The holders on this mount that may have a lock on a file, each with the handle that it used last.
+#[derive(Default)]
+pub(crate) struct Locks {
+    holders: BTreeMap<(LockFamily, u64), Handle>,
+    incarnation: u64,
+}
+
+impl Locks {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.holders.is_empty()
+    }
+
+    /// Whether the locks have ended with their session. They are then forgotten.
+    pub(crate) fn take_lost(&mut self, session: &Session) -> bool {
+        let is_lost = !self.is_empty() && session.incarnation() != Some(self.incarnation);
+        if is_lost {
+            self.holders.clear();
+        }
+        is_lost
+    }
+}
+
+/// An event that ends locks.
+pub(crate) enum Closing {
+    /// A process closes any descriptor of the file, which ends its POSIX locks.
+    Descriptor(u64),
+    /// An open file ends, and with it the locks of `flock` and of `F_OFD_SETLK`.
+    Handle(Handle),
+}
+
+impl Mount {
+    /// Sets a lock. With `interrupted`, waits for it until that is signalled.
+    pub(crate) async fn lock(
+        &self,
+        node: &Node,
+        handle: Handle,
+        lock: Lock,
+        interrupted: Option<&Notify>,
+    ) -> Result<()> {
+        let mut pause = MIN_PAUSE;
+        loop {
+            let result = self.try_lock(node, handle, lock).await;
+            let (Err(Errno::EAGAIN), Some(interrupted)) = (result, interrupted) else {
+                return result;
+            };
+            if lock.family == LockFamily::Flock {
+                // As on Linux, a holder gives up its shared lock while it waits for an exclusive one.
+                self.try_lock(node, handle, Lock { mode: LockMode::Free, ..lock }).await?;
+            }
+            loop {
+                if timeout(pause, interrupted.notified()).await.is_ok() {
+                    return Err(Errno::EINTR);
+                }
+                pause = MAX_PAUSE.min(2 * pause);
+                if self.conflict(node, lock).await?.is_none() {
+                    break;
+                }
+            }
+        }
+    }
+
+    pub(crate) async fn conflict(&self, node: &Node, lock: Lock) -> Result<Option<Lock>> {
+        self.send_unsent().await?;
+        self.client()?.conflict(node.id, self.current(lock)).await.map_err(errno)
+    }
+
+    async fn try_lock(&self, node: &Node, handle: Handle, lock: Lock) -> Result<()> {
+        let mut data = node.data.lock().await;
+        self.write_back(node, &mut data, false).await.ok();
+        let holder = (lock.family, lock.owner);
+        if lock.mode == LockMode::Free {
+            if data.locks.holders.contains_key(&holder) {
+                self.unlock(node, &mut data, lock).await?;
+            }
+            return Ok(());
+        }
+        data.check(handle)?;
+        self.client()?;
+        let incarnation = self.session.confirm().await.map_err(errno)?;
+        if data.locks.is_empty() {
+            data.locks.incarnation = incarnation;
+        }
+        let outcome = self.perform(Op::Lock(node.id.into(), self.current(lock))).await;
+        // A request without an answer may have taken the lock too.
+        if matches!(outcome, Ok(_) | Err(Errno::EIO)) {
+            data.locks.holders.insert(holder, handle);
+        }
+        outcome.map_err(|errno| if errno == Errno::EFBIG { Errno::ENOLCK } else { errno })?;
+        data.drop_caches();
+        drop(data);
+        self.invalidate_pages(node.id).await;
+        Ok(())
+    }
+
+    async fn unlock(&self, node: &Node, data: &mut Data, lock: Lock) -> Result<()> {
+        self.perform(Op::Lock(node.id.into(), self.current(lock))).await?;
+        if lock.first == 0 && lock.last >= END {
+            data.locks.holders.remove(&(lock.family, lock.owner));
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn unlock_all(&self, node: &Node, data: &mut Data, closing: Closing) {
+        let ends = |(holder, handle): &(&(LockFamily, u64), &Handle)| match closing {
+            Closing::Descriptor(owner) => **holder == (LockFamily::Posix, owner),
+            Closing::Handle(closed) => **handle == closed,
+        };
+        let holders: Vec<_> =
+            data.locks.holders.iter().filter(ends).map(|(holder, _)| *holder).collect();
+        for (family, owner) in holders {
+            self.write_back(node, data, false).await.ok();
+            let free = self.session.lock(family, owner, LockMode::Free);
+            if !data.locks.is_empty() && self.unlock(node, data, free).await.is_err() {
+                // No program is left to try again, and the lock must not stay for good.
+                self.session.abandon();
+                data.locks.holders.remove(&(family, owner));
+            }
+        }
+    }
+
+    /// The lock under the session's current id.
+    fn current(&self, lock: Lock) -> Lock {
+        Lock { session: self.session.lock(lock.family, lock.owner, lock.mode).session, ..lock }
+    }
+}

@@ -1,0 +1,192 @@
+//! Mounts the file system, runs the mount's background tasks, and unmounts it.
+
+use std::path::{Path as LocalPath, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+use fuser::{Config, MountOption, SessionACL};
+use nix::mount::{MntFlags, umount2};
+use synod_files::inode::{InodeError, Kind};
+use synod_files::{Client, Error, Layout, Path, Refusal, Session};
+use synod_io::sync::lock;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::dispatch::Fuse;
+use crate::mount::{Mount, OpenFiles};
+
+/// Time that a cluster which has just started gets to raise its feature level.
+const UPGRADE_TIME: Duration = Duration::from_secs(10);
+/// Time allowed for ending the session. After that, the session ends with its timeout.
+const END_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The settings of a mount. Start with the default and change fields as needed.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// The directory of the file system that is mounted. Default: `/`.
+    pub root: Path,
+    /// Whether all changes are refused.
+    pub is_read_only: bool,
+    /// Whether users other than the mounting one have access, as the modes allow.
+    pub allows_others: bool,
+    /// Time for which attributes and the names of directories are cached. Default: 1 s.
+    pub cache_time: Duration,
+    /// Time without contact after which the mount's locks are lost. Default: 30 s.
+    pub session_timeout: Duration,
+    /// The replication and chunk size of new files.
+    pub layout: Layout,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            root: Path::root(),
+            is_read_only: false,
+            allows_others: false,
+            cache_time: Duration::from_secs(1),
+            session_timeout: Duration::from_secs(30),
+            layout: Layout::default(),
+        }
+    }
+}
+
+/// The reason why nothing was mounted.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum MountError {
+    /// The cluster is unreachable, or refused.
+    Cluster(Error),
+    /// This machine refused.
+    Local(io::Error),
+}
+
+impl fmt::Display for MountError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cluster(error) => error.fmt(f),
+            Self::Local(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for MountError {}
+
+/// A mounted file system. The tokio runtime that mounted it must keep running.
+pub struct Mounted {
+    mount: Arc<Mount>,
+    directory: PathBuf,
+    /// Receives a value when the kernel has ended the connection; `None` afterwards.
+    ended: Option<oneshot::Receiver<()>>,
+    _background: JoinSet<()>,
+}
+
+impl Mounted {
+    /// Mounts the file system at a local `directory`.
+    pub async fn new(
+        client: &Client,
+        directory: &LocalPath,
+        options: Options,
+    ) -> Result<Self, MountError> {
+        let directory = directory.canonicalize().map_err(MountError::Local)?;
+        if !directory.is_dir() {
+            return Err(MountError::Local(io::ErrorKind::NotADirectory.into()));
+        }
+        let config = config(&options);
+        let mount = Arc::new(connect(client, options).await.map_err(MountError::Cluster)?);
+        let fuse = Fuse::new(mount.clone());
+        let session = match fuser::Session::new(fuse, &directory, &config) {
+            Ok(session) => session,
+            Err(error) => {
+                timeout(END_TIMEOUT, mount.session.end()).await.ok();
+                return Err(MountError::Local(error));
+            }
+        };
+        mount.kernel.get_or_init(|| session.notifier());
+        let (end, ended) = oneshot::channel();
+        std::thread::spawn(move || {
+            if let Err(error) = session.run() {
+                tracing::error!(%error, "the connection to the kernel has failed");
+            }
+            end.send(()).ok();
+        });
+        let mut background = JoinSet::new();
+        background.spawn(mount.clone().end_reservations());
+        background.spawn(mount.clone().write_back_by_age());
+        Ok(Self { mount, directory, ended: Some(ended), _background: background })
+    }
+
+    /// Waits until another program has unmounted the file system. Cancel safe.
+    pub async fn unmounted(&mut self) {
+        if let Some(ended) = &mut self.ended {
+            ended.await.ok();
+            self.ended = None;
+        }
+    }
+
+    /// Unmounts the file system, even if it is in use, and writes back the buffered changes.
+    /// Programs that still have files open get errors once this process has ended.
+    ///
+    /// # Errors
+    /// If the directory is still mounted, or changes are lost.
+    pub async fn unmount(self) -> io::Result<()> {
+        let (directory, is_mounted) = (self.directory, self.ended.is_some());
+        let detach = move || if is_mounted { detach(&directory) } else { Ok(()) };
+        let detached = tokio::task::spawn_blocking(detach).await?;
+        let is_complete = self.mount.write_back_older(Duration::ZERO).await;
+        timeout(END_TIMEOUT, self.mount.session.end()).await.ok();
+        if is_complete { detached } else { Err(io::Error::other("buffered changes are lost")) }
+    }
+}
+
+async fn connect(client: &Client, options: Options) -> Result<Mount, Error> {
+    let started_at = Instant::now();
+    while !client.is_extended().await? {
+        if started_at.elapsed() > UPGRADE_TIME {
+            return Err(InodeError::NotUpgraded.into());
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    let root = client.stat(&options.root).await?;
+    if root.kind != Kind::Directory {
+        return Err(Refusal::NotADirectory.into());
+    }
+    let open_files = OpenFiles::default();
+    let listed = open_files.clone();
+    let list = move || lock(&listed).keys().copied().collect();
+    let session = Session::begin_with_files(client, options.session_timeout, list).await?;
+    Ok(Mount::new(client.clone(), session, open_files, options, root))
+}
+
+fn config(options: &Options) -> Config {
+    let mut config = Config::default();
+    config.mount_options = vec![
+        MountOption::FSName("synod".into()),
+        MountOption::Subtype("synod".into()),
+        MountOption::DefaultPermissions,
+        MountOption::NoAtime,
+        // Any client of the cluster can make devices and setuid programs.
+        MountOption::NoDev,
+        MountOption::NoSuid,
+        if options.is_read_only { MountOption::RO } else { MountOption::RW },
+    ];
+    config.acl = if options.allows_others { SessionACL::All } else { SessionACL::Owner };
+    config
+}
+
+/// Takes the mount out of the tree of directories, without waiting for its users.
+fn detach(directory: &LocalPath) -> io::Result<()> {
+    match umount2(directory, MntFlags::MNT_DETACH) {
+        Err(nix::errno::Errno::EPERM) => {}
+        result => return Ok(result?),
+    }
+    let run = |program| Command::new(program).args(["-u", "-z", "--"]).arg(directory).output();
+    let output = run("fusermount3").or_else(|_| run("fusermount"))?;
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim_end())),
+    }
+}

@@ -1,0 +1,77 @@
+//! An inode that the kernel knows, with the mount's view of its attributes.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use synod_files::InodeId;
+use synod_files::inode::Stat;
+use synod_io::sync::lock;
+
+use crate::writes::Data;
+
+pub(crate) struct Node {
+    pub(crate) id: InodeId,
+    view: Mutex<View>,
+    /// Held while the file is changed, so that changes reach the cluster in order.
+    pub(crate) data: Arc<tokio::sync::Mutex<Data>>,
+}
+
+pub(crate) struct View {
+    /// The master's attributes, with the buffered changes.
+    pub(crate) stat: Stat,
+    /// Whether changes are buffered. The master's attributes are then older than `stat`.
+    pub(crate) is_dirty: bool,
+    /// The time at which `stat` was requested; `None` if it may be out of date.
+    asked_at: Option<Instant>,
+    /// The end of this mount's last change. Answers to earlier requests may lack that change.
+    changed_at: Instant,
+}
+
+impl Node {
+    pub(crate) fn new(stat: Stat, asked_at: Instant) -> Arc<Self> {
+        let id = stat.status.id;
+        let view = View { stat, is_dirty: false, asked_at: Some(asked_at), changed_at: asked_at };
+        Arc::new(Self { id, view: Mutex::new(view), data: Arc::default() })
+    }
+
+    pub(crate) fn view(&self) -> MutexGuard<'_, View> {
+        lock(&self.view)
+    }
+}
+
+impl View {
+    /// Takes the answer to a query that was sent at `asked_at`, unless it is outdated.
+    pub(crate) fn learn(&mut self, stat: Stat, asked_at: Instant) {
+        if asked_at >= self.changed_at && Some(asked_at) >= self.asked_at {
+            self.take(stat, asked_at);
+        }
+    }
+
+    /// Takes the outcome of a command that was sent at `asked_at`.
+    pub(crate) fn learn_change(&mut self, stat: Stat, asked_at: Instant) {
+        let is_latest = asked_at >= self.changed_at;
+        self.take(stat, asked_at);
+        self.changed_at = Instant::now();
+        // The master may have applied two overlapping commands in either order.
+        self.asked_at = self.asked_at.filter(|_| is_latest);
+    }
+
+    /// Records a change whose resulting attributes are unknown.
+    pub(crate) fn invalidate(&mut self) {
+        (self.asked_at, self.changed_at) = (None, Instant::now());
+    }
+
+    /// The time for which the attributes may still be used.
+    pub(crate) fn time_left(&self, cache_time: Duration) -> Duration {
+        self.asked_at.map_or(Duration::ZERO, |at| cache_time.saturating_sub(at.elapsed()))
+    }
+
+    fn take(&mut self, stat: Stat, asked_at: Instant) {
+        if self.is_dirty {
+            (self.stat.links, self.stat.has_attributes) = (stat.links, stat.has_attributes);
+            self.stat.changed = self.stat.changed.max(stat.changed);
+        } else {
+            (self.stat, self.asked_at) = (stat, Some(asked_at));
+        }
+    }
+}

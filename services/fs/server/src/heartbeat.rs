@@ -1,0 +1,175 @@
+//! A chunk server's heartbeats, and what the leader's answers say about the server.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use synod_chunks::{Fault, Lease};
+use synod_files::wire::{DiskSpace, Request, TIMEOUT};
+use synod_fs_core::server::primaries;
+use synod_io::random;
+use synod_io::sync::lock;
+use synod_namespace::disks::{DiskAnswer, DiskQuery, Profile, Receipt, Report};
+use synod_namespace::{Answer, Error, Heartbeat, Query, Server};
+use tokio::time::sleep;
+
+use crate::server::{MasterAccess, Node};
+
+pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
+/// Time after which a disk stops if the leader keeps rejecting its reports. The leader remembers a
+/// killed process of the same disk for 3 s.
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The results of a chunk server's last heartbeats.
+#[derive(Clone, Default)]
+pub(crate) struct Standing {
+    /// The time at which the leader last accepted a [`Report`].
+    pub(crate) accepted_at: Option<Instant>,
+    /// The address of that leader.
+    pub(crate) leader: Option<String>,
+    /// The bytes offered for chunks, as first measured or configured.
+    pub(crate) capacity_bytes: u64,
+    pub(crate) used_bytes: u64,
+    pub(crate) available_bytes: u64,
+    /// See [`Receipt::releases`].
+    pub(crate) releases: u64,
+    /// The reason why the directory cannot be used.
+    pub(crate) fault: Option<String>,
+    /// The reason why a disk must stop.
+    pub(crate) rejection: Option<Rejection>,
+}
+
+#[derive(Clone)]
+pub(crate) enum Rejection {
+    Removed,
+    /// A process at this address serves the same disk.
+    Duplicate(String),
+    Unknown,
+}
+
+/// The state that one heartbeat hands to the next.
+struct Reporter {
+    instance: u64,
+    /// Measured once, because each change is written to the log.
+    capacity_bytes: Option<u64>,
+    rejected_since: Option<Instant>,
+}
+
+impl Node {
+    pub(crate) async fn send_heartbeats(self: Arc<Self>) {
+        let capacity_bytes = self.config.capacity_bytes;
+        let mut reporter =
+            Reporter { instance: random::u64(), capacity_bytes, rejected_since: None };
+        loop {
+            lock(&self.buffers).expire(self.now());
+            lock(&self.primaries).expire(self.now());
+            // While a directory is unproven, the audit looks for the proof and `doctor` reports it.
+            if !self.store.is_unproven()
+                && let Err(fault) = self.send_heartbeat(&mut reporter).await
+            {
+                // Without heartbeats this server counts as down, and its chunks are copied elsewhere.
+                let dir = self.config.dir.display();
+                tracing::error!(%dir, %fault, "the directory of chunks cannot be written");
+                let why = format!("{dir} cannot be written: {fault}");
+                self.standing.send_modify(|standing| standing.fault = Some(why));
+                sleep(TIMEOUT).await;
+            }
+            sleep(HEARTBEAT).await;
+        }
+    }
+
+    /// Fails only if the directory does.
+    async fn send_heartbeat(self: &Arc<Self>, reporter: &mut Reporter) -> Result<(), Fault> {
+        let measure = self.on_disk(|store| {
+            store.probe()?;
+            Ok((store.space.measure()?, store.space.is_full()))
+        });
+        let (space, is_at_reserve) = measure.await?;
+        // A capacity of 0 would drain the server.
+        let measured =
+            || space.size_bytes.saturating_sub(self.store.space.reserve.kept_bytes()).max(1);
+        let capacity_bytes = *reporter.capacity_bytes.get_or_insert_with(measured);
+        let available_bytes = self.within_capacity(space).available_bytes;
+        self.standing.send_modify(|standing| {
+            (standing.capacity_bytes, standing.available_bytes) = (capacity_bytes, available_bytes);
+            standing.fault = None;
+        });
+        let is_extended = match &self.master {
+            MasterAccess::Local(master) if master.members() == 0 => return Ok(()),
+            MasterAccess::Local(master) => master.is_extended().await,
+            MasterAccess::Remote => true,
+        };
+        let heartbeat = self.heartbeat(is_at_reserve || self.is_at_capacity());
+        let query = if is_extended {
+            let profile = Profile::new(self.host(), capacity_bytes);
+            let report =
+                Report::new(self.id, heartbeat, profile, available_bytes, reporter.instance);
+            Query::Disk(DiskQuery::Report(Box::new(report)))
+        } else {
+            Query::Repairs(self.id, heartbeat)
+        };
+        if let Ok(answer) = self.client.links().master(&Request::Query(query), TIMEOUT).await {
+            for lease in self.record(answer, reporter) {
+                self.drive(lease, primaries::Input::Repair);
+            }
+        }
+        Ok(())
+    }
+
+    /// Updates the standing from the leader's answer, and returns the repairs in it.
+    fn record(&self, answer: Result<Answer, Error>, reporter: &mut Reporter) -> Vec<Lease> {
+        let rejection = match answer {
+            Ok(Answer::Disk(DiskAnswer::Report(receipt))) => {
+                let Receipt { repairs, used_bytes, releases, is_removed, .. } = receipt;
+                reporter.rejected_since = None;
+                self.standing.send_modify(|standing| {
+                    standing.accepted_at = Some(Instant::now());
+                    standing.leader = self.client.links().master_address();
+                    (standing.used_bytes, standing.releases) = (used_bytes, releases);
+                    standing.rejection = is_removed.then_some(Rejection::Removed);
+                });
+                return repairs;
+            }
+            Ok(Answer::Repairs(repairs)) => return repairs,
+            Ok(Answer::Disk(DiskAnswer::Duplicate(address))) => Rejection::Duplicate(address),
+            Err(Error::NotFound) => Rejection::Unknown,
+            Ok(_) | Err(_) => return Vec::new(),
+        };
+        if reporter.rejected_since.get_or_insert_with(Instant::now).elapsed() > REJECTION_TIMEOUT {
+            self.standing.send_modify(|standing| standing.rejection = Some(rejection));
+        }
+        Vec::new()
+    }
+
+    /// Whether the chunks have reached a configured capacity. A member that offers no space is
+    /// drained instead, and must not make the leader empty the trash.
+    pub(crate) fn is_at_capacity(&self) -> bool {
+        let used_bytes = self.standing.borrow().used_bytes;
+        self.config.capacity_bytes.is_some_and(|bytes| (1..=used_bytes).contains(&bytes))
+    }
+
+    /// The part of a file system's `space` that the configured capacity allows.
+    pub(crate) fn within_capacity(&self, space: DiskSpace) -> DiskSpace {
+        let Some(capacity_bytes) = self.config.capacity_bytes else { return space };
+        let unused_bytes = capacity_bytes.saturating_sub(self.standing.borrow().used_bytes);
+        DiskSpace {
+            size_bytes: capacity_bytes,
+            available_bytes: space.available_bytes.min(unused_bytes),
+        }
+    }
+
+    fn host(&self) -> &str {
+        let of_address = self.address.rsplit_once(':').map_or(&*self.address, |(host, _)| host);
+        self.config.host.as_deref().unwrap_or(of_address)
+    }
+
+    fn heartbeat(&self, is_full: bool) -> Heartbeat {
+        let server = Server {
+            address: self.address.clone(),
+            rack: self.config.rack.as_deref().unwrap_or(self.host()).into(),
+            is_up: true,
+            is_full,
+            is_alone: self.local_master().is_some_and(|master| master.members() == 1),
+        };
+        self.store.inventory().heartbeat(server)
+    }
+}

@@ -1,0 +1,83 @@
+//! A member's answers to storage nodes, which ask whether their callers may send a request.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+
+use synod_auth::{CLUSTER, Kind, Names};
+use synod_files::wire::{Action, Declined, Inquiry, Presented, Verdict};
+use synod_io::sync::lock;
+use synod_node::{Caller, Origin, Unidentified};
+use synod_tls::Tls;
+
+use crate::master::Master;
+use crate::permit::{is_unrestricted, verdict};
+
+/// Maximum number of remembered callers. Beyond it, all are forgotten.
+const MAX_CALLERS: usize = 4_096;
+
+/// Identifies the callers of storage nodes.
+pub(crate) struct Callers {
+    /// This node's TLS, for its revocation list.
+    tls: Option<Tls>,
+    /// Remembered so that a password is not verified for every request.
+    known: Mutex<HashMap<Presented, Caller>>,
+}
+
+impl Callers {
+    pub(crate) fn new(tls: Option<Tls>) -> Self {
+        Self { tls, known: Mutex::default() }
+    }
+
+    async fn identify(&self, node: &Caller, presented: Presented) -> Result<Caller, Unidentified> {
+        if let Some(caller) = lock(&self.known).get_mut(&presented) {
+            caller.refresh();
+            if caller.is_valid() {
+                return Ok(caller.clone());
+            }
+        }
+        let name = presented.certificate_name.clone();
+        let origin = Origin::new(presented.address, presented.is_secure, name);
+        let caller = node.identify_client(&origin, presented.authorization.as_deref()).await?;
+        let mut known = lock(&self.known);
+        if known.len() >= MAX_CALLERS {
+            known.clear();
+        }
+        known.insert(presented, caller.clone());
+        Ok(caller)
+    }
+}
+
+impl Master {
+    /// Answers the inquiry of `node`, which has been authorized to send one.
+    pub(crate) async fn answer_inquiry(
+        &self,
+        node: &Caller,
+        Inquiry { caller: presented, revoked, action }: Inquiry,
+    ) -> Result<Verdict, Declined> {
+        let lacks_revocations = presented.certificate_name.is_some()
+            && self.callers.tls.as_ref().is_some_and(|tls| revoked < tls.revoked() as u64);
+        let caller = match self.callers.identify(node, presented).await {
+            Ok(caller) => caller,
+            Err(Unidentified::NotYet) => {
+                return Err(Declined::Refused("this node has not loaded its users yet".into()));
+            }
+            Err(denied) => return Ok(Verdict::Denied(denied.to_string())),
+        };
+        if lacks_revocations {
+            let why = "the storage node has an older revocation list than the members, so it \
+                       cannot trust certificates; update the file of its --revoked";
+            return Ok(verdict(Err(caller.deny(why.into()))));
+        }
+        let verdict = match action {
+            Action::Connect => Verdict::Allowed,
+            Action::ReadMetrics => verdict(caller.may(Kind::Read.on(CLUSTER, Names::All))),
+            Action::Send(within, encoded) => match synod_codec::decode(&encoded) {
+                Ok(request) => self.authorize(&caller, &request, within).await,
+                Err(error) => return Err(Declined::Refused(error.to_string())),
+            },
+            _ => return Err(Declined::Refused("the action is unknown".into())),
+        };
+        let is_unrestricted = verdict == Verdict::Allowed && is_unrestricted(&caller);
+        Ok(if is_unrestricted { Verdict::Unrestricted } else { verdict })
+    }
+}

@@ -1,0 +1,103 @@
+//! Permissions on a storage node, which has neither users nor a namespace.
+//!
+//! Nodes and root are known by their certificates. For any other caller a member identifies the
+//! caller and checks the request, by the code that checks its own callers.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
+use synod_auth::{NODE, ROOT};
+use synod_files::wire::{Action, Inquiry, Presented, Request, Verdict};
+use synod_files::{Error, Links};
+use synod_io::sync::lock;
+use synod_namespace::Path;
+use synod_node::Origin;
+use synod_tls::Tls;
+
+use super::disk::Disk;
+
+/// Time for which a member's [`Verdict::Unrestricted`] is reused.
+const REUSE_TIME: Duration = Duration::from_secs(1);
+/// Timeout for a verdict. It leaves time for a second member before a client's read times out.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The callers that may read and write all chunks, and the time at which a member was asked.
+pub(super) type Unrestricted = Mutex<HashMap<Presented, Instant>>;
+
+/// The caller at the other end of a connection to a disk.
+pub(crate) struct Visitor {
+    disk: Arc<Disk>,
+    presented: Presented,
+}
+
+impl Visitor {
+    pub(super) fn new(disk: Arc<Disk>, origin: &Origin, headers: &HeaderMap) -> Self {
+        let authorization = headers.get(AUTHORIZATION).filter(|_| origin.is_secure());
+        let presented = Presented {
+            address: origin.address(),
+            is_secure: origin.is_secure(),
+            certificate_name: origin.certificate_name().map(Into::into),
+            authorization: authorization.map(|header| header.as_bytes().into()),
+        };
+        Self { disk, presented }
+    }
+
+    /// Whether the caller is identified by a certificate for `name`. A password or token takes
+    /// precedence.
+    fn is(&self, name: &str) -> bool {
+        let Presented { certificate_name, authorization, .. } = &self.presented;
+        authorization.is_none() && certificate_name.as_deref() == Some(name)
+    }
+
+    /// Without TLS a disk trusts everyone, as a member does.
+    fn is_node(&self) -> bool {
+        self.disk.options.tls.is_none() || self.is(NODE)
+    }
+
+    /// Whether the caller may do all that a client can, by its certificate.
+    pub(super) fn is_superuser(&self) -> bool {
+        self.is_node() || self.is(ROOT)
+    }
+
+    /// Whether the caller is known to have the rights to all files.
+    pub(super) fn is_unrestricted(&self) -> bool {
+        let asked_at = || lock(&self.disk.unrestricted).get(&self.presented).copied();
+        self.is_superuser() || asked_at().is_some_and(|at| at.elapsed() < REUSE_TIME)
+    }
+
+    /// Checks a request to the chunk server. `within` is the path that the caller states.
+    pub(crate) async fn authorize(
+        &self,
+        links: &Links,
+        request: &Request,
+        within: Option<Path>,
+    ) -> Result<Verdict, Error> {
+        let is_for_clients = matches!(
+            request,
+            Request::Read(..) | Request::Push(_) | Request::Write(..) | Request::DiskSpace
+        );
+        if self.is_node() || is_for_clients && self.is_unrestricted() {
+            return Ok(Verdict::Allowed);
+        }
+        let mut encoded = Vec::new();
+        synod_codec::encode(request, &mut encoded);
+        self.inquire(links, Action::Send(within, encoded)).await
+    }
+
+    /// Asks a member.
+    pub(super) async fn inquire(&self, links: &Links, action: Action) -> Result<Verdict, Error> {
+        let revoked = self.disk.options.tls.as_ref().map_or(0, Tls::revoked) as u64;
+        let inquiry = Inquiry { caller: self.presented.clone(), revoked, action };
+        let asked_at = Instant::now();
+        let verdict = links.master(&Request::Authorize(Box::new(inquiry)), VERDICT_TIMEOUT).await?;
+        if verdict == Verdict::Unrestricted {
+            let mut unrestricted = lock(&self.disk.unrestricted);
+            unrestricted.retain(|_, at| at.elapsed() < REUSE_TIME);
+            unrestricted.insert(self.presented.clone(), asked_at);
+        }
+        Ok(verdict)
+    }
+}
