@@ -146,9 +146,10 @@ impl Cluster {
 
     fn wait(&self, id: JobId, watch: &mut dyn FnMut(&Status)) -> Result<Status> {
         // The user may have named a single node, which may fail while the job runs.
-        let servers = block_on(self.files.servers())?.unwrap_or_default().into_values();
-        let others =
-            servers.map(|server| server.address).filter(|other| !self.addresses.contains(other));
+        let servers = block_on(self.files.servers())?.unwrap_or_default().into_iter();
+        let members = servers.filter(|(id, _)| !synod_files::disks::is_disk(*id));
+        let others = (members.map(|(_, member)| member.address))
+            .filter(|other| !self.addresses.contains(other));
         let jobs =
             Client::new(self.addresses.iter().cloned().chain(others).collect(), WAIT_TIMEOUT);
         let mut pause = POLL_INTERVALS[0];

@@ -75,8 +75,21 @@ pub struct Seal {
 pub struct Split {
     /// The stored size.
     pub bytes: u64,
-    /// The nodes that have most of the input.
+    /// The machines that have most of the input, each as a node or a [host id](Self::host_id).
     pub hosts: Vec<NodeId>,
+}
+
+impl Split {
+    /// Maximum length of `hosts`.
+    pub const MAX_HOSTS: usize = 8;
+
+    /// The id of the machine at `host:port`, for workers that belong to no node. It is a hash of the
+    /// host, with the top bit set to keep it apart from the ids of nodes.
+    #[must_use]
+    pub fn host_id(address: &str) -> NodeId {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        NodeId(synod_codec::hash(host.trim_matches(['[', ']']).as_bytes()) | 1 << 63)
+    }
 }
 
 /// The rights that a job's submitter had, as the node found them.

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
-use super::{Grant, JobId, Paths};
+use super::{Grant, JobId, Paths, Split};
 use crate::{Attempt, Failure, Holder, Output, Source, Work};
 
 /// The id of a worker process, chosen at random at its start. Its files are lost with it.
@@ -46,6 +46,13 @@ pub struct WorkerInfo {
     pub node: Option<NodeId>,
     /// Maximum number of attempts at a time.
     pub slots: u32,
+}
+
+impl WorkerInfo {
+    /// The id under which splits name this worker's machine.
+    pub(super) fn location(&self) -> NodeId {
+        self.node.unwrap_or_else(|| Split::host_id(&self.address))
+    }
 }
 
 /// Identifies one execution of a step in a job.

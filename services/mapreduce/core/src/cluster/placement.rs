@@ -319,8 +319,10 @@ impl<R: Rules> Placement<R> {
     fn is_local(&self, task: Task, worker: &WorkerInfo) -> bool {
         let number = task.number as usize;
         match task.phase {
-            Phase::Map => (self.splits.get(number).zip(worker.node))
-                .is_some_and(|(split, node)| split.hosts.contains(&node)),
+            Phase::Map => self
+                .splits
+                .get(number)
+                .is_some_and(|split| split.hosts.contains(&worker.location())),
             Phase::Reduce => self.homes.get(number) == Some(&Some(worker.id)),
         }
     }
@@ -354,7 +356,7 @@ impl<R: Rules> Placement<R> {
             return local;
         }
         let task = self.scheduler.ready().rfind(|task| self.allows(*task, worker, fit))?;
-        let has_input = worker.node.is_some_and(|node| self.hosts.contains_key(&node));
+        let has_input = self.hosts.contains_key(&worker.location());
         let is_wanted_elsewhere =
             fit.iter().any(|other| self.is_local(task, other) && self.allows(task, other, fit));
         if !is_wanted_elsewhere || phase == Phase::Map && !has_input {
@@ -380,10 +382,11 @@ impl<R: Rules> Placement<R> {
             self.hosts.values_mut().for_each(|queue| queue.next = 0);
         }
         let map = |number: &u32| Task { phase: Phase::Map, number: *number };
-        let queue = self.hosts.get_mut(&worker.node?)?;
+        let location = worker.location();
+        let queue = self.hosts.get_mut(&location)?;
         let rest = queue.maps[queue.next..].iter().map(map);
         queue.next += rest.take_while(|task| !self.scheduler.is_waiting(*task)).count();
-        let queue = &self.hosts[&worker.node?];
+        let queue = &self.hosts[&location];
         let mut rest = queue.maps[queue.next..].iter().map(map);
         rest.find(|task| self.scheduler.is_waiting(*task) && self.allows(*task, worker, fit))
     }

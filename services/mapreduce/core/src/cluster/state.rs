@@ -286,7 +286,8 @@ impl Submission {
         let is_valid = self.max_attempts > 0
             && self.max_running != Some(0)
             && texts.chain(&self.paths.target).all(|text| text.len() <= 8 << 10)
-            && self.splits.iter().all(|split| split.bytes < 1 << 46 && split.hosts.len() <= 8);
+            && (self.splits.iter())
+                .all(|split| split.bytes < 1 << 46 && split.hosts.len() <= super::Split::MAX_HOSTS);
         if is_valid { Ok(()) } else { Err("the submission has a value out of range".into()) }
     }
 }

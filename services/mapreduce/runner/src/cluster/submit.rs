@@ -7,7 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use synod_engine::NodeId;
-use synod_files::{Error, Layout, Path};
+use synod_files::disks::is_disk;
+use synod_files::{Error, Layout, Path, Server};
 use synod_jobs::cluster::{JobId, JobView, Paths, Seal, Split, Submission};
 use synod_mapreduce_client::Outcome;
 
@@ -200,6 +201,7 @@ fn fill(folder: &Folder, bundle: &Bundle) -> io::Result<()> {
 
 /// Sets the hosts of each split: those that have the middle of its largest piece.
 fn locate(folder: &Folder, plan: &Plan, splits: &mut [Split]) -> io::Result<()> {
+    let servers = wait(folder.files.servers())?;
     let mut holders: BTreeMap<u32, BTreeMap<u64, Vec<NodeId>>> = BTreeMap::new();
     for (pieces, split) in plan.splits.iter().zip(splits) {
         let Some(&Piece { file, offset, bytes }) = pieces.iter().max_by_key(|piece| piece.bytes)
@@ -216,7 +218,43 @@ fn locate(folder: &Folder, plan: &Plan, splits: &mut [Split]) -> io::Result<()> 
             entry.insert(chunks.into_iter().map(|(start, chunk)| (start, chunk.holders)).collect());
         }
         let chunk = holders[&file].range(..=offset + bytes / 2).next_back();
-        split.hosts = chunk.map(|(_, hosts)| hosts.clone()).unwrap_or_default();
+        split.hosts = chunk.map(|(_, holders)| hosts(holders, &servers)).unwrap_or_default();
     }
     Ok(())
+}
+
+/// Translates a chunk's holders into the locations of workers. A disk of a storage node is local to
+/// the members on its host, and to the other workers there.
+fn hosts(holders: &[NodeId], servers: &BTreeMap<NodeId, Server>) -> Vec<NodeId> {
+    let mut hosts = Vec::new();
+    for holder in holders {
+        let Some(disk) = servers.get(holder).filter(|_| is_disk(*holder)) else {
+            hosts.push(*holder);
+            continue;
+        };
+        let host = Split::host_id(&disk.address);
+        let members = servers.iter().filter(|(id, _)| !is_disk(**id));
+        let neighbors = members.filter(|(_, member)| Split::host_id(&member.address) == host);
+        hosts.push(host);
+        hosts.extend(neighbors.map(|(id, _)| *id));
+    }
+    let mut seen = BTreeSet::new();
+    hosts.into_iter().filter(|host| seen.insert(*host)).take(Split::MAX_HOSTS).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_local_to_the_members_and_the_workers_on_its_host() {
+        let addresses = [(1, "a:1"), (2, "b:1"), (1_000_001, "b:2"), (1_000_002, "c:2")];
+        let servers = BTreeMap::from(addresses.map(|(id, address)| {
+            let (address, rack) = (address.into(), String::new());
+            (NodeId(id), Server { address, rack, is_up: true, is_full: false, is_alone: false })
+        }));
+        let [on_b, on_c] = ["b:9", "c:9"].map(Split::host_id);
+        assert_eq!(hosts(&[1_000_001, 1_000_002].map(NodeId), &servers), [on_b, NodeId(2), on_c]);
+        assert_eq!(hosts(&[NodeId(1)], &servers), [NodeId(1)]);
+    }
 }
