@@ -28,11 +28,15 @@ use crate::service::{FINAL_CLIENT, Service};
 use crate::target::{POLL_INTERVAL, Target};
 use crate::verdict::{Checked, Verdict, keep_violation};
 
+mod balance;
 mod checker;
 mod contents;
+pub(crate) mod storage;
+mod storage_faults;
 
 use checker::{Action, Answer, Call};
 use contents::{Name, Usage};
+use storage::Storage;
 
 /// Client timeouts. The longest outlasts the 15 s that a write may wait for a suspended node.
 const TIMEOUTS_MS: [u32; 3] = [1_500, 5_000, 20_000];
@@ -57,6 +61,8 @@ pub(crate) struct Fs {
     highest: AtomicU64,
     /// The only node whose chunks get bit flips, so that each chunk keeps an intact copy.
     corrupted_node: OnceLock<u64>,
+    /// The storage nodes, if they hold the chunks in place of the members.
+    storage: Option<Arc<Storage>>,
 }
 
 /// The state of one client.
@@ -73,9 +79,9 @@ pub(crate) struct Connection {
 }
 
 impl Fs {
-    pub(crate) fn new(name: &str, keys: u64) -> Self {
+    pub(crate) fn new(name: &str, keys: u64, storage: Option<Arc<Storage>>) -> Self {
         let (root, corrupted_node) = (join(&Path::root(), name), OnceLock::new());
-        Self { root, keys, highest: 0.into(), corrupted_node }
+        Self { root, keys, highest: 0.into(), corrupted_node, storage }
     }
 
     fn path(&self, name: Name) -> Path {
@@ -231,18 +237,29 @@ impl Live for Fs {
 }
 
 impl Service for Fs {
+    fn mean_gap(&self, kind: Kind) -> Duration {
+        if self.storage.is_some() { storage_faults::mean_gap(kind) } else { kind.mean_gap() }
+    }
+
     async fn inject(
         &self,
         kind: Kind,
         target: &Target,
         random: &mut Random,
     ) -> Result<(), Verdict> {
+        if let Some(storage) = &self.storage {
+            return storage.inject(kind, target, random).await;
+        }
         if kind != Kind::Bitflip {
             return inject_into_nodes(kind, target, random).await;
         }
         // The node may be reserved, or may just have deleted the chunk. No fault is recorded then.
         self.flip_bit(target, random);
         Ok(())
+    }
+
+    fn poll_failure(&self) -> Option<Verdict> {
+        self.storage.as_ref()?.unexpected_exit().map(Verdict::Died)
     }
 
     /// Also waits until every chunk is on a node that is up.
@@ -266,7 +283,8 @@ impl Service for Fs {
         (key <= self.highest.load(Relaxed)).then_some(call)
     }
 
-    /// Checks that no file was invented, and that every chunk gets all its copies back.
+    /// Checks that no file was invented, that every chunk gets all its copies back, and that the
+    /// disks of storage nodes become balanced.
     async fn inspect(
         &self,
         servers: &[Server],
@@ -283,7 +301,7 @@ impl Service for Fs {
         }
         loop {
             match client.health().await.map_err(stalled)?.under_replicated {
-                0 => return Ok(()),
+                0 => break,
                 _ if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
                 count => {
                     let what = format!("{count} chunks still lack copies after {within:?}");
@@ -291,6 +309,15 @@ impl Service for Fs {
                 }
             }
         }
+        let Some(storage) = &self.storage else { return Ok(()) };
+        storage.check_ballast(&client).await?;
+        while let Err(why) = storage.check_disks(&client).await {
+            if Instant::now() >= deadline {
+                return Err(Verdict::Stalled(format!("after {within:?}: {why}")));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     async fn clean(&self, connection: &Connection) {

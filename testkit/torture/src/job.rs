@@ -162,7 +162,7 @@ impl Service for Jobs {
     const MIN_WRITES: u64 = 2;
 
     /// Jobs are short, so faults are frequent.
-    fn mean_gap(kind: Kind) -> Duration {
+    fn mean_gap(&self, kind: Kind) -> Duration {
         kind.mean_gap() / 6
     }
 

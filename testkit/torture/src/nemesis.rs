@@ -56,10 +56,10 @@ impl Kind {
         (
             Self::Damage,
             "damage",
-            "Kill a node, flip a bit in its synced log, then repair and replace the node",
+            "Kill a node, flip a bit in its synced log, then repair and replace the node; with --storage-nodes, destroy a disk",
         ),
         (Self::Restart, "restart", "Restart all nodes with SIGTERM, one after the other"),
-        (Self::Churn, "churn", "Add a node and remove another"),
+        (Self::Churn, "churn", "Add a node and remove another; with --storage-nodes, also a disk"),
         (Self::Lead, "lead", "Transfer leadership, or move a guest to its backup"),
         (Self::Disk, "disk", "Fill or freeze a node's disk; needs root, and is off by default"),
         (Self::Bitflip, "bitflip", "Flip a bit in a chunk of the file system"),
@@ -156,7 +156,7 @@ async fn inject_repeatedly<S: Service>(
     kind: Kind,
     mut random: Random,
 ) -> Result<(), Verdict> {
-    let mean_gap = S::mean_gap(kind);
+    let mean_gap = service.mean_gap(kind);
     loop {
         target.sleep_until_healing(random.duration(mean_gap / 4, mean_gap * 7 / 4)).await;
         if target.is_healing() {

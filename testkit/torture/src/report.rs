@@ -37,6 +37,9 @@ pub struct Report {
     pub engine: Option<EngineName>,
     /// Number of founding members, or of attached servers.
     pub nodes: u64,
+    /// Number of storage nodes of the file system.
+    #[serde(default)]
+    pub storage_nodes: u64,
     /// The seed of the fault schedule.
     pub seed: u64,
     /// The enabled kinds of faults.
@@ -81,6 +84,7 @@ impl Report {
             service: plan.service,
             engine: starts_nodes.then_some(plan.engine),
             nodes: founders + plan.attached.len() as u64,
+            storage_nodes: 0,
             seed: plan.seed,
             kinds: Vec::new(),
             skipped: BTreeMap::new(),
@@ -132,6 +136,12 @@ impl Report {
     pub fn title(&self) -> String {
         let (name, nodes) = (self.service.name(), self.nodes);
         match self.engine {
+            Some(engine) if self.storage_nodes > 0 => {
+                format!(
+                    "{name} on {nodes} nodes and {} storage nodes, {engine}",
+                    self.storage_nodes
+                )
+            }
             Some(engine) => format!("{name} on {nodes} nodes, {engine}"),
             None if self.service.runs_on_nodes() => format!("{name} on {nodes} external servers"),
             None => name.to_owned(),

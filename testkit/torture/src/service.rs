@@ -38,7 +38,7 @@ pub(crate) trait Service: Live {
     }
 
     /// Mean pause between two faults of this kind.
-    fn mean_gap(kind: Kind) -> Duration {
+    fn mean_gap(&self, kind: Kind) -> Duration {
         kind.mean_gap()
     }
 

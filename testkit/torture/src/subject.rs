@@ -86,6 +86,16 @@ impl Subject {
         }
     }
 
+    /// The faults that can be injected into the service on storage nodes. Only `fs` has these.
+    #[must_use]
+    pub fn storage_faults(self) -> &'static [Kind] {
+        use Kind::{Churn, Damage, Kill, Lead, Partition, Restart, Slow, Stop, Torn};
+        match self {
+            Self::Fs => &[Kill, Stop, Partition, Slow, Torn, Damage, Restart, Churn, Lead],
+            _ => &[],
+        }
+    }
+
     /// The faults that are injected by default: all supported ones that need no root.
     #[must_use]
     pub fn default_faults(self) -> Vec<Kind> {

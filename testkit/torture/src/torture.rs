@@ -15,6 +15,7 @@ use crate::cache::Cache;
 use crate::cluster::{Cluster, cannot_use};
 use crate::error::{Error, Result};
 use crate::fs::Fs;
+use crate::fs::storage::{self, Storage};
 use crate::job::Jobs;
 use crate::kv::{Kv, LeasePlan};
 use crate::load::LoadConfig;
@@ -30,7 +31,7 @@ use crate::timeline::Timeline;
 use crate::vm::{self, Vm};
 
 /// Time limit for the cluster to become healthy before the first round.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout of the queue's workers. Longer than a leader election takes.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -76,6 +77,7 @@ pub struct Torture {
     program: Program,
     report: Report,
     target: Arc<Target>,
+    storage: Option<Arc<Storage>>,
 }
 
 impl Torture {
@@ -85,7 +87,22 @@ impl Torture {
     /// If the service does not support the plan, setup fails, or the cluster is not healthy within
     /// a minute. No fault has been injected then.
     pub async fn begin(plan: Plan) -> Result<Self> {
-        let mut report = if plan.resume { Report::read(&plan.dir)? } else { Report::new(&plan) };
+        Self::begin_with_storage_nodes(plan, 0).await
+    }
+
+    /// Like [`begin`](Self::begin), with this many storage nodes that hold all chunks of the file
+    /// system. With none, the members hold them.
+    ///
+    /// # Errors
+    /// As for `begin`.
+    pub async fn begin_with_storage_nodes(plan: Plan, storage_nodes: u64) -> Result<Self> {
+        let mut report = match plan.resume {
+            true => Report::read(&plan.dir)?,
+            false => Report { storage_nodes, ..Report::new(&plan) },
+        };
+        if storage_nodes > 0 || report.storage_nodes > 0 {
+            check_storage_support(&plan, storage_nodes)?;
+        }
         check_support(&plan, report.service).await?;
         let program = prepare_dir(&plan)?;
         let has_cluster = plan.attached.is_empty() && report.service.runs_on_nodes();
@@ -111,14 +128,21 @@ impl Torture {
             }
             None | Some(_) => None,
         });
+        let storage = (cluster.as_ref().filter(|_| storage_nodes > 0))
+            .map(|cluster| Storage::prepare(&program, cluster, &plan, storage_nodes).map(Arc::new))
+            .transpose()?;
         let timeline = Timeline::resume(report.record.clone(), report.elapsed());
         let target = match cluster {
             Some(cluster) => Target::local(cluster, report.members.clone(), timeline),
             None => Target::external(plan.attached.clone(), timeline),
         };
-        let torture = Self { plan, program, report, target: Arc::new(target) };
+        let torture = Self { plan, program, report, target: Arc::new(target), storage };
         if torture.report.service.runs_on_nodes() {
             torture.start().await?;
+        }
+        if let Some(storage) = &torture.storage {
+            let started = storage.begin(storage_nodes, &torture.target).await;
+            started.map_err(|why| Error::NotWell(format!("{why}; no fault was injected")))?;
         }
         Ok(torture)
     }
@@ -177,7 +201,9 @@ impl Torture {
                 let queue = queue::Tasks::new(clock::now_ms(), WORKER_TIMEOUT, WORKER_TIMEOUT);
                 round.run(queue, target, stop).await?
             }
-            Subject::Fs => round.run(Fs::new(&name, keys), target, stop).await?,
+            Subject::Fs => {
+                round.run(Fs::new(&name, keys, self.storage.clone()), target, stop).await?
+            }
             Subject::Tasks => {
                 round.run(Tasks::new(name, &new_dir("tasks")?.dir), target, stop).await?
             }
@@ -198,6 +224,9 @@ impl Torture {
 
     /// Stops the nodes that this run started, and returns the report.
     pub async fn end(self) -> Report {
+        if let Some(storage) = &self.storage {
+            storage.stop().await;
+        }
         if let Some(cluster) = &self.target.cluster {
             cluster.stop().await;
         }
@@ -259,6 +288,29 @@ async fn check_support(plan: &Plan, service: Subject) -> Result<()> {
         } else {
             return Ok(());
         };
+    Err(synod_cluster::Error::new(synod_cluster::Kind::Usage, refusal).into())
+}
+
+/// Refuses a plan that does not work with `count` storage nodes.
+fn check_storage_support(plan: &Plan, count: u64) -> Result<()> {
+    let (name, faults) = (plan.service.name(), plan.service.storage_faults());
+    let refusal = if plan.resume {
+        "a run with --storage-nodes cannot be resumed".into()
+    } else if faults.is_empty() {
+        format!("torture {name} does not support --storage-nodes")
+    } else if !plan.attached.is_empty() {
+        "--storage-nodes does not work with --attach".into()
+    } else if count < storage::MIN_NODES {
+        format!("--storage-nodes must be at least {}", storage::MIN_NODES)
+    } else if let Some(kind) = plan.kinds.iter().find(|kind| !faults.contains(kind)) {
+        let supported: Vec<&str> = faults.iter().map(|kind| kind.name()).collect();
+        format!(
+            "the fault `{kind}` does not work with --storage-nodes; these do: {}",
+            supported.join(", ")
+        )
+    } else {
+        return Ok(());
+    };
     Err(synod_cluster::Error::new(synod_cluster::Kind::Usage, refusal).into())
 }
 

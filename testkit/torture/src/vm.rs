@@ -187,7 +187,7 @@ impl Service for Vm {
     }
 
     /// A failover is quick, so faults are frequent.
-    fn mean_gap(kind: Kind) -> Duration {
+    fn mean_gap(&self, kind: Kind) -> Duration {
         kind.mean_gap() / 3
     }
 

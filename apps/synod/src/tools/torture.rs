@@ -44,6 +44,10 @@ pub(crate) struct TortureArgs {
     /// Number of nodes [default: 3]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9), conflicts_with_all = ["attach", "resume"])]
     nodes: Option<u64>,
+    /// For fs: keep all chunks on this many storage nodes, at least 5, and check their balance. The faults are then
+    /// kill, damage and churn, unless --faults names others
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100), conflicts_with_all = ["attach", "resume"])]
+    storage_nodes: Option<u64>,
     /// Use a running cluster, given by its cluster.toml or as `host:port,host:port`. The only fault is then leadership
     /// transfer
     #[arg(long, value_name = "FILE|ADDRESSES", value_delimiter = ',')]
@@ -89,7 +93,10 @@ pub(crate) fn run(args: &TortureArgs) -> Result<Exit> {
 
 async fn torture(args: &TortureArgs) -> Result<Exit> {
     let stop = count_stop_signals()?;
-    let mut torture = Torture::begin(plan(args)?).await.map_err(failure)?;
+    let mut torture =
+        Torture::begin_with_storage_nodes(plan(args)?, args.storage_nodes.unwrap_or(0))
+            .await
+            .map_err(failure)?;
     start_logging(&args.dir)?;
     print_start(args, torture.report());
     let bar = match !args.json && std::io::stderr().is_terminal() {
@@ -160,6 +167,7 @@ fn plan(args: &TortureArgs) -> Result<Plan> {
     };
     check_flags(args, service)?;
     let kinds = match args.faults.is_empty() {
+        true if args.storage_nodes.is_some() => vec![Kind::Kill, Kind::Damage, Kind::Churn],
         true => service.default_faults(),
         false => args.faults.clone(),
     };

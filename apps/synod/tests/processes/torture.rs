@@ -47,6 +47,25 @@ pub(crate) async fn a_cluster_survives_torture_and_the_torture_goes_on_where_it_
     assert_eq!((&end["verdict"], &end["rounds"]), (&"ok".into(), &2.into()), "{ran:?}");
 }
 
+#[test]
+fn storage_nodes_survive_torture_and_end_balanced() {
+    let dir = tempfile::tempdir().unwrap();
+    for (arguments, refusal) in [
+        ("fs --storage-nodes 5 --faults kill,bitflip", "the fault `bitflip` does not work"),
+        ("fs --storage-nodes 4", "at least 5"),
+        ("kv --storage-nodes 5", "torture kv does not support --storage-nodes"),
+    ] {
+        let (ran, _) = torture(dir.path(), &arguments.split(' ').collect::<Vec<_>>());
+        assert!(ran.code == Some(2) && ran.out.contains(refusal), "{ran:?}");
+    }
+    let arguments = ["fs", "--storage-nodes", "5", "--duration", "6s", "--rate", "30"];
+    let (ran, end) = torture(dir.path(), &arguments);
+    assert_eq!((ran.code, &end["verdict"]), (Some(0), &"ok".into()), "{ran:?}");
+    assert!(end["faults"].as_object().is_some_and(|faults| faults.len() > 1), "{end}");
+    let (ran, _) = torture(dir.path(), &["--resume"]);
+    assert!(ran.code == Some(2) && ran.out.contains("cannot be resumed"), "{ran:?}");
+}
+
 /// Tortures this service, and wipes the data of a majority once `written` holds. Checks the
 /// resulting report.
 async fn lose_a_majority(service: &str, cluster: &mut Cluster, written: impl AsyncFn() -> bool) {

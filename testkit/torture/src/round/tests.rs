@@ -45,7 +45,7 @@ impl Live for Mock {
 }
 
 impl Service for Mock {
-    fn mean_gap(_: Kind) -> Duration {
+    fn mean_gap(&self, _: Kind) -> Duration {
         Duration::from_millis(20)
     }
 
