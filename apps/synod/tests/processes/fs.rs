@@ -2,6 +2,7 @@
 
 mod commands;
 mod copying;
+mod disks;
 mod faults;
 mod full_disk;
 mod hadoop;

@@ -40,7 +40,7 @@ fn flip_a_bit(cluster: &Cluster, node: usize, contents: &[u8], offset: usize) {
 }
 
 /// The master has a leader of its own, which need not be the store's.
-async fn leader(cluster: &Cluster) -> usize {
+pub(super) async fn leader(cluster: &Cluster) -> usize {
     let leads = |http: &String| {
         let page = get(http, "/status");
         let status: Value = serde_json::from_str(page.split_once("\r\n\r\n").unwrap().1).unwrap();

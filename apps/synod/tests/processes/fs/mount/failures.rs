@@ -1,0 +1,79 @@
+//! A mount whose cluster is unreachable.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::Signal;
+
+use super::{Errno, Mount, errno, runs_here};
+use crate::cluster::{Ran, until};
+use crate::fs::{healthy, noise, start};
+
+/// Starts `dd`, which reports an error of `close`, and waits until it has written to its file.
+async fn start_writer(mount: &Mount, name: &str) -> Child {
+    let mut command = Command::new("dd");
+    command.arg(format!("of={}", mount.path(name).display())).arg("bs=4").env("LC_ALL", "C");
+    let mut writer = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    writer.stdin.as_ref().unwrap().write_all(b"data").unwrap();
+    let has_written = async || {
+        assert_eq!(writer.try_wait().unwrap(), None);
+        (fs::metadata(mount.path(name)).ok()?.len() == 4).then_some(())
+    };
+    until("dd has written", has_written).await;
+    writer
+}
+
+#[tokio::test]
+async fn an_unreachable_cluster_causes_errors_and_no_silent_loss() {
+    if !runs_here(&["dd"]) {
+        return;
+    }
+    let (mut cluster, client) = start(3, "").await;
+    let flags = ["--timeout-ms", "3000"];
+    let [mut mount, mut leaving] = ["a", "b"].map(|name| Mount::start(&cluster, name, &flags));
+    for (name, length) in [("small", 100), ("large", 300_000)] {
+        let mut file = mount.open(name);
+        file.write_all(&noise(1, length)).unwrap();
+        file.sync_all().unwrap();
+    }
+    let writer = start_writer(&mount, "closed").await;
+    let (mut unsynced, mut abandoned) = (mount.open("unsynced"), leaving.open("abandoned"));
+    cluster.kill_all();
+
+    let unsynced = std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(errno(File::open(mount.path("large"))), Some(Errno::IO)));
+        scope.spawn(|| assert_eq!(errno(fs::create_dir(mount.path("new"))), Some(Errno::IO)));
+        scope.spawn(|| {
+            // The write may have been sent in the background before the nodes died.
+            let mut writer = writer;
+            writer.stdin.take().unwrap().write_all(b"lost").unwrap();
+            let ran = Ran::of(writer.wait_with_output().unwrap());
+            assert!(ran.code == Some(1) && ran.err.contains("Input/output error"), "{ran:?}");
+        });
+        abandoned.write_all(b"lost").unwrap();
+        leaving.signal(Signal::TERM);
+        unsynced.write_all(&noise(2, 300_000)).unwrap();
+        assert_eq!(errno(unsynced.sync_all()), Some(Errno::IO));
+        unsynced
+    });
+    assert_ne!(leaving.ended().await, Some(0), "the exit code reports the lost write");
+    assert!(abandoned.sync_all().is_err());
+
+    cluster.run_all();
+    healthy(&client, 3).await;
+    for (name, length) in [("small", 100), ("large", 300_000)] {
+        let read = async || fs::read(mount.path(name)).ok();
+        assert!(until("the mount works again", read).await == noise(1, length), "{name}");
+    }
+    assert_eq!(errno(unsynced.sync_all()), Some(Errno::IO), "the error lasts until the close");
+    drop(unsynced);
+    let rewrite = async || {
+        let mut file = File::create(mount.path("unsynced")).ok()?;
+        file.write_all(b"again").and_then(|()| file.sync_all()).ok()
+    };
+    until("the file can be written again", rewrite).await;
+    assert_eq!(cluster.synod_with_long_timeout(&["fs", "cat", "/unsynced"]).out, "again");
+    mount.signal(Signal::TERM);
+    mount.ended().await;
+}

@@ -1,0 +1,125 @@
+//! POSIX and `flock` locks between mounts.
+
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::FileExt;
+use std::thread;
+use std::time::Duration;
+
+use rustix::fs::FlockOperation::{
+    self, LockExclusive, NonBlockingLockExclusive, NonBlockingLockShared, Unlock,
+};
+use rustix::fs::{fcntl_lock, flock};
+use rustix::process::Signal;
+
+use super::{Errno, Mount, errno, runs_here};
+use crate::cluster::until;
+use crate::fs::start;
+
+type Lock = fn(&File, FlockOperation) -> Result<(), Errno>;
+
+const FAMILIES: [(&str, Lock); 2] = [
+    ("posix", |file, operation| fcntl_lock(file, operation)),
+    ("flock", |file, operation| flock(file, operation)),
+];
+
+/// Adds one to a number in a file that stays open, several times and under a lock.
+fn count(file: &File, lock: Lock) {
+    for _ in 0..10 {
+        lock(file, LockExclusive).unwrap();
+        let mut number = [0];
+        file.read_exact_at(&mut number, 0).unwrap();
+        file.write_all_at(&[number[0] + 1], 0).unwrap();
+        lock(file, Unlock).unwrap();
+    }
+}
+
+/// Appends to a file that both mounts have open, in turns and under a lock.
+fn append_in_turns(mounts: [&Mount; 2], name: &str, lock: Lock) {
+    mounts[0].write(name, "");
+    let open = |mount: &Mount| File::options().read(true).append(true).open(mount.path(name));
+    let mut files = mounts.map(|mount| open(mount).unwrap());
+    let mut expected = String::new();
+    for (turn, word) in ["one ", "two ", "three ", "four"].into_iter().enumerate() {
+        let file = &mut files[turn % 2];
+        lock(file, LockExclusive).unwrap();
+        file.write_all(word.as_bytes()).unwrap();
+        expected += word;
+        let mut found = [0; 32];
+        let length = file.read_at(&mut found, 0).unwrap();
+        assert_eq!(String::from_utf8_lossy(&found[..length]), expected, "{name}");
+        lock(file, Unlock).unwrap();
+    }
+    assert_eq!(mounts[0].text(name), expected);
+}
+
+#[tokio::test]
+async fn locks_exclude_other_mounts_and_pass_on_the_writes_made_under_them() {
+    if !runs_here(&[]) {
+        return;
+    }
+    let (cluster, _) = start(3, "").await;
+    let [a, b] = ["a", "b"].map(|name| Mount::start(&cluster, name, &[]));
+    for (name, lock) in FAMILIES {
+        a.write(name, [0]);
+        let (first, second) = (a.open(name), b.open(name));
+        lock(&first, NonBlockingLockShared).unwrap();
+        lock(&second, NonBlockingLockShared).unwrap();
+        assert_eq!(lock(&second, NonBlockingLockExclusive), Err(Errno::AGAIN), "{name}");
+        lock(&second, Unlock).unwrap();
+        lock(&first, NonBlockingLockExclusive).unwrap();
+        assert_eq!(lock(&second, NonBlockingLockShared), Err(Errno::AGAIN), "{name}");
+
+        let waiter = thread::spawn(move || lock(&second, LockExclusive).map(|()| second));
+        thread::sleep(Duration::from_millis(200));
+        b.write("other", "A waiting lock does not block its mount.");
+        assert!(!waiter.is_finished(), "{name}");
+        drop(first);
+        let second = waiter.join().unwrap().unwrap();
+        lock(&second, Unlock).unwrap();
+
+        let first = a.open(name);
+        thread::scope(|scope| {
+            scope.spawn(|| count(&first, lock));
+            count(&second, lock);
+        });
+        assert_eq!(a.text(name).as_bytes(), [20], "{name}");
+        append_in_turns([&a, &b], &format!("{name}.log"), lock);
+    }
+}
+
+#[tokio::test]
+async fn a_killed_or_stalled_mount_loses_its_locks_and_cannot_write_under_them() {
+    if !runs_here(&[]) {
+        return;
+    }
+    let (cluster, _) = start(3, "").await;
+    let flags = ["--session-timeout", "3s"];
+    let [killed, stalled] = ["killed", "stalled"].map(|name| Mount::start(&cluster, name, &flags));
+    let survivor = Mount::start(&cluster, "survivor", &[]);
+    let mut files = Vec::new();
+    for (holder, (name, lock)) in [&stalled, &killed].into_iter().zip(FAMILIES) {
+        holder.write(name, "old");
+        let (held, wanted) = (holder.open(name), survivor.open(name));
+        lock(&held, LockExclusive).unwrap();
+        assert_eq!(lock(&wanted, NonBlockingLockExclusive), Err(Errno::AGAIN), "{name}");
+        files.push((held, wanted, lock));
+    }
+    let (held, wanted, _) = &files[0];
+    held.write_all_at(b"bad", 0).unwrap();
+    killed.signal(Signal::KILL);
+    stalled.signal(Signal::STOP);
+    for (_, wanted, lock) in &files {
+        until("the lock is free", async || lock(wanted, NonBlockingLockExclusive).ok()).await;
+    }
+    wanted.write_all_at(b"new", 0).unwrap();
+    wanted.sync_all().unwrap();
+
+    stalled.signal(Signal::CONT);
+    assert_eq!(errno(held.sync_all()), Some(Errno::IO));
+    assert_eq!(errno(held.write_all_at(b"bad", 0)), Some(Errno::IO));
+    drop(files);
+    assert_eq!(survivor.text("posix"), "new");
+    let reopened = async || std::fs::read_to_string(stalled.path("posix")).ok();
+    assert_eq!(until("the file can be opened again", reopened).await, "new");
+}
