@@ -10,6 +10,7 @@ mod lifecycle;
 mod mount;
 mod programs;
 mod shell;
+pub(crate) mod storage;
 mod webhdfs;
 
 use synod_files::{Change, Client, Error, Layout, Options, Path};

@@ -94,6 +94,11 @@ impl Client {
         Ok(ask!(self, Conflict(subject.into(), lock)))
     }
 
+    /// The path of a directory with snapshots, at or below `subject`.
+    pub async fn snapshotted(&self, subject: impl Into<Subject>) -> Result<Option<String>, Error> {
+        Ok(ask!(self, Snapshotted(subject.into())))
+    }
+
     /// Makes an inode in a directory that exists.
     pub async fn make(&self, make: Make) -> Result<Stat, Error> {
         first_stat(self.perform(Op::Make(make.into())).await?)

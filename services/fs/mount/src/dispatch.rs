@@ -1,13 +1,14 @@
 //! Runs the kernel's requests without blocking its thread, and sends their replies.
 
 use std::ffi::OsStr;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fuser::{
     Errno, FileType, FopenFlags, Generation, INodeNo, ReplyAttr, ReplyEmpty, ReplyEntry,
-    ReplyWrite, ReplyXattr,
+    ReplyWrite, ReplyXattr, WriteFlags,
 };
 use futures_util::FutureExt;
 use synod_files::inode::{Lock, LockFamily, LockMode};
@@ -33,10 +34,29 @@ pub(crate) struct Fuse {
 /// The parts of a write request beside its bytes.
 #[derive(Clone, Copy)]
 pub(crate) struct Write {
-    pub(crate) handle: Handle,
-    pub(crate) offset: u64,
-    pub(crate) drops_set_id: bool,
-    pub(crate) is_synchronous: bool,
+    handle: Handle,
+    offset: u64,
+    drops_set_id: bool,
+    is_synchronous: bool,
+    appends: bool,
+}
+
+impl Write {
+    pub(crate) fn new(
+        handle: Handle,
+        offset: u64,
+        write_flags: WriteFlags,
+        open_flags: i32,
+    ) -> Self {
+        Self {
+            handle,
+            offset,
+            drops_set_id: write_flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID),
+            is_synchronous: open_flags & libc::O_DSYNC != 0,
+            appends: open_flags & libc::O_APPEND != 0
+                && !write_flags.contains(WriteFlags::FUSE_WRITE_CACHE),
+        }
+    }
 }
 
 impl Fuse {
@@ -58,9 +78,8 @@ impl Fuse {
 
     /// The flags for a file that is opened with these `flags` of `open`.
     pub(crate) fn open_flags(&self, flags: i32) -> FopenFlags {
-        // A program that cannot read has no use for cached pages. Appending needs the kernel's path
-        // through them, which asks for the file's length first.
-        let only_writes = flags & (libc::O_ACCMODE | libc::O_APPEND) == libc::O_WRONLY;
+        // A program that cannot read has no use for cached pages.
+        let only_writes = flags & libc::O_ACCMODE == libc::O_WRONLY;
         if only_writes && self.may_bypass_pages {
             FopenFlags::FOPEN_DIRECT_IO
         } else {
@@ -104,11 +123,10 @@ impl Fuse {
             Ok(()) => reply.written(length),
             Err(errno) => reply.error(errno),
         };
-        let Write { handle, offset, .. } = write;
         // The bytes are borrowed from the kernel's request. They are copied once if the file is free.
         if let Ok(mut data) = node.data.clone().try_lock_owned() {
-            return match self.mount.buffer(&node, &mut data, handle, offset, bytes) {
-                Ok(()) => self.run(async move |mount| {
+            return match buffer(&self.mount, &node, &mut data, write, bytes) {
+                Ok(write) => self.run(async move |mount| {
                     respond(finish_write(&mount, &node, &mut data, write).await)
                 }),
                 Err(errno) => respond(Err(errno)),
@@ -117,20 +135,21 @@ impl Fuse {
         let bytes = bytes.to_vec();
         self.run(async move |mount| {
             let mut data = node.data.lock().await;
-            respond(match mount.buffer(&node, &mut data, handle, offset, &bytes) {
-                Ok(()) => finish_write(&mount, &node, &mut data, write).await,
+            respond(match buffer(&mount, &node, &mut data, write, &bytes) {
+                Ok(write) => finish_write(&mount, &node, &mut data, write).await,
                 Err(errno) => Err(errno),
             });
         });
     }
 
-    /// A lock of this `kind` of `fcntl` on a whole file.
+    /// A lock of this `kind` of `fcntl`.
     pub(crate) fn describe_lock(
         &self,
         family: LockFamily,
         owner: u64,
         kind: i32,
         pid: u32,
+        bytes: RangeInclusive<u64>,
     ) -> Result<Lock> {
         let mode = match kind {
             libc::F_RDLCK => LockMode::Shared,
@@ -138,7 +157,8 @@ impl Fuse {
             libc::F_UNLCK => LockMode::Free,
             _ => return Err(Errno::EINVAL),
         };
-        Ok(Lock { pid, ..self.mount.session.lock(family, owner, mode) })
+        let (first, last) = bytes.into_inner();
+        Ok(Lock { pid, first, last, ..self.mount.session.lock(family, owner, mode) })
     }
 
     /// Sets a lock. `waiter` is the number of the request, if it waits for the lock.
@@ -165,6 +185,21 @@ impl Fuse {
             reply_empty(reply, result);
         });
     }
+}
+
+/// Buffers a write. Returns it with the offset that it has got.
+fn buffer(
+    mount: &Mount,
+    node: &Arc<Node>,
+    data: &mut Data,
+    mut write: Write,
+    bytes: &[u8],
+) -> Result<Write> {
+    // The kernel appends at the length that it knew before the lock was taken.
+    if write.appends && !data.locks.is_empty() {
+        write.offset = node.view().stat.status.size;
+    }
+    mount.buffer(node, data, write.handle, write.offset, bytes).map(|()| write)
 }
 
 async fn finish_write(mount: &Mount, node: &Node, data: &mut Data, write: Write) -> Result<()> {

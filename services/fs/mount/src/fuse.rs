@@ -13,7 +13,7 @@ use fuser::{
     ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen, ReplyStatfs,
     ReplyWrite, ReplyXattr, Request, RequestId, TimeOrNow, WriteFlags,
 };
-use synod_files::inode::{Kind, Lock, LockFamily, LockMode, Update};
+use synod_files::inode::{Kind, LockFamily, LockMode, Update};
 use synod_io::sync::lock;
 
 use crate::attributes::{attribute_name, time};
@@ -279,9 +279,7 @@ impl Filesystem for Fuse {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let drops_set_id = write_flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID);
-        let is_synchronous = flags.0 & libc::O_DSYNC != 0;
-        let write = Write { handle: Handle(handle), offset, drops_set_id, is_synchronous };
+        let write = Write::new(Handle(handle), offset, write_flags, flags.0);
         match self.mount.node(inode) {
             Ok(node) => self.start_write(node, write, bytes, reply),
             Err(errno) => reply.error(errno),
@@ -437,11 +435,7 @@ impl Filesystem for Fuse {
         pid: u32,
         reply: ReplyLock,
     ) {
-        let wanted = self.describe_lock(LockFamily::Posix, owner.0, kind, pid).map(|lock| Lock {
-            first,
-            last,
-            ..lock
-        });
+        let wanted = self.describe_lock(LockFamily::Posix, owner.0, kind, pid, first..=last);
         self.run(async move |mount| {
             match async { mount.conflict(&*mount.node(inode)?, wanted?).await }.await {
                 Ok(Some(held)) => {
@@ -468,11 +462,7 @@ impl Filesystem for Fuse {
         waits: bool,
         reply: ReplyEmpty,
     ) {
-        let wanted = self.describe_lock(LockFamily::Posix, owner.0, kind, pid).map(|lock| Lock {
-            first,
-            last,
-            ..lock
-        });
+        let wanted = self.describe_lock(LockFamily::Posix, owner.0, kind, pid, first..=last);
         self.start_lock(
             inode,
             Handle(handle),
@@ -493,7 +483,7 @@ impl Filesystem for Fuse {
         waits: bool,
         reply: ReplyEmpty,
     ) {
-        let wanted = self.describe_lock(LockFamily::Flock, owner.0, kind, pid);
+        let wanted = self.describe_lock(LockFamily::Flock, owner.0, kind, pid, 0..=END);
         self.start_lock(
             inode,
             Handle(handle),

@@ -135,10 +135,12 @@ pub struct Report {
     pub available_bytes: u64,
     /// A random number that the process draws when it opens the disk.
     pub instance: u64,
+    /// The number of certificates that the server knows to be revoked.
+    pub revoked: u64,
 }
 
 impl Report {
-    /// A report with these fields.
+    /// A report with these fields, and no revocations.
     #[must_use]
     pub fn new(
         id: NodeId,
@@ -147,7 +149,7 @@ impl Report {
         available_bytes: u64,
         instance: u64,
     ) -> Self {
-        Self { id, heartbeat, profile, available_bytes, instance }
+        Self { id, heartbeat, profile, available_bytes, instance, revoked: 0 }
     }
 
     pub(crate) fn is_valid(&self) -> bool {
@@ -305,12 +307,11 @@ impl<R: Rules> Namespace<R> {
         self.disks.states.contains_key(&id)
     }
 
-    /// Whether this server's lack of space is a reason to empty the trash early.
-    pub(crate) fn is_short_of_space(&self, id: NodeId) -> bool {
+    /// Whether there are disks, and enough servers have room that the full ones do not matter.
+    pub(crate) fn has_spare_disks(&self) -> bool {
         let has_room = |id: &NodeId| self.is_up(*id) && !self.servers[id].is_full;
-        self.servers.get(&id).is_some_and(|server| server.is_up && server.is_full)
-            && (!self.is_disk(id)
-                || self.staying().filter(has_room).nth(ROOMY_SERVERS - 1).is_none())
+        !self.disks.states.is_empty()
+            && self.staying().filter(has_room).nth(ROOMY_SERVERS - 1).is_some()
     }
 
     pub(crate) fn apply_disk_command(&mut self, command: DiskCommand) -> Response {

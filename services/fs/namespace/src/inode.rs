@@ -3,18 +3,20 @@
 //! A master accepts them once it [is extended](crate::Namespace::is_extended). Owners and modes are
 //! stored here, and enforced by the kernel of a mount.
 
+mod error;
+
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use core::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_chunks::Chunk;
 
-use crate::{Error, InodeId, Layout, Path, Status};
+use crate::{InodeId, Layout, Path, Status};
+pub use error::InodeError;
 
 /// The largest [contents](Update::contents) that a command may carry.
 pub const MAX_CONTENTS_BYTES: usize = 64 << 10;
@@ -411,6 +413,8 @@ pub enum InodeQuery {
     Attributes(Subject),
     /// The lock that stands in the way of this one.
     Conflict(Subject, Lock),
+    /// A directory with snapshots, at or below this one.
+    Snapshotted(Subject),
 }
 
 impl InodeQuery {
@@ -424,7 +428,8 @@ impl InodeQuery {
             | Self::Open(subject)
             | Self::Entries(subject, _)
             | Self::Attributes(subject)
-            | Self::Conflict(subject, _) => Some(subject.scope()),
+            | Self::Conflict(subject, _)
+            | Self::Snapshotted(subject) => Some(subject.scope()),
         }
     }
 }
@@ -447,6 +452,8 @@ pub enum InodeAnswer {
     Attributes(BTreeMap<String, Bytes>),
     /// The lock, if there is one. Its session is withheld, and given as zero.
     Conflict(Option<Lock>),
+    /// The directory's path, if there is such a directory.
+    Snapshotted(Option<String>),
 }
 
 /// A file as it is when it is opened.
@@ -459,56 +466,3 @@ pub struct Opened {
     /// The whole file, if it is in the master's state.
     pub contents: Option<Bytes>,
 }
-
-/// The reason why an [`Op`] was refused. Nothing was changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum InodeError {
-    /// A reason that requests by path have too.
-    Refused(Error),
-    /// Some member cannot read the command yet.
-    NotUpgraded,
-    /// The inode that was named by its number is deleted.
-    Stale,
-    /// The operation does not apply to this kind of inode.
-    WrongKind,
-    /// The file has the most names possible.
-    TooManyLinks,
-    /// The inode has no such extended attribute.
-    NoAttribute,
-    /// A length, a link's target, the extended attributes or the locks would exceed their limit.
-    TooLarge,
-    /// The master cannot take the [contents](Update::contents).
-    NoRoom,
-    /// Another holder has a conflicting lock.
-    Locked,
-    /// The lock's session has ended.
-    SessionEnded,
-}
-
-impl From<Error> for InodeError {
-    fn from(error: Error) -> Self {
-        Self::Refused(error)
-    }
-}
-
-impl fmt::Display for InodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Refused(error) => return error.fmt(f),
-            Self::NotUpgraded => "this needs feature level 3: upgrade and start every node",
-            Self::Stale => "the file or directory was deleted",
-            Self::WrongKind => "the operation does not apply to this kind of file",
-            Self::TooManyLinks => "a file has at most 65,000 names",
-            Self::NoAttribute => "there is no such extended attribute",
-            Self::TooLarge => {
-                "a length, a link's target, the attributes or the locks are too large"
-            }
-            Self::NoRoom => "the master has no room for the contents",
-            Self::Locked => "another client has locked the file",
-            Self::SessionEnded => "the session has timed out, and its locks are lost",
-        })
-    }
-}
-
-impl core::error::Error for InodeError {}

@@ -70,6 +70,15 @@ impl<R: Rules> Namespace<R> {
             && !self.mounts.orphans.contains_key(&id)
     }
 
+    /// The path of a directory with snapshots, at or below `root`.
+    pub(crate) fn snapshotted(&self, root: InodeId) -> Option<String> {
+        let is_used = |id: &&InodeId| self.children(**id, "").next().is_some();
+        let is_below = |id: &&InodeId| self.ancestors(**id).any(|above| above == root);
+        let found = self.snapshot_directories.iter().filter(is_used).find(is_below)?;
+        let path = self.path_of((self.parents[found].0, SNAPSHOTS));
+        Some(path.map_or("with a very long path".into(), |path| path.parent().as_str().into()))
+    }
+
     /// Fails if the path is too long.
     fn path_of(&self, entry: EntryName<'_>) -> Result<Path, Error> {
         let (directory, name) = entry;

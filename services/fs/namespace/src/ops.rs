@@ -126,6 +126,9 @@ impl<R: Rules> Namespace<R> {
             InodeQuery::Attributes(subject) => {
                 InodeAnswer::Attributes(self.attributes(self.subject(subject)?))
             }
+            InodeQuery::Snapshotted(subject) => {
+                InodeAnswer::Snapshotted(self.snapshotted(self.subject(subject)?))
+            }
             InodeQuery::Conflict(subject, lock) => {
                 let held = self.conflict(self.subject(subject)?, lock);
                 // Whoever knows the id of a session can end it.

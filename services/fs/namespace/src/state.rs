@@ -63,9 +63,11 @@ pub struct Namespace<R = Sound> {
     pub(crate) details: OrdMap<InodeId, Details>,
     /// By directory and name, so that moving a directory touches nothing in it.
     pub(crate) entries: OrdMap<(InodeId, Arc<str>), InodeId>,
-    /// The entry of each directory that has one. Derived from `entries`, like the next.
+    /// The entry of each directory that has one. Derived from `entries`, like the next two.
     pub(crate) parents: OrdMap<InodeId, (InodeId, Arc<str>)>,
     pub(crate) subdirectories: OrdMap<InodeId, u32>,
+    /// The directories that are named `.snapshot`.
+    pub(crate) snapshot_directories: OrdSet<InodeId>,
     pub(crate) slots: OrdMap<Slot, Handle>,
     /// The slots of truncated files that use only this many bytes of their chunk.
     pub(crate) cuts: OrdMap<Slot, u32>,
@@ -126,6 +128,7 @@ impl<R: Rules> Namespace<R> {
             entries: OrdMap::new(),
             parents: OrdMap::new(),
             subdirectories: OrdMap::new(),
+            snapshot_directories: OrdSet::new(),
             slots: OrdMap::new(),
             cuts: OrdMap::new(),
             chunks: OrdMap::new(),

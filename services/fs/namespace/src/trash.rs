@@ -106,8 +106,11 @@ impl<R: Rules> Namespace<R> {
     /// drops the oldest deletions that hold such space, so the newest ones last longest.
     #[must_use]
     pub fn shortened_trash_ms(&self) -> Option<u64> {
-        let is_full = |id: &NodeId| self.is_short_of_space(*id);
-        self.servers.keys().find(|id| is_full(*id))?;
+        let is_full = |id: &NodeId| {
+            self.servers.get(id).is_some_and(|server| server.is_up && server.is_full)
+                && !self.draining.contains(id)
+        };
+        self.servers.keys().find(|id| is_full(id)).filter(|_| !self.has_spare_disks())?;
         let takes_space =
             |file| self.slots_of(file, 0).any(|(_, h)| self.chunks[&h].holders.iter().any(is_full));
         let files = self

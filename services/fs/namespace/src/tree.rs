@@ -310,6 +310,7 @@ impl<R: Rules> Namespace<R> {
         if self.inodes.get(&id).is_some_and(Inode::is_directory) {
             *self.subdirectories.entry(entry.0).or_default() += u32::from(&*entry.1 != SNAPSHOTS);
             self.parents.insert(id, entry.clone());
+            self.snapshot_directories.extend((&*entry.1 == SNAPSHOTS).then_some(id));
         }
         let previous = self.entries.insert(entry, id);
         assert!(previous.is_none(), "a name must be free before it is linked");
@@ -319,6 +320,7 @@ impl<R: Rules> Namespace<R> {
         let id = self.entries.remove(entry).expect("the name was looked up before");
         if self.parents.remove(&id).is_some() {
             self.subdirectories[&entry.0] -= u32::from(&*entry.1 != SNAPSHOTS);
+            self.snapshot_directories.remove(&id);
         }
         id
     }

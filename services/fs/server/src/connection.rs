@@ -15,10 +15,13 @@ use synod_chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
 use synod_files::wire::{
     Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, Verdict, within,
 };
-use synod_namespace::Path;
+use synod_namespace::disks::DiskQuery;
+use synod_namespace::{Path, Query};
 use synod_node::{Caller, refuse};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::master::Master;
+use crate::permit::authorize_by_path;
 use crate::server::Node;
 use crate::storage::Visitor;
 
@@ -46,6 +49,10 @@ fn is_for_master(request: &Request) -> bool {
     )
 }
 
+fn is_report(request: &Request) -> bool {
+    matches!(request, Request::Query(Query::Disk(DiskQuery::Report(_))))
+}
+
 impl Node {
     pub(crate) fn upgrade(self: Arc<Self>, from: Requester, request: extract::Request) -> Response {
         let headers = [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)];
@@ -60,15 +67,20 @@ impl Node {
         };
         let upgraded = hyper::upgrade::on(request);
         tokio::spawn(async move {
-            if let Err(error) = self.serve(upgraded, from).await {
+            if let Err(error) = self.serve(upgraded, from, permit).await {
                 tracing::debug!(%error, "a connection of the file system has ended");
             }
-            drop(permit);
         });
         (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
     }
 
-    async fn serve(self: Arc<Self>, upgraded: OnUpgrade, mut from: Requester) -> io::Result<()> {
+    async fn serve(
+        self: Arc<Self>,
+        upgraded: OnUpgrade,
+        mut from: Requester,
+        permit: OwnedSemaphorePermit,
+    ) -> io::Result<()> {
+        let mut permit = Some(permit);
         let stream = synod_net::http::upgraded(upgraded.await.map_err(io::Error::other)?)?;
         let (mut connection, mut stopping) = (Connection::from(stream), self.stopping.subscribe());
         let hello = Hello { cluster: self.cluster.0, node: self.id, leader: self.leader() };
@@ -80,6 +92,10 @@ impl Node {
             };
             if let Requester::Caller(caller) = &mut from {
                 caller.refresh();
+                // Every disk stays connected to the leader, and must not crowd out the clients.
+                permit.take_if(|_| {
+                    is_report(&request) && authorize_by_path(caller, &request).is_ok()
+                });
             }
             within(2 * IDLE, self.admit(&from, request, &mut connection)).await?;
         }

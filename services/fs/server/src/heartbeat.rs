@@ -10,6 +10,7 @@ use synod_io::random;
 use synod_io::sync::lock;
 use synod_namespace::disks::{DiskAnswer, DiskQuery, Profile, Receipt, Report};
 use synod_namespace::{Answer, Error, Heartbeat, Query, Server};
+use synod_tls::{Connector, Tls};
 use tokio::time::sleep;
 
 use crate::server::{MasterAccess, Node};
@@ -52,13 +53,19 @@ struct Reporter {
     /// Measured once, because each change is written to the log.
     capacity_bytes: Option<u64>,
     rejected_since: Option<Instant>,
+    /// Whether the last heartbeat got no answer.
+    is_failing: bool,
 }
 
 impl Node {
     pub(crate) async fn send_heartbeats(self: Arc<Self>) {
         let capacity_bytes = self.config.capacity_bytes;
-        let mut reporter =
-            Reporter { instance: random::u64(), capacity_bytes, rejected_since: None };
+        let mut reporter = Reporter {
+            instance: random::u64(),
+            capacity_bytes,
+            rejected_since: None,
+            is_failing: false,
+        };
         loop {
             lock(&self.buffers).expire(self.now());
             lock(&self.primaries).expire(self.now());
@@ -101,16 +108,26 @@ impl Node {
         let heartbeat = self.heartbeat(is_at_reserve || self.is_at_capacity());
         let query = if is_extended {
             let profile = Profile::new(self.host(), capacity_bytes);
-            let report =
+            let mut report =
                 Report::new(self.id, heartbeat, profile, available_bytes, reporter.instance);
+            report.revoked = Connector::current().tls().map_or(0, Tls::revoked) as u64;
             Query::Disk(DiskQuery::Report(Box::new(report)))
         } else {
             Query::Repairs(self.id, heartbeat)
         };
-        if let Ok(answer) = self.client.links().master(&Request::Query(query), TIMEOUT).await {
-            for lease in self.record(answer, reporter) {
-                self.drive(lease, primaries::Input::Repair);
+        let answer = self.client.links().master(&Request::Query(query), TIMEOUT).await;
+        let was_failing = std::mem::replace(&mut reporter.is_failing, answer.is_err());
+        match answer {
+            Ok(answer) => {
+                for lease in self.record(answer, reporter) {
+                    self.drive(lease, primaries::Input::Repair);
+                }
             }
+            // A member reports a missing leader by other means.
+            Err(error) if !was_failing && self.local_master().is_none() => {
+                tracing::warn!(disk = self.id.0, %error, "the leader gets no heartbeats");
+            }
+            Err(_) => {}
         }
         Ok(())
     }

@@ -1,9 +1,11 @@
 //! A member's answers to storage nodes, which ask whether their callers may send a request.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use synod_auth::{CLUSTER, Kind, Names};
+use synod_engine::NodeId;
 use synod_files::wire::{Action, Declined, Inquiry, Presented, Verdict};
 use synod_io::sync::lock;
 use synod_node::{Caller, Origin, Unidentified};
@@ -14,6 +16,8 @@ use crate::permit::{is_unrestricted, verdict};
 
 /// Maximum number of remembered callers. Beyond it, all are forgotten.
 const MAX_CALLERS: usize = 4_096;
+/// Time for which a disk's report of an old revocation list counts.
+const OUTDATED_TIME: Duration = Duration::from_secs(3);
 
 /// Identifies the callers of storage nodes.
 pub(crate) struct Callers {
@@ -21,11 +25,31 @@ pub(crate) struct Callers {
     tls: Option<Tls>,
     /// Remembered so that a password is not verified for every request.
     known: Mutex<HashMap<Presented, Caller>>,
+    /// The disks with an older revocation list than this node's, and the time of their last report.
+    outdated: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl Callers {
     pub(crate) fn new(tls: Option<Tls>) -> Self {
-        Self { tls, known: Mutex::default() }
+        Self { tls, known: Mutex::default(), outdated: Mutex::default() }
+    }
+
+    fn is_outdated(&self, revoked: u64) -> bool {
+        self.tls.as_ref().is_some_and(|tls| revoked < tls.revoked() as u64)
+    }
+
+    /// Records the length of a disk's revocation list.
+    pub(crate) fn note_revocations(&self, disk: NodeId, revoked: u64) {
+        if self.is_outdated(revoked) {
+            lock(&self.outdated).insert(disk, Instant::now());
+        }
+    }
+
+    /// The disks that still accept revoked certificates of nodes and of root.
+    pub(crate) fn outdated_disks(&self) -> Vec<NodeId> {
+        let mut outdated = lock(&self.outdated);
+        outdated.retain(|_, at| at.elapsed() < OUTDATED_TIME);
+        outdated.keys().copied().collect()
     }
 
     async fn identify(&self, node: &Caller, presented: Presented) -> Result<Caller, Unidentified> {
@@ -54,8 +78,8 @@ impl Master {
         node: &Caller,
         Inquiry { caller: presented, revoked, action }: Inquiry,
     ) -> Result<Verdict, Declined> {
-        let lacks_revocations = presented.certificate_name.is_some()
-            && self.callers.tls.as_ref().is_some_and(|tls| revoked < tls.revoked() as u64);
+        let lacks_revocations =
+            presented.certificate_name.is_some() && self.callers.is_outdated(revoked);
         let caller = match self.callers.identify(node, presented).await {
             Ok(caller) => caller,
             Err(Unidentified::NotYet) => {

@@ -65,6 +65,14 @@ impl Lifecycle for FileLifecycle {
             add_server_health(&mut health, &survey);
             add_disk_health(&mut health, &survey, &lock(&self.master.stalls).stuck());
         }
+        let outdated = self.master.callers.outdated_disks();
+        if !outdated.is_empty() {
+            health.problems.push(Problem::error(
+                "disks_lack_revocations",
+                format!("the revocation list of {} is older than the leader's", nodes(&outdated)),
+                "copy revoked.pem to the storage node, and name it with --revoked",
+            ));
+        }
         health
     }
 

@@ -166,6 +166,10 @@ impl Master {
             {
                 Err(Declined::Refused("the heartbeat is not that of a member".into()))
             }
+            Query::Disk(DiskQuery::Report(report)) if is_disk(report.id) => {
+                self.callers.note_revocations(report.id, report.revoked);
+                self.read(query).await
+            }
             Query::Disk(DiskQuery::Check(path, skip)) => {
                 let (state, reports) = self.inspect().await?;
                 let check = move |(path, skip): &(Path, u64)| state.check(&reports, path, *skip);

@@ -106,7 +106,7 @@ fn is_about(state: &Namespace, request: &Request, path: &Path) -> bool {
 }
 
 /// Checks a request that names its own paths, or is only for nodes.
-fn authorize_by_path(caller: &Caller, request: &Request) -> Result<(), Denial> {
+pub(crate) fn authorize_by_path(caller: &Caller, request: &Request) -> Result<(), Denial> {
     let require_node = || match caller.is_trusted_as_node() {
         true => Ok(()),
         false => Err(caller.deny("this request of the file system is for nodes".into())),

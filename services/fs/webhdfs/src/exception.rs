@@ -44,7 +44,7 @@ impl Exception {
         Self { class: NOT_FOUND, message: "Parent directory does not exist".into() }
     }
 
-    pub(crate) fn has_snapshots(directory: &Path) -> Self {
+    pub(crate) fn has_snapshots(directory: &str) -> Self {
         let class = "org.apache.hadoop.hdfs.protocol.SnapshotException";
         Self {
             class,

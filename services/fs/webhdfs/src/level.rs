@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::Call;
 
 /// A leader of an older version never answers the question, so a refusal takes longer than this.
-const SLOW: Duration = Duration::from_secs(1);
+const SLOW: Duration = Duration::from_millis(100);
 /// Interval between questions in the background.
 const RETRY: Duration = Duration::from_secs(5);
 

@@ -1,56 +1,29 @@
 //! Snapshots, and their protection from `DELETE` and `RENAME`.
 
-use futures_util::future::try_join_all;
 use serde_json::json;
-use synod_files::{Change, Error, Path, Refusal, SNAPSHOTS, Status, check_visible};
+use synod_files::{Change, Error, Path, Refusal, SNAPSHOTS, check_visible};
 
 use crate::{Call, Exception, Reply, empty, reply};
-
-/// The number of directories that are searched for snapshots at once.
-const SEARCHES: usize = 32;
 
 /// Only `DELETESNAPSHOT` and `RENAMESNAPSHOT` may change a path within `.snapshot`.
 pub(crate) fn check_outside_snapshots(path: &Path) -> Result<(), Refusal> {
     check_visible(path).map_err(|_| Refusal::ReadOnly)
 }
 
-/// The entries of a directory that may have been removed since it was listed.
-fn or_none(entries: Result<Vec<(String, Status)>, Error>) -> Result<Vec<(String, Status)>, Error> {
-    match entries {
-        Err(Error::Refused(Refusal::NotFound | Refusal::NotADirectory | Refusal::BadPath)) => {
-            Ok(Vec::new())
-        }
-        entries => entries,
-    }
-}
-
 impl Call {
-    /// Fails if the path is in a snapshot, or is a directory with snapshots at any depth. The search
+    /// Fails if the path is in a snapshot, or is a directory with snapshots at any depth. The check
     /// is not atomic with the change that follows it.
     pub(crate) async fn check_no_snapshots(&self) -> Result<(), Exception> {
         check_outside_snapshots(&self.path)?;
         // The master refuses the root anyway.
-        let status = self.client.find(&self.path).await?.filter(|_| self.path.name().is_some());
-        let mut pending: Vec<Path> =
-            status.filter(Status::is_directory).map(|_| self.path.clone()).into_iter().collect();
-        while !pending.is_empty() {
-            let batch = pending.split_off(pending.len().saturating_sub(SEARCHES));
-            let found = try_join_all(batch.iter().map(|directory| self.search(directory))).await?;
-            pending.extend(found.into_iter().flatten());
+        if self.path.name().is_none() || !self.is_extended().await? {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    /// The subdirectories of a directory. Fails if the directory has snapshots.
-    async fn search(&self, directory: &Path) -> Result<Vec<Path>, Exception> {
-        if let Ok(snapshots) = directory.join(SNAPSHOTS)
-            && !or_none(self.client.list_after(&snapshots, "").await)?.is_empty()
-        {
-            return Err(Exception::has_snapshots(directory));
+        match self.client.snapshotted(&self.path).await {
+            Ok(Some(directory)) => Err(Exception::has_snapshots(&directory)),
+            Ok(None) | Err(Error::Refused(Refusal::NotFound)) => Ok(()),
+            Err(error) => Err(error.into()),
         }
-        let entries = or_none(self.client.list(directory).await)?;
-        let directories = entries.iter().filter(|(_, status)| status.is_directory());
-        Ok(directories.filter_map(|(name, _)| directory.join(name).ok()).collect())
     }
 
     /// The path of this directory's snapshots. Snapshots are allowed if that path exists.
@@ -76,7 +49,9 @@ impl Call {
             .await
         {
             Err(Error::Refused(Refusal::NotFound)) => empty(Ok(())),
-            Err(Error::Refused(Refusal::NotEmpty)) => Err(Exception::has_snapshots(&self.path)),
+            Err(Error::Refused(Refusal::NotEmpty)) => {
+                Err(Exception::has_snapshots(self.path.as_str()))
+            }
             deleted => empty(deleted),
         }
     }

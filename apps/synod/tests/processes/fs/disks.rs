@@ -2,13 +2,12 @@
 
 use std::fs;
 use std::os::unix::fs::FileExt;
-use std::process::Stdio;
 
 use serde_json::Value;
-use synod_files::{Client, Layout, Options};
-use synod_io::process::BlockingGroup;
+use synod_files::{Client, Layout};
 
-use super::{ALL, configure, healthy, noise, path, put, read};
+use super::storage::{StorageNode, id, start_master};
+use super::{ALL, healthy, noise, path, put, read};
 use crate::cluster::{Cluster, Ran, until};
 
 const CAPACITY_BYTES: u64 = 64 << 20;
@@ -34,32 +33,15 @@ fn objects(cluster: &Cluster, words: &str) -> Vec<Value> {
     ran.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-fn serve(cluster: &Cluster, host: &str) -> BlockingGroup {
-    let mut command = cluster.command(&["fs", "serve", "--listen", "127.0.0.1:0", "--host", host]);
-    for disk in DISKS.iter().filter(|disk| disk.starts_with(host)) {
-        fs::create_dir(cluster.path(disk)).unwrap();
-        command.args(["--disk", disk, "--capacity", &CAPACITY_BYTES.to_string()]);
-    }
-    BlockingGroup::spawn(command.stderr(Stdio::null())).unwrap()
-}
-
-fn id(cluster: &Cluster, disk: &str) -> u64 {
-    let owner = fs::read_to_string(cluster.path(disk).join("owner")).unwrap();
-    owner.split(' ').nth(1).unwrap().parse().unwrap()
-}
-
 async fn first_holder(client: &Client, file: &str) -> u64 {
     client.open(&path(file)).await.unwrap().chunks(ALL).await.unwrap()[0].1.holders[0].0
 }
 
 #[tokio::test]
 async fn disks_are_shown_checked_drained_and_removed_without_losing_data_unasked() {
-    let mut cluster = Cluster::make(1, "services = [\"kv\", \"fs\"]");
-    configure(&cluster, 1, "silence_ms = 3000\ncapacity_bytes = 0\n");
-    cluster.run_all();
-    cluster.ready().await;
-    let client = Client::new(&cluster.https, Options::default());
-    let [_a, _b, mut c] = ["a", "b", "c"].map(|host| serve(&cluster, host));
+    let (cluster, client) = start_master().await;
+    let [_a, _b, c] = [("a", &DISKS[..2]), ("b", &DISKS[2..3]), ("c", &DISKS[3..])]
+        .map(|(host, disks)| StorageNode::start(&cluster, host, disks));
     healthy(&client, 1 + DISKS.len()).await;
 
     put(&client, "/d/double", Layout { copies: 2, ..Layout::default() }, &noise(0, 100_000))
@@ -72,7 +54,7 @@ async fn disks_are_shown_checked_drained_and_removed_without_losing_data_unasked
         put(&client, &format!("/single/{number}"), layout, &noise(number, 1_000)).await.unwrap();
     }
     drain(&cluster, &client).await;
-    c.kill().unwrap();
+    drop(c);
     remove_dead_disk(&cluster, &client).await;
 }
 
@@ -134,6 +116,7 @@ async fn drain(cluster: &Cluster, client: &Client) {
     expect(cluster, &format!("disks resume {a2} {b1} {c1}"), 0, "");
     let states = objects(cluster, "disks");
     assert!(states.iter().all(|disk| disk["state"] == "up"), "{states:?}");
+    healthy(client, DISKS.len()).await;
     for number in 0..SINGLES {
         let file = format!("/single/{number}");
         assert_eq!(read(client, &file).await.unwrap(), noise(number, 1_000));

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use synod_files::wire::Request;
-use synod_files::{Client, Error, Layout, Path};
+use synod_files::{Client, Error, Layout, NodeId, Path};
 use synod_kv::message::{Command, Op, Rejected, Response, SessionId};
 use synod_kv::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command};
 use synod_namespace::{Answer, Query};
@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{MINUTE, Secure};
 use crate::cluster::until;
+use crate::fs::storage::StorageNode;
 
 /// Sends a raw command as this user, and returns the store's response.
 async fn command(secure: &Secure, user: &str, command: &Command) -> Response {
@@ -56,16 +57,18 @@ async fn sessions_are_apart(secure: &Secure) {
     assert_eq!(secure.done("kv get ann/k"), "v\n");
 }
 
-async fn files_are_apart(secure: &Secure) {
+/// Makes a file called `name` for each of two users. Returns the chunk server of the first.
+async fn files_are_apart(secure: &Secure, name: &str) -> NodeId {
     let client = async |user| {
         secure.user(user).scope(async { Client::new(&secure.0.https, Default::default()) }).await
     };
     let (ann, bo) = (client("ann").await, client("bo").await);
-    let [secret, own] = ["/ann/secret", "/bo/own"].map(|path| path.parse::<Path>().unwrap());
+    let [secret, own] =
+        ["ann", "bo"].map(|user| format!("/{user}/{name}").parse::<Path>().unwrap());
     let mut chunks = Vec::new();
     for (client, path) in [(&ann, &secret), (&bo, &own)] {
-        let file =
-            until("it is made", async || client.create(path, Layout::default()).await.ok()).await;
+        let layout = Layout { copies: 1, ..Layout::default() };
+        let file = until("it is made", async || client.create(path, layout).await.ok()).await;
         file.write(0, "contents").await.unwrap();
         chunks.push(client.open(path).await.unwrap().chunks(0..1).await.unwrap().remove(0).1);
     }
@@ -93,16 +96,34 @@ async fn files_are_apart(secure: &Secure) {
         let reply = connection.call::<Result<u64, u8>>(&read).await.unwrap();
         assert_eq!(reply.is_ok(), is_read);
     }
+    chunks[0].holders[0]
 }
 
 #[tokio::test]
 async fn a_user_gets_nothing_by_the_numbers_of_another() {
-    let secure = Secure::start(1, r#""kv", "fs""#).await;
+    let mut secure = Secure::start(1, r#""kv", "fs""#).await;
     for user in ["ann", "bo"] {
         secure.done(&format!("roles grant {user} read,write kv {user}/"));
         secure.done(&format!("roles grant {user} read,write fs /{user}"));
         secure.done(&format!("users add {user} --role {user}"));
     }
     sessions_are_apart(&secure).await;
-    files_are_apart(&secure).await;
+    assert_eq!(files_are_apart(&secure, "on-a-member").await, NodeId(1));
+
+    // A storage node has no users, and asks a member about each request.
+    let mut command = StorageNode::command(&secure.0, "a", &["disk"]);
+    command.envs([("SYNOD_CA", "certs/ca.pem"), ("SYNOD_CERT", "certs/any.pem")]);
+    let _storage = StorageNode::spawn(command);
+    until("the disk is up", async || secure.done("fs disks").contains(" up ").then_some(())).await;
+    secure.0.kill(1);
+    std::fs::write(secure.0.path("node1/fs.toml"), "capacity_bytes = 0\n").unwrap();
+    secure.0.run(1);
+    let is_drained = async || secure.done("fs df").contains("draining").then_some(());
+    until("the member takes no chunks", is_drained).await;
+    assert_ne!(files_are_apart(&secure, "on-a-disk").await, NodeId(1));
+
+    secure.done("certs revoke bo");
+    let is_named =
+        async || secure.synod("doctor").out.contains("revocation list of disk").then_some(());
+    until("doctor names the disk that was not given the list", is_named).await;
 }

@@ -120,7 +120,9 @@ impl Disk {
         let owner = owner.map_or("an unknown cluster".into(), |owner| owner.to_string());
         Err(format!(
             "it holds the chunks of {owner}, and cluster {:016x} knows none of them; nothing was \
-             changed; they may be the last copies, so keep them, and give --disk another directory",
+             changed; they may be the last copies, so keep them, and give --disk another directory; \
+             if they are from this cluster before a `synod recover`, write this cluster's id into \
+             the file `owner`",
             cluster.0
         ))
     }

@@ -5,7 +5,7 @@ use synod_files::{Client, Options};
 
 use super::{check, json, start_extended};
 use crate::cluster::{Cluster, until};
-use crate::fs::{SMALL, path, put, read};
+use crate::fs::{SMALL, healthy, path, put, read};
 
 #[tokio::test]
 async fn creation_honours_its_parameters_or_refuses_them_by_name() {
@@ -163,6 +163,7 @@ async fn below_feature_level_3_old_operations_work_and_new_ones_name_the_level()
     let mut cluster = Cluster::make(3, "services = [\"kv\", \"fs\"]");
     (1..=2).for_each(|node| cluster.run(node));
     let client = Client::new(&cluster.https[..1], Options::default());
+    healthy(&client, 2).await;
     put(&client, "/old", SMALL, b"old").await.unwrap();
     assert_eq!(client.is_extended().await, Ok(false));
     check(
