@@ -29,6 +29,8 @@ pub struct File {
     /// Whether the contents are known to be records. An empty file counts as records.
     has_records: Arc<AtomicBool>,
     pub(crate) lease: Arc<Mutex<LeaseCache>>,
+    /// Tells whether writes may still be sent. See [`Session::fence`](crate::Session::fence).
+    pub(crate) fence: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
 }
 
 impl File {
@@ -42,7 +44,17 @@ impl File {
         let opened_at = Arc::new(path.clone());
         let path = client.links().is_secure.then(|| opened_at.clone());
         let has_records = Arc::new(AtomicBool::new(length == 0));
-        Self { client, id, path, layout, length, opened_at, has_records, lease: Arc::default() }
+        Self {
+            client,
+            id,
+            path,
+            layout,
+            length,
+            opened_at,
+            has_records,
+            lease: Arc::default(),
+            fence: None,
+        }
     }
 
     /// The file's length in bytes when it was opened.

@@ -44,6 +44,12 @@ struct State {
     listed: Option<BTreeSet<InodeId>>,
 }
 
+impl State {
+    fn incarnation(&self) -> Option<u64> {
+        (Some(Instant::now()) < self.until).then_some(self.id.0)
+    }
+}
+
 impl Session {
     /// Begins a session for locks. It ends if the master hears nothing for `timeout`.
     pub async fn begin(client: &Client, timeout: Duration) -> Result<Self, Error> {
@@ -90,8 +96,15 @@ impl Session {
     /// lock holds if this has the value that it had before the lock was requested.
     #[must_use]
     pub fn incarnation(&self) -> Option<u64> {
-        let state = lock(&self.shared.state);
-        (Some(Instant::now()) < state.until).then_some(state.id.0)
+        lock(&self.shared.state).incarnation()
+    }
+
+    /// A copy of `file` that stops sending and retrying writes once this `incarnation` is over.
+    #[must_use]
+    pub fn fence(&self, file: &crate::File, incarnation: u64) -> crate::File {
+        let (shared, mut file) = (self.shared.clone(), file.clone());
+        file.fence = Some(Arc::new(move || lock(&shared.state).incarnation() == Some(incarnation)));
+        file
     }
 
     /// The [incarnation](Self::incarnation), after a renewal if the session is in doubt.

@@ -9,6 +9,7 @@ use synod_fs_core::Sizes;
 use synod_fs_core::client::write::{Input, Piece, PieceWrite, Step};
 use synod_io::random;
 use synod_io::sync::lock;
+use synod_namespace::inode::InodeError;
 use synod_namespace::{Command, Target};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -181,6 +182,9 @@ impl PendingWrite {
     /// Performs a step, and returns the next.
     async fn perform(&mut self, step: Step) -> Step {
         let input = match step {
+            Step::Submit(..) if self.file.fence.as_ref().is_some_and(|holds| !holds()) => {
+                return Step::Done(Err(InodeError::SessionEnded.into()));
+            }
             Step::Lease(request) => {
                 let request = self.within_file(Request::Command(Command::Lease(request)));
                 Input::Leased(self.file.client.links().master(&request, self.time_left()).await)

@@ -8,8 +8,10 @@ use bytes::Bytes;
 pub(crate) const PIECE_BYTES: usize = 8 << 20;
 /// A run of this length is expected to fill a piece, and gets its memory at once.
 const LONG_RUN_BYTES: usize = 512 << 10;
+/// A run of this length is not joined to a write that ends where it begins.
+const MAX_JOINED_BYTES: usize = 256 << 10;
 
-/// Runs of bytes by their offset. No two overlap or touch.
+/// Runs of bytes by their offset. No two overlap.
 #[derive(Default)]
 pub(crate) struct Extents {
     runs: BTreeMap<u64, Vec<u8>>,
@@ -25,6 +27,10 @@ impl Extents {
         self.runs.len()
     }
 
+    pub(crate) fn starts_at_or_after(&self, offset: u64) -> bool {
+        self.runs.first_key_value().is_none_or(|(start, _)| *start >= offset)
+    }
+
     pub(crate) fn insert(&mut self, offset: u64, bytes: &[u8]) {
         let before = self.runs.range(..=offset).next_back();
         let before = before.filter(|(start, run)| **start + run.len() as u64 >= offset);
@@ -38,7 +44,10 @@ impl Extents {
         run[at..][..inside.len()].copy_from_slice(inside);
         run.extend_from_slice(beyond);
         let end = offset + bytes.len() as u64;
-        while let Some((&next, _)) = self.runs.range(start..=end).next() {
+        // Joining copies the later run, so descending writes would take quadratic time without a limit.
+        while let Some((&next, later)) = self.runs.range(start..=end).next()
+            && (next < end || later.len() < MAX_JOINED_BYTES)
+        {
             let later = self.remove(next).unwrap_or_default();
             run.extend_from_slice(later.get((end - next) as usize..).unwrap_or_default());
         }

@@ -36,6 +36,11 @@ impl Locks {
         self.holders.is_empty()
     }
 
+    /// The incarnation of the session under which the locks were taken, if there are any.
+    pub(crate) fn incarnation(&self) -> Option<u64> {
+        (!self.is_empty()).then_some(self.incarnation)
+    }
+
     /// Whether the locks have ended with their session. They are then forgotten.
     pub(crate) fn take_lost(&mut self, session: &Session) -> bool {
         let is_lost = !self.is_empty() && session.incarnation() != Some(self.incarnation);

@@ -1,5 +1,6 @@
 //! An inode that the kernel knows, with the mount's view of its attributes.
 
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,8 @@ pub(crate) struct Node {
     view: Mutex<View>,
     /// Held while the file is changed, so that changes reach the cluster in order.
     pub(crate) data: Arc<tokio::sync::Mutex<Data>>,
+    /// The number of times that buffered changes were lost.
+    pub(crate) losses: AtomicU32,
 }
 
 pub(crate) struct View {
@@ -31,7 +34,12 @@ impl Node {
     pub(crate) fn new(stat: Stat, asked_at: Instant) -> Arc<Self> {
         let id = stat.status.id;
         let view = View { stat, is_dirty: false, asked_at: Some(asked_at), changed_at: asked_at };
-        Arc::new(Self { id, view: Mutex::new(view), data: Arc::default() })
+        Arc::new(Self {
+            id,
+            view: Mutex::new(view),
+            data: Arc::default(),
+            losses: AtomicU32::new(0),
+        })
     }
 
     pub(crate) fn view(&self) -> MutexGuard<'_, View> {

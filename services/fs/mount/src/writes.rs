@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fuser::Errno;
+use futures_util::StreamExt;
 use futures_util::future::join_all;
-use futures_util::{StreamExt, stream};
+use futures_util::stream::FuturesUnordered;
 use synod_files::inode::{InodeError, MAX_CONTENTS_BYTES, Make, Name, Op, Update};
 use synod_files::{Error, File, Path};
 use synod_io::sync::lock;
@@ -134,8 +135,10 @@ impl Mount {
         else {
             return Ok(());
         };
-        // A file that is written steadily needs no write-back by age.
-        lock(&self.dirty).entry(node.id).and_modify(|(_, since)| *since = Instant::now());
+        // A file that is written steadily needs no write-back by age, unless other runs wait too.
+        if data.extents.count() <= 1 && data.extents.starts_at_or_after(start) {
+            lock(&self.dirty).entry(node.id).and_modify(|(_, since)| *since = Instant::now());
+        }
         self.send_creation(data, None).await?;
         if let Some(elsewhere) = data.upload.take_if(|upload| upload.offset != start) {
             elsewhere.finish().await?;
@@ -155,7 +158,10 @@ impl Mount {
 
     /// Writes back the buffered changes. A failure is also reported to the file's handles.
     pub(crate) async fn settle(&self, node: &Node) -> Result<()> {
-        self.write_back(node, &mut *node.data.lock().await, false).await
+        let losses = node.losses.load(Relaxed);
+        self.write_back(node, &mut *node.data.lock().await, false).await?;
+        // Another task may have taken the changes, and failed.
+        if node.losses.load(Relaxed) == losses { Ok(()) } else { Err(Errno::EIO) }
     }
 
     /// Writes back the buffered changes. With `to_disks`, no bytes go into the master's log.
@@ -172,7 +178,11 @@ impl Mount {
         if !node.view().is_dirty {
             return Ok(());
         }
-        let sent = self.send_changes(node, data, to_disks).await;
+        let mut sent = self.send_changes(node, data, to_disks).await;
+        if data.locks.take_lost(&self.session) {
+            tracing::error!(inode = node.id.0, "the session has timed out during a write");
+            sent = Err(Errno::EIO);
+        }
         self.finish_write_back(node, data, sent).await
     }
 
@@ -198,8 +208,13 @@ impl Mount {
         let mut runs = self.change_extents(data, Extents::take);
         let size = node.view().stat.status.size;
         let small = match &runs[..] {
-            [(0, bytes)] if !to_disks && bytes.len() <= MAX_CONTENTS_BYTES => Some(bytes.clone())
-                .filter(|bytes| bytes.len() as u64 == size && data.upload.is_none()),
+            // A command cannot be fenced, so bytes that are written under a lock go to the disks.
+            [(0, bytes)]
+                if !to_disks && data.locks.is_empty() && bytes.len() <= MAX_CONTENTS_BYTES =>
+            {
+                Some(bytes.clone())
+                    .filter(|bytes| bytes.len() as u64 == size && data.upload.is_none())
+            }
             _ => None,
         };
         if let Some(contents) = small
@@ -221,14 +236,7 @@ impl Mount {
             upload.finish().await?;
         }
         let file = self.file(node, data)?;
-        let writes = stream::iter(runs).map(|(offset, bytes)| {
-            let file = file.clone();
-            async move { file.write(offset, bytes).await }
-        });
-        let mut writes = writes.buffer_unordered(PARALLEL_RUNS);
-        while let Some(written) = writes.next().await {
-            written.map_err(errno)?;
-        }
+        write_runs(&file, runs).await?;
         match std::mem::take(&mut data.update) {
             update if update == Update::default() => Ok(None),
             update => self.send(Op::Update(node.id.into(), update.into())).await?.map_err(errno),
@@ -309,6 +317,7 @@ impl Mount {
                 data.drop_caches();
                 let errno = if errno == Errno::ENOSPC { errno } else { Errno::EIO };
                 data.failure = Some((errno, self.next_handle()));
+                node.losses.fetch_add(1, Relaxed);
                 tracing::error!(inode = node.id.0, ?errno, "buffered changes of a file are lost");
                 return Err(errno);
             }
@@ -321,7 +330,11 @@ impl Mount {
         if data.file.is_none() {
             data.file = Some(client.file(&Path::root(), &node.view().stat).map_err(errno)?);
         }
-        data.file.clone().ok_or(Errno::EIO)
+        let file = data.file.as_ref().ok_or(Errno::EIO)?;
+        Ok(data
+            .locks
+            .incarnation()
+            .map_or_else(|| file.clone(), |held| self.session.fence(file, held)))
     }
 
     fn change_extents<T>(&self, data: &mut Data, change: impl FnOnce(&mut Extents) -> T) -> T {
@@ -349,6 +362,21 @@ impl Mount {
         loop {
             sleep(AGE_CHECK).await;
             self.write_back_older(MAX_AGE).await;
+        }
+    }
+}
+
+/// Starts no run after a failure, and waits for those in flight: they must not overtake later writes.
+async fn write_runs(file: &File, runs: Vec<(u64, Bytes)>) -> Result<()> {
+    let (mut runs, mut writes, mut result) = (runs.into_iter(), FuturesUnordered::new(), Ok(()));
+    loop {
+        let room = if result.is_ok() { PARALLEL_RUNS - writes.len() } else { 0 };
+        for (offset, bytes) in runs.by_ref().take(room) {
+            writes.push(file.write(offset, bytes));
+        }
+        match writes.next().await {
+            Some(written) => result = result.and(written),
+            None => return result.map_err(errno),
         }
     }
 }

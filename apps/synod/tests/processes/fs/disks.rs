@@ -13,7 +13,7 @@ use crate::cluster::{Cluster, Ran, until};
 const CAPACITY_BYTES: u64 = 64 << 20;
 /// The directories of the disks. The first letter names the host.
 const DISKS: [&str; 4] = ["a1", "a2", "b1", "c1"];
-/// Number of files with a single copy.
+/// Number of files with a single copy. They outweigh the other file, so that balance leaves some on each disk.
 const SINGLES: u64 = 12;
 
 fn run(cluster: &Cluster, words: &str) -> Ran {
@@ -51,7 +51,7 @@ async fn disks_are_shown_checked_drained_and_removed_without_losing_data_unasked
     find_damage(&cluster, &client).await;
     for number in 0..SINGLES {
         let layout = Layout { copies: 1, ..Layout::default() };
-        put(&client, &format!("/single/{number}"), layout, &noise(number, 1_000)).await.unwrap();
+        put(&client, &format!("/single/{number}"), layout, &noise(number, 50_000)).await.unwrap();
     }
     drain(&cluster, &client).await;
     drop(c);
@@ -116,10 +116,14 @@ async fn drain(cluster: &Cluster, client: &Client) {
     expect(cluster, &format!("disks resume {a2} {b1} {c1}"), 0, "");
     let states = objects(cluster, "disks");
     assert!(states.iter().all(|disk| disk["state"] == "up"), "{states:?}");
-    healthy(client, DISKS.len()).await;
+    let has_both_copies = async || {
+        let chunks = client.open(&path("/d/double")).await.ok()?.chunks(ALL).await.ok()?;
+        (chunks[0].1.holders.len() == 2).then_some(())
+    };
+    until("the resumed disks take a copy", has_both_copies).await;
     for number in 0..SINGLES {
         let file = format!("/single/{number}");
-        assert_eq!(read(client, &file).await.unwrap(), noise(number, 1_000));
+        assert_eq!(read(client, &file).await.unwrap(), noise(number, 50_000));
     }
 }
 

@@ -121,6 +121,9 @@ async fn a_copied_disk_and_a_disk_of_another_cluster_are_refused_unchanged() {
         let copied = run(Command::new("cp").arg("-r").arg(cluster.path("disk")).arg(copy));
         assert_eq!(copied.code, Some(0), "{copied:?}");
     }
+    // All clusters of the tests have the same id.
+    let foreign = format!("node {} of cluster 00000000000000ab\n", id(&cluster, "disk"));
+    fs::write(other.path("copy/owner"), foreign).unwrap();
     let cases = [(&cluster, "is already served at"), (&other, "knows none of them")];
     let nodes = cases.map(|(cluster, _)| StorageNode::start(cluster, "z", &["copy"]));
     for ((at, message), mut node) in cases.into_iter().zip(nodes) {

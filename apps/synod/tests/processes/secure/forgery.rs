@@ -118,7 +118,7 @@ async fn a_user_gets_nothing_by_the_numbers_of_another() {
     secure.0.kill(1);
     std::fs::write(secure.0.path("node1/fs.toml"), "capacity_bytes = 0\n").unwrap();
     secure.0.run(1);
-    let is_drained = async || secure.done("fs df").contains("draining").then_some(());
+    let is_drained = async || secure.synod("fs df").out.contains("draining").then_some(());
     until("the member takes no chunks", is_drained).await;
     assert_ne!(files_are_apart(&secure, "on-a-disk").await, NodeId(1));
 
