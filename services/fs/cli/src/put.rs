@@ -95,7 +95,7 @@ pub(crate) async fn put(
 /// Pairs each source with its path. As with `cp`, a directory means the entry of the source's name in it.
 async fn destinations(client: &Client, sources: Vec<PathBuf>, to: &Path) -> Result<Roots> {
     let found = client.find(to).await.about(to)?;
-    let is_directory = found.as_ref().is_some_and(|found| found.is_directory());
+    let is_directory = found.as_ref().is_some_and(synod_files::Status::is_directory);
     if let [local] = &sources[..]
         && local.is_dir()
         && let Some(marker) = resume::marker(local, to)

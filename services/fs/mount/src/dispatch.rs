@@ -90,7 +90,7 @@ impl Fuse {
     pub(crate) fn start_make(&self, parent: INodeNo, name: &OsStr, new: New, reply: ReplyEntry) {
         let entry = self.mount.entry(parent, name);
         self.run(async move |mount| {
-            reply_entry(&mount, reply, async { mount.make(entry?, new).await }.await)
+            reply_entry(&mount, reply, async { mount.make(entry?, new).await }.await);
         });
     }
 
@@ -127,7 +127,7 @@ impl Fuse {
         if let Ok(mut data) = node.data.clone().try_lock_owned() {
             return match buffer(&self.mount, &node, &mut data, write, bytes) {
                 Ok(write) => self.run(async move |mount| {
-                    respond(finish_write(&mount, &node, &mut data, write).await)
+                    respond(finish_write(&mount, &node, &mut data, write).await);
                 }),
                 Err(errno) => respond(Err(errno)),
             };

@@ -48,7 +48,7 @@ impl Filesystem for Fuse {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let entry = self.mount.entry(parent, name);
         self.run(async move |mount| {
-            reply_entry(&mount, reply, async { mount.lookup(entry?).await }.await)
+            reply_entry(&mount, reply, async { mount.lookup(entry?).await }.await);
         });
     }
 
@@ -161,14 +161,14 @@ impl Filesystem for Fuse {
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let entry = self.mount.entry(parent, name);
         self.run(async move |mount| {
-            reply_empty(reply, async { mount.remove(entry?, false).await }.await)
+            reply_empty(reply, async { mount.remove(entry?, false).await }.await);
         });
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let entry = self.mount.entry(parent, name);
         self.run(async move |mount| {
-            reply_empty(reply, async { mount.remove(entry?, true).await }.await)
+            reply_empty(reply, async { mount.remove(entry?, true).await }.await);
         });
     }
 
@@ -188,14 +188,14 @@ impl Filesystem for Fuse {
         }
         let (from, to) = (self.mount.entry(parent, name), self.mount.entry(new_parent, new_name));
         self.run(async move |mount| {
-            reply_empty(reply, async { mount.rename(from?, to?, flags.is_empty()).await }.await)
+            reply_empty(reply, async { mount.rename(from?, to?, flags.is_empty()).await }.await);
         });
     }
 
     fn link(&self, _: &Request, inode: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let (node, entry) = (self.mount.node(inode), self.mount.entry(parent, name));
         self.run(async move |mount| {
-            reply_entry(&mount, reply, async { mount.link(node?, entry?).await }.await)
+            reply_entry(&mount, reply, async { mount.link(node?, entry?).await }.await);
         });
     }
 
@@ -298,7 +298,7 @@ impl Filesystem for Fuse {
             reply_empty(
                 reply,
                 async { mount.close(&*mount.node(inode)?, Handle(handle), owner.0).await }.await,
-            )
+            );
         });
     }
 

@@ -181,6 +181,8 @@ fn config(options: &Options) -> Config {
 fn detach(directory: &LocalPath) -> io::Result<()> {
     match umount2(directory, MntFlags::MNT_DETACH) {
         Err(nix::errno::Errno::EPERM) => {}
+        // Another program has detached the mount already.
+        Err(nix::errno::Errno::EINVAL) => return Ok(()),
         result => return Ok(result?),
     }
     let run = |program| Command::new(program).args(["-u", "-z", "--"]).arg(directory).output();

@@ -168,8 +168,8 @@ impl Run {
             15..18 => {
                 let (file, index) = (self.inode(), self.pick(&[0, 0, 1, u32::MAX]));
                 self.leases.push(self.master.lease(file, index)?);
-                let lease =
-                    self.pick(&self.leases[self.leases.len().saturating_sub(2)..].to_owned());
+                let recent = self.leases[self.leases.len().saturating_sub(2)..].to_vec();
+                let lease = self.pick(&recent);
                 let end = self.pick(&[10, 70, 100, 101]);
                 self.master.commit(&lease, Some(end))
             }
