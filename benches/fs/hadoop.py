@@ -17,7 +17,10 @@ import urllib.request
 from collections import Counter
 from typing import Any
 
-from local import cluster, file_system
+from local import file_system
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
+import cluster
 
 BLOCK_BYTES = 1 << 20
 DATA = random.Random(1).randbytes(4 * BLOCK_BYTES + 1_000)
@@ -104,7 +107,8 @@ def files(fs: Shell) -> None:
 def lengths(fs: Shell) -> None:
     fs.put("/d/f", DATA)
     fs(f"-truncate -w {BLOCK_BYTES + 7} /d/f")
-    fs.refused(f"-truncate {len(DATA)} /d/f", "larger")
+    # Hadoop's client refuses this itself, as a usage error.
+    fs(f"-truncate {len(DATA)} /d/f", -1)
     (fs.folder / "more").write_bytes(b"more")
     fs("-appendToFile @/more /d/f")
     fs.put("/d/g", b"g")

@@ -100,6 +100,9 @@ fn a_planned_restart_copies_nothing_even_if_the_leader_changes() {
     let mut leader = Leader::new(4, true);
     leader.put("/three", 3, 20);
     leader.put("/one", 1, 20);
+    // The first placement is random, and balance corrects it.
+    leader.run(200);
+    leader.fetches = 0;
     leader.roster.restarting = nodes([1]);
     leader.running.remove(&NodeId(1));
     leader.run(100);
@@ -128,7 +131,8 @@ fn a_server_that_returns_after_repairs_keeps_its_copies_and_the_surplus_is_dropp
     leader.fetches = 0;
     leader.running.insert(NodeId(1));
     leader.run(70);
-    assert!(leader.fetches <= 1, "{} fetches", leader.fetches);
+    // One fetch is for the written chunk, and one may be for balance. An empty server would need 15.
+    assert!(leader.fetches <= 2, "{} fetches", leader.fetches);
     assert!(leader.holders("/f").iter().all(|holders| holders.len() == 3));
     assert!((14..=16).contains(&leader.state().load(NodeId(1)).chunks));
 }
