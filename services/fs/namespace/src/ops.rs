@@ -131,7 +131,7 @@ impl<R: Rules> Namespace<R> {
             }
             InodeQuery::Conflict(subject, lock) => {
                 let held = self.conflict(self.subject(subject)?, lock);
-                // Whoever knows the id of a session can end it.
+                // The id of a session is enough to end it, so it is withheld.
                 InodeAnswer::Conflict(held.map(|held| Lock { session: SessionId(0), ..held }))
             }
         })

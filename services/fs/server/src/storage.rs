@@ -5,7 +5,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `disk` | the life of one disk: start, problems, stop |
+//! | `disk` | starts and stops one disk, and reports its problems |
 //! | `join` | reaches the cluster, and finds or allocates the disk's id |
 //! | `pages` | the routes of a disk's port |
 //! | `visitor` | asks a member whether a caller may send a request |

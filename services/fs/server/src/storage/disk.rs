@@ -1,4 +1,4 @@
-//! The life of one disk of a storage node: its start, its problems, and its stop.
+//! Starts and stops one disk of a storage node, and reports its problems.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
