@@ -158,7 +158,7 @@ fn failure(error: &StorageError) -> Failure {
     Failure::new(exit, error)
 }
 
-/// `has_timeout` tells whether the global `--timeout-ms` was given.
+/// `has_timeout` is true if the global `--timeout-ms` was given.
 pub(crate) fn run(
     args: &ServeArgs,
     cluster: Option<String>,

@@ -29,7 +29,7 @@ pub struct File {
     /// Whether the contents are known to be records. An empty file counts as records.
     has_records: Arc<AtomicBool>,
     pub(crate) lease: Arc<Mutex<LeaseCache>>,
-    /// Tells whether writes may still be sent. See [`Session::fence`](crate::Session::fence).
+    /// Returns whether writes may still be sent. See [`Session::fence`](crate::Session::fence).
     pub(crate) fence: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
 }
 

@@ -18,7 +18,7 @@ const AHEAD: u64 = 4;
 /// Bytes that must be read in order before whole blocks are fetched.
 const STREAK_BYTES: u64 = 128 << 10;
 
-/// Tells whether a file has changed.
+/// The attributes and chunks by which a change of a file is detected.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Version {
     times: (u64, Time, Time),
@@ -67,7 +67,7 @@ impl Contents {
         Arc::new(Self { version, file, whole: contents, chunks, memory, window })
     }
 
-    /// Whether `stat` describes this version, as far as it can tell.
+    /// Whether `stat` has the size and times of this version.
     pub(crate) fn matches(&self, stat: &Stat) -> bool {
         self.version.times == times(stat)
     }

@@ -12,7 +12,7 @@ use super::mount::{Mount, runs_here};
 use super::{QUICK, noise, path, start};
 use crate::cluster::{run, until};
 
-/// One transaction. The busy timeout covers the other writer's wait for a new leader.
+/// Arguments of `sqlite3` for a transaction. The busy timeout covers the other writer's wait for a new leader.
 const INSERT: &str = "-cmd '.timeout 120000' 'BEGIN IMMEDIATE; \
     INSERT INTO items VALUES (randomblob(30000)); UPDATE counter SET n = n + 1; COMMIT'";
 

@@ -195,7 +195,7 @@ impl Disk {
     }
 }
 
-/// Tells the master not to replace the disk's copies. A disk that has failed is left to be repaired.
+/// Announces a restart, so that the master delays repairs. A failed disk announces none.
 async fn announce_restart(node: &Node) {
     if node.standing.borrow().fault.is_some() {
         return;
