@@ -71,7 +71,7 @@ export default async function (page) {
         ["Mode", safe ? "Safe" : "Fast", safe ? "writes wait for the replica" : "a failover can lose writes"],
       ]),
       card("Shards", table(shardColumns, shards.map(shardRow), empty("The cache is starting"))),
-      card("Nodes", table(["Node", "Address for Redis clients", "Memory"], hosts.map(hostRow))),
+      card("Nodes", table(["Node", "Redis address", "Memory"], hosts.map(hostRow))),
       moves.length > 0 ? card("Moves", table(["Slots", "From", "To", "Phase"], moves.map(moveRow))) : null,
       hint("synod cache status"),
     );
