@@ -29,7 +29,10 @@ async fn start(nodes: usize, settings: &str) -> (Cluster, Client) {
     (1..=nodes).for_each(|node| configure(&cluster, node, settings));
     cluster.run_all();
     cluster.ready().await;
-    let client = Client::new(&cluster.https[..1], Options::default());
+    let new_client = || Client::new(&cluster.https[..1], Options::default());
+    healthy(&new_client(), nodes).await;
+    // A client learns the other nodes when it connects, so only a later one knows them all.
+    let client = new_client();
     healthy(&client, nodes).await;
     (cluster, client)
 }
