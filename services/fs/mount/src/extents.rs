@@ -102,6 +102,18 @@ mod tests {
     }
 
     #[test]
+    fn descending_writes_do_not_copy_long_runs() {
+        let (mut extents, pages) = (Extents::default(), 0..=u8::MAX);
+        for page in pages.clone().rev() {
+            extents.insert(u64::from(page) << 12, &[page; 1 << 12]);
+        }
+        let runs = extents.take();
+        assert!(runs.iter().all(|(_, run)| run.len() == MAX_JOINED_BYTES));
+        let written = runs.into_iter().flat_map(|(_, run)| run);
+        assert!(written.eq(pages.flat_map(|page| [page; 1 << 12])));
+    }
+
+    #[test]
     fn a_long_run_gives_a_piece_and_keeps_the_rest() {
         let mut extents = Extents::default();
         extents.insert(5, &vec![1; PIECE_BYTES - 1]);

@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
 
 use serde_json::Value;
-use synod_files::{Attribute, Change, Client, Error, Layout, Refusal};
+use synod_files::inode::InodeError;
+use synod_files::{Attribute, Change, Client, Error, Layout, Refusal, Session};
 use tokio::task::JoinSet;
 
 use super::{ALL, QUICK, SMALL, configure, healthy, noise, path, put, read, start};
@@ -237,4 +239,18 @@ async fn a_vanished_disk_is_noticed_and_chunks_lost_with_it_do_not_hold_up_repai
     cluster.run(2);
     cluster.ready().await;
     on_disk(&cluster, 2, b"kept").await;
+}
+
+#[tokio::test]
+async fn a_fenced_file_sends_no_write_after_its_session_is_lost() {
+    let (_cluster, client) = start(1, "").await;
+    until("sessions are available", async || client.is_extended().await.ok()?.then_some(())).await;
+    let session = Session::begin(&client, Duration::from_mins(1)).await.unwrap();
+    let file = client.create(&path("/f"), SMALL).await.unwrap();
+    let fenced = session.fence(&file, session.confirm().await.unwrap());
+    fenced.write(0, b"held".to_vec()).await.unwrap();
+    session.abandon();
+    let late = fenced.write(0, b"late".to_vec()).await;
+    assert!(matches!(late, Err(Error::Inode(InodeError::SessionEnded))), "{late:?}");
+    assert_eq!(read(&client, "/f").await.unwrap(), b"held");
 }

@@ -228,3 +228,15 @@ fn the_trash_yields_to_a_full_disk_oldest_first() {
     leader.run(60);
     assert_eq!(deleted(&leader), (2, 2));
 }
+
+#[test]
+fn a_full_server_that_drains_does_not_shorten_the_trash() {
+    let mut leader = Leader::new(3, true);
+    leader.put("/old", 3, 3);
+    leader.change("/old", DELETE).unwrap();
+    leader.run(600);
+    (leader.full, leader.roster.draining) = (nodes([1]), nodes([1]));
+    leader.run(30);
+    let usage = leader.state().read(&Query::TrashUsage(path("/")));
+    assert!(matches!(usage, Ok(Answer::TrashUsage(usage)) if usage.files == 1));
+}
