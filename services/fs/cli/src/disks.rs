@@ -224,7 +224,7 @@ impl Operator<'_> {
     }
 }
 
-/// Those of `disks` that are listed and match.
+/// The `disks` that are listed and match.
 fn filter(disks: &Disks, space: &Space, matches: impl Fn(&ServerSpace) -> bool) -> Disks {
     disks.iter().copied().filter(|id| space.servers.get(id).is_some_and(&matches)).collect()
 }

@@ -27,7 +27,7 @@ pub(crate) struct Item {
     pub(crate) attributes: Option<Attributes>,
 }
 
-/// All that a command copies. Directories precede their subdirectories.
+/// The files and directories that a command copies. Directories precede their subdirectories.
 #[derive(Default)]
 pub(crate) struct Plan {
     pub(crate) directories: Vec<Item>,

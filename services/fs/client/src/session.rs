@@ -51,7 +51,7 @@ impl State {
 }
 
 impl Session {
-    /// Begins a session for locks. It ends if the master hears nothing for `timeout`.
+    /// Begins a session for locks. It ends if the master receives no renewal for `timeout`.
     pub async fn begin(client: &Client, timeout: Duration) -> Result<Self, Error> {
         Self::start(client, timeout, None).await
     }
@@ -78,7 +78,7 @@ impl Session {
         let renewals = tokio::spawn(async move {
             loop {
                 sleep(MAX_PAUSE.min(timeout / 4)).await;
-                // After a failure, `incarnation` tells the users once the session is in doubt.
+                // After a failure, `incarnation` returns `None` once the session is in doubt.
                 renewed.renew().await.ok();
             }
         });

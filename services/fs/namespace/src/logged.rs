@@ -21,7 +21,7 @@ const MAX_BYTES: usize = 128 << 20;
 const OVERHEAD_BYTES: usize = 1 << 10;
 /// Age at which a logged chunk moves, unless more than half of `MAX_BYTES` is used.
 const AGE_MS: u64 = 30_000;
-/// Maximum number of members that a reader is told about.
+/// Maximum number of members that are named to a reader.
 const MAX_SOURCES: usize = 7;
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -24,7 +24,7 @@ const FORGET_MS: u64 = 1_000;
 /// Tracks the chunk servers. Its methods add the changes for the log to `duties`.
 #[derive(Default)]
 pub(crate) struct Monitor {
-    /// Its roster includes the disks.
+    /// The roster in these reports includes the disks.
     pub(crate) reports: Reports,
     /// The roster of the members.
     members: Option<Roster>,

@@ -1,4 +1,4 @@
-//! A chunk server's heartbeats, and what the leader's answers say about the server.
+//! A chunk server's heartbeats, and the handling of the leader's answers.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -45,7 +45,7 @@ pub(crate) struct Master {
     reclaiming_at: Mutex<Option<Instant>>,
     /// Whether the state has been seen to be extended, which it then stays.
     is_extended: AtomicBool,
-    /// The cluster's state, once this node has been told about it.
+    /// The cluster's state, once this node has received it.
     pub(crate) cluster_state: Mutex<Option<ClusterState>>,
     pub(crate) callers: Callers,
     pub(crate) stalls: Mutex<Stalls>,

@@ -181,8 +181,8 @@ impl StorageNode {
         Ok(Self { disks, endings, stopping })
     }
 
-    /// Serves until `stop` completes or all disks have ended. Before it stops, it tells the master
-    /// that the disks are restarting, so that their chunks stay.
+    /// Serves until `stop` completes or all disks have ended. Before it stops, it reports to the
+    /// master that the disks are restarting, so that their chunks stay.
     ///
     /// # Errors
     /// [`StorageError::Disks`] if all disks have ended, and not all of them by their removal.

@@ -80,7 +80,7 @@ impl Call {
         self.text(name).unwrap_or_default().split_terminator(',').map(str::trim)
     }
 
-    /// Which of the `known` flags a list has. Any other flag is refused by name.
+    /// Finds the `known` flags in a list. Any other flag is refused by name.
     pub(crate) fn flags<const N: usize>(
         &self,
         name: &str,

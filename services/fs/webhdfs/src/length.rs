@@ -22,7 +22,7 @@ impl Call {
     pub(crate) async fn truncate(&self) -> Reply {
         let length = self.required("newlength")?;
         self.write_alone(Write::Truncate(length)).await?;
-        // `true` tells the client that it need not wait for a recovery of the last block.
+        // With `true`, the client does not wait for a recovery of the last block.
         boolean(Ok(()), &[])
     }
 

@@ -35,7 +35,7 @@ struct Location {
 /// The network distance to a server, shortest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Distance {
-    /// The server that the client was told to prefer.
+    /// The server that the caller prefers.
     Preferred,
     SameHost,
     SameRack,

@@ -69,7 +69,7 @@ impl Piece {
         }
     }
 
-    /// Like `of`, with an extension if the status does not say everything.
+    /// Like `of`, with an extension if the status is incomplete.
     pub(super) fn of_inode(path: Path, stat: Stat, attributes: BTreeMap<String, Bytes>) -> Self {
         let Stat { status, kind, uid, gid, mode, accessed, modified, .. } = stat;
         let is_plain = matches!(kind, Kind::File | Kind::Directory)
