@@ -44,7 +44,9 @@ fn joined_machines_keep_their_logs_when_they_are_stopped_without_a_relay() {
     let ticket = start_relay(&sandbox);
     let joined = [join(&sandbox, &ticket), join(&sandbox, &format!("{ticket} --log named"))];
     let machine = sandbox.wait_until("protected");
-    Client::new(&machine).ask();
+    // The client stays connected: the guest would answer its departure with a second output.
+    let mut client = Client::new(&machine);
+    client.ask();
     signal(&machine, Signal::KILL);
     joined.iter().for_each(|child| kill_process(Pid::from_child(child), Signal::TERM).unwrap());
     for child in joined {
