@@ -119,6 +119,9 @@ pub enum DiskAnswer {
     Check(Check),
     /// `None` for the few seconds in which it is unclear whether another server is running.
     Departure(Option<Drain>),
+    /// The answer to a report while the disk's previous process is silent, but may still be running.
+    /// Each new leader begins this wait again.
+    TakeoverPending,
 }
 
 /// A chunk server's periodic report.

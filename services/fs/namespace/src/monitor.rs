@@ -14,6 +14,8 @@ use crate::{Duty, Error, Heartbeat, Namespace, PAGE, Reports, Roster, Server};
 const REMOVED_SILENCE_MS: u64 = 3_000;
 /// Another process may take over a disk after this much silence.
 const TAKEOVER_MS: u64 = 3_000;
+/// Time after its last report for which a disk's process counts as running.
+const RUNNING_MS: u64 = 1_000;
 /// Time for which a process may still report after it has announced a restart.
 const SHUTDOWN_MS: u64 = 5_000;
 /// Maximum duration of a disk's planned restart under one leader.
@@ -147,7 +149,13 @@ impl Monitor {
             return Ok(DiskAnswer::Report(Receipt { is_removed: true, ..Receipt::default() }));
         }
         if let Some(other) = self.rival(state, report) {
-            return Ok(DiskAnswer::Duplicate(other.into()));
+            // A new leader knows the rival only from the log.
+            let is_running =
+                self.processes.contains_key(&id) && self.reports.silent_ms(id) <= RUNNING_MS;
+            return Ok(match is_running {
+                true => DiskAnswer::Duplicate(other.into()),
+                false => DiskAnswer::TakeoverPending,
+            });
         }
         let before = self.processes.insert(id, Process { instance, address, available_bytes });
         let is_restarting = disk == Some(DiskState::Restarting);

@@ -16,8 +16,8 @@ use tokio::time::sleep;
 use crate::server::{MasterAccess, Node};
 
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
-/// Time after which a disk stops if the leader keeps rejecting its reports. The leader remembers a
-/// killed process of the same disk for 3 s.
+/// Time after which a disk stops if the leader keeps rejecting its reports. A killed process of the
+/// same disk causes rejections for 1 s.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The results of a chunk server's last heartbeats.

@@ -132,9 +132,12 @@ fn a_copy_of_a_disk_is_refused_until_the_original_is_silent() {
     let process = leader.processes.get_mut(&ids[0]).unwrap();
     (process.address, process.instance) = ("elsewhere:1".into(), 2);
     assert_eq!(leader.report(ids[0]), Ok(DiskAnswer::Duplicate(String::new())));
+    // The original may have been killed. Refusals would stop its successor, if leaders keep changing.
+    leader.run(2);
+    assert_eq!(leader.report(ids[0]), Ok(DiskAnswer::TakeoverPending));
     leader.elect(2);
     leader.run(1);
-    assert_eq!(leader.report(ids[0]), Ok(DiskAnswer::Duplicate(String::new())));
+    assert_eq!(leader.report(ids[0]), Ok(DiskAnswer::TakeoverPending));
     leader.running.insert(ids[0]);
     leader.run(4);
     assert_eq!(leader.space().servers[&ids[0]].server.address, "elsewhere:1");
