@@ -111,7 +111,7 @@ pub enum DiskAnswer {
     /// The leader has accepted the report.
     Report(Receipt),
     /// The leader has ignored the report, because a process at this address has reported for the same
-    /// disk in the last 3 seconds.
+    /// disk in the last second.
     Duplicate(String),
     /// The space of each chunk server.
     Space(Space),
