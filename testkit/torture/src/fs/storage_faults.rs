@@ -83,8 +83,10 @@ impl Storage {
         let what = format!("disk {id} of {} is destroyed", host(node));
         let _fault = target.timeline.fault(Kind::Damage, what);
         let (process, destroyed) = (self.take_process(node), disk.dir.with_extension("destroyed"));
+        // A write that began before the rename can add a file during the first attempt.
+        let delete = || std::fs::remove_dir_all(&destroyed);
         std::fs::rename(&disk.dir, &destroyed)
-            .and_then(|()| std::fs::remove_dir_all(&destroyed))
+            .and_then(|()| delete().or_else(|_| delete()))
             .map_err(|error| Verdict::Died(format!("disk {id} cannot be deleted: {error}")))?;
         self.retry("remove", &[id]).await;
         end(&process, Signal::TERM).await;
