@@ -1,5 +1,6 @@
 //! `synod fs serve`: disks that restart, move, fail alone, or must be refused.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::process::{Child, Command};
 
@@ -124,15 +125,21 @@ async fn a_copied_disk_and_a_disk_of_another_cluster_are_refused_unchanged() {
     // All clusters of the tests have the same id.
     let foreign = format!("node {} of cluster 00000000000000ab\n", id(&cluster, "disk"));
     fs::write(other.path("copy/owner"), foreign).unwrap();
+    let chunks = |at: &Cluster| -> BTreeMap<_, _> {
+        let files = fs::read_dir(at.path("copy")).unwrap().map(|entry| entry.unwrap().path());
+        let files = files.filter(|file| file.extension() == Some("chunk".as_ref()));
+        files.map(|file| (file.clone(), fs::read(file).unwrap())).collect()
+    };
+    let before = [&cluster, &other].map(chunks);
+    assert!(before.iter().all(|files| !files.is_empty()));
     let cases = [(&cluster, "is already served at"), (&other, "knows none of them")];
     let nodes = cases.map(|(cluster, _)| StorageNode::start(cluster, "z", &["copy"]));
     for ((at, message), mut node) in cases.into_iter().zip(nodes) {
         assert_eq!(node.exit_code().await, Some(6));
         assert!(log(at, "z").contains(message), "{}", log(at, "z"));
         assert_eq!(id(at, "copy"), id(&cluster, "disk"));
-        let files = fs::read_dir(at.path("copy")).unwrap().map(|entry| entry.unwrap().path());
-        assert_eq!(files.filter(|file| file.extension() == Some("chunk".as_ref())).count(), 1);
     }
+    assert!([&cluster, &other].map(chunks) == before);
     assert_eq!(read(&client, "/f").await.unwrap(), b"contents");
 }
 
