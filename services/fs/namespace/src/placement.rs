@@ -35,10 +35,7 @@ pub(crate) struct Overlap {
 
 impl Overlap {
     fn add(&mut self, candidate: &Candidate<'_>, other: &Candidate<'_>) {
-        let (rack, other_rack) = (&candidate.server.rack, &other.server.rack);
-        // Racks are empty by default, and `==` on empty strings is slow in glibc's `memcmp` for AVX-512.
-        let is_same_rack = if rack.is_empty() { other_rack.is_empty() } else { rack == other_rack };
-        self.rack += u8::from(is_same_rack);
+        self.rack += u8::from(candidate.server.rack == other.server.rack);
         self.host += u8::from(candidate.host.is_some() && candidate.host == other.host);
     }
 }

@@ -168,7 +168,8 @@ impl Cluster {
     }
 
     fn report(&mut self, id: NodeId) -> Vec<Lease> {
-        let (address, rack) = Default::default();
+        // All disks share one rack. An empty name, which no real server has, is slow to compare.
+        let (address, rack) = (String::new(), "rack".into());
         let server = Server { address, rack, is_up: true, is_full: false, is_alone: false };
         let heartbeat = Heartbeat { server, range: Handle(0)..Handle(0), damaged: Vec::new() };
         let profile = Profile::new(&((id.0 - 1) / DISKS_PER_HOST).to_string(), CAPACITY_BYTES);
