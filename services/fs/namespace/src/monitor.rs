@@ -167,6 +167,10 @@ impl Monitor {
             if state.disks.profiles.get(&id) != Some(&report.profile) {
                 duties.push(Duty::Disk(DiskDuty::Describe(id, report.profile.clone())));
             }
+            // Until the next roster, writes would take a server without capacity for the emptiest.
+            if report.profile.capacity_bytes == 0 && !state.draining.contains(&id) {
+                duties.push(Duty::Drain(state.draining.iter().copied().chain([id]).collect()));
+            }
             self.receive_heartbeat(state, id, &report.heartbeat, duties);
             duties.extend(is_restarting.then_some(Duty::Disk(DiskDuty::EndRestart(id))));
         }

@@ -31,6 +31,9 @@ const MAX_BALANCE_MOVES: usize = 256;
 const MIN_REPAIR_BYTES: u64 = 512 << 10;
 /// Pause after a successful repair, in which heartbeats withdraw their reports of damage.
 const SETTLE_MS: u64 = 1_000;
+/// Pause of balancing after a server has returned. Its surplus copies distort the fill of the others
+/// until they are dropped, and a chunk that was just repaired keeps its surplus for [`SETTLE_MS`].
+const RETURN_MS: u64 = 2 * SETTLE_MS;
 /// A server that is silent for longer takes part in no new repair.
 const SILENT_MS: u64 = 3_000;
 
@@ -48,6 +51,8 @@ pub(crate) struct Repairs {
     queue: BTreeSet<(Urgency, Handle)>,
     /// A random sample of the unbalanced chunks that this tick has seen.
     unbalanced: BTreeSet<(u64, Handle)>,
+    /// No chunk moves for balance before this time.
+    balance_from_ms: u64,
     started: BTreeMap<Handle, Started>,
     /// The urgency of each repair that has started and not succeeded.
     tried: BTreeMap<Handle, Urgency>,
@@ -148,6 +153,9 @@ impl Repairs {
                 self.sweeps.insert(*id, Handle::default());
             }
         }
+        if self.unusual.keys().any(|id| !unusual.contains_key(id)) {
+            self.balance_from_ms = reports.now_ms + RETURN_MS;
+        }
         self.unusual = unusual;
     }
 
@@ -170,6 +178,7 @@ impl Repairs {
         for handle in handles.into_iter().filter(|handle| !self.started.contains_key(handle)) {
             match planner.need(handle, self.tried.get(&handle).copied()).map(|need| need.urgency) {
                 None | Some(Urgency::Logged) => {}
+                Some(Urgency::Unbalanced) if planner.reports.now_ms < self.balance_from_ms => {}
                 Some(Urgency::Unbalanced) => {
                     let rank = hash_chained(handle.0, &planner.reports.now_ms.to_le_bytes());
                     self.unbalanced.insert((rank, handle));

@@ -111,10 +111,9 @@ async fn a_planned_restart_copies_nothing_and_a_returning_node_uses_its_chunks()
     // The last chunk stays as it is while its lease lasts.
     let count = |cluster: &Cluster| (1..=3).map(|n| chunk_files(cluster, n).len()).sum::<usize>();
     until("the surplus is deleted", async || (count(&cluster) <= 41).then_some(())).await;
-    // The balance races with the node's offers. At worst it brings the 8 chunks that the node lacked,
-    // and as many of the node's own become surplus.
+    // The balance may move a few chunks to the node, or take a few from it.
     let kept = inodes(&cluster, 3).into_iter().filter(|inode| before[2].contains(inode)).count();
-    assert!(4 * kept >= before[2].len(), "{kept} of {before:?}");
+    assert!(3 * kept >= 2 * before[2].len(), "{kept} of {before:?}");
 
     let total = count(&cluster);
     cluster.signal(3, rustix::process::Signal::TERM);

@@ -155,6 +155,19 @@ fn unknown_disks_and_long_names_are_refused() {
 }
 
 #[test]
+fn a_member_without_capacity_gets_no_chunk_once_it_has_reported() {
+    let mut leader = Leader::new(1, true);
+    leader.extend();
+    let disk = leader.add_disk("", "a", 1_000);
+    leader.processes.get_mut(&NodeId(1)).unwrap().profile = Profile::new("master", 0);
+    // The second beat logs the duties of the reports. No roster follows.
+    leader.beat();
+    leader.beat();
+    leader.put("/f", 1, 5);
+    assert_eq!(leader.holders("/f"), [[disk].into()]);
+}
+
+#[test]
 fn the_only_member_stops_writing_single_copies_once_there_is_a_disk() {
     let mut leader = Leader::new(1, true);
     leader.processes.entry(NodeId(1)).or_default().is_alone = true;

@@ -138,6 +138,27 @@ fn a_server_that_returns_after_repairs_keeps_its_copies_and_the_surplus_is_dropp
 }
 
 #[test]
+fn a_server_that_returns_just_after_the_repairs_gets_no_chunks_for_balance() {
+    for beats in 0..8 {
+        let mut leader = Leader::new(3, true);
+        leader.extend();
+        leader.put("/f", 2, 30);
+        // The leases expire.
+        leader.run(65);
+        leader.running.remove(&NodeId(3));
+        while leader.state().load(NodeId(1)).chunks + leader.state().load(NodeId(2)).chunks < 60 {
+            leader.beat();
+        }
+        (0..beats).for_each(|_| leader.beat());
+        leader.fetches = 0;
+        leader.running.insert(NodeId(3));
+        leader.run(10);
+        let chunks = [1, 2, 3].map(|id| leader.state().load(NodeId(id)).chunks);
+        assert_eq!((leader.fetches, chunks), (0, [20; 3]), "after {beats} beats");
+    }
+}
+
+#[test]
 fn a_returning_server_has_the_last_copy() {
     let mut leader = Leader::new(4, true);
     leader.put("/f", 2, 1);
