@@ -74,7 +74,7 @@ def corosync(lan, count, folder, losses, args):
 
 
 def synod(start, hosts, program, args):
-    """The rate of one round of `synod-cast`, whose members `start` starts by their place."""
+    """The rate of one round of `synod-cast-server`, whose members `start` starts by their place."""
     command = lambda place: ["timeout", PATIENCE + args.seconds, program, args.seconds, BYTES, place, *hosts]  # noqa: E731
     members = [start(place, list(map(str, command(place))), stdout=subprocess.PIPE, text=True) for place in range(len(hosts))]
     rate = rate_of(members)
@@ -84,10 +84,10 @@ def synod(start, hosts, program, args):
 
 
 def member():
-    """The program that is a member of `synod-cast`; built first, unless CAST_RATE names it."""
+    """The program that is a member of `synod-cast-server`; built first, unless CAST_RATE names it."""
     if "CAST_RATE" in os.environ:
         return os.environ["CAST_RATE"]
-    subprocess.run("cargo build --release --quiet -p synod-cast -F measure --example rate".split(), cwd=local.ROOT, check=True)
+    subprocess.run("cargo build --release --quiet -p synod-cast-server -F measure --example rate".split(), cwd=local.ROOT, check=True)
     return local.target() / "release/examples/rate"
 
 

@@ -7,8 +7,8 @@ use bytes::{Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
 use synod_codec::frame;
 use synod_consensus::{Index, StateMachine};
-use synod_kv::Store;
-use synod_kv::wire::{Ask, FromClient, FromServer};
+use synod_kv_core::Store;
+use synod_kv_core::wire::{Ask, FromClient, FromServer};
 
 const MAX_REQUEST_BYTES: usize = 64 << 10;
 

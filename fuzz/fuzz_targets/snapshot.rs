@@ -8,7 +8,7 @@ use libfuzzer_sys::fuzz_target;
 use synod_codec::hash;
 use synod_consensus::StateMachine;
 use synod_engine::Blob;
-use synod_kv::Store;
+use synod_kv_core::Store;
 use synod_runtime::read_snapshot;
 
 #[derive(Arbitrary, Debug)]

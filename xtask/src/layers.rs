@@ -58,9 +58,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("testkit/torture", &["services/kv/etcd"]),
     ("testkit/workload", WORKBENCH),
     ("apps/*", LIBRARIES),
-    ("apps/ops", &["apps/node"]),
+    ("apps/ops", &["apps/host"]),
     ("apps/console", &["apps/ops"]),
-    ("apps/synod", &["apps/console", "apps/lab", "apps/node", "apps/ops"]),
+    ("apps/synod", &["apps/console", "apps/lab", "apps/host", "apps/ops"]),
     ("xtask", &[]),
 ];
 
@@ -127,11 +127,9 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
     for package in &repository.packages {
         let home = package.home.as_str();
         let mut report = |what: String| findings.push(Finding::about(home, what));
-        if let Some((layer, folder)) = home.split_once('/')
-            && !["apps", "platform", "services"].contains(&layer)
-            && package.name != format!("synod-{folder}")
-        {
-            report(format!("is called {}; call it synod-{folder}, after its folder", package.name));
+        let name = name_of(home);
+        if package.name != name {
+            report(format!("is called {}; call it {name}, after its folder", package.name));
         }
         let manifest = repository.files.get(&format!("{home}/Cargo.toml"));
         if manifest.is_some_and(|text| !text.contains("[lints]\nworkspace = true")) {
@@ -176,6 +174,20 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
     findings
 }
 
+/// The name of the package in the folder `home`: its path without the layer.
+fn name_of(home: &str) -> String {
+    match home {
+        "xtask" => "xtask".into(),
+        "apps/synod" => "synod".into(),
+        // `synod-lab` is in `testkit/`.
+        "apps/lab" => "synod-lab-server".into(),
+        _ => {
+            let path = home.split_once('/').map_or(home, |(_layer, path)| path);
+            format!("synod-{}", path.replace('/', "-"))
+        }
+    }
+}
+
 fn matches(pattern: &str, home: &str) -> bool {
     let (pattern, home) = (pattern.split('/'), home.split('/'));
     pattern.clone().count() == home.clone().count()
@@ -188,7 +200,7 @@ mod tests {
     use crate::repository::{Dependency, Package};
 
     fn findings(home: &str, dependencies: Vec<Dependency>) -> Vec<String> {
-        let name = format!("synod-{}", home.rsplit('/').next().unwrap());
+        let name = name_of(home);
         let package = Package { name, home: home.into(), dependencies, roots: vec![] };
         let repository = Repository { packages: vec![package], ..Repository::default() };
         check(&repository).iter().map(ToString::to_string).collect()

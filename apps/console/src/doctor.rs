@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
-use synod_node::{Caller, RequestContext, refuse};
+use synod_http::{Caller, RequestContext, refuse};
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
@@ -28,7 +28,7 @@ async fn examine(
     let addresses = context.server().http_addresses().into_values().collect();
     let examination = spawn_blocking(move || {
         let _turn = turn;
-        Handle::current().block_on(synod_ops_cli::diagnose(addresses, &caller))
+        Handle::current().block_on(synod_ops::diagnose(addresses, &caller))
     });
     match examination.await {
         Ok(Ok(checks)) => json_response(&checks),

@@ -1,7 +1,7 @@
 //! The web console, served at `/` of every node's HTTP port.
 //!
 //! The browser talks to the serving node only. It uses the services' ordinary routes, so the same
-//! permissions apply as for commands. Each service brings its own [`Page`](synod_node::Page).
+//! permissions apply as for commands. Each service brings its own [`Page`](synod_http::Page).
 //!
 //! | route | module | purpose |
 //! |---|---|---|
@@ -22,12 +22,12 @@ mod session;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use serde_json::Value;
-use synod_node::ConsoleRoutes;
+use synod_http::ConsoleRoutes;
 
 /// The environment variable that lists further host names of this node, separated by commas.
 const HOSTS_VARIABLE: &str = "SYNOD_CONSOLE_HOSTS";
 
-/// The console's routes, for [`HttpServer::with_console`](synod_node::HttpServer::with_console).
+/// The console's routes, for [`HttpServer::with_console`](synod_http::HttpServer::with_console).
 /// Call this after the node's [`Connector`](synod_tls::Connector) is installed.
 #[must_use]
 pub fn routes() -> ConsoleRoutes {

@@ -9,7 +9,7 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use synod_node::{RequestContext, Unidentified, refuse};
+use synod_http::{RequestContext, Unidentified, refuse};
 use synod_tls::Credential;
 
 use crate::json_response;

@@ -99,7 +99,7 @@ export async function newPage(browser, options = {}) {
       const paths = [
         `apps/console/web/${name}`,
         `services/${service}/server/src/page.js`,
-        `apps/node/src/${service}/page.js`,
+        `apps/host/src/${service}/page.js`,
       ];
       const path = paths.map((path) => join(ROOT, path)).find(existsSync);
       return path ? route.fulfill({ path }) : route.continue();

@@ -13,9 +13,9 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::note;
 use synod_cli::target::Target;
+use synod_http::backup::external::{Sink, Transfer};
+use synod_http::backup::format::{Decoder, Encoder, Manifest, Missing};
 use synod_net::http::StatusCode;
-use synod_node::backup::external::{Sink, Transfer};
-use synod_node::backup::format::{Decoder, Encoder, Manifest, Missing};
 
 use crate::args::{BackupArgs, node_timeout};
 use crate::destination::Destination;

@@ -12,8 +12,8 @@ use rustix::fs::{Access, access};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::config::Node;
 use synod_cluster::listening::Listening;
+use synod_host::Service;
 use synod_runtime::{Resolver, StartError};
-use synod_serve::Service;
 
 use crate::finding::{self, Finding, show};
 

@@ -5,8 +5,8 @@ use std::io::{self, Read, Seek, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
+use synod_http::backup::format::MAGIC;
 use synod_io::file::{PRIVATE_MODE, Replacement};
-use synod_node::backup::format::MAGIC;
 
 use crate::saved;
 

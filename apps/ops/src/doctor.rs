@@ -17,9 +17,9 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::print_json;
 use synod_cli::target::Target;
+use synod_http::{Machine, Unreachable};
 use synod_io::clock;
 use synod_lifecycle::NodeHealth;
-use synod_node::{Machine, Unreachable};
 
 use crate::args::NodesArgs;
 use crate::finding::{Finding, show};

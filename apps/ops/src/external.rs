@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value};
 use synod_cli::target::Target;
-use synod_node::backup::external::{ExternalData, Transfer};
-use synod_serve::{SERVICES, Service};
+use synod_host::{SERVICES, Service};
+use synod_http::backup::external::{ExternalData, Transfer};
 
 use crate::args::node_timeout;
 use crate::survey::Survey;

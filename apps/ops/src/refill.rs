@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use serde_json::json;
-use synod_clerk::Operator;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::target::Target;
 use synod_cli::{note, outln};
+use synod_http::backup::external::Source;
+use synod_kv_client::Operator;
 use synod_lifecycle::ClusterCommand;
-use synod_node::backup::external::Source;
 
 use crate::args::{RestoreArgs, node_timeout};
 use crate::saved::{self, Reader, Saved};

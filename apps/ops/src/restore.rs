@@ -17,11 +17,11 @@ use synod_cluster::LocalOptions;
 use synod_cluster::config::{AUTH, Cluster, ETCD, Node};
 use synod_cluster::layout::{CLUSTER_FILE, node_file, prepare};
 use synod_engines::EngineName;
+use synod_host::Service;
+use synod_host::backup::{Loaded, facts, found};
+use synod_http::backup::WITHOUT_TLS;
+use synod_http::backup::format::Manifest;
 use synod_io::file::sync_dir;
-use synod_node::backup::WITHOUT_TLS;
-use synod_node::backup::format::Manifest;
-use synod_serve::Service;
-use synod_serve::backup::{Loaded, facts, found};
 
 use crate::args::RestoreArgs;
 use crate::saved;

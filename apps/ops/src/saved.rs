@@ -11,9 +11,9 @@ use serde_json::{Map, Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{as_text, print_json};
 use synod_cli::{note, outln};
+use synod_host::backup::Loaded;
+use synod_http::backup::format::{Decoder, Held, LeftOut, MAGIC, Manifest, Missing};
 use synod_io::clock;
-use synod_node::backup::format::{Decoder, Held, LeftOut, MAGIC, Manifest, Missing};
-use synod_serve::backup::Loaded;
 
 use crate::external::ServiceCopy;
 

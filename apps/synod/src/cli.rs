@@ -63,7 +63,7 @@ pub(crate) enum Command {
     Recover(RecoverArgs),
     #[cfg(feature = "ops")]
     #[command(flatten)]
-    Ops(synod_ops_cli::Command),
+    Ops(synod_ops::Command),
     /// Store files of any size on the disks of all nodes; `synod up fs` starts it
     #[cfg(feature = "fs")]
     Fs(synod_fs_cli::FsArgs),
@@ -84,7 +84,7 @@ pub(crate) enum Command {
     #[command(visible_alias = "jobs")]
     Job {
         #[command(flatten)]
-        what: synod_job_cli::JobArgs,
+        what: synod_mapreduce_cli::JobArgs,
     },
     /// Run programs on the machines of a cluster, and keep them running; `synod up tasks` starts it
     #[cfg(feature = "tasks")]

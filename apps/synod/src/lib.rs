@@ -53,7 +53,7 @@ fn run() -> ExitCode {
     }
     let args = std::env::args_os();
     #[cfg(feature = "job")]
-    let args = synod_job_cli::hadoop::translated(args);
+    let args = synod_mapreduce_cli::hadoop::translated(args);
     let command = help::command();
     let args = arguments::reorder(args, &command);
     let cli = match parse(command, &args) {

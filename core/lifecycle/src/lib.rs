@@ -6,7 +6,7 @@
 //! | `report` | a service's answers: [`Health`], [`Departure`], [`DiskUsage`] |
 //! | `admin` | [`AdminRequest`] and [`AdminReply`], which commands exchange with a node |
 //!
-//! Services give their answers through the trait `Lifecycle` of `synod-node`.
+//! Services give their answers through the trait `Lifecycle` of `synod-http`.
 
 #![no_std]
 

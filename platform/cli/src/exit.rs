@@ -5,7 +5,7 @@ use std::fmt;
 use std::process::ExitCode;
 
 use serde_json::json;
-use synod_clerk::{
+use synod_kv_client::{
     ConnectError, NotAllDeleted, NotOperated, ReadError, Reason, RequestError, Trouble, WatchError,
     WriteError, mvcc,
 };

@@ -11,7 +11,7 @@
 //! | [`program`] | printing commands that can be pasted into a shell |
 //!
 //! A service's commands are a crate on top of this one, with a clap type and a function that runs
-//! it. `synod-job-cli` is a good example to copy.
+//! it. `synod-mapreduce-cli` is a good example to copy.
 
 pub mod absent;
 mod deprecated;

@@ -15,7 +15,7 @@ use synod_consensus::Contact;
 use synod_engine::{ClusterId, Incarnation, NodeId, Sound};
 use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
-use synod_kv::limits::MAX_COMMAND_BYTES;
+use synod_kv_core::limits::MAX_COMMAND_BYTES;
 use synod_log::Part;
 use synod_runtime::Resolver;
 

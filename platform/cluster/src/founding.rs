@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use synod_clerk::{Clerk, Expect, Nodes, Operator, Options, Swap};
 use synod_consensus::{Member, Membership};
 use synod_engine::GroupId;
+use synod_kv_client::{Clerk, Expect, Nodes, Operator, Options, Swap};
 use synod_runtime::AnyNode;
 use tokio::time::sleep;
 

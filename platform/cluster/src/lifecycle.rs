@@ -3,10 +3,10 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use synod_clerk::{Operator, Options};
+use synod_http::HttpServer;
+use synod_kv_client::{Operator, Options};
+use synod_kv_server::peer_version_of;
 use synod_lifecycle::{ClusterCommand, ClusterState, FeatureLevel};
-use synod_native::peer_version_of;
-use synod_node::HttpServer;
 use synod_runtime::{AnyNode, NodeStatus};
 use tokio::sync::watch;
 use tokio::time::sleep;

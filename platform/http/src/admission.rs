@@ -9,7 +9,7 @@ use axum::http::header::{AUTHORIZATION, HeaderName, UPGRADE, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use synod_auth::{CLUSTER, Kind, Names};
+use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_io::sync::lock;
 use synod_tls::Credential;
 

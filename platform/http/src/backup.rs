@@ -21,7 +21,7 @@ use axum::{Extension, Router};
 use bytes::Bytes;
 use hyper::body::Frame;
 use serde_json::{Map, Value};
-use synod_auth::AUTH;
+use synod_auth_core::AUTH;
 use synod_io::clock;
 use synod_runtime::{Freezer, Frozen};
 use tokio::sync::{Semaphore, mpsc};

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use synod_auth::{AUTH, Digest, KV, Kind, NODE, Need, Permission, Proof, Rights, Standing};
+use synod_auth_core::{AUTH, Digest, KV, Kind, NODE, Need, Permission, Proof, Rights, Standing};
 use synod_io::clock;
 use synod_tls::DENIED;
 use tokio::sync::watch;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use synod_auth::{CLUSTER, Kind, Names};
+use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_engine::NodeId;
 use synod_lifecycle::{ClusterState, Departure, FeatureLevel, NodeHealth, Problem, ServiceHealth};
 use synod_runtime::{Disk, DiskReserve, PeerVersion};

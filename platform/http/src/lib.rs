@@ -13,7 +13,7 @@
 //! ```no_run
 //! # use synod_consensus::StateMachine;
 //! # use synod_runtime::{Handle, Oneshot};
-//! use synod_node::{Calls, Hosted, HttpServer, JsonService};
+//! use synod_http::{Calls, Hosted, HttpServer, JsonService};
 //! # #[derive(serde::Serialize)] struct Push { work: String }
 //! # fn show<S>(http: HttpServer, handle: Handle<S, Oneshot<S>>, query: S::Query) -> HttpServer
 //! # where S: StateMachine + 'static, S::Query: Clone + Send + Sync,

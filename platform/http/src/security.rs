@@ -23,7 +23,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
-use synod_auth::{Digest, NODE, Proof, ROOT, Rights};
+use synod_auth_core::{Digest, NODE, Proof, ROOT, Rights};
 use synod_io::clock;
 use synod_net::{Arrival, Port, SharedPorts};
 use synod_tls::{Credential, DENIED, Mode, Refused, Stream, Tls, send_and_close};

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use synod_clerk::{Clerk, NodeReport, Options, status_of};
 use synod_consensus::Role;
 use synod_io::process::{Signal, signal};
+use synod_kv_client::{Clerk, NodeReport, Options, status_of};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};

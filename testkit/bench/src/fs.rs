@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hdrhistogram::Histogram;
-use synod_files::{Change, Client, Layout, Path, Refusal};
+use synod_fs_client::{Change, Client, Layout, Path, Refusal};
 use synod_sim::Rng;
 
 use crate::load::histogram;
@@ -91,7 +91,7 @@ impl Files {
     pub async fn clean_up(&self, client: &Client) -> Result<()> {
         for change in [Change::Delete { recursive: true }, Change::Purge] {
             match client.change(&self.directory, change).await {
-                Err(synod_files::Error::Refused(Refusal::NotFound)) => {}
+                Err(synod_fs_client::Error::Refused(Refusal::NotFound)) => {}
                 result => result?,
             }
         }
@@ -146,10 +146,10 @@ async fn measure(
     Ok(Phase { name, latencies: latencies.into_inner(), bytes: 0, time: begin.elapsed() })
 }
 
-impl From<synod_files::Error> for Error {
-    fn from(error: synod_files::Error) -> Self {
+impl From<synod_fs_client::Error> for Error {
+    fn from(error: synod_fs_client::Error) -> Self {
         match error {
-            synod_files::Error::Unavailable(_) => Self::Unreachable(error.to_string()),
+            synod_fs_client::Error::Unavailable(_) => Self::Unreachable(error.to_string()),
             _ => Self::NotDone(error.to_string()),
         }
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_check::registers::{Input, Output};
-use synod_clerk::{Clerk, Entry, Options, WriteError, status_of};
 use synod_engine::Random;
+use synod_kv_client::{Clerk, Entry, Options, WriteError, status_of};
 use synod_sim::Rng;
 use synod_workload::{Live, Outcome, Server, Workload};
 use tokio::task::JoinSet;

@@ -31,7 +31,7 @@ pub mod store;
 pub mod succession;
 pub mod tasks;
 
-use synod_clerk::{Clerk, Options};
+use synod_kv_client::{Clerk, Options};
 use synod_workload::Server;
 use tokio::sync::watch;
 

@@ -7,8 +7,8 @@ use synod_check::{Operation, Verdict, check, file};
 use synod_codec::encode;
 use synod_consensus::{Index, StateMachine};
 use synod_engine::Random;
-use synod_kv::Store;
-use synod_kv::message::{Answer, Command, Expect, Op, Query, Response, SessionId, Written};
+use synod_kv_core::Store;
+use synod_kv_core::message::{Answer, Command, Expect, Op, Query, Response, SessionId, Written};
 
 type History = Vec<Operation<Input, Output>>;
 

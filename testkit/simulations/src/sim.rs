@@ -31,7 +31,7 @@ mod watchers;
 
 use synod_consensus::Scripted;
 use synod_engine::{Incarnation, NodeId};
-use synod_kv::Store;
+use synod_kv_core::Store;
 use synod_log::Part;
 use synod_quorum::Voters;
 use synod_sim::replicated::{Replica, Replicated};
@@ -68,7 +68,7 @@ pub type Cluster<L, S> = Sim<L, Replica<Store<S>>, <L as Scripted>::Invariants, 
 pub fn cluster<L, S>(plan: Plan, rules: L::Rules, of_stores: S) -> Cluster<L, S>
 where
     L: Wired<Rules: Copy>,
-    S: synod_kv::rules::Rules,
+    S: synod_kv_core::rules::Rules,
 {
     serve(plan, rules, Store::new().with_rules(of_stores), Clients::new)
 }

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::{Mutex, MutexGuard};
 
-use synod_clerk::Options;
 use synod_engine::ClusterId;
 use synod_io::process::{Monitor, Signal};
 use synod_io::sync::lock;
+use synod_kv_client::Options;
 
 use synod_cluster::config::{self, Listen, Member, Node, Services, resolve};
 use synod_cluster::layout::{self, CLUSTER_FILE};

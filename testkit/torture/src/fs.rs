@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use synod_engine::Random;
-use synod_files::{Change, Client, Error, Layout, Options, Path, Refusal};
+use synod_fs_client::{Change, Client, Error, Layout, Options, Path, Refusal};
 use synod_sim::Rng;
 use synod_workload::{Calls, Live, Outcome, Server, Workload};
 use tokio::time::{Instant, sleep};
@@ -342,7 +342,7 @@ fn join(dir: &Path, name: &str) -> Path {
     dir.join(name).expect("generated names are valid")
 }
 
-async fn open_or_create(client: &Client, path: &Path) -> Result<synod_files::File, Error> {
+async fn open_or_create(client: &Client, path: &Path) -> Result<synod_fs_client::File, Error> {
     match client.open(path).await {
         Err(Error::Refused(Refusal::NotFound)) => client.create(path, LAYOUT).await,
         opened => opened,

@@ -12,8 +12,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_check::registers::{Input, Output, Registers};
-use synod_clerk::{Action, Clerk, Entry, Expect, Options, ReadError, Reads, Swap, Txn, WriteError};
 use synod_io::sync::lock;
+use synod_kv_client::{
+    Action, Clerk, Entry, Expect, Options, ReadError, Reads, Swap, Txn, WriteError,
+};
 use synod_sim::Rng;
 use synod_workload::registers::draw_write;
 use synod_workload::{Calls, CheckedWorkload, History, Live, Outcome, Server, Workload};

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_clerk::{NodeReport, Options, status_of};
 use synod_consensus::Role;
 use synod_engine::Random;
+use synod_kv_client::{NodeReport, Options, status_of};
 use synod_workload::Server;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -155,7 +155,7 @@ fn save<S: Judged>(service: &S, history: &History<S>, path: &Path) -> io::Result
 #[cfg(test)]
 mod tests {
     use synod_check::registers::{Input, Output};
-    use synod_clerk::Options;
+    use synod_kv_client::Options;
 
     use super::*;
     use crate::kv::{Kv, LeasePlan};

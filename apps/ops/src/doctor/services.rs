@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use synod_http::Unreachable;
 use synod_lifecycle::{NodeHealth, Problem, Severity};
-use synod_node::Unreachable;
 
 use super::Examined;
 use crate::finding::Finding;

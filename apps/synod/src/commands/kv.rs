@@ -1,4 +1,4 @@
-//! `synod kv`: operations on keys, transactions (in the syntax of [`synod_clerk::script`]),
+//! `synod kv`: operations on keys, transactions (in the syntax of [`synod_kv_client::script`]),
 //! watches, leases and locks.
 //!
 //! A command uses the requests of [`mvcc`] only if it needs them, so that the other commands also
@@ -9,14 +9,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::json;
-use synod_clerk::mvcc::{self, KeyValue, LeaseId, NO_LEASE, Output, Put, Write};
-use synod_clerk::{Clerk, Deleted, Entry, Expect, Reason, RequestError, Span, Swap, WriteError};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::listing::EscapeArgs;
 use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
 use synod_cli::{input, note, outln};
-use synod_kv::limits::{MAX_KEY_BYTES, MAX_PAIR_BYTES, MAX_RANGE_ENTRIES, MAX_VALUE_BYTES};
-use synod_kv::message::Rejected;
+use synod_kv_client::mvcc::{self, KeyValue, LeaseId, NO_LEASE, Output, Put, Write};
+use synod_kv_client::{
+    Clerk, Deleted, Entry, Expect, Reason, RequestError, Span, Swap, WriteError,
+};
+use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_PAIR_BYTES, MAX_RANGE_ENTRIES, MAX_VALUE_BYTES};
+use synod_kv_core::message::Rejected;
 
 use crate::cli::{KvArgs, StatusArgs};
 
@@ -299,7 +301,7 @@ async fn show_range(
                     ..mvcc::Range::new(Span::Range { start, end: end.clone() })
                 };
                 let (page, revision) = clerk.page(range).await?;
-                synod_clerk::Range { revision, entries: entries(&page.keys), more: page.more }
+                synod_kv_client::Range { revision, entries: entries(&page.keys), more: page.more }
             }
         };
         page.entries.iter().for_each(|(key, entry)| format.print(key, entry));

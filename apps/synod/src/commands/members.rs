@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use synod_clerk::{Joining, Operator};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
 use synod_cli::target::{self, ClusterArgs, Target};
 use synod_consensus::Change;
 use synod_engine::NodeId;
+use synod_kv_client::{Joining, Operator};
 use synod_lifecycle::ClusterCommand;
 
 use crate::cli::{MembersArgs, MembersCommand};

@@ -46,7 +46,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         Command::Recover(args) => recover::run(&args),
         Command::Repair(args) => repair::run(&args),
         #[cfg(feature = "ops")]
-        Command::Ops(command) => synod_ops_cli::run(command),
+        Command::Ops(command) => synod_ops::run(command),
         #[cfg(feature = "fs")]
         Command::Fs(args) => synod_fs_cli::run_with_log(args, cli.log_format),
         #[cfg(feature = "cast")]
@@ -56,7 +56,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         #[cfg(feature = "gossip")]
         Command::Gossip(args) => synod_gossip_cli::run(args, cli.log_format),
         #[cfg(feature = "job")]
-        Command::Job { what } => synod_job_cli::run(what),
+        Command::Job { what } => synod_mapreduce_cli::run(what),
         #[cfg(feature = "tasks")]
         Command::Tasks(args) => {
             // An agent may be process 1 of a container.

@@ -13,10 +13,10 @@ use synod_cluster::listening::{Listening, allow_connections, listen};
 use synod_cluster::notify;
 use synod_cluster::processes::die_with;
 use synod_engine::NodeId;
-use synod_native::{ReplyTo, Server, Watched};
-use synod_node::{HttpServer, NodeAddresses};
+use synod_host::{Attachment, Front, Fronts, Service, backup};
+use synod_http::{HttpServer, NodeAddresses};
+use synod_kv_server::{ReplyTo, Server, Watched};
 use synod_runtime::{AnyNode, DiskReserve, PeerVersion, Reserved, Resolver, StopReason};
-use synod_serve::{Attachment, Front, Fronts, Service, backup};
 use synod_tls::Connector;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -59,7 +59,7 @@ pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
     let config = args.load()?;
     #[cfg(feature = "ops")]
     if args.check {
-        return synod_ops_cli::check(args.source(), &config);
+        return synod_ops::check(args.source(), &config);
     }
     run_with(&config, Overrides::default(), log_format)
 }
@@ -119,7 +119,7 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
     let mut registry = std::mem::take(&mut node.metrics);
     let help = "Log lines that could not be written";
     registry.register("synod_log_lines_lost", help, synod_logging::lost());
-    let server_config = synod_native::Config {
+    let server_config = synod_kv_server::Config {
         cluster: config.cluster(),
         node: config.id(),
         contact: config.contact(node.identity().incarnation),
@@ -253,6 +253,6 @@ fn start(
     let (node, endpoints) = config.hosted(peers);
     let endpoints = endpoints.connector(Connector::current());
     let (started, fronts) =
-        synod_serve::start_from_file(config, (&node, endpoints), (services, store))?;
+        synod_host::start_from_file(config, (&node, endpoints), (services, store))?;
     Ok((started, fronts, DiskReserve::of(&node)))
 }

@@ -48,7 +48,7 @@ fn recover(args: &RecoverArgs) -> Result<Exit> {
         config
     };
     let identity = force::<Raft<Sound>, _>(&lock, engine, Raft::force_alone).map_err(failed)?;
-    synod_serve::adopt_identity(&args.dir, &identity)
+    synod_host::adopt_identity(&args.dir, &identity)
         .map_err(|why| Failure::new(Exit::Data, format!("{why}; run this command again")))?;
     let (node, cluster) = (identity.node.0, format!("{:016x}", identity.cluster.0));
     if args.json {

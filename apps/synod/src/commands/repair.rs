@@ -85,7 +85,7 @@ fn give_up(args: &RepairArgs, lock: &Lock, report: &Value) -> Result<Exit> {
         repair::give_up(lock, args.cluster).map_err(|error| Failure::new(Exit::Data, error))?;
     let Renewed { identity, aside } = renewed;
     if args.cluster.is_some() {
-        synod_serve::adopt_identity(&args.dir, &identity)
+        synod_host::adopt_identity(&args.dir, &identity)
             .map_err(|why| Failure::new(Exit::Data, format!("{why}; run this command again")))?;
     }
     let incarnation = format!("{:016x}", identity.incarnation.0);

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use comfy_table::{Cell, Color, Table};
 use serde_json::{Value, json};
-use synod_clerk::{Node, NodeReport, Nodes, Service, ServiceReport, State};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
 use synod_consensus::Role;
 use synod_engine::NodeId;
+use synod_kv_client::{Node, NodeReport, Nodes, Service, ServiceReport, State};
 use synod_lifecycle::{AdminReply, AdminRequest, NodeHealth, Problem, Severity};
 use synod_tls::{Connector, Tls};
 

@@ -17,7 +17,7 @@ use synod_cluster::discovery::DiscoveryFile;
 use synod_cluster::layout::CLUSTER_FILE;
 use synod_cluster::processes::{Ended, Program};
 use synod_cluster::{Local, LocalOptions};
-use synod_serve::SERVICES;
+use synod_host::SERVICES;
 
 use crate::engines::EngineName;
 
@@ -78,7 +78,7 @@ impl UpArgs {
             services.extend(names.map(str::to_owned));
         }
         let required =
-            services.iter().filter_map(|name| synod_serve::Service::named(name)?.requires());
+            services.iter().filter_map(|name| synod_host::Service::named(name)?.requires());
         for name in required.map(str::to_owned).collect::<Vec<_>>() {
             if !services.contains(&name) {
                 services.push(name);

@@ -1,4 +1,4 @@
-//! `synod elect`: many copies of a program, one of which is active. [`synod_elect`] runs them, and
+//! `synod elect`: many copies of a program, one of which is active. [`synod_elect_server`] runs them, and
 //! this module prints the events.
 
 use std::ffi::OsString;
@@ -12,7 +12,7 @@ use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{make_nonblocking, start_logging};
 use synod_cli::{LogFormat, block_on, note, outln};
 use synod_cluster::processes::die_with;
-use synod_elect::{Algorithm, Config, Error, Event, watchdog};
+use synod_elect_server::{Algorithm, Config, Error, Event, watchdog};
 use synod_io::clock::now_us;
 use synod_runtime::solo::Peers;
 
@@ -100,7 +100,7 @@ pub(crate) fn run(args: &ElectArgs, log_format: LogFormat) -> Result<Exit> {
 
 async fn serve(args: &ElectArgs) -> Result<Exit> {
     let (config, stop, since_us) = (config(args)?, stop_signal()?, now_us());
-    let ended = synod_elect::run(&config, stop, |event| print_event(args, since_us, event))
+    let ended = synod_elect_server::run(&config, stop, |event| print_event(args, since_us, event))
         .await
         .map_err(failure)?;
     ended.transpose().map(|_| Exit::Done)
@@ -116,7 +116,7 @@ fn config(args: &ElectArgs) -> Result<Config> {
     config.stop_ms = args.stop_ms.unwrap_or(args.timeout_ms / 4);
     if !args.exec.is_empty() {
         let synod = std::env::current_exe().map_err(Error::Command).map_err(failure)?;
-        config.command = Some(synod_elect::Command { words: args.exec.clone(), synod });
+        config.command = Some(synod_elect_server::Command { words: args.exec.clone(), synod });
     }
     Ok(config)
 }

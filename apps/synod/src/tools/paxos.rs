@@ -1,6 +1,6 @@
 //! `synod paxos`: Basic Paxos on real sockets and disks, with every phase shown.
 //!
-//! [`synod_decree`] has the node and its client protocol. `node` runs one node and `up` several.
+//! [`synod_paxos_server`] has the node and its client protocol. `node` runs one node and `up` several.
 //! `propose` and `status` are clients.
 
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::{LogFormat, block_on};
-use synod_decree::{Error, Way};
+use synod_paxos_server::{Error, Way};
 use synod_runtime::solo::{BadPeers, Peers};
 
 mod node;

@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
 
-use synod_clerk::{Clerk, Options};
 use synod_cluster::config;
+use synod_kv_client::{Clerk, Options};
 use tempfile::TempDir;
 
 use crate::cluster::{AMPLE, Cluster, Ran, run, synod};
@@ -108,7 +108,7 @@ async fn every_address_serves_every_command_and_library() {
         let options = Options { timeout_ms: 60_000, ..Options::default() };
         let clerk = Clerk::connect([address.clone()], options).await.unwrap();
         assert!(clerk.get("a").await.unwrap().is_some(), "{address}");
-        let files = synod_files::Client::new([address], synod_files::Options::default());
+        let files = synod_fs_client::Client::new([address], synod_fs_client::Options::default());
         files.status(&"/words".parse().unwrap()).await.unwrap();
     }
 }
@@ -156,7 +156,7 @@ fn a_write_to_a_port_without_http_is_known_to_have_no_effect() {
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let mut goodbye = Vec::new();
-            synod_kv::wire::Goodbye::Malformed("no hello".into()).write(&mut goodbye);
+            synod_kv_core::wire::Goodbye::Malformed("no hello".into()).write(&mut goodbye);
             if stream.read(&mut [0]).is_ok() && stream.write_all(&goodbye).is_ok() {
                 stream.read_to_end(&mut Vec::new()).ok();
             }

@@ -15,11 +15,11 @@ use bytes::{Bytes, BytesMut};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use synod::engines::EngineName;
-use synod_clerk::{Clerk, Entry, Options, WatchError, WatchOptions};
 use synod_cluster::{Local, LocalOptions, Program};
 use synod_engine::ClusterId;
-use synod_kv::message::{Command, Rejected, Response};
-use synod_kv::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command};
+use synod_kv_client::{Clerk, Entry, Options, WatchError, WatchOptions};
+use synod_kv_core::message::{Command, Rejected, Response};
+use synod_kv_core::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command};
 
 use crate::cluster::{Cluster, Ran, run, until};
 

@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 
 use bytes::BytesMut;
-use synod_kv::wire::{FromServer, Goodbye, Hello, OLDEST_PROTOCOL, PROTOCOL};
+use synod_kv_core::wire::{FromServer, Goodbye, Hello, OLDEST_PROTOCOL, PROTOCOL};
 
 use crate::cluster::{Cluster, Ran, run, synod, until};
 

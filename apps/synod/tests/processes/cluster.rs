@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use synod::engines::EngineName;
-use synod_clerk::{Clerk, NodeReport, Options, Reads, status_of};
 use synod_cluster::{config, ports};
 use synod_consensus::Role;
+use synod_kv_client::{Clerk, NodeReport, Options, Reads, status_of};
 use tempfile::TempDir;
 
 use synod::network::Network;

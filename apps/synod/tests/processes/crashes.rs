@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use synod::engines::EngineName;
-use synod_clerk::{Reads, WatchOptions};
+use synod_kv_client::{Reads, WatchOptions};
 
 use crate::cluster::{Cluster, until};
 use crate::history::Load;
@@ -112,7 +112,7 @@ pub(crate) async fn the_only_survivor_shows_what_was_committed(engine: EngineNam
 async fn shown_by_first(
     cluster: &Cluster,
     timeout: Duration,
-) -> Result<Option<bytes::Bytes>, synod_clerk::ReadError> {
+) -> Result<Option<bytes::Bytes>, synod_kv_client::ReadError> {
     let clerk = cluster.reader(1, timeout).await.with_reads(Reads::Stale);
     let entry = clerk.get("k").await?;
     Ok(entry.map(|entry| entry.value))

@@ -13,7 +13,7 @@ mod shell;
 pub(crate) mod storage;
 mod webhdfs;
 
-use synod_files::{Change, Client, Error, Layout, Options, Path};
+use synod_fs_client::{Change, Client, Error, Layout, Options, Path};
 use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, until};

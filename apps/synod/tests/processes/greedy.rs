@@ -6,12 +6,12 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use synod_clerk::{Clerk, Reason, WriteError};
-use synod_kv::limits::{MAX_COMPARED_KEYS, MAX_LEASE_MS, MAX_SESSIONS, MAX_TXN_ACTIONS};
-use synod_kv::message::{
+use synod_kv_client::{Clerk, Reason, WriteError};
+use synod_kv_core::limits::{MAX_COMPARED_KEYS, MAX_LEASE_MS, MAX_SESSIONS, MAX_TXN_ACTIONS};
+use synod_kv_core::message::{
     Action, Command, Compare, Query, Rejected, Relation, Response, Span, Target, Txn,
 };
-use synod_kv::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command, write_query};
+use synod_kv_core::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command, write_query};
 
 use crate::cluster::{Cluster, until};
 use crate::serving::counter_of;

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use synod_check::registers::{Input, Output, Registers};
 use synod_check::{DEFAULT_MAX_STEPS, Operation, Verdict, check};
-use synod_clerk::{Clerk, Entry, Expect, ReadError, Swap, WriteError};
 use synod_engine::Random;
+use synod_kv_client::{Clerk, Entry, Expect, ReadError, Swap, WriteError};
 use tokio::task::JoinSet;
 
 type Record = Operation<Input, Output>;

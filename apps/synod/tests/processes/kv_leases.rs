@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
-use synod_clerk::mvcc::{Op, Output, Put, Txn, Write};
-use synod_clerk::{Lost, Span};
+use synod_kv_client::mvcc::{Op, Output, Put, Txn, Write};
+use synod_kv_client::{Lost, Span};
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{LeaseGrantRequest, LockRequest, UnlockRequest};
 use tokio::time::timeout;
@@ -187,7 +187,7 @@ async fn a_lock_survives_its_leader_and_fences_a_former_holder() {
     let second = clerk.lock("job", MINUTE).await.unwrap();
     assert!(second.revision() > first.revision() && !is_applied(first.is_held()).await);
     drop(second);
-    let queue = synod_clerk::mvcc::Range::new(Span::prefix("job/"));
+    let queue = synod_kv_client::mvcc::Range::new(Span::prefix("job/"));
     let is_free = async || (clerk.page(queue.clone()).await.unwrap().0.count == 0).then_some(());
     until("the dropped lock is released", is_free).await;
 }
@@ -205,7 +205,7 @@ async fn holders_of_the_native_lock_and_of_the_etcd_lock_exclude_each_other() {
 
     let native = clerk.lock("job", MINUTE).await.unwrap();
     let waiter = tokio::spawn(async move { etcd.call(&request).await.unwrap() });
-    let queue = synod_clerk::mvcc::Range::new(Span::prefix("job/"));
+    let queue = synod_kv_client::mvcc::Range::new(Span::prefix("job/"));
     let is_queued = async || (clerk.page(queue.clone()).await.unwrap().0.count == 2).then_some(());
     until("the etcd client waits", is_queued).await;
     clerk.put("meanwhile", "").await.unwrap();

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_clerk::{Clerk, Filter, Happened, RequestError, WatchError, WatchOptions};
-use synod_kv::message::Span;
-use synod_kv::mvcc::{Delete, Error, Op, Output, Page, Put, Range, Read, Txn, Write};
+use synod_kv_client::{Clerk, Filter, Happened, RequestError, WatchError, WatchOptions};
+use synod_kv_core::message::Span;
+use synod_kv_core::mvcc::{Delete, Error, Op, Output, Page, Put, Range, Read, Txn, Write};
 
 use crate::cluster::{Cluster, until};
 

@@ -41,8 +41,8 @@ const SOURCES: &[&str] = &[
     "examples/queue/src/duties.rs",
     "examples/queue/tests/queue/main.rs",
     "drivers/runtime/tests/duties.rs",
-    "apps/node/src/queue.rs",
-    "apps/node/src/lib.rs",
+    "apps/host/src/queue.rs",
+    "apps/host/src/lib.rs",
     "testkit/simulations/src/sim/services.rs",
 ];
 

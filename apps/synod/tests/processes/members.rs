@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod::engines::EngineName;
-use synod_clerk::Reads;
 use synod_consensus::Role;
+use synod_kv_client::Reads;
 
 use crate::cluster::{Cluster, steady, until};
 use crate::history::Load;

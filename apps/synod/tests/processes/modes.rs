@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use synod::engines::EngineName;
 use synod_consensus::Role;
-use synod_kv::message::{Command, Response};
-use synod_kv::wire::{FromServer, Hello, OLDEST_PROTOCOL, Outcome, Reply, write_command};
+use synod_kv_core::message::{Command, Response};
+use synod_kv_core::wire::{FromServer, Hello, OLDEST_PROTOCOL, Outcome, Reply, write_command};
 
 use crate::cluster::{Cluster, until};
 use crate::crashes::{kill_leaders_of, suspend_the_leader};

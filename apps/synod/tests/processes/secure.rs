@@ -17,7 +17,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_clerk::{Clerk, Options};
+use synod_kv_client::{Clerk, Options};
 use synod_tls::{Connector, Files, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use serde_json::Value;
-use synod_kv::message::{Query, Span};
-use synod_kv::wire::{Filter, FromServer, Hello, PROTOCOL, Watch, write_query, write_watch};
+use synod_kv_core::message::{Query, Span};
+use synod_kv_core::wire::{Filter, FromServer, Hello, PROTOCOL, Watch, write_query, write_watch};
 
 use crate::cluster::{Cluster, TIMEOUT, until};
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use synod::engines::EngineName;
-use synod_clerk::{Options, status_of};
+use synod_kv_client::{Options, status_of};
 use synod_workload::http::health;
 
 use crate::cluster::{Cluster, Ran, TIMEOUT, run, synod, until};

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Stdio;
 
 use serde_json::{Value, json};
-use synod_clerk::{Action, Txn};
+use synod_kv_client::{Action, Txn};
 
 use crate::cluster::{AMPLE, Cluster, Ran, TIMEOUT, run, synod, until};
 

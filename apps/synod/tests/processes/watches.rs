@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod::engines::EngineName;
 use synod_check::watch::{self as check, Batch, Watched, Write, check_history, check_watch};
-use synod_clerk::{Changes, Clerk, Event, Span, WatchOptions, Watcher};
+use synod_kv_client::{Changes, Clerk, Event, Span, WatchOptions, Watcher};
 
 use crate::cluster::{Cluster, until};
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_engines::settings::apply_settings;
-use synod_kv::limits::MAX_COMMAND_BYTES;
+use synod_kv_core::limits::MAX_COMMAND_BYTES;
 use synod_runtime::PeerVersion;
 
-/// Bounds; see [`synod_runtime::Limits`] and [`synod_native::Limits`].
+/// Bounds; see [`synod_runtime::Limits`] and [`synod_kv_server::Limits`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LimitSettings {
@@ -57,8 +57,8 @@ impl LimitSettings {
 
     /// The limits of the client protocol's server.
     #[must_use]
-    pub fn native(&self) -> synod_native::Limits {
-        let mut limits = synod_native::Limits::default();
+    pub fn native(&self) -> synod_kv_server::Limits {
+        let mut limits = synod_kv_server::Limits::default();
         apply_settings!(
             limits,
             self,

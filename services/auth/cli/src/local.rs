@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use synod_auth::{AUTH, ROOT};
+use synod_auth_core::{AUTH, ROOT};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::LocalOptions;
 use synod_cluster::config::{Cluster, Node};

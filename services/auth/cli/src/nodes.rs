@@ -7,7 +7,7 @@ use bytes::Bytes;
 use clap::Args;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use synod_auth::{Command, Response};
+use synod_auth_core::{Command, Response};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::target::ClusterArgs;

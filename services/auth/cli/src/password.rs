@@ -4,10 +4,10 @@
 use std::io::{self, BufRead, IsTerminal, Read};
 
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
-use synod_auth::Password;
+use synod_auth_core::Password;
+use synod_auth_server::secrets::keep;
 use synod_cli::exit::{Failure, Result};
 use synod_cli::note;
-use synod_guard::secrets::keep;
 use synod_tls::Credential;
 
 const MIN_CHARS: usize = 8;

@@ -1,7 +1,7 @@
 //! Access to users and roles for the etcd API.
 
-use synod_auth::{Batch, Digest, Password, Response};
-use synod_node::{Accounts, Pending};
+use synod_auth_core::{Batch, Digest, Password, Response};
+use synod_http::{Accounts, Pending};
 use synod_runtime::Outcome;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;

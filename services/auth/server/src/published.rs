@@ -2,7 +2,7 @@
 //! requests.
 
 use bytes::Bytes;
-use synod_auth::{Listing, Response, Rights};
+use synod_auth_core::{Listing, Response, Rights};
 use synod_consensus::{Index, RestoreError, StateMachine};
 use tokio::sync::watch;
 

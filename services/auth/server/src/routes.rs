@@ -12,8 +12,8 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use serde_json::json;
-use synod_auth::{AUTH, Command, Kind, Names, Rights};
-use synod_node::{Caller, Calls, Hosted, JsonService, Needs, refuse};
+use synod_auth_core::{AUTH, Command, Kind, Names, Rights};
+use synod_http::{Caller, Calls, Hosted, JsonService, Needs, refuse};
 use synod_runtime::{Handle, Oneshot, Outcome};
 use synod_tls::Credential;
 use tokio::sync::watch;
@@ -50,7 +50,7 @@ pub fn shown_for(
     routes(group, Guard::new(rights), Some(services.into()))
 }
 
-/// As [`shown_for`], and also offers [`Accounts`](synod_node::Accounts). `enforced` comes from
+/// As [`shown_for`], and also offers [`Accounts`](synod_http::Accounts). `enforced` comes from
 /// [`Published::enforced`]. The group's followers must forward proposals.
 #[must_use]
 pub fn shown_with_accounts(
@@ -162,7 +162,7 @@ async fn change(
     let change = tokio::spawn(async move {
         let (head, body) = next.run(request).await.into_parts();
         let body = to_bytes(body, MAX_BYTES).await.unwrap_or_default();
-        let outcome = match serde_json::from_slice::<synod_auth::Response>(&body) {
+        let outcome = match serde_json::from_slice::<synod_auth_core::Response>(&body) {
             Ok(Ok(())) => "changed",
             Err(_) if head.status != StatusCode::SERVICE_UNAVAILABLE => "may have changed",
             Ok(Err(_)) | Err(_) => "not changed",

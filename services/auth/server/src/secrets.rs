@@ -2,7 +2,7 @@
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use ring::digest::{SHA256, digest};
-use synod_auth::{Digest, Password};
+use synod_auth_core::{Digest, Password};
 use synod_tls::authority::hexadecimal;
 
 /// Returns bytes from the system's random number generator.

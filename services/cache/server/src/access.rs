@@ -1,8 +1,8 @@
 //! The permissions that commands need, and their check against a connection's user.
 
-use synod_auth::{Kind, Names, Need, Permission};
+use synod_auth_core::{Kind, Names, Need, Permission};
 use synod_cache_keyspace::{Command, Id};
-use synod_node::Caller;
+use synod_http::Caller;
 
 /// The cache's name in permissions.
 const SERVICE: &str = "cache";

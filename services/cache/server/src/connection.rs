@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use synod_cache_keyspace::{Protocol, Reply};
-use synod_node::{Caller, ConnectionSlot, Origin, Unidentified};
+use synod_http::{Caller, ConnectionSlot, Origin, Unidentified};
 use synod_tls::{Mode, Refused, Stream, send_and_close};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -49,7 +49,7 @@ pub(crate) struct Listener {
     pub kind: PortKind,
 }
 
-impl synod_node::Protocol for Listener {
+impl synod_http::Protocol for Listener {
     async fn serve(self, socket: TcpStream, slot: ConnectionSlot) {
         let Ok(socket) = socket.into_std() else { return };
         self.host.threads.choose().clone().spawn(async move {

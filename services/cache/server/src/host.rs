@@ -11,8 +11,8 @@ use std::{io, mem};
 use synod_cache_core::{Picture, Report, ShardId};
 use synod_cache_keyspace::{Config, Keyspace, Now, Policy};
 use synod_cache_scripts::{ScriptCache, Scripts};
+use synod_http::{ConnectionSlots, Security, SlotLimits};
 use synod_io::sync::lock;
-use synod_node::{ConnectionSlots, Security, SlotLimits};
 use synod_tls::Connector;
 use tokio::sync::watch;
 
@@ -273,7 +273,7 @@ impl Host {
             listener.set_nonblocking(true)?;
             let listener = tokio::net::TcpListener::from_std(listener)?;
             let (slots, protocol) = (slots.clone(), Listener { host: self.clone(), kind });
-            self.spawn(async move { synod_node::accept(listener, &slots, protocol).await });
+            self.spawn(async move { synod_http::accept(listener, &slots, protocol).await });
         }
         Ok(())
     }

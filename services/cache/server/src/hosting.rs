@@ -19,7 +19,7 @@ use synod_cluster::config::Node;
 use synod_cluster::listening::{allow_connections, reserve_cache};
 use synod_election::failover::hosted::{self, Assignments};
 use synod_engine::{GroupId, NodeId, Sound};
-use synod_node::{Hosted, Security};
+use synod_http::{Hosted, Security};
 use synod_runtime::solo::User;
 use synod_runtime::{
     AnyNode, AnySeed, DutiesHandle, GroupKind, Handle, Oneshot, Reserved, Resolver,

@@ -22,8 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use synod_cache_keyspace::{Command, Id, Kind, Protocol, Reply, parse_i64};
+use synod_http::{Caller, Origin};
 use synod_io::sync::lock;
-use synod_node::{Caller, Origin};
 use synod_tls::Stream;
 
 pub(crate) use self::client::ClientInfo;

@@ -1,4 +1,4 @@
-//! `synod cast`: sends files to many receivers at once. [`synod_cast::files`] does the transfer;
+//! `synod cast`: sends files to many receivers at once. [`synod_cast_server::files`] does the transfer;
 //! this module parses arguments and prints progress.
 
 use std::net::{IpAddr, SocketAddr};
@@ -8,7 +8,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
-use synod_cast::files::{self, Arrival, Error, Network, Progress, Receiving, Sending, Summary};
+use synod_cast_server::files::{
+    self, Arrival, Error, Network, Progress, Receiving, Sending, Summary,
+};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{escape_for_terminal, print_json, start_logging, table};

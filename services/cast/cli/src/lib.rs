@@ -1,4 +1,4 @@
-//! The commands of multicast: [`chat`] for messages, [`cast`] for files. [`synod_cast`] does the work.
+//! The commands of multicast: [`chat`] for messages, [`cast`] for files. [`synod_cast_server`] does the work.
 
 pub mod cast;
 pub mod chat;

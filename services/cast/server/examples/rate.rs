@@ -5,7 +5,7 @@
 use std::error::Error;
 use std::time::{Duration, Instant};
 
-use synod_cast::{Config, Event, Group, Order};
+use synod_cast_server::{Config, Event, Group, Order};
 
 /// Unmeasured time before and after the measurement, because members do not start and stop
 /// together.

@@ -7,7 +7,7 @@
 //! | [`files`] | file transfer to many receivers: `synod cast` |
 //!
 //! ```no_run
-//! use synod_cast::{Config, Event, Group, Order};
+//! use synod_cast_server::{Config, Event, Group, Order};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! // This is member 0 of three, which need not run yet.

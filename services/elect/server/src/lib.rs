@@ -5,7 +5,7 @@
 //!
 //! ```no_run
 //! use std::time::Instant;
-//! use synod_elect::{Campaign, Config};
+//! use synod_elect_server::{Campaign, Config};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let peers = [(1, "10.0.0.1:7500"), (2, "10.0.0.2:7500"), (3, "10.0.0.3:7500")];

@@ -20,7 +20,7 @@
 //! 4. A replica serves the requested stamp, or a later one that it knows to be committed.
 //!
 //! As a result, no acknowledged write is lost while one holder has its disk, and a failed write
-//! leaves no trace. None of this depends on timing. The master is `synod-namespace`.
+//! leaves no trace. None of this depends on timing. The master is `synod-fs-namespace`.
 //! `synod-fs-core` has the state machines that use both crates.
 
 #![no_std]

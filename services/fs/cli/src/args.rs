@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Args, Subcommand, value_parser};
 use synod_cli::absent::AbsentArgs;
-use synod_files::{Layout, Path, Refusal};
+use synod_fs_client::{Layout, Path, Refusal};
 
 use crate::destination::Destination;
 

@@ -5,8 +5,8 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
-use synod_files::inode::{Time, Update};
-use synod_files::{Access, Attribute, Change, Client, Error, Path};
+use synod_fs_client::inode::{Time, Update};
+use synod_fs_client::{Access, Attribute, Change, Client, Error, Path};
 
 use crate::entry::{Entry, is_extended};
 

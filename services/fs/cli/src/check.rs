@@ -8,7 +8,7 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
-use synod_files::{Chunk, Client, Error, Fault, File, NodeId, Path, Refusal, SNAPSHOTS};
+use synod_fs_client::{Chunk, Client, Error, Fault, File, NodeId, Path, Refusal, SNAPSHOTS};
 
 use crate::About;
 use crate::show::one_line;

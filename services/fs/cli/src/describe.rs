@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use synod_cli::exit::Result;
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
-use synod_files::inode::Kind;
-use synod_files::{Access, Chunk, Client, Deleted, Path};
+use synod_fs_client::inode::Kind;
+use synod_fs_client::{Access, Chunk, Client, Deleted, Path};
 
 use crate::About;
 use crate::entry::{self, Entry};

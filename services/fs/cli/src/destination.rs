@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use synod_cli::exit::Result;
-use synod_files::{Client, Path};
+use synod_fs_client::{Client, Path};
 
 use crate::About;
 use crate::args::parse_path;

@@ -8,8 +8,8 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
-use synod_files::disks::{DiskState, Drain, ServerSpace, Space};
-use synod_files::{Affected, Client, NodeId};
+use synod_fs_client::disks::{DiskState, Drain, ServerSpace, Space};
+use synod_fs_client::{Affected, Client, NodeId};
 use tokio::time::sleep;
 
 use crate::About;

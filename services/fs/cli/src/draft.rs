@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod_cli::note;
-use synod_files::{Change, Client, Error, Path, Refusal};
+use synod_fs_client::{Change, Client, Error, Path, Refusal};
 use synod_io::random;
 use tokio::time::timeout;
 

@@ -2,8 +2,8 @@
 //! file as an empty file.
 
 use synod_cli::exit::{Exit, Result};
-use synod_files::inode::{InodeError, Kind, Stat, Time};
-use synod_files::{Client, Error, File, Path, Status};
+use synod_fs_client::inode::{InodeError, Kind, Stat, Time};
+use synod_fs_client::{Client, Error, File, Path, Status};
 use tokio::sync::OnceCell;
 
 use crate::show::one_line;

@@ -16,8 +16,8 @@ use std::path::PathBuf;
 use indicatif::ProgressBar;
 use synod_cli::exit::{Failure, Result};
 use synod_cli::note;
-use synod_files::inode::Kind;
-use synod_files::{Client, Error, LossDetector, Path, Refusal, SNAPSHOTS};
+use synod_fs_client::inode::Kind;
+use synod_fs_client::{Client, Error, LossDetector, Path, Refusal, SNAPSHOTS};
 
 use crate::About;
 use crate::args::CopyArgs;

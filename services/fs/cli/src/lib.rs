@@ -34,7 +34,7 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::target::ClusterArgs;
 use synod_cli::{LogFormat, block_on, note};
-use synod_files::{Attribute, Change, Client, Error, Options, Path, Refusal};
+use synod_fs_client::{Attribute, Change, Client, Error, Options, Path, Refusal};
 
 use args::Command;
 pub use args::FsArgs;

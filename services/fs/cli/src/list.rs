@@ -3,7 +3,7 @@
 use synod_cli::exit::Result;
 use synod_cli::outln;
 use synod_cli::output::print_json;
-use synod_files::{Client, Path, SNAPSHOTS};
+use synod_fs_client::{Client, Path, SNAPSHOTS};
 
 use crate::args::ListArgs;
 use crate::entry::{self, Entry};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 use synod_cli::LogFormat;
 use synod_cli::exit::{Failure, Result};
-use synod_files::{Client, Layout, Path};
+use synod_fs_client::{Client, Layout, Path};
 
 use crate::args::parse_path;
 

@@ -5,7 +5,7 @@
 
 use glob::{MatchOptions, Pattern};
 use synod_cli::exit::{Exit, Result};
-use synod_files::{Client, Path};
+use synod_fs_client::{Client, Path};
 
 use crate::About;
 use crate::plan::refuse;

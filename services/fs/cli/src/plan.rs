@@ -7,8 +7,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_files::Path;
-use synod_files::inode::Kind;
+use synod_fs_client::Path;
+use synod_fs_client::inode::Kind;
 
 use crate::attributes::Attributes;
 use crate::failure;

@@ -13,8 +13,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 use synod_cli::exit::Result;
 use synod_cli::note;
-use synod_files::inode::{Kind, Make, Owner};
-use synod_files::{Access, Change, Client, Error, Layout, Path, Refusal, check_visible};
+use synod_fs_client::inode::{Kind, Make, Owner};
+use synod_fs_client::{Access, Change, Client, Error, Layout, Path, Refusal, check_visible};
 use tokio::sync::RwLock;
 use tokio::time::timeout;
 
@@ -95,7 +95,7 @@ pub(crate) async fn put(
 /// Pairs each source with its path. As with `cp`, a directory means the entry of the source's name in it.
 async fn destinations(client: &Client, sources: Vec<PathBuf>, to: &Path) -> Result<Roots> {
     let found = client.find(to).await.about(to)?;
-    let is_directory = found.as_ref().is_some_and(synod_files::Status::is_directory);
+    let is_directory = found.as_ref().is_some_and(synod_fs_client::Status::is_directory);
     if let [local] = &sources[..]
         && local.is_dir()
         && let Some(marker) = resume::marker(local, to)

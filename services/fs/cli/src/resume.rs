@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::ffi::OsStrExt;
 
 use synod_cli::exit::Result;
-use synod_files::inode::Kind;
-use synod_files::{Client, Path};
+use synod_fs_client::inode::Kind;
+use synod_fs_client::{Client, Path};
 
 use crate::args::CopyArgs;
 use crate::entry::{self, Entry};

@@ -12,7 +12,7 @@ use synod_cli::target::{ClusterArgs, Target};
 use synod_cli::{LogFormat, block_on, outln};
 use synod_cluster::listening::allow_connections;
 use synod_cluster::notify;
-use synod_fs::{StorageError, StorageNode, StorageOptions};
+use synod_fs_server::{StorageError, StorageNode, StorageOptions};
 use synod_io::process::die_with_parent;
 use synod_io::size;
 use synod_tls::{Connector, Files, Mode, Tls};

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
-use synod_files::disks::{DiskState, Space};
-use synod_files::{Affected, Client, Error, Health, Server};
+use synod_fs_client::disks::{DiskState, Space};
+use synod_fs_client::{Affected, Client, Error, Health, Server};
 
 use crate::About;
 
@@ -65,7 +65,7 @@ pub(crate) async fn health(client: &Client, json: bool) -> Result<Exit> {
         print_json(&value);
     } else {
         // A cluster that is not upgraded has no disks, and does not answer this query.
-        let space = match health.servers.keys().any(|id| synod_files::disks::is_disk(*id)) {
+        let space = match health.servers.keys().any(|id| synod_fs_client::disks::is_disk(*id)) {
             true => details("the state of the disks", client.space()).await,
             false => None,
         };

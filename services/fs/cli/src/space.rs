@@ -5,8 +5,8 @@ use serde_json::json;
 use synod_cli::exit::Result;
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
-use synod_files::disks::DiskState;
-use synod_files::{Client, NodeId, Path, Server, Usage};
+use synod_fs_client::disks::DiskState;
+use synod_fs_client::{Client, NodeId, Path, Server, Usage};
 
 use crate::About;
 use crate::args::UsageArgs;

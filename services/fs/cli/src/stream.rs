@@ -8,7 +8,7 @@ use indicatif::ProgressBar;
 use serde_json::json;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::{as_text, bytes_as_json, escape_for_terminal};
-use synod_files::{Client, Error, File, Layout, Path, Refusal, Writer, check_visible};
+use synod_fs_client::{Client, Error, File, Layout, Path, Refusal, Writer, check_visible};
 use tokio::task::spawn_blocking;
 
 use crate::entry::{open_regular, require_extended};

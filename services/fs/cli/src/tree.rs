@@ -2,8 +2,8 @@
 
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_files::inode::Op;
-use synod_files::{Change, Client, Deleted, Error, Path, Refusal, Status, check_visible};
+use synod_fs_client::inode::Op;
+use synod_fs_client::{Change, Client, Deleted, Error, Path, Refusal, Status, check_visible};
 
 use crate::args::{CpArgs, UndeleteArgs};
 use crate::destination::Destination;

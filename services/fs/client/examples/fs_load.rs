@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::time::Instant;
 
 use bytes::Bytes;
-use synod_files::{Change, Client, Layout, Options, Path};
+use synod_fs_client::{Change, Client, Layout, Options, Path};
 use tokio::task::JoinSet;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;

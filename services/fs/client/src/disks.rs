@@ -4,15 +4,15 @@
 
 use std::collections::BTreeSet;
 
-use synod_chunks::{Chunk, Fault};
 use synod_engine::NodeId;
-pub use synod_namespace::disks::{
+use synod_fs_chunks::{Chunk, Fault};
+pub use synod_fs_namespace::disks::{
     Check, DamagedFile, DiskState, Profile, ServerSpace, Space, Totals, is_disk,
 };
-use synod_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery};
-use synod_namespace::inode::InodeError;
-use synod_namespace::{Answer, Command, Done, Query, Response};
-pub use synod_namespace::{Drain, Load};
+use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery};
+use synod_fs_namespace::inode::InodeError;
+use synod_fs_namespace::{Answer, Command, Done, Query, Response};
+pub use synod_fs_namespace::{Drain, Load};
 
 use crate::wire::Request;
 use crate::{Client, Error, File, Path, Refusal};

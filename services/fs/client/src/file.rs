@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
-use synod_chunks::{BLOCK_BYTES, Chunk, MAX_PIECE_BYTES, Position, record};
+use synod_fs_chunks::{BLOCK_BYTES, Chunk, MAX_PIECE_BYTES, Position, record};
 use synod_fs_core::client::write::LeaseCache;
-use synod_namespace::{Answer, InodeId, Path, Query, Target};
+use synod_fs_namespace::{Answer, InodeId, Path, Query, Target};
 
 use crate::write::PendingWrite;
 use crate::{Client, Error, Layout, Reader, Records, Refusal, Writer};

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_namespace::inode::{
+use synod_fs_namespace::inode::{
     InodeAnswer, InodeError, InodeQuery, Kind, Lock, Make, Name, Op, Opened, Outcome,
     ReservationId, Stat, Subject, Update,
 };
-use synod_namespace::{Answer, Command, Done, InodeId, Query, Response};
+use synod_fs_namespace::{Answer, Command, Done, InodeId, Query, Response};
 use tokio::time::sleep;
 
 use crate::wire::Request;

@@ -1,9 +1,9 @@
 //! The client of synod's file system.
 //!
 //! ```no_run
-//! use synod_files::{Client, Layout, Options};
+//! use synod_fs_client::{Client, Layout, Options};
 //!
-//! # async fn example() -> Result<(), synod_files::Error> {
+//! # async fn example() -> Result<(), synod_fs_client::Error> {
 //! let client = Client::new(["127.0.0.1:7301"], Options::default());
 //! let path = "/logs/today".parse()?;
 //! let file = client.create(&path, Layout::default()).await?;
@@ -42,10 +42,10 @@ pub use links::Links;
 pub use lost::LossDetector;
 pub use read::{Reader, Records};
 pub use session::Session;
-pub use synod_chunks::{Chunk, Fault};
 pub use synod_engine::NodeId;
+pub use synod_fs_chunks::{Chunk, Fault};
 pub use synod_fs_core::Error;
-pub use synod_namespace::{
+pub use synod_fs_namespace::{
     Access, Affected, Attribute, Change, Deleted, Error as Refusal, Health, InodeId, Layout, Path,
     SNAPSHOTS, Server, Status, Survey, Usage, inode,
 };

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use synod_chunks::{Chunk, Fault};
 use synod_engine::NodeId;
+use synod_fs_chunks::{Chunk, Fault};
 use synod_fs_core::Sizes;
 use synod_fs_core::client::holders::{HolderRead, Input, Step};
 use synod_fs_core::client::master::{Failure, MasterCall, Masters};
 use synod_fs_core::client::{Peers, host_of};
+use synod_fs_namespace::disks::is_disk;
+use synod_fs_namespace::{Answer, Path, Query, Server};
 use synod_io::sync::lock;
-use synod_namespace::disks::is_disk;
-use synod_namespace::{Answer, Path, Query, Server};
 use synod_net::http::{self, Timeouts};
 use synod_tls::{Connector, DENIED};
 use tokio::time::{Instant, sleep};

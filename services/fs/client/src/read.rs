@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use synod_chunks::{Chunk, record};
+use synod_fs_chunks::{Chunk, record};
 use synod_fs_core::client::read::{Input, PieceRead, Step};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;

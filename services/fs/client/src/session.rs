@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use synod_fs_namespace::InodeId;
+use synod_fs_namespace::inode::{Lock, LockFamily, LockMode, Op, Renewal, SessionId};
 use synod_io::random;
 use synod_io::sync::lock;
-use synod_namespace::InodeId;
-use synod_namespace::inode::{Lock, LockFamily, LockMode, Op, Renewal, SessionId};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 

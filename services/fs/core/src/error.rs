@@ -4,8 +4,8 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use core::fmt;
 
-use synod_namespace::Error as Refusal;
-use synod_namespace::inode::InodeError;
+use synod_fs_namespace::Error as Refusal;
+use synod_fs_namespace::inode::InodeError;
 
 /// The reason why a request failed. The request had no effect, except after
 /// [`Unknown`](Self::Unknown) and [`Partial`](Self::Partial).
@@ -32,7 +32,7 @@ pub enum Error {
     OffsetTooLarge,
     /// The file holds bytes that record append did not write.
     NoRecords,
-    /// The path has the name [`SNAPSHOTS`](synod_namespace::SNAPSHOTS) in it.
+    /// The path has the name [`SNAPSHOTS`](synod_fs_namespace::SNAPSHOTS) in it.
     ReservedName,
     /// The file was deleted or replaced while it was open, and the written bytes went with it.
     Deleted,

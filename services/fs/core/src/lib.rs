@@ -2,7 +2,7 @@
 //!
 //! A machine's `step` takes the result of its last step, and returns the next one as data: a request
 //! to send, a disk operation or a pause. A driver performs the step, with a timeout of its choice.
-//! `synod-files` and `synod-fs` drive the machines with sockets and files, and `synod-fs-sim` drives
+//! `synod-fs-client` and `synod-fs-server` drive the machines with sockets and files, and `synod-fs-sim` drives
 //! the same machines in the simulator.
 //!
 //! Each operation has its own machine. State that operations share is borrowed for one step, so a
@@ -20,7 +20,7 @@
 //! | [`server::audit`] | which replicas are deleted or offered to the master |
 //! | [`server::scrub`] | the order and pace of background reads |
 //!
-//! `synod-chunks` has the invariants, and `synod-namespace` is the master.
+//! `synod-fs-chunks` has the invariants, and `synod-fs-namespace` is the master.
 
 #![no_std]
 
@@ -46,8 +46,8 @@ pub struct Sizes {
 impl Sizes {
     /// The sizes of real clients and servers.
     pub const REAL: Self = Self {
-        block_bytes: synod_chunks::BLOCK_BYTES,
-        inline_bytes: synod_chunks::MAX_INLINE_BYTES,
+        block_bytes: synod_fs_chunks::BLOCK_BYTES,
+        inline_bytes: synod_fs_chunks::MAX_INLINE_BYTES,
         transfer_bytes: 1 << 20,
     };
 }

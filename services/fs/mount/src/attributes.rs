@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use fuser::{Errno, FileAttr, FileType, ReplyStatfs, TimeOrNow};
-use synod_files::inode::{Kind, Op, Stat, Time, Update};
+use synod_fs_client::inode::{Kind, Op, Stat, Time, Update};
 
 use crate::errno::{Result, errno};
 use crate::files::Handle;

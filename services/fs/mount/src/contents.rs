@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use synod_files::inode::{Opened, Stat, Time};
-use synod_files::{Chunk, File};
+use synod_fs_client::inode::{Opened, Stat, Time};
+use synod_fs_client::{Chunk, File};
 use synod_io::sync::lock;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 

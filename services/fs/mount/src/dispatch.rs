@@ -11,7 +11,7 @@ use fuser::{
     ReplyWrite, ReplyXattr, WriteFlags,
 };
 use futures_util::FutureExt;
-use synod_files::inode::{Lock, LockFamily, LockMode};
+use synod_fs_client::inode::{Lock, LockFamily, LockMode};
 use synod_io::sync::lock;
 use tokio::sync::Notify;
 

@@ -1,8 +1,8 @@
 //! Converts the client's errors into error numbers.
 
 use fuser::Errno;
-use synod_files::inode::InodeError;
-use synod_files::{Error, Refusal};
+use synod_fs_client::inode::InodeError;
+use synod_fs_client::{Error, Refusal};
 
 pub(crate) type Result<T> = std::result::Result<T, Errno>;
 

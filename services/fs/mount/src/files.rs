@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fuser::{Errno, FileHandle};
-use synod_files::inode::MAX_OPEN_FILES;
-use synod_files::{InodeId, Path};
+use synod_fs_client::inode::MAX_OPEN_FILES;
+use synod_fs_client::{InodeId, Path};
 use synod_io::sync::lock;
 
 use crate::contents::Contents;

@@ -13,7 +13,7 @@ use fuser::{
     ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen, ReplyStatfs,
     ReplyWrite, ReplyXattr, Request, RequestId, TimeOrNow, WriteFlags,
 };
-use synod_files::inode::{Kind, LockFamily, LockMode, Update};
+use synod_fs_client::inode::{Kind, LockFamily, LockMode, Update};
 use synod_io::sync::lock;
 
 use crate::attributes::{attribute_name, time};

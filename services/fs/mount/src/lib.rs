@@ -1,7 +1,7 @@
 //! Mounts the file system by FUSE.
 //!
 //! The kernel checks modes and caches pages. This crate turns its requests into those of
-//! `synod-files`, and keeps three promises:
+//! `synod-fs-client`, and keeps three promises:
 //!
 //! 1. **Close to open.** `close` returns once the cluster has all writes, and `open` asks the master.
 //!    Unlocking and locking do the same.

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fuser::Errno;
-use synod_files::Session;
-use synod_files::inode::{Lock, LockFamily, LockMode, Op};
+use synod_fs_client::Session;
+use synod_fs_client::inode::{Lock, LockFamily, LockMode, Op};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 

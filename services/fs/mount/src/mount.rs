@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use fuser::{Errno, INodeNo, Notifier};
-use synod_files::inode::{Op, Outcome, Stat};
-use synod_files::{Client, InodeId, Session};
+use synod_fs_client::inode::{Op, Outcome, Stat};
+use synod_fs_client::{Client, InodeId, Session};
 use synod_io::sync::lock;
 use tokio::sync::{Notify, Semaphore};
 
@@ -139,7 +139,7 @@ impl Mount {
     pub(crate) async fn try_perform(
         &self,
         op: Op,
-    ) -> Result<std::result::Result<Outcome, synod_files::Error>> {
+    ) -> Result<std::result::Result<Outcome, synod_fs_client::Error>> {
         let (asked_at, reservation) = (Instant::now(), lock(&self.reserved).id());
         let is_make = matches!(op, Op::Make(_));
         let outcome = self.client()?.perform_under(Some(reservation), op).await;

@@ -8,8 +8,8 @@ use std::{fmt, io};
 
 use fuser::{Config, MountOption, SessionACL};
 use nix::mount::{MntFlags, umount2};
-use synod_files::inode::{InodeError, Kind};
-use synod_files::{Client, Error, Layout, Path, Refusal, Session};
+use synod_fs_client::inode::{InodeError, Kind};
+use synod_fs_client::{Client, Error, Layout, Path, Refusal, Session};
 use synod_io::sync::lock;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;

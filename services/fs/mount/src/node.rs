@@ -4,8 +4,8 @@ use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use synod_files::InodeId;
-use synod_files::inode::Stat;
+use synod_fs_client::InodeId;
+use synod_fs_client::inode::Stat;
 use synod_io::sync::lock;
 
 use crate::writes::Data;

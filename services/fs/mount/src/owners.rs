@@ -5,7 +5,7 @@ use std::hash::Hash;
 use std::sync::Mutex;
 
 use nix::unistd::{Gid, Group, Uid, User};
-use synod_files::inode::{Owner, Stat};
+use synod_fs_client::inode::{Owner, Stat};
 use synod_io::sync::lock;
 
 /// Maximum number of entries in each cache. A full cache is emptied.

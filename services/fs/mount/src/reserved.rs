@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use synod_files::InodeId;
-use synod_files::inode::{Kind, Op, Outcome, RESERVATION_MS, ReservationId};
+use synod_fs_client::InodeId;
+use synod_fs_client::inode::{Kind, Op, Outcome, RESERVATION_MS, ReservationId};
 use synod_io::random;
 use synod_io::sync::lock;
 use tokio::time::timeout;

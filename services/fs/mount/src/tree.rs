@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use fuser::{Errno, INodeNo};
-use synod_files::inode::{Kind, Make, Name, Op, Stat, Update};
-use synod_files::{Access, InodeId, SNAPSHOTS, Status};
+use synod_fs_client::inode::{Kind, Make, Name, Op, Stat, Update};
+use synod_fs_client::{Access, InodeId, SNAPSHOTS, Status};
 use synod_io::sync::lock;
 
 use crate::attributes::{SET_GID, now};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use fuser::Errno;
-use synod_files::{Error, File};
+use synod_fs_client::{Error, File};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::JoinHandle;
 

@@ -9,8 +9,8 @@ use fuser::Errno;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use synod_files::inode::{InodeError, MAX_CONTENTS_BYTES, Make, Name, Op, Update};
-use synod_files::{Error, File, Path};
+use synod_fs_client::inode::{InodeError, MAX_CONTENTS_BYTES, Make, Name, Op, Update};
+use synod_fs_client::{Error, File, Path};
 use synod_io::sync::lock;
 use tokio::time::sleep;
 
@@ -382,4 +382,4 @@ async fn write_runs(file: &File, runs: Vec<(u64, Bytes)>) -> Result<()> {
 }
 
 /// The attributes after a write-back, if its last command has returned them.
-type Sent = Option<Box<synod_files::inode::Stat>>;
+type Sent = Option<Box<synod_fs_client::inode::Stat>>;

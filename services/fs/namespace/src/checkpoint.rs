@@ -8,10 +8,10 @@ use core::iter::{from_fn, once};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_chunks::{Handle, Rules};
 use synod_codec::{decode, encode};
 use synod_consensus::RestoreError;
 use synod_engine::NodeId;
+use synod_fs_chunks::{Handle, Rules};
 
 use crate::disks::DiskRow;
 use crate::inode::{Lock, ReservationId, SessionId};

@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Stamp, Version};
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
+use synod_fs_chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Stamp, Version};
 
 use crate::disks::{DiskCommand, DiskDuty};
 use crate::inode::{InodeError, Op, Outcome, ReservationId};

@@ -12,8 +12,8 @@ use core::ops::RangeInclusive;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use synod_chunks::{Lease, Rules};
 use synod_engine::NodeId;
+use synod_fs_chunks::{Lease, Rules};
 
 use crate::{Done, Drain, Error, Heartbeat, Load, Namespace, Path, Response, Server};
 

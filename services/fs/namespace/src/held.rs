@@ -6,8 +6,8 @@ use alloc::collections::BTreeMap;
 
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
-use synod_chunks::{Handle, Rules};
 use synod_engine::NodeId;
+use synod_fs_chunks::{Handle, Rules};
 
 use crate::Namespace;
 use crate::leases::Stored;

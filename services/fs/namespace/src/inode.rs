@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_chunks::Chunk;
+use synod_fs_chunks::Chunk;
 
 use crate::{InodeId, Layout, Path, Status};
 pub use error::InodeError;

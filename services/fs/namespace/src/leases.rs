@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
-use synod_chunks::{Chunk, Commit, Handle, Lease, Rules, Stamp, Version};
 use synod_engine::NodeId;
+use synod_fs_chunks::{Chunk, Commit, Handle, Lease, Rules, Stamp, Version};
 
 use crate::inode::Kind;
 use crate::{Done, Error, InodeId, Layout, LeaseRequest, Namespace, Response, Target, placement};

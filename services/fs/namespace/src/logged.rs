@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use synod_chunks::{Handle, Rules, Stamp, Version};
 use synod_engine::NodeId;
+use synod_fs_chunks::{Handle, Rules, Stamp, Version};
 
 use crate::inode::{InodeError, MAX_CONTENTS_BYTES};
 use crate::leases::Stored;

@@ -8,9 +8,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_chunks::{Lease, Rules};
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
+use synod_fs_chunks::{Lease, Rules};
 use synod_replica::{Duties, Orders};
 
 use crate::disks::{DiskAnswer, DiskQuery};

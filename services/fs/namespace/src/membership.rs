@@ -4,8 +4,8 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
-use synod_chunks::{Chunk, Handle, Rules, Stamp};
 use synod_engine::NodeId;
+use synod_fs_chunks::{Chunk, Handle, Rules, Stamp};
 
 use crate::{Done, Error, Namespace, Response};
 

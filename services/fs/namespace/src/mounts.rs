@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
-use synod_chunks::Rules;
+use synod_fs_chunks::Rules;
 
 use crate::inode::{
     InodeError, MAX_OPEN_FILES, MAX_RESERVED_DIRECTORIES, RESERVATION_MS, Renewal, ReservationId,

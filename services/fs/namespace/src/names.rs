@@ -7,7 +7,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::iter::successors;
 
-use synod_chunks::Rules;
+use synod_fs_chunks::Rules;
 
 use crate::inode::{InodeError, Kind, Make, Name, Subject};
 use crate::tree::{EntryName, ROOT};

@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use serde::{Deserialize, Serialize};
-use synod_chunks::{Chunk, Handle, Lease, Version};
 use synod_engine::NodeId;
+use synod_fs_chunks::{Chunk, Handle, Lease, Version};
 
 use crate::disks::{DiskAnswer, DiskQuery};
 use crate::inode::{InodeAnswer, InodeError, InodeQuery};

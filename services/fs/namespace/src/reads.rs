@@ -4,8 +4,8 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use core::ops::Bound::{Excluded, Included, Unbounded};
 
-use synod_chunks::{Chunk, Handle, Rules, Version};
 use synod_engine::NodeId;
+use synod_fs_chunks::{Chunk, Handle, Rules, Version};
 
 use crate::tree::Inode;
 use crate::{Answer, Deleted, Error, Holdings, InodeId, Namespace, PAGE, Query, Status, Usage};

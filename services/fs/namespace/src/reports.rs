@@ -3,8 +3,8 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use synod_chunks::{Handle, Rules};
 use synod_engine::NodeId;
+use synod_fs_chunks::{Handle, Rules};
 
 use crate::leases::Stored;
 use crate::{Namespace, Roster};

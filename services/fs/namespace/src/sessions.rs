@@ -3,7 +3,7 @@
 use core::cmp::Ordering;
 
 use imbl::OrdMap;
-use synod_chunks::RequestId;
+use synod_fs_chunks::RequestId;
 
 use crate::{Error, Response};
 

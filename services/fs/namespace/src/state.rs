@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
-use synod_chunks::{Handle, RequestId, Rules, Version};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use synod_engine::{NodeId, Sound};
+use synod_fs_chunks::{Handle, RequestId, Rules, Version};
 
 use crate::disks::Disks;
 use crate::held::Held;

@@ -9,8 +9,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
-use synod_chunks::{Handle, Rules};
 use synod_engine::NodeId;
+use synod_fs_chunks::{Handle, Rules};
 
 use crate::disks::{Check, DamagedFile};
 use crate::tree::ROOT;

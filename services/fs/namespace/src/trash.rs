@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use core::iter::{from_fn, once};
 
 use serde::{Deserialize, Serialize};
-use synod_chunks::Rules;
 use synod_engine::NodeId;
+use synod_fs_chunks::Rules;
 
 use crate::tree::EntryName;
 use crate::{Error, InodeId, Namespace, Path};

@@ -8,7 +8,7 @@ use core::iter::from_fn;
 use core::ops::Bound::{Excluded, Unbounded};
 
 use serde::{Deserialize, Serialize};
-use synod_chunks::Rules;
+use synod_fs_chunks::Rules;
 
 use crate::command::DEFAULT_GROUP;
 use crate::{Access, Attribute, Error, InodeId, Layout, Namespace, Path, SNAPSHOTS};

@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_chunks::Rules;
+use synod_fs_chunks::Rules;
 
 use crate::inode::{InodeError, Kind, MAX_ATTRIBUTES_BYTES, Stat, Time, Update};
 use crate::tree::Inode;

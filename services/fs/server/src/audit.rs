@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_chunks::Handle;
-use synod_files::wire::{Request, TIMEOUT};
+use synod_fs_chunks::Handle;
+use synod_fs_client::wire::{Request, TIMEOUT};
 use synod_fs_core::server::audit::{Audit, Input, Locations, Step};
-use synod_namespace::{Answer, Query, Response};
+use synod_fs_namespace::{Answer, Query, Response};
 use tokio::time::{sleep, timeout};
 
 use crate::heartbeat::Standing;

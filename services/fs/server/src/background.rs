@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_chunks::Handle;
+use synod_fs_chunks::Handle;
 use synod_fs_core::Sizes;
 use synod_fs_core::server::scrub::{Input, Pace, Scrub, Step};
+use synod_fs_namespace::{Answer, Holdings, Query};
 use synod_io::random;
-use synod_namespace::{Answer, Holdings, Query};
 use tokio::time::sleep;
 
 use crate::heartbeat::HEARTBEAT;

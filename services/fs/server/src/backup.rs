@@ -13,13 +13,13 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{StreamExt, TryStreamExt};
-use synod_files::inode::{InodeError, Stat};
-use synod_files::{
+use synod_fs_client::inode::{InodeError, Stat};
+use synod_fs_client::{
     Change, Client, Error, File, InodeId, LossDetector, Options, Path, Refusal, SNAPSHOTS,
 };
+use synod_http::backup::external::{ExternalData, Sink, Source, Step, Transfer};
 use synod_io::clock::now;
 use synod_io::random;
-use synod_node::backup::external::{ExternalData, Sink, Source, Step, Transfer};
 use tokio::time::{Instant, sleep};
 
 use piece::{Extension, Piece};

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use synod_namespace::Policy;
+use synod_fs_namespace::Policy;
 
 use crate::StorageOptions;
 

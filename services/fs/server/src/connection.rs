@@ -11,13 +11,13 @@ use axum::http::header::{CONNECTION, UPGRADE};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use hyper::upgrade::OnUpgrade;
-use synod_chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
-use synod_files::wire::{
+use synod_fs_chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
+use synod_fs_client::wire::{
     Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, Verdict, within,
 };
-use synod_namespace::disks::DiskQuery;
-use synod_namespace::{Path, Query};
-use synod_node::{Caller, refuse};
+use synod_fs_namespace::disks::DiskQuery;
+use synod_fs_namespace::{Path, Query};
+use synod_http::{Caller, refuse};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::master::Master;

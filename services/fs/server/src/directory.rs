@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 
 use rustix::io::Errno;
-use synod_chunks::{Fault, Handle, Medium};
 use synod_engine::Sound;
-use synod_files::wire::fault;
+use synod_fs_chunks::{Fault, Handle, Medium};
+use synod_fs_client::wire::fault;
 use synod_fs_core::server::Inventory;
 use synod_fs_core::server::replicas::{Directory, Mode};
 use synod_io::sync::lock;

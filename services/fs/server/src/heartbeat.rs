@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use synod_chunks::{Fault, Lease};
-use synod_files::wire::{DiskSpace, Request, TIMEOUT};
+use synod_fs_chunks::{Fault, Lease};
+use synod_fs_client::wire::{DiskSpace, Request, TIMEOUT};
 use synod_fs_core::server::primaries;
+use synod_fs_namespace::disks::{DiskAnswer, DiskQuery, Profile, Receipt, Report};
+use synod_fs_namespace::{Answer, Error, Heartbeat, Query, Server};
 use synod_io::random;
 use synod_io::sync::lock;
-use synod_namespace::disks::{DiskAnswer, DiskQuery, Profile, Receipt, Report};
-use synod_namespace::{Answer, Error, Heartbeat, Query, Server};
 use synod_tls::{Connector, Tls};
 use tokio::time::sleep;
 

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use synod_auth::{CLUSTER, Kind, Names};
+use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_engine::NodeId;
-use synod_files::wire::{Action, Declined, Inquiry, Presented, Verdict};
+use synod_fs_client::wire::{Action, Declined, Inquiry, Presented, Verdict};
+use synod_http::{Caller, Origin, Unidentified};
 use synod_io::sync::lock;
-use synod_node::{Caller, Origin, Unidentified};
 use synod_tls::Tls;
 
 use crate::master::Master;

@@ -1,7 +1,7 @@
 //! The file system's servers. A member runs a [`FileServer`]: a chunk server, and the interface to its
 //! copy of the master. A [`StorageNode`] runs the same chunk server for each of its disks.
 //!
-//! `synod-fs-core`, `synod-chunks` and `synod-namespace` make the decisions. This crate adds files,
+//! `synod-fs-core`, `synod-fs-chunks` and `synod-fs-namespace` make the decisions. This crate adds files,
 //! sockets and time. Bulk data never passes through the log or its connections.
 //!
 //! | module | job |

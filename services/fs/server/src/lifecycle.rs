@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use synod_engine::{ClusterId, NodeId};
+use synod_fs_namespace::disks::is_disk;
+use synod_fs_namespace::{Affected, Drain, Namespace, Survey};
+use synod_http::backup::external::ExternalData;
+use synod_http::{Lifecycle, Page, Setup};
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
-use synod_namespace::disks::is_disk;
-use synod_namespace::{Affected, Drain, Namespace, Survey};
-use synod_node::backup::external::ExternalData;
-use synod_node::{Lifecycle, Page, Setup};
 use synod_runtime::DiskReserve;
 use tokio::task::spawn_blocking;
 

@@ -6,18 +6,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use synod_chunks::{Handle as ChunkHandle, Stamp};
 use synod_consensus::{Outcome, Refusal, Role, StateMachine};
 use synod_engine::NodeId;
-use synod_files::wire::Declined;
-use synod_io::sync::lock;
-use synod_lifecycle::{ClusterState, DiskUsage, FeatureLevel};
-use synod_namespace::disks::{Check, DiskAnswer, DiskQuery, is_disk};
-use synod_namespace::inode::{InodeError, InodeQuery};
-use synod_namespace::{
+use synod_fs_chunks::{Handle as ChunkHandle, Stamp};
+use synod_fs_client::wire::Declined;
+use synod_fs_namespace::disks::{Check, DiskAnswer, DiskQuery, is_disk};
+use synod_fs_namespace::inode::{InodeError, InodeQuery};
+use synod_fs_namespace::{
     Answer, Command, Done, Drain, Entry, Error, Heartbeat, Namespace, Path, Query, Reports,
     Response, Roster, Survey,
 };
+use synod_io::sync::lock;
+use synod_lifecycle::{ClusterState, DiskUsage, FeatureLevel};
 use synod_runtime::{Handle, Oneshot};
 use synod_tls::Connector;
 use tokio::time::sleep;

@@ -5,12 +5,12 @@
 //! the whole file system must therefore state [the file's path](Request::Within), which this node's
 //! copy of the master must confirm.
 
-use synod_auth::{CLUSTER, Kind, Names};
-use synod_files::wire::{Request, Verdict};
-use synod_namespace::disks::DiskQuery;
-use synod_namespace::inode::{InodeQuery, Right};
-use synod_namespace::{Change, Command, Namespace, Path, Query};
-use synod_node::{Caller, Denial};
+use synod_auth_core::{CLUSTER, Kind, Names};
+use synod_fs_client::wire::{Request, Verdict};
+use synod_fs_namespace::disks::DiskQuery;
+use synod_fs_namespace::inode::{InodeQuery, Right};
+use synod_fs_namespace::{Change, Command, Namespace, Path, Query};
+use synod_http::{Caller, Denial};
 
 use crate::master::Master;
 

@@ -8,9 +8,9 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_chunks::{Fault, WriteError};
 use synod_engine::NodeId;
-use synod_files::wire::{Connection, Push, Request, TIMEOUT, fault, within};
+use synod_fs_chunks::{Fault, WriteError};
+use synod_fs_client::wire::{Connection, Push, Request, TIMEOUT, fault, within};
 use synod_fs_core::Sizes;
 use synod_fs_core::server::Buffers;
 use synod_io::sync::lock;

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use synod_consensus::Role;
 use synod_engine::NodeId;
+use synod_fs_namespace::disks::{DiskAnswer, DiskQuery, DiskState, Space};
+use synod_fs_namespace::{Answer, Query};
 use synod_io::sync::lock;
-use synod_namespace::disks::{DiskAnswer, DiskQuery, DiskState, Space};
-use synod_namespace::{Answer, Query};
 use tokio::time::sleep;
 
 use crate::master::Master;

@@ -24,7 +24,7 @@ use std::{fmt, fs, io, thread};
 
 use rustix::fs::Access;
 use synod_engine::ClusterId;
-use synod_node::StandaloneServer;
+use synod_http::StandaloneServer;
 use synod_tls::Tls;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;

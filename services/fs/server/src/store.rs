@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, RwLock};
 
 use bytes::Bytes;
-use synod_chunks::{Chunk, Fault, Handle, Mutation, Stamp, Version};
 use synod_engine::{ClusterId, NodeId};
-use synod_files::wire::fault;
+use synod_fs_chunks::{Chunk, Fault, Handle, Mutation, Stamp, Version};
+use synod_fs_client::wire::fault;
 use synod_fs_core::server::{Inventory, replicas};
 use synod_io::sync::{self, lock};
 use synod_runtime::{DiskReserve, FreeSpace};

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use synod_chunks::{Handle, Lease};
 use synod_consensus::StateMachine;
 use synod_engine::Violation;
-use synod_namespace::{Answer, InodeId, Query};
+use synod_fs_chunks::{Handle, Lease};
+use synod_fs_namespace::{Answer, InodeId, Query};
 
 use crate::disk::CHUNK_BYTES;
 use crate::master::State;

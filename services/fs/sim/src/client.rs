@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_chunks::{Chunk, Fault, Handle, Stamp, WriteError};
 use synod_consensus::{Outcome, Refusal};
 use synod_engine::{Instant, NodeId};
+use synod_fs_chunks::{Chunk, Fault, Handle, Stamp, WriteError};
 use synod_fs_core::client::Peers;
 use synod_fs_core::client::holders::{self, HolderRead};
 use synod_fs_core::client::master::{Failure, MasterCall, Masters};
@@ -16,7 +16,7 @@ use synod_fs_core::client::read::{self, PieceRead};
 use synod_fs_core::client::write::{self, LeaseCache, Piece, PieceWrite};
 use synod_fs_core::server::audit::Locations;
 use synod_fs_core::{Error, Sizes};
-use synod_namespace::{Answer, Command, Entry, InodeId, Query, Response};
+use synod_fs_namespace::{Answer, Command, Entry, InodeId, Query, Response};
 
 use crate::disk::{CHUNK_BYTES, SIZES};
 use crate::lab::MASTER;
@@ -215,7 +215,7 @@ impl Client {
 
 /// Passes a reply that has the master's answer, and classifies all others.
 fn answered(reply: Option<MasterReply>) -> Result<MasterReply, Failure<NodeId>> {
-    use synod_namespace::Error::AskLeader;
+    use synod_fs_namespace::Error::AskLeader;
     match reply.ok_or(Failure::Unknown)? {
         MasterReply::Read(Outcome::Done(Found::Answer(Err(AskLeader)))) => {
             Err(Failure::NotLeader(None))

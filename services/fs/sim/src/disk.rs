@@ -6,8 +6,8 @@ use std::ops::{DerefMut, Range};
 use std::rc::Rc;
 
 use bytes::Bytes;
-use synod_chunks::{Chunk, Fault, Handle, Medium, Replica, Stamp};
 use synod_engine::Without;
+use synod_fs_chunks::{Chunk, Fault, Handle, Medium, Replica, Stamp};
 use synod_fs_core::Sizes;
 use synod_fs_core::server::Inventory;
 use synod_fs_core::server::replicas::{Directory, Mode};

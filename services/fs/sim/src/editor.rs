@@ -5,12 +5,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_chunks::{Position, RequestId};
+use synod_fs_chunks::{Position, RequestId};
 use synod_fs_core::Error;
 use synod_fs_core::client::Sessions;
 use synod_fs_core::client::write::{LeaseCache, Piece};
-use synod_namespace::inode::{Op, Update};
-use synod_namespace::{
+use synod_fs_namespace::inode::{Op, Update};
+use synod_fs_namespace::{
     Access, Answer, Change, Command, Done, InodeId, Layout, Query, Response, Target,
 };
 

@@ -11,8 +11,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_chunks::{Chunk, Fault, Handle};
 use synod_engine::{Narrative, NodeId, Unchecked, Violation, Without};
+use synod_fs_chunks::{Chunk, Fault, Handle};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, running};
 use synod_sim::{Rng, Sim, Transport};
 
@@ -41,8 +41,8 @@ pub const LAB: Spec = Spec {
         Setting::number("chunks", "Chunks", 1, 3, 2),
         Setting::choice("data", "Data travels", &["inline", "along-chain"]),
     ],
-    rules: synod_chunks::RULES,
-    meanings: synod_chunks::MEANINGS,
+    rules: synod_fs_chunks::RULES,
+    meanings: synod_fs_chunks::MEANINGS,
     invariants: &[
         (NOTHING_LOST, "Some holder of each chunk has an intact copy of its committed version."),
         (
@@ -125,7 +125,7 @@ fn describe_copy(disk: &Disk, node: NodeId, chunk: &Chunk) -> Option<Value> {
         let bytes = disk.inspect(&Chunk { stamp, ..chunk.clone() }, Without::default());
         bytes.map(|bytes| word(value_of(&bytes)))
     };
-    let is_prepared = |stamp: &&synod_chunks::Stamp| chunk.stamp.precedes(**stamp);
+    let is_prepared = |stamp: &&synod_fs_chunks::Stamp| chunk.stamp.precedes(**stamp);
     let base = stamps.iter().rfind(|stamp| !is_prepared(stamp)).unwrap_or(&stamps[0]);
     let own = value(if stamps.contains(&chunk.stamp) { chunk.stamp } else { *base });
     let state = match own {

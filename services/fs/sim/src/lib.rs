@@ -1,6 +1,6 @@
 //! Simulation of the file system: the master on Raft, with chunk servers and clients.
 //!
-//! All decisions are made by the code that ships: `synod-namespace`, `synod-chunks` and the state
+//! All decisions are made by the code that ships: `synod-fs-namespace`, `synod-fs-chunks` and the state
 //! machines of `synod-fs-core`. This crate replaces their sockets, files and clocks. Chunks have 64
 //! bytes, and timeouts are shorter than in a real cluster.
 //!
@@ -35,5 +35,5 @@ mod world;
 
 pub use lab::LAB;
 pub use scale::{RepairTime, repair_lost_disk};
-pub use synod_chunks::{MEANINGS, RULES};
+pub use synod_fs_chunks::{MEANINGS, RULES};
 pub use trial::{MIXES, POINTS, TRANSPORTS, run};

@@ -2,11 +2,11 @@
 //! the master. A simulated one has no such copy, and asks over the network.
 
 use bytes::Bytes;
-use synod_chunks::{Handle, Stamp};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use synod_engine::{NodeId, Without};
+use synod_fs_chunks::{Handle, Stamp};
 use synod_fs_core::server::audit::Locations;
-use synod_namespace::{Answer, Error, Maintenance, Namespace, Query, Response};
+use synod_fs_namespace::{Answer, Error, Maintenance, Namespace, Query, Response};
 use synod_replica::{Duties, Orders};
 use synod_sim::replicated::Replica;
 

@@ -6,9 +6,9 @@ use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_chunks::{Fault, Handle};
 use synod_engine::NodeId;
-use synod_namespace::Response;
+use synod_fs_chunks::{Fault, Handle};
+use synod_fs_namespace::Response;
 use synod_sim::replicated::{Answer, Call};
 use synod_sim::{ClientId, Odds, Span};
 

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_namespace::{Answer, Query, Roster};
+use synod_fs_namespace::{Answer, Query, Roster};
 
 use crate::client::Client;
 use crate::world::World;

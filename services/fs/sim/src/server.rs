@@ -7,16 +7,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_chunks::{Fault, Handle, Lease, Mutation, Stamp, Write, WriteError};
 use synod_engine::NodeId;
+use synod_fs_chunks::{Fault, Handle, Lease, Mutation, Stamp, Write, WriteError};
 use synod_fs_core::Error;
 use synod_fs_core::server::audit::{self, Audit};
 use synod_fs_core::server::prepare::{self, Preparation};
 use synod_fs_core::server::primaries::{self, Primaries};
 use synod_fs_core::server::scrub::{self, Pace, Scrub};
 use synod_fs_core::server::{Buffers, Inventory, replicas};
-use synod_namespace::disks::{DiskAnswer, DiskQuery, Profile, Report};
-use synod_namespace::{Answer, Command, Done, Heartbeat, Holdings, Query, Server};
+use synod_fs_namespace::disks::{DiskAnswer, DiskQuery, Profile, Report};
+use synod_fs_namespace::{Answer, Command, Done, Heartbeat, Holdings, Query, Server};
 
 use crate::client::Client;
 use crate::disk::SIZES;
@@ -305,7 +305,7 @@ impl ChunkServer {
                     self.world.cover(true, "report accepted");
                     return Some(receipt.repairs);
                 }
-                Err(Error::Refused(synod_namespace::Error::NotFound)) => {}
+                Err(Error::Refused(synod_fs_namespace::Error::NotFound)) => {}
                 _ => return None,
             }
         }

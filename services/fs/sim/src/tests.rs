@@ -2,11 +2,11 @@
 
 mod lab;
 
-use synod_chunks::{Chunk, Version};
 use synod_engine::{NodeId, Without};
+use synod_fs_chunks::{Chunk, Version};
 use synod_fs_core::server::Inventory;
 use synod_fs_core::server::audit::{Audit, Input, Step};
-use synod_namespace::Holdings;
+use synod_fs_namespace::Holdings;
 use synod_sim::{Chance, Mix, Plan, Swarm};
 
 use crate::{MIXES, POINTS, RULES, TRANSPORTS, repair_lost_disk, run};

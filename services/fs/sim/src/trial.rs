@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod_consensus::{Options, Scripted};
 use synod_engine::{NodeId, Random, Sound, Unchecked, Without};
-use synod_namespace::{Namespace, Policy};
+use synod_fs_namespace::{Namespace, Policy};
 use synod_raft::Raft;
 use synod_sim::replicated::Replicated;
 use synod_sim::{Mix, Plan, Run, Sim, Transport};

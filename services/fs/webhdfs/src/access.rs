@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use synod_files::{Access, Attribute, Change, Error, Refusal};
+use synod_fs_client::{Access, Attribute, Change, Error, Refusal};
 
 use crate::{Call, Exception, Reply, empty, reply};
 

@@ -3,8 +3,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use serde_json::{Value, json};
-use synod_files::inode::Op;
-use synod_files::{Error, Refusal};
+use synod_fs_client::inode::Op;
+use synod_fs_client::{Error, Refusal};
 
 use crate::call::invalid;
 use crate::{Call, Exception, Reply, empty, reply};

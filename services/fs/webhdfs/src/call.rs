@@ -9,8 +9,8 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use percent_encoding::percent_decode_str;
 use synod_engine::NodeId;
-use synod_files::{Access, Client, Path};
-use synod_node::Caller;
+use synod_fs_client::{Access, Client, Path};
+use synod_http::Caller;
 
 use crate::level::Level;
 use crate::{Exception, PREFIX};

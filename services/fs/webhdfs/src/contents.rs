@@ -8,8 +8,8 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
-use synod_files::inode::{Kind, Stat};
-use synod_files::{Chunk, Client, Error, File, Path, Refusal, Server};
+use synod_fs_client::inode::{Kind, Stat};
+use synod_fs_client::{Chunk, Client, Error, File, Path, Refusal, Server};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 

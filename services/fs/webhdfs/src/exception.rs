@@ -3,9 +3,9 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
-use synod_files::inode::InodeError;
-use synod_files::{Error, Path, Refusal};
-use synod_node::Denial;
+use synod_fs_client::inode::InodeError;
+use synod_fs_client::{Error, Path, Refusal};
+use synod_http::Denial;
 
 const IO: &str = "java.io.IOException";
 const ILLEGAL: &str = "java.lang.IllegalArgumentException";

@@ -6,8 +6,10 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use synod_files::inode::{InodeError, Lock, LockFamily, LockMode, Op, SessionId, Stat, Subject};
-use synod_files::{Client, Error, File, InodeId, Path, Refusal, Session};
+use synod_fs_client::inode::{
+    InodeError, Lock, LockFamily, LockMode, Op, SessionId, Stat, Subject,
+};
+use synod_fs_client::{Client, Error, File, InodeId, Path, Refusal, Session};
 
 use crate::contents::{begin_transfer, regular};
 use crate::upload::Creation;

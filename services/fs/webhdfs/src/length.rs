@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use synod_files::inode::Stat;
-use synod_files::{Change, Error, File, Path, Status};
+use synod_fs_client::inode::Stat;
+use synod_fs_client::{Change, Error, File, Path, Status};
 use synod_io::random;
 
 use crate::lease::{Lease, Write};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use synod_files::inode::InodeError;
-use synod_files::{Client, Error};
+use synod_fs_client::inode::InodeError;
+use synod_fs_client::{Client, Error};
 use tokio::time::sleep;
 
 use crate::Call;

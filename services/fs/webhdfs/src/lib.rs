@@ -28,7 +28,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use serde_json::{Value, json};
 use synod_engine::NodeId;
-use synod_files::{Client, Layout};
+use synod_fs_client::{Client, Layout};
 
 use call::Call;
 use exception::Exception;
@@ -132,6 +132,6 @@ fn reply(value: &Value) -> Reply {
     Ok(([(CONTENT_TYPE, "application/json")], value.to_string()).into_response())
 }
 
-fn empty(result: Result<(), synod_files::Error>) -> Reply {
+fn empty(result: Result<(), synod_fs_client::Error>) -> Reply {
     Ok(result.map(IntoResponse::into_response)?)
 }

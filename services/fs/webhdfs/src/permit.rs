@@ -1,8 +1,8 @@
 //! Checks the permissions of operations. The node does the work under its own identity, so this is
 //! the only check. Paths are matched with a trailing `/`, as in the file system's own protocol.
 
-use synod_auth::{Kind, Names};
-use synod_files::{Path, SNAPSHOTS};
+use synod_auth_core::{Kind, Names};
+use synod_fs_client::{Path, SNAPSHOTS};
 
 use crate::{Call, Exception};
 

@@ -5,8 +5,8 @@ use axum::http::header::LOCATION;
 use axum::response::IntoResponse;
 use serde_json::json;
 use synod_engine::NodeId;
-use synod_files::disks::is_disk;
-use synod_node::escape_target;
+use synod_fs_client::disks::is_disk;
+use synod_http::escape_target;
 
 use crate::contents::host_and_port;
 use crate::{Call, Exception, PREFIX, Reply, reply};

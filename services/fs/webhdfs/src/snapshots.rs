@@ -1,7 +1,7 @@
 //! Snapshots, and their protection from `DELETE` and `RENAME`.
 
 use serde_json::json;
-use synod_files::{Change, Error, Path, Refusal, SNAPSHOTS, check_visible};
+use synod_fs_client::{Change, Error, Path, Refusal, SNAPSHOTS, check_visible};
 
 use crate::{Call, Exception, Reply, empty, reply};
 

@@ -5,8 +5,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
-use synod_files::inode::{Kind, Stat};
-use synod_files::{Error, Status};
+use synod_fs_client::inode::{Kind, Stat};
+use synod_fs_client::{Error, Status};
 
 use crate::{Call, Exception, Reply, reply};
 

@@ -1,7 +1,7 @@
 //! Operations that make, move and delete names, or set replication and times.
 
 use serde_json::json;
-use synod_files::{Attribute, Change, Error, Layout, Path, Refusal, check_visible};
+use synod_fs_client::{Attribute, Change, Error, Layout, Path, Refusal, check_visible};
 
 use crate::{Call, Reply, empty, reply};
 

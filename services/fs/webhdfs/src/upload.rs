@@ -5,8 +5,8 @@ use std::time::Duration;
 use axum::BoxError;
 use axum::body::Body;
 use futures_util::StreamExt;
-use synod_files::inode::{InodeError, Kind, Make, Owner};
-use synod_files::{Access, Change, Client, Error, File, Layout, Path, Refusal, check_visible};
+use synod_fs_client::inode::{InodeError, Kind, Make, Owner};
+use synod_fs_client::{Access, Change, Client, Error, File, Layout, Path, Refusal, check_visible};
 use synod_io::random;
 use tokio::time::timeout;
 

@@ -7,7 +7,7 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::{print_json, write_bytes};
-use synod_mesh::{Member, check_fact};
+use synod_gossip_server::{Member, check_fact};
 
 use crate::control::{Reply, Request, TIMEOUT, line};
 use crate::{failure, show};

@@ -7,7 +7,7 @@ use synod_cli::LogFormat;
 use synod_cli::exit::Result;
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{make_nonblocking, start_logging};
-use synod_mesh::{Config, Error, Mesh};
+use synod_gossip_server::{Config, Error, Mesh};
 use tokio::net::TcpListener;
 
 use crate::args::JoinArgs;

@@ -1,6 +1,6 @@
 //! `synod gossip`: processes that find each other, notice failures and share small facts.
 //!
-//! `join` runs a member of a [mesh](synod_mesh). The other commands (`client`) talk to such a process on the same machine,
+//! `join` runs a member of a [mesh](synod_gossip_server). The other commands (`client`) talk to such a process on the same machine,
 //! through its `control` port. `show` prints members.
 
 mod args;
@@ -12,7 +12,7 @@ mod show;
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::{LogFormat, block_on};
-use synod_mesh::Error;
+use synod_gossip_server::Error;
 
 use args::Command;
 pub use args::Gossip;

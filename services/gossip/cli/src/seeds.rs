@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use synod_cli::exit::{Failure, Result};
-use synod_mesh::Mesh;
+use synod_gossip_server::Mesh;
 use tokio::net::lookup_host;
 
 /// Interval between lookups of a seed that has not resolved.

@@ -3,7 +3,7 @@
 
 use serde_json::json;
 use synod_cli::{outln, output};
-use synod_mesh::Member;
+use synod_gossip_server::Member;
 
 pub(crate) fn table(members: &[Member]) {
     let mut table = output::table(&["name", "address", "health", "facts"]);

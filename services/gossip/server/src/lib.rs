@@ -6,7 +6,7 @@
 //! socket, in one tokio task.
 //!
 //! ```
-//! use synod_mesh::{Config, Mesh};
+//! use synod_gossip_server::{Config, Mesh};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use synod_mesh::{
+use synod_gossip_server::{
     Config, Error, Health, MAX_FACTS, MAX_NAME_BYTES, MAX_VALUE_BYTES, Member, Mesh, Watch,
 };
 

@@ -1,11 +1,11 @@
 //! Writes, reads and compares a key of a running cluster.
 //!
 //! `synod up` in one terminal; in another, with an address that it printed:
-//! `cargo run -p synod-clerk --example first_steps 127.0.0.1:7101`
+//! `cargo run -p synod-kv-client --example first_steps 127.0.0.1:7101`
 
 use std::error::Error;
 
-use synod_clerk::{Clerk, Expect, Options, Swap, WriteError};
+use synod_kv_client::{Clerk, Expect, Options, Swap, WriteError};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {

@@ -1,12 +1,12 @@
 //! Registers a worker under a lease, and writes a result under a lock.
 //!
-//! `cargo run -p synod-clerk --example lock -- 127.0.0.1:7101`
+//! `cargo run -p synod-kv-client --example lock -- 127.0.0.1:7101`
 
 use std::error::Error;
 use std::time::Duration;
 
-use synod_clerk::mvcc::{Op, Put, Txn, Write};
-use synod_clerk::{Clerk, Options};
+use synod_kv_client::mvcc::{Op, Put, Txn, Write};
+use synod_kv_client::{Clerk, Options};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {

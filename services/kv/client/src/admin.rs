@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use synod_engine::NodeId;
-use synod_kv::wire::FromServer;
-use synod_kv::wire::admin::{self, Message};
+use synod_kv_core::wire::FromServer;
+use synod_kv_core::wire::admin::{self, Message};
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand};
 use synod_tls::Connector;
 use tokio::task::JoinSet;

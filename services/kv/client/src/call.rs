@@ -1,8 +1,8 @@
 //! A pending call, and the functions that end it with an error.
 
-use synod_kv::message::{Answer, Op, Query, Revision, SessionId, Written};
-use synod_kv::mvcc;
-use synod_kv::wire::NodeReport;
+use synod_kv_core::message::{Answer, Op, Query, Revision, SessionId, Written};
+use synod_kv_core::mvcc;
+use synod_kv_core::wire::NodeReport;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 

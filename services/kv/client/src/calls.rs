@@ -5,9 +5,9 @@
 use std::collections::VecDeque;
 
 use synod_consensus::Refusal;
-use synod_kv::limits::MAX_VALUE_BYTES;
-use synod_kv::message::{Command, Op, Rejected, SessionId};
-use synod_kv::wire;
+use synod_kv_core::limits::MAX_VALUE_BYTES;
+use synod_kv_core::message::{Command, Op, Rejected, SessionId};
+use synod_kv_core::wire;
 use tokio::time::Instant;
 
 use crate::call::{Call, Request, Work};

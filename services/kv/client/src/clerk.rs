@@ -5,8 +5,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_kv::message::{Answer, Entry, Expect, Op, Query, Revision, Span, Txn, TxnDone, Written};
-use synod_kv::wire::NodeReport;
+use synod_kv_core::message::{
+    Answer, Entry, Expect, Op, Query, Revision, Span, Txn, TxnDone, Written,
+};
+use synod_kv_core::wire::NodeReport;
 use synod_tls::Connector;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};

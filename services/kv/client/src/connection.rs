@@ -7,7 +7,7 @@ use std::task::Poll;
 
 use bytes::BytesMut;
 use synod_engine::ClusterId;
-use synod_kv::wire::{
+use synod_kv_core::wire::{
     FromServer, Garbled, Goodbye, Hello, Limits, OLDEST_PROTOCOL, PROTOCOL, Welcome, admin,
 };
 use synod_tls::{Connector, DENIED, Stream};

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use synod_kv::message::{Action, Done, Revision, Span, Txn, TxnDone};
+use synod_kv_core::message::{Action, Done, Revision, Span, Txn, TxnDone};
 
 use crate::clerk::Clerk;
 use crate::error::{ReadError, WriteError};

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use synod_consensus::Refusal;
-use synod_kv::message::Rejected;
-use synod_kv::mvcc;
+use synod_kv_core::message::Rejected;
+use synod_kv_core::mvcc;
 
 use crate::connection::OpenError;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_kv::message::Revision;
-use synod_kv::mvcc::{self, LeaseId, LeaseInfo, NO_LEASE, Output, Put, Read, Write};
+use synod_kv_core::message::Revision;
+use synod_kv_core::mvcc::{self, LeaseId, LeaseInfo, NO_LEASE, Output, Put, Read, Write};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};

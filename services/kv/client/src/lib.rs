@@ -14,7 +14,7 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use synod_clerk::{Clerk, Options};
+//! use synod_kv_client::{Clerk, Options};
 //!
 //! let clerk = Clerk::connect(["127.0.0.1:7101", "127.0.0.1:7102"], Options::default()).await?;
 //! let revision = clerk.put("colour", "green").await?;
@@ -93,10 +93,10 @@ pub use operator::{Operated, leader_of, look, operate, status_of};
 pub use options::Options;
 pub use services::Service;
 pub use survey::{Surveyed, survey};
-pub use synod_kv::message::{
+pub use synod_kv_core::message::{
     Action, Answer, Compare, Done, Entry, Event, Expect, Query, Relation, Revision, Span, Target,
     Txn, TxnDone,
 };
-pub use synod_kv::mvcc;
-pub use synod_kv::wire::{Filter, NodeReport, Operation, ServiceReport};
+pub use synod_kv_core::mvcc;
+pub use synod_kv_core::wire::{Filter, NodeReport, Operation, ServiceReport};
 pub use watch::{Happened, WatchError, WatchOptions, Watcher};

@@ -10,9 +10,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_kv::message::{Relation, Revision, Span};
-use synod_kv::mvcc::{Compare, Range, SortOrder, SortTarget, Target};
-use synod_kv::wire::Filter;
+use synod_kv_core::message::{Relation, Revision, Span};
+use synod_kv_core::mvcc::{Compare, Range, SortOrder, SortTarget, Target};
+use synod_kv_core::wire::Filter;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 

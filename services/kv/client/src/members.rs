@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use synod_consensus::{BadChange, Change, Contact, MemberRole, Refusal, Role};
 use synod_engine::NodeId;
-use synod_kv::wire::Operation;
+use synod_kv_core::wire::Operation;
 use tokio::time::sleep;
 
 use crate::error::{Reason, Trouble};
@@ -48,8 +48,8 @@ pub enum NotOperated {
 /// A client for administering a cluster.
 ///
 /// ```no_run
-/// # async fn example() -> Result<(), synod_clerk::NotOperated> {
-/// use synod_clerk::{Joining, Operator, Options};
+/// # async fn example() -> Result<(), synod_kv_client::NotOperated> {
+/// use synod_kv_client::{Joining, Operator, Options};
 ///
 /// let mut operator = Operator::new(["127.0.0.1:7101"], Options::default());
 /// // The node that serves clients there was started with `join = true`. It votes once it has caught up.

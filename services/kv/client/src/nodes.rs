@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use synod_consensus::{Contact, Member, Membership, Role};
 use synod_engine::NodeId;
-use synod_kv::wire::{NodeReport, ServiceReport};
+use synod_kv_core::wire::{NodeReport, ServiceReport};
 
 use crate::connection::OpenError;
 use crate::members::NotOperated;

@@ -5,8 +5,8 @@
 //! effect is refused as unchanged, so retries are safe.
 
 use synod_consensus::Refusal;
-use synod_kv::message::{Answer, Query, Revision};
-use synod_kv::wire::{
+use synod_kv_core::message::{Answer, Query, Revision};
+use synod_kv_core::wire::{
     FromServer, NodeReport, Operation, Outcome, Reply, write_operation, write_stale, write_status,
 };
 use synod_tls::DENIED;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod_engine::ClusterId;
-use synod_kv::limits::MAX_UNANSWERED;
+use synod_kv_core::limits::MAX_UNANSWERED;
 use tokio::sync::Semaphore;
 
 /// The settings of a clerk. The defaults suit a cluster on one continent.

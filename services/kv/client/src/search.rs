@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_engine::ClusterId;
-use synod_kv::wire::Goodbye;
+use synod_kv_core::wire::Goodbye;
 use synod_tls::Connector;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};

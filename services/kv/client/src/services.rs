@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use synod_consensus::{Change, Role, Status};
 use synod_engine::NodeId;
-use synod_kv::wire::ServiceReport;
+use synod_kv_core::wire::ServiceReport;
 
 use crate::nodes::Nodes;
 

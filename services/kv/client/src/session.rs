@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use synod_kv::limits::MAX_UNANSWERED;
-use synod_kv::message::SessionId;
+use synod_kv_core::limits::MAX_UNANSWERED;
+use synod_kv_core::message::SessionId;
 use tokio::time::Instant;
 
 /// Numbers given out from the lowest unanswered one on.

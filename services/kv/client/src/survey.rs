@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod_consensus::{MAX_MEMBERS, Role};
 use synod_engine::NodeId;
-use synod_kv::wire::{
+use synod_kv_core::wire::{
     FromServer, MEMBERS_PROTOCOL, NodeReport, Outcome, ServiceReport, TELLS_SERVICES,
     write_services, write_status,
 };

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use synod_kv::message::{Event, Revision, Span};
-use synod_kv::wire::{Ended, Filter};
+use synod_kv_core::message::{Event, Revision, Span};
+use synod_kv_core::wire::{Ended, Filter};
 use tokio::sync::mpsc;
 
 use crate::driver::Ask;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use synod_kv::message::{Event, Revision};
-use synod_kv::wire::{Watch, WatchMessage, write_cancel, write_watch};
+use synod_kv_core::message::{Event, Revision};
+use synod_kv_core::wire::{Watch, WatchMessage, write_cancel, write_watch};
 use tokio::sync::mpsc;
 
 use crate::connection::Connection;

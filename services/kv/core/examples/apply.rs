@@ -1,7 +1,7 @@
 //! Runs a store without a log: opens a session, writes, retries and reads, then measures
 //! throughput.
 //!
-//! `cargo run --release -p synod-kv -F measure --example apply -- 1000000` (the number of keys)
+//! `cargo run --release -p synod-kv-core -F measure --example apply -- 1000000` (the number of keys)
 
 #![allow(
     clippy::disallowed_types,
@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use synod_codec::encode;
 use synod_consensus::{Index, StateMachine};
-use synod_kv::Store;
-use synod_kv::message::{Command, Op, Query, Response, SessionId};
+use synod_kv_core::Store;
+use synod_kv_core::message::{Command, Op, Query, Response, SessionId};
 
 const WRITES: u64 = 1_000_000;
 const BATCH: usize = 1_000;

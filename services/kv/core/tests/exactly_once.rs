@@ -8,10 +8,10 @@ use crate::client::{append, bytes};
 use synod_codec::encode;
 use synod_consensus::{Index, StateMachine};
 use synod_engine::{Random, Sound, Without};
-use synod_kv::Store;
-use synod_kv::limits::MIN_LEASE_MS;
-use synod_kv::message::{Answer, Command, Query, Rejected, Response, SessionId};
-use synod_kv::rules::{RULES, Rules};
+use synod_kv_core::Store;
+use synod_kv_core::limits::MIN_LEASE_MS;
+use synod_kv_core::message::{Answer, Command, Query, Rejected, Response, SessionId};
+use synod_kv_core::rules::{RULES, Rules};
 
 const COMMANDS: u64 = 60;
 const PIPELINED: u64 = 8;

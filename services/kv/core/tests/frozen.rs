@@ -7,13 +7,13 @@
 use crate::client::{Log, append, put, snapshot};
 use bytes::Bytes;
 use synod_consensus::{Epoch, Index, StateMachine};
-use synod_kv::Store;
-use synod_kv::limits::MIN_LEASE_MS;
-use synod_kv::message::{
+use synod_kv_core::Store;
+use synod_kv_core::limits::MIN_LEASE_MS;
+use synod_kv_core::message::{
     Action, Command, Compare, Expect, Op, Relation, SessionId, Span, Target, Txn,
 };
-use synod_kv::message::{Entry, Expiry};
-use synod_kv::mvcc::{self, Alarm, Configure, Delete, Import, KeyValue, Put, Range, Write};
+use synod_kv_core::message::{Entry, Expiry};
+use synod_kv_core::mvcc::{self, Alarm, Configure, Delete, Import, KeyValue, Put, Range, Write};
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()

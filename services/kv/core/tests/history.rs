@@ -2,9 +2,9 @@
 
 use crate::client::{Log, append, bytes, delete, put, snapshot};
 use synod_consensus::StateMachine;
-use synod_kv::Store;
-use synod_kv::limits::{MAX_HISTORY_BYTES, MAX_VALUE_BYTES, MIN_LEASE_MS};
-use synod_kv::message::{Action, Answer, Event, Op, Query, SessionId, Span, Txn};
+use synod_kv_core::Store;
+use synod_kv_core::limits::{MAX_HISTORY_BYTES, MAX_VALUE_BYTES, MIN_LEASE_MS};
+use synod_kv_core::message::{Action, Answer, Event, Op, Query, SessionId, Span, Txn};
 
 fn changes(log: &Log, keys: Span, after: u64, limit: u64) -> (u64, Vec<Event>) {
     match log.store.read(&Query::Changes { keys, after, limit }) {
@@ -39,7 +39,7 @@ fn an_event_has_the_new_and_the_previous_value() {
     let (log, _) = log_of([put("a", "1"), append("a", "2"), delete("a"), put("a", "3")]);
     let (through, events) = changes(&log, Span::all(), 0, 10);
     let summaries = events.iter().map(|event| {
-        let value = |entry: &synod_kv::message::Entry| entry.value.clone();
+        let value = |entry: &synod_kv_core::message::Entry| entry.value.clone();
         (event.revision(), event.entry().map(value), event.prev().map(value), event.is_create())
     });
     let value = |text: &str| Some(bytes(text));

@@ -1,8 +1,8 @@
 //! An import appears at once and completely, or not at all.
 
 use synod_consensus::StateMachine;
-use synod_kv::message::{Answer, Entry, Query, Span};
-use synod_kv::mvcc::{Configure, Error, Import, KeyValue, Output, Put, Range, Write};
+use synod_kv_core::message::{Answer, Entry, Query, Span};
+use synod_kv_core::mvcc::{Configure, Error, Import, KeyValue, Output, Put, Range, Write};
 
 use crate::client::{Log, bytes};
 

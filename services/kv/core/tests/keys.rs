@@ -4,11 +4,11 @@ use crate::client::{Log, append, bytes, cas, delete, put, stored};
 use bytes::Bytes;
 use synod_codec::encode;
 use synod_consensus::StateMachine;
-use synod_kv::limits::{
+use synod_kv_core::limits::{
     MAX_COMMAND_BYTES, MAX_KEY_BYTES, MAX_RANGE_BYTES, MAX_RANGE_ENTRIES, MAX_VALUE_BYTES,
     MIN_LEASE_MS,
 };
-use synod_kv::message::{
+use synod_kv_core::message::{
     Answer, Command, Expect, Op, Query, Rejected, Response, SessionId, Txn, Written,
 };
 
@@ -149,7 +149,7 @@ fn the_largest_sensible_command_fits_the_bound_of_commands() {
     let swap = cas(&key, Expect::Value(bytes(&largest)), &largest);
     let session = log.open(MIN_LEASE_MS);
     assert_eq!(log.write(session, 1, put(&key, &largest)), stored(1));
-    let number = synod_kv::limits::MAX_UNANSWERED;
+    let number = synod_kv_core::limits::MAX_UNANSWERED;
     let swap = Command::Write { session, number, answered_below: 1, op: swap };
     assert_eq!(log.apply(&swap), stored(2));
 }

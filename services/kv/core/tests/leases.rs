@@ -5,11 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::Epoch;
 use synod_engine::Instant;
-use synod_kv::LeaseTimers;
-use synod_kv::limits::MIN_LEASE_MS;
-use synod_kv::message::{Command, Response, Span};
-use synod_kv::mvcc::{LeaseId, Output, Put, Range, Read, Write};
-use synod_kv::wire::{encode_write, is_for_hosts};
+use synod_kv_core::LeaseTimers;
+use synod_kv_core::limits::MIN_LEASE_MS;
+use synod_kv_core::message::{Command, Response, Span};
+use synod_kv_core::mvcc::{LeaseId, Output, Put, Range, Read, Write};
+use synod_kv_core::wire::{encode_write, is_for_hosts};
 
 use crate::client::{Log, append, put};
 

@@ -6,9 +6,11 @@ use crate::client::{Log, append, bytes, cas, delete, put, snapshot};
 use bytes::Bytes;
 use synod_consensus::StateMachine;
 use synod_engine::Random;
-use synod_kv::Store;
-use synod_kv::limits::{MAX_LEASE_MS, MAX_TICK_MS, MAX_UNANSWERED, MAX_VALUE_BYTES, MIN_LEASE_MS};
-use synod_kv::message::{
+use synod_kv_core::Store;
+use synod_kv_core::limits::{
+    MAX_LEASE_MS, MAX_TICK_MS, MAX_UNANSWERED, MAX_VALUE_BYTES, MIN_LEASE_MS,
+};
+use synod_kv_core::message::{
     Action, Answer, Command, Compare, Done, Entry, Expect, Op, Query, Rejected, Relation, Response,
     SessionId, Span, Target, Txn, TxnDone, Written,
 };

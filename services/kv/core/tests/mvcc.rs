@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use synod_consensus::StateMachine;
-use synod_kv::Store;
-use synod_kv::limits::{MAX_PAIR_BYTES, MIN_LEASE_MS};
-use synod_kv::message::{Answer, Command, Query, Rejected, Response, Span};
-use synod_kv::mvcc::{
+use synod_kv_core::Store;
+use synod_kv_core::limits::{MAX_PAIR_BYTES, MIN_LEASE_MS};
+use synod_kv_core::message::{Answer, Command, Query, Rejected, Response, Span};
+use synod_kv_core::mvcc::{
     self, Alarm, Configure, Delete, Error, Op, Output, Put, Range, Read, Txn, Write,
 };
-use synod_kv::wire::{encode_cluster_command, encode_write, is_compaction};
+use synod_kv_core::wire::{encode_cluster_command, encode_write, is_compaction};
 use synod_lifecycle::ClusterCommand;
 
 use crate::client::{Log, put, snapshot};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use synod_engine::Random;
-use synod_kv::message::{Entry, Relation, Span};
-use synod_kv::mvcc::{
+use synod_kv_core::message::{Entry, Relation, Span};
+use synod_kv_core::mvcc::{
     Compare, Delete, Done, Error, KeyValue, LeaseId, Op, Output, Page, Put, Range, Read, Reply,
     SortOrder, SortTarget, Target, Txn, Write,
 };

@@ -1,11 +1,11 @@
 //! Exactly once, whatever is lost, repeated, reordered or late.
 
 use crate::client::{Log, NO_SESSION, append, bytes, cas, put, stored};
-use synod_kv::limits::{
+use synod_kv_core::limits::{
     CROWDED_SESSIONS, MAX_LEASE_MS, MAX_SESSIONS, MAX_TICK_MS, MAX_UNANSWERED, MIN_IDLE_MS,
     MIN_LEASE_MS,
 };
-use synod_kv::message::{Command, Expect, Rejected, Response, SessionId, Written};
+use synod_kv_core::message::{Command, Expect, Rejected, Response, SessionId, Written};
 
 #[test]
 fn a_repeated_command_is_answered_as_the_first_time_and_changes_nothing() {

@@ -5,9 +5,9 @@ use bytes::{Bytes, BytesMut};
 use synod_codec::frame;
 use synod_consensus::{RestoreError, StateMachine};
 use synod_engine::Random;
-use synod_kv::Store;
-use synod_kv::limits::{MAX_UNANSWERED, MAX_VALUE_BYTES, MIN_LEASE_MS};
-use synod_kv::snapshot::PIECE_BYTES;
+use synod_kv_core::Store;
+use synod_kv_core::limits::{MAX_UNANSWERED, MAX_VALUE_BYTES, MIN_LEASE_MS};
+use synod_kv_core::snapshot::PIECE_BYTES;
 
 fn restored(pieces: impl IntoIterator<Item = Bytes>) -> Result<Log, RestoreError> {
     Store::new().restore(pieces.into_iter()).map(|store| Log { store, index: 1_000_000 })
@@ -29,7 +29,7 @@ fn busy() -> Log {
 
 #[test]
 fn the_state_of_the_cluster_is_in_the_snapshot_and_changes_no_key() {
-    use synod_kv::wire::{encode_cluster_command, is_for_hosts};
+    use synod_kv_core::wire::{encode_cluster_command, is_for_hosts};
     use synod_lifecycle::{ClusterCommand, FeatureLevel};
 
     let command = encode_cluster_command(&ClusterCommand::RaiseLevel(FeatureLevel::LIFECYCLE));
@@ -85,7 +85,7 @@ fn equal_states_give_equal_bytes_however_they_came_about() {
         log.open(MIN_LEASE_MS);
     }
     for log in [&mut one, &mut other] {
-        let session = synod_kv::message::SessionId(1);
+        let session = synod_kv_core::message::SessionId(1);
         log.write(session, 1, put("a", "1"));
         log.write(session, 2, put("b", "1"));
     }

@@ -4,12 +4,12 @@ use crate::client;
 use crate::client::{Log, bytes, put, stored};
 use synod_codec::encode;
 use synod_engine::Random;
-use synod_kv::Cost;
-use synod_kv::limits::{
+use synod_kv_core::Cost;
+use synod_kv_core::limits::{
     MAX_CHANGE_BYTES, MAX_COMPARED_KEYS, MAX_KEPT_BYTES, MAX_TXN_ACTIONS, MAX_TXN_ANSWER_BYTES,
     MAX_UNANSWERED, MAX_VALUE_BYTES, MIN_LEASE_MS,
 };
-use synod_kv::message::{
+use synod_kv_core::message::{
     Action, Compare, Done, Entry, Op, Rejected, Relation, Response, SessionId, Span, Target, Txn,
     TxnDone, Written,
 };
@@ -344,7 +344,7 @@ fn large_answers_fill_the_window_of_a_session_and_the_lowest_command_opens_it_ag
     let (number, answered_below) = (10, 10);
     let op = Op::Txn(read());
     encode(
-        &synod_kv::message::Command::Write { session, number, answered_below, op },
+        &synod_kv_core::message::Command::Write { session, number, answered_below, op },
         &mut command,
     );
     assert!(matches!(log.apply_bytes(&command), Response::Written(Written::Txn(_))));

@@ -5,9 +5,9 @@ use bytes::{Bytes, BytesMut};
 use synod_codec::{encode, frame};
 use synod_consensus::Refusal;
 use synod_engine::{ClusterId, NodeId};
-use synod_kv::limits::MIN_LEASE_MS;
-use synod_kv::message::{Command, Op, Query, SessionId, Span};
-use synod_kv::wire::{
+use synod_kv_core::limits::MIN_LEASE_MS;
+use synod_kv_core::message::{Command, Op, Query, SessionId, Span};
+use synod_kv_core::wire::{
     Ask, Ended, Filter, FromClient, FromServer, Garbled, Goodbye, Hello, Leader, Limits, Outcome,
     PROTOCOL, Reply, Request, Watch, WatchMessage, Welcome, is_for_hosts, write_cancel,
     write_command, write_events, write_members, write_progress, write_query, write_services,

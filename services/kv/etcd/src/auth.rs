@@ -12,8 +12,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_auth::{AUTH, KV, Kind, NODE, Names, Need, Proof, ROOT, Rights, Standing};
-use synod_node::{Accounts, Gate, Security};
+use synod_auth_core::{AUTH, KV, Kind, NODE, Names, Need, Proof, ROOT, Rights, Standing};
+use synod_http::{Accounts, Gate, Security};
 use synod_tls::{Connector, Credential, Mode};
 use tokio::sync::watch;
 use tokio::time::timeout;

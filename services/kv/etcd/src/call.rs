@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HeaderValue};
-use synod_native::StoreHandle;
-use synod_node::{HttpServer, Origin};
+use synod_http::{HttpServer, Origin};
+use synod_kv_server::StoreHandle;
 use synod_tls::Stream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;

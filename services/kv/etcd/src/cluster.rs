@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use synod_auth::{AUTH, CLUSTER, KV};
-use synod_clerk::{NotOperated, Operator};
+use synod_auth_core::{AUTH, CLUSTER, KV};
 use synod_consensus::{Change, MemberRole};
 use synod_engine::NodeId;
-use synod_kv::mvcc::{Configure, Read, Write};
-use synod_native::Consistency;
+use synod_kv_client::{NotOperated, Operator};
+use synod_kv_core::mvcc::{Configure, Read, Write};
+use synod_kv_server::Consistency;
 use tokio::time::sleep;
 
 use crate::call::{Api, Call};
@@ -158,9 +158,9 @@ fn client_addresses(api: &Api) -> Vec<String> {
     api.store.status().log.members.iter().filter_map(address).collect()
 }
 
-fn clerk_options(api: &Api) -> synod_clerk::Options {
+fn clerk_options(api: &Api) -> synod_kv_client::Options {
     let cluster = Some(api.http.ids().0);
-    synod_clerk::Options { cluster, timeout_ms: CHANGE_TIMEOUT_MS, ..Default::default() }
+    synod_kv_client::Options { cluster, timeout_ms: CHANGE_TIMEOUT_MS, ..Default::default() }
 }
 
 pub(crate) fn role_of(api: &Api, id: u64) -> Result<MemberRole, Status> {

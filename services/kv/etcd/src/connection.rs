@@ -13,7 +13,7 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use synod_node::ConnectionSlot;
+use synod_http::ConnectionSlot;
 use synod_tls::Stream;
 use tokio::time::timeout;
 

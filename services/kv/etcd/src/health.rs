@@ -6,8 +6,8 @@ use axum::response::{IntoResponse, Response};
 use hyper::header::{ALLOW, CONTENT_TYPE};
 use hyper::{Method, StatusCode, Uri};
 use serde_json::Value;
-use synod_kv::mvcc::{Alarm, Read};
-use synod_native::Consistency;
+use synod_kv_core::mvcc::{Alarm, Read};
+use synod_kv_server::Consistency;
 
 use crate::call::Api;
 use crate::maintenance::alarm_name;

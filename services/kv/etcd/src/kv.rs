@@ -10,8 +10,8 @@ pub(crate) mod encoding;
 mod response;
 
 use prost::Message;
-use synod_kv::mvcc::{Done, Read, Write};
-use synod_native::Consistency;
+use synod_kv_core::mvcc::{Done, Read, Write};
+use synod_kv_server::Consistency;
 
 use crate::call::Call;
 use crate::limits::MAX_REQUEST_BYTES;

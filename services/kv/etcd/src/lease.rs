@@ -2,8 +2,8 @@
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
-use synod_kv::mvcc::{Done, LeaseId, Output, Read, Write};
-use synod_native::Consistency::Linearizable;
+use synod_kv_core::mvcc::{Done, LeaseId, Output, Read, Write};
+use synod_kv_server::Consistency::Linearizable;
 
 use crate::call::Call;
 use crate::kv::access::{check_lease, keys_of};

@@ -1,10 +1,10 @@
 //! The Maintenance service.
 
-use synod_auth::{CLUSTER, KV};
+use synod_auth_core::{CLUSTER, KV};
 use synod_consensus::MemberRole;
 use synod_engine::NodeId;
-use synod_kv::mvcc::{Alarm, Configure, Output, Read, Stats, Write};
-use synod_native::Consistency;
+use synod_kv_core::mvcc::{Alarm, Configure, Output, Read, Stats, Write};
+use synod_kv_server::Consistency;
 use synod_runtime::Operation;
 
 use crate::call::{Api, Call};

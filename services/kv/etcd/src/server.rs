@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use prometheus_client::registry::Registry;
-use synod_native::StoreHandle;
-use synod_net::{Arrival, Port};
-use synod_node::backup::Sources;
-use synod_node::{
+use synod_http::backup::Sources;
+use synod_http::{
     ConnectionSlot, ConnectionSlots, HttpServer, Protocol, SharedProtocol, SlotLimits,
     accept_passed,
 };
+use synod_kv_server::StoreHandle;
+use synod_net::{Arrival, Port};
 use synod_tls::{Refused, send_and_close};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;

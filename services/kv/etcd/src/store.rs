@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use synod_consensus::Refusal;
-use synod_kv::mvcc::{Done, Error, Read, Write};
-use synod_native::{CallError, Consistency};
+use synod_kv_core::mvcc::{Done, Error, Read, Write};
+use synod_kv_server::{CallError, Consistency};
 
 use crate::call::Api;
 use crate::{Code, Status};

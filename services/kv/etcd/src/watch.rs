@@ -16,8 +16,8 @@ use std::future::ready;
 use bytes::Bytes;
 use futures_util::stream;
 use prost::Message;
-use synod_kv::message::{Revision, Span};
-use synod_native::Compacted;
+use synod_kv_core::message::{Revision, Span};
+use synod_kv_server::Compacted;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::auth::{self, OpenCall};

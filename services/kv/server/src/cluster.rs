@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use synod_consensus::{MemberRole, Role};
 use synod_engine::NodeId;
-use synod_kv::message::Response;
-use synod_kv::wire::encode_cluster_command;
+use synod_http::HttpServer;
+use synod_kv_core::message::Response;
+use synod_kv_core::wire::encode_cluster_command;
 use synod_lifecycle::{ClusterCommand, ClusterState, FeatureLevel};
-use synod_node::HttpServer;
 use synod_runtime::{Handle, NodeStatus, Outcome, PeerVersion};
 use tokio::sync::oneshot;
 use tokio::time::sleep;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use synod_kv::wire::{
+use synod_http::{ConnectionSlot, Origin, send_and_close};
+use synod_kv_core::wire::{
     self, FromClient, Garbled, Goodbye, Hello, Limits, MEMBERS_PROTOCOL, OLDEST_PROTOCOL, PROTOCOL,
     Welcome,
 };
 use synod_net::{Arrival, Port};
-use synod_node::{ConnectionSlot, Origin, send_and_close};
 use synod_tls::{Credential, DENIED, Refused, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

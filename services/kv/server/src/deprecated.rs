@@ -1,6 +1,6 @@
 //! Released items that have a replacement.
 
-use synod_node::HttpServer;
+use synod_http::HttpServer;
 use synod_runtime::Call;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};

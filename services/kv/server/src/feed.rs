@@ -1,7 +1,7 @@
 //! The node's recent events, for all watches. The apply thread publishes them, and each connection
 //! reads at its own pace.
 //!
-//! The feed is the store's history ([`synod_kv`]), split into immutable blocks of whole revisions.
+//! The feed is the store's history ([`synod_kv_core`]), split into immutable blocks of whole revisions.
 //! A reader holds the lock only to fetch one block by revision, never while it encodes or sends. A
 //! slow reader therefore blocks neither the apply thread nor other readers. A reader that falls
 //! behind the retained history gets [`Compacted`].
@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 use prometheus_client::metrics::counter::Counter;
 use synod_codec::encode;
 use synod_io::sync::lock;
-use synod_kv::Store;
-use synod_kv::message::{Event, Revision};
-use synod_kv::mvcc::Settings;
+use synod_kv_core::Store;
+use synod_kv_core::message::{Event, Revision};
+use synod_kv_core::mvcc::Settings;
 use tokio::sync::{Semaphore, watch};
 
 /// Number of events at which a block accepts no more revisions.
@@ -322,10 +322,10 @@ impl Shared {
 mod tests {
     use bytes::Bytes;
     use synod_consensus::{Index, StateMachine};
-    use synod_kv::limits::MIN_LEASE_MS;
-    use synod_kv::message::{Command, Op, SessionId};
-    use synod_kv::mvcc::{LEVEL, Put, Write};
-    use synod_kv::wire::{encode_cluster_command, encode_write};
+    use synod_kv_core::limits::MIN_LEASE_MS;
+    use synod_kv_core::message::{Command, Op, SessionId};
+    use synod_kv_core::mvcc::{LEVEL, Put, Write};
+    use synod_kv_core::wire::{encode_cluster_command, encode_write};
     use synod_lifecycle::ClusterCommand;
 
     use super::*;

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Refusal;
-use synod_kv::message::{Response, Revision};
-use synod_kv::mvcc::{self, Configure, Done, Read, Reply, Settings, Write};
-use synod_kv::wire::encode_write;
+use synod_kv_core::message::{Response, Revision};
+use synod_kv_core::mvcc::{self, Configure, Done, Read, Reply, Settings, Write};
+use synod_kv_core::wire::encode_write;
 use synod_lifecycle::ClusterCommand;
 use synod_runtime::{Answer, Call, Handle, Leadership, NodeStatus, Operation, Outcome};
 use tokio::sync::{oneshot, watch};

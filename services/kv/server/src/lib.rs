@@ -1,5 +1,5 @@
 //! The server of the key-value store: the clerk's protocol over TCP, on top of the node's common
-//! interface ([`synod_node`]).
+//! interface ([`synod_http`]).
 //!
 //! ```text
 //!   clients ══TCP══▶ connection ──call_all──▶ synod_runtime::Handle

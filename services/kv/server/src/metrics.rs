@@ -3,7 +3,7 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use synod_node::ConnectionSlots;
+use synod_http::ConnectionSlots;
 
 use crate::feed::Feed;
 

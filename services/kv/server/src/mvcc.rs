@@ -1,4 +1,4 @@
-//! Serves the requests of [`synod_kv::mvcc`] in the native protocol.
+//! Serves the requests of [`synod_kv_core::mvcc`] in the native protocol.
 //!
 //! Most go to the node like any other request. The rest run as a [`Task`]: long reads, expensive
 //! writes, and requests whose permission depends on the keys of a lease.
@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_auth::{Kind, Names};
+use synod_auth_core::{Kind, Names};
 use synod_consensus::Refusal;
-use synod_kv::limits::{MAX_ANSWER_BYTES, MAX_RANGE_BYTES};
-use synod_kv::message::{Command, Revision, Span};
-use synod_kv::mvcc::{Done, Error, LeaseId, NO_LEASE, Op, Output, Read, Reply, Txn, Write};
-use synod_node::{Caller, Denial};
+use synod_http::{Caller, Denial};
+use synod_kv_core::limits::{MAX_ANSWER_BYTES, MAX_RANGE_BYTES};
+use synod_kv_core::message::{Command, Revision, Span};
+use synod_kv_core::mvcc::{Done, Error, LeaseId, NO_LEASE, Op, Output, Read, Reply, Txn, Write};
 use synod_runtime::{Outcome, Reply as _};
 
 use crate::handle::{CallError, Consistency, StoreHandle};

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::vec::Drain;
 
 use synod_consensus::Refusal;
+use synod_http::{IdPermutation, ReadinessProbe};
 use synod_io::sync::lock;
-use synod_kv::message::{Answer as KvAnswer, Response, Revision};
-use synod_kv::wire::{self, Leader};
-use synod_node::{IdPermutation, ReadinessProbe};
+use synod_kv_core::message::{Answer as KvAnswer, Response, Revision};
+use synod_kv_core::wire::{self, Leader};
 use synod_runtime::{Answer, Outcome, Reply};
 use tokio::sync::{Notify, oneshot};
 
@@ -378,8 +378,8 @@ mod tests {
 
     use bytes::BytesMut;
     use synod_engine::NodeId;
-    use synod_kv::message::{Entry, Query};
-    use synod_kv::wire::{FromServer, Outcome as WireOutcome};
+    use synod_kv_core::message::{Entry, Query};
+    use synod_kv_core::wire::{FromServer, Outcome as WireOutcome};
 
     use super::*;
 

@@ -20,11 +20,11 @@
 //! duplicate. Users therefore see session ids only through a [`Veil`].
 
 use bytes::Bytes;
-use synod_auth::{CLUSTER, Kind, Names};
-use synod_kv::message::{Action, Command, Op, Query, Span, Txn};
-use synod_kv::mvcc::{self, Read, Write};
-use synod_kv::wire::Ask;
-use synod_node::{Caller, Denial, IdPermutation};
+use synod_auth_core::{CLUSTER, Kind, Names};
+use synod_http::{Caller, Denial, IdPermutation};
+use synod_kv_core::message::{Action, Command, Op, Query, Span, Txn};
+use synod_kv_core::mvcc::{self, Read, Write};
+use synod_kv_core::wire::Ask;
 
 pub(crate) const KV: &str = "kv";
 
@@ -216,7 +216,7 @@ fn number(bytes: &[u8]) -> Option<(u64, &[u8])> {
 
 #[cfg(test)]
 mod tests {
-    use synod_kv::message::{Expect, SessionId};
+    use synod_kv_core::message::{Expect, SessionId};
 
     use super::*;
 

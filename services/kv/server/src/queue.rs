@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use synod_kv::message::{Query, Revision, Txn};
+use synod_kv_core::message::{Query, Revision, Txn};
 
 use crate::mvcc::{Task, read_bytes};
 use crate::watched::Question;

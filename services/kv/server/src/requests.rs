@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use synod_kv::Cost;
-use synod_kv::limits::{MAX_COMMAND_BYTES, MAX_COMPARED_KEYS, MAX_KEY_BYTES};
-use synod_kv::message::{Query, Txn};
-use synod_kv::wire::admin::{Message, read_from_client};
-use synod_kv::wire::{
+use synod_kv_core::Cost;
+use synod_kv_core::limits::{MAX_COMMAND_BYTES, MAX_COMPARED_KEYS, MAX_KEY_BYTES};
+use synod_kv_core::message::{Query, Txn};
+use synod_kv_core::wire::admin::{Message, read_from_client};
+use synod_kv_core::wire::{
     self, Ended, FromClient, Goodbye, Outcome, Request, WatchMessage, write_watch_message,
 };
 use synod_runtime::{Call, Operation};

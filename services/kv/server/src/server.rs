@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use prometheus_client::registry::Registry;
 use synod_consensus::Contact;
 use synod_engine::{ClusterId, NodeId};
-use synod_kv::wire::{Goodbye, Leader, NodeReport, ServiceReport};
-use synod_net::{Arrival, Port};
-use synod_node::{
+use synod_http::{
     ConnectionSlot, ConnectionSlots, Hosted, HttpLimits, HttpServer, NodeAddresses, Page, Protocol,
     SharedProtocol, SlotLimits, accept_shared,
 };
+use synod_kv_core::wire::{Goodbye, Leader, NodeReport, ServiceReport};
+use synod_net::{Arrival, Port};
 use synod_runtime::Handle;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime;

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Map, Value};
 use synod_engine::NodeId;
-use synod_kv::message::Query;
-use synod_node::{ConnectionSlots, Needs, ReadinessProbe, Service};
+use synod_http::{ConnectionSlots, Needs, ReadinessProbe, Service};
+use synod_kv_core::message::Query;
 use synod_runtime::{Call, Handle, NodeStatus};
 
 use crate::http::Gateway;

@@ -12,9 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::Epoch;
 use synod_engine::Instant;
-use synod_kv::LeaseTimers;
-use synod_kv::message::{Command, Response};
-use synod_kv::mvcc::{Done, Output};
+use synod_kv_core::LeaseTimers;
+use synod_kv_core::message::{Command, Response};
+use synod_kv_core::mvcc::{Done, Output};
 use synod_replica::{Duties, Orders};
 
 use crate::watched::Watched;
@@ -164,8 +164,8 @@ fn encoded(command: &Command) -> Bytes {
 #[cfg(test)]
 mod tests {
     use synod_consensus::{Batch, Index, Payload};
-    use synod_kv::mvcc::{LEVEL, Write};
-    use synod_kv::wire::encode_cluster_command;
+    use synod_kv_core::mvcc::{LEVEL, Write};
+    use synod_kv_core::wire::encode_cluster_command;
     use synod_lifecycle::ClusterCommand;
     use synod_replica::Replica;
 

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_consensus::{Index, RestoreError, StateMachine};
-use synod_kv::Store;
-use synod_kv::message::{Answer, Query, Response, Revision, Span};
-use synod_kv::mvcc::{Done, Error, Output, Range, Read, Reply};
-use synod_kv::wire::is_compaction;
+use synod_kv_core::Store;
+use synod_kv_core::message::{Answer, Query, Response, Revision, Span};
+use synod_kv_core::mvcc::{Done, Error, Output, Range, Read, Reply};
+use synod_kv_core::wire::is_compaction;
 use synod_lifecycle::ClusterState;
 use tokio::sync::watch;
 

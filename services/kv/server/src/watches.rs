@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_kv::limits::MAX_KEY_BYTES;
-use synod_kv::message::{Event, Revision, Span};
-use synod_kv::wire::{
+use synod_http::Denial;
+use synod_kv_core::limits::MAX_KEY_BYTES;
+use synod_kv_core::message::{Event, Revision, Span};
+use synod_kv_core::wire::{
     Ended, Filter, MAX_EVENTS_BYTES, Watch, WatchMessage, write_events, write_progress,
     write_watch_message,
 };
-use synod_node::Denial;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

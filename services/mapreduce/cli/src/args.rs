@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use synod_cli::exit::{Failure, Result};
-use synod_mapreduce::{Code, Items, Order, Spec, TableOptions};
+use synod_mapreduce_runner::{Code, Items, Order, Spec, TableOptions};
 
 use super::hadoop::HadoopArgs;
 use super::table_args::{NumberArgs, Selection, TableArgs};

@@ -6,9 +6,9 @@ use std::time::Duration;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
-use synod_mapreduce::cluster::{Cluster, ClusterError};
-use synod_mapreduce::{Spec, Status};
 use synod_mapreduce_client::Outcome;
+use synod_mapreduce_runner::cluster::{Cluster, ClusterError};
+use synod_mapreduce_runner::{Spec, Status};
 
 use crate::place::PlaceArgs;
 use crate::progress::Progress;

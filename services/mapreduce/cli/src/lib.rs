@@ -16,7 +16,7 @@ use clap::{Args, Subcommand};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
-use synod_mapreduce::{Jobs, Kind, Launch, Spec};
+use synod_mapreduce_runner::{Jobs, Kind, Launch, Spec};
 
 use args::{BuiltIn, RunArgs};
 use place::{PlaceArgs, RunOn};
@@ -111,14 +111,14 @@ pub enum Job {
 
 /// Runs `synod job`.
 pub fn run(args: JobArgs) -> Result<Exit> {
-    synod_mapreduce::find_nodes_with(|hosts| {
+    synod_mapreduce_runner::find_nodes_with(|hosts| {
         synod_cli::target::addresses_in_url(hosts).map_err(|failure| failure.what)
     });
     let JobArgs { place, job } = args;
     match &job {
         Job::Worker(_) if Launch::is_worker() => Launch::serve(),
         Job::Worker(args) => return worker::run(&place, args),
-        Job::ClusterStep => synod_mapreduce::cluster::run_step(),
+        Job::ClusterStep => synod_mapreduce_runner::cluster::run_step(),
         Job::Hadoop(_) | Job::SparkAttempt => return run_locally(job),
         _ => {}
     }
@@ -180,14 +180,14 @@ fn start(spec: Spec, json: bool) -> Result<Exit> {
 }
 
 /// The job of this number, or the latest.
-fn find(jobs: &Jobs, id: Option<&str>, json: bool) -> Result<synod_mapreduce::Job> {
+fn find(jobs: &Jobs, id: Option<&str>, json: bool) -> Result<synod_mapreduce_runner::Job> {
     jobs.find(id).map_err(|error| match error.kind {
         Kind::Usage => Failure::new(Exit::No, error).in_json(json),
         _ => failure(error).in_json(json),
     })
 }
 
-fn cancel(job: &synod_mapreduce::Job, json: bool) -> Result<Exit> {
+fn cancel(job: &synod_mapreduce_runner::Job, json: bool) -> Result<Exit> {
     let ran = job.cancel().map_err(|error| failure(error).in_json(json))?;
     if json {
         let state = if ran { "cancelling" } else { "cancelled" };
@@ -205,7 +205,7 @@ fn launch(jobs: Jobs) -> Result<Launch> {
     Ok(Launch { jobs, worker })
 }
 
-fn failure(error: synod_mapreduce::JobError) -> Failure {
+fn failure(error: synod_mapreduce_runner::JobError) -> Failure {
     let exit = match error.kind {
         Kind::Usage => Exit::Usage,
         Kind::Failed | Kind::Cancelled => Exit::NotDone,
@@ -215,6 +215,6 @@ fn failure(error: synod_mapreduce::JobError) -> Failure {
 }
 
 /// Prints a status as JSON.
-fn print_status(status: &synod_mapreduce::Status) {
+fn print_status(status: &synod_mapreduce_runner::Status) {
     print_json(&serde_json::to_value(status).expect("a status is plain data"));
 }

@@ -4,8 +4,8 @@ use std::io::{IsTerminal, Write};
 
 use synod_cli::exit::{Exit, Result};
 use synod_cli::note;
-use synod_mapreduce::status::{WARNING, duration, size};
-use synod_mapreduce::{JobError, State, Status};
+use synod_mapreduce_runner::status::{WARNING, duration, size};
+use synod_mapreduce_runner::{JobError, State, Status};
 
 use super::hadoop::report::Log;
 use super::{failure, print_status};

@@ -3,8 +3,8 @@
 use synod_cli::exit::{Exit, Result};
 use synod_cli::outln;
 use synod_cli::output::{table, write_raw};
-use synod_mapreduce::status::{duration, size};
-use synod_mapreduce::{Job, Jobs, Kind, State, Status};
+use synod_mapreduce_runner::status::{duration, size};
+use synod_mapreduce_runner::{Job, Jobs, Kind, State, Status};
 
 use super::{failure, print_status};
 

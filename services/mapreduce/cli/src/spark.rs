@@ -8,9 +8,9 @@ use std::{env, io};
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::{interrupt, note};
-use synod_mapreduce::spark::{Spark, Watcher};
-use synod_mapreduce::store::split_remote;
-use synod_mapreduce::{Jobs, Spec, Status};
+use synod_mapreduce_runner::spark::{Spark, Watcher};
+use synod_mapreduce_runner::store::split_remote;
+use synod_mapreduce_runner::{Jobs, Spec, Status};
 
 use super::progress::Progress;
 use super::{Job, stdin};
@@ -55,7 +55,8 @@ fn connect(master: &str, spec: &Spec) -> Result<Spark> {
 
 /// Runs `synod job spark-attempt`.
 pub(super) fn serve_attempt() -> Result<Exit> {
-    synod_mapreduce::spark::serve_attempt().map_err(|error| Failure::new(Exit::Fatal, error))?;
+    synod_mapreduce_runner::spark::serve_attempt()
+        .map_err(|error| Failure::new(Exit::Fatal, error))?;
     Ok(Exit::Done)
 }
 

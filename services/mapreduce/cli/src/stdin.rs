@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_mapreduce::Spec;
+use synod_mapreduce_runner::Spec;
 use tempfile::TempDir;
 
 const FOLDER_PREFIX: &str = "synod-stdin-";

@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 use synod_cli::exit::{Failure, Result};
-use synod_mapreduce::{TableFormat, TableOptions};
+use synod_mapreduce_runner::{TableFormat, TableOptions};
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Format {

@@ -1,4 +1,4 @@
-//! Requests to the service `jobs` of a cluster. To run a job, use `synod_mapreduce::cluster`.
+//! Requests to the service `jobs` of a cluster. To run a job, use `synod_mapreduce_runner::cluster`.
 //!
 //! | part | protocol |
 //! |---|---|
@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use synod_jobs::cluster::{AttemptLog, JobId, JobView, Response, Seal, Submission, WorkerView};
+use synod_mapreduce_core::cluster::{
+    AttemptLog, JobId, JobView, Response, Seal, Submission, WorkerView,
+};
 use synod_net::http::{self, Request, StatusCode, Timeouts};
 pub use synod_net::{Error, Outcome};
 use synod_net::{Failover, Retry};

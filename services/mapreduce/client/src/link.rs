@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode, frame};
-use synod_jobs::cluster::{Orders, Report, WorkerId};
+use synod_mapreduce_core::cluster::{Orders, Report, WorkerId};
 use synod_net::http::{Client, Request, Timeouts};
 use synod_net::{Error, Failover, Framed, Retry};
 use synod_tls::{Connector, Stream};

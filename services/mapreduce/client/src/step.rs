@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_jobs::cluster::{Assignment, Fetch, JobId, WorkerId};
-use synod_jobs::{Attempt, Failure, Output};
+use synod_mapreduce_core::cluster::{Assignment, Fetch, JobId, WorkerId};
+use synod_mapreduce_core::{Attempt, Failure, Output};
 
 /// The arguments of the program that executes a step.
 pub const ARGUMENTS: [&str; 2] = ["job", "cluster-step"];

@@ -1,7 +1,7 @@
 //! A program that runs jobs, and is its own worker:
 //!
 //! ```sh
-//! cargo run --release -p synod-mapreduce --example jobs -- words 'books/*.txt' counts
+//! cargo run --release -p synod-mapreduce-runner --example jobs -- words 'books/*.txt' counts
 //! ```
 //!
 //! `words` are the functions below; `count` and `sort` are built in; `map` runs the program that comes after the output.
@@ -9,7 +9,9 @@
 
 use std::path::PathBuf;
 
-use synod_mapreduce::{Code, Emit, Failed, Items, JobError, MapReduce, Order, Spec, Values, run};
+use synod_mapreduce_runner::{
+    Code, Emit, Failed, Items, JobError, MapReduce, Order, Spec, Values, run,
+};
 
 /// Counts the occurrences of each word.
 struct Words;

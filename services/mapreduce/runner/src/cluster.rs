@@ -13,10 +13,10 @@ mod submit;
 use std::time::Duration;
 use std::{fmt, io};
 
-use synod_files::Options;
-use synod_jobs::Tally;
-use synod_jobs::cluster::{JobId, JobView, Stage, WorkerView};
+use synod_fs_client::Options;
 use synod_mapreduce_client::{Client, Error as RequestError};
+use synod_mapreduce_core::Tally;
+use synod_mapreduce_core::cluster::{JobId, JobView, Stage, WorkerView};
 
 use crate::remote::{self, block_on};
 use crate::status::{Failed, Phase, Worker};
@@ -44,7 +44,7 @@ type Result<T> = std::result::Result<T, ClusterError>;
 /// A connection to a cluster.
 pub struct Cluster {
     jobs: Client,
-    files: synod_files::Client,
+    files: synod_fs_client::Client,
     addresses: Vec<String>,
     /// The directory of the file system for the folders of jobs whose output is not there.
     pub staging: String,
@@ -54,7 +54,7 @@ impl Cluster {
     /// A client of the nodes at these addresses. They also serve paths that begin with `synod:///`.
     #[must_use]
     pub fn new(addresses: Vec<String>, timeout: Duration) -> Self {
-        let files = synod_files::Client::new(addresses.clone(), Options::default());
+        let files = synod_fs_client::Client::new(addresses.clone(), Options::default());
         remote::set_default(files.clone());
         let jobs = Client::new(addresses.clone(), timeout);
         Self { jobs, files, addresses, staging: "/.jobs".into() }
@@ -147,7 +147,7 @@ impl Cluster {
     fn wait(&self, id: JobId, watch: &mut dyn FnMut(&Status)) -> Result<Status> {
         // The user may have named a single node, which may fail while the job runs.
         let servers = block_on(self.files.servers())?.unwrap_or_default().into_iter();
-        let members = servers.filter(|(id, _)| !synod_files::disks::is_disk(*id));
+        let members = servers.filter(|(id, _)| !synod_fs_client::disks::is_disk(*id));
         let others = (members.map(|(_, member)| member.address))
             .filter(|other| !self.addresses.contains(other));
         let jobs =

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use synod_jobs::Failure;
+use synod_mapreduce_core::Failure;
 
 /// The result of a step in a task.
 pub(crate) type Try<T> = Result<T, Failure>;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use synod_jobs::{Counters, Failure};
+use synod_mapreduce_core::{Counters, Failure};
 
 use crate::sort::source::Values;
 
@@ -12,7 +12,7 @@ pub type Failed = Box<dyn std::error::Error + Send + Sync>;
 /// A job in Rust. One value is made for each task, so that it may keep what it needs between records.
 ///
 /// ```
-/// use synod_mapreduce::{Emit, Failed, MapReduce, Values};
+/// use synod_mapreduce_runner::{Emit, Failed, MapReduce, Values};
 ///
 /// /// How many bytes were answered to each address, from the log of a web server.
 /// struct Traffic;

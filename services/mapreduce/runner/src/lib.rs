@@ -1,14 +1,14 @@
 //! MapReduce on one machine or on a [cluster]: any program, Rust functions, or built-in jobs, over files of any size.
 //!
 //! A job runs one worker process per core. The tasks of a dead worker are run again. Results are
-//! recorded, so an interrupted job can be resumed. The coordinator is the pure state machine of [`synod_jobs`].
+//! recorded, so an interrupted job can be resumed. The coordinator is the pure state machine of [`synod_mapreduce_core`].
 //!
 //! # A job in Rust
 //!
 //! The program that runs a job is its own worker: [`run`] starts further copies of it.
 //!
 //! ```no_run
-//! use synod_mapreduce::{Code, Emit, Failed, MapReduce, Spec, Values};
+//! use synod_mapreduce_runner::{Code, Emit, Failed, MapReduce, Spec, Values};
 //!
 //! struct Words;
 //!
@@ -30,9 +30,9 @@
 //!     }
 //! }
 //!
-//! fn main() -> Result<(), synod_mapreduce::JobError> {
+//! fn main() -> Result<(), synod_mapreduce_runner::JobError> {
 //!     let spec = Spec::new(Code::Functions, vec!["books/*.txt".into()], Some("counts".into()));
-//!     let done = synod_mapreduce::run(spec, || Box::new(Words))?;
+//!     let done = synod_mapreduce_runner::run(spec, || Box::new(Words))?;
 //!     println!("{} bytes in counts/mr-out-*", done.output_bytes);
 //!     Ok(())
 //! }

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
 
 use synod_codec::{decode, encode, frame};
-use synod_jobs::Message;
+use synod_mapreduce_core::Message;
 use synod_net::Framed;
 
 const MAX_MESSAGE_BYTES: usize = 256 << 20;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use synod_engine::{Engine, Input, To};
 use synod_io::driver::{Action, Driver};
 use synod_io::{clock, random};
-use synod_jobs::{Config, End, Event, Node, Request, Timer, View};
+use synod_mapreduce_core::{Config, End, Event, Node, Request, Timer, View};
 
 use crate::folder::remove;
 use crate::page::Page;
@@ -177,7 +177,7 @@ impl Coordinator<'_> {
         let View::Job { maps, reduces, workers } = self.driver.engine().view() else {
             return Status::default();
         };
-        let phase = |tally: synod_jobs::Tally| Phase {
+        let phase = |tally: synod_mapreduce_core::Tally| Phase {
             tasks: tally.tasks as u64,
             done: tally.done as u64,
             bytes: tally.bytes,
@@ -197,7 +197,7 @@ impl Coordinator<'_> {
             }),
         });
         let known = self.driver.engine().tasks();
-        let failures = known.into_iter().flat_map(synod_jobs::Tasks::all_failures);
+        let failures = known.into_iter().flat_map(synod_mapreduce_core::Tasks::all_failures);
         let failures = failures.map(|(attempt, failure)| Failed {
             attempt: attempt.to_string(),
             why: failure.to_string(),

@@ -63,12 +63,12 @@ impl Plan {
     }
 
     /// The path of an attempt's output.
-    pub(crate) fn output_of(&self, attempt: synod_jobs::Attempt) -> PathBuf {
+    pub(crate) fn output_of(&self, attempt: synod_mapreduce_core::Attempt) -> PathBuf {
         self.scratch.join(attempt.to_string())
     }
 
     /// The path of an attempt's log.
-    pub(crate) fn log_of(&self, attempt: synod_jobs::Attempt) -> PathBuf {
+    pub(crate) fn log_of(&self, attempt: synod_mapreduce_core::Attempt) -> PathBuf {
         self.folder.join("tasks").join(format!("{attempt}.log"))
     }
 
@@ -78,10 +78,12 @@ impl Plan {
     }
 
     /// The external program of a phase, if it has one.
-    pub(crate) fn program(&self, phase: synod_jobs::Phase) -> Option<&str> {
+    pub(crate) fn program(&self, phase: synod_mapreduce_core::Phase) -> Option<&str> {
         match (&self.spec.code, phase) {
-            (Code::Programs { map, .. }, synod_jobs::Phase::Map) => Some(map),
-            (Code::Programs { reduce, .. }, synod_jobs::Phase::Reduce) => reduce.as_deref(),
+            (Code::Programs { map, .. }, synod_mapreduce_core::Phase::Map) => Some(map),
+            (Code::Programs { reduce, .. }, synod_mapreduce_core::Phase::Reduce) => {
+                reduce.as_deref()
+            }
             _ => None,
         }
     }

@@ -16,4 +16,4 @@ mod shipment;
 pub(crate) use attempt::WORK_FOLDER;
 pub use attempt::{AttemptOptions, Finished, Segment, TIMEOUT_EXIT_CODE, Unpacked};
 pub use bundle::Bundle;
-pub use synod_jobs::{Attempt, Counters, Failure, Output, Phase, Task};
+pub use synod_mapreduce_core::{Attempt, Counters, Failure, Output, Phase, Task};

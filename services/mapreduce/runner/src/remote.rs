@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::path::PathBuf;
 use std::sync::{LazyLock, Mutex, OnceLock};
 
-use synod_files::{Change, Client, Error, File, Layout, Options, Path, Refusal};
+use synod_fs_client::{Change, Client, Error, File, Layout, Options, Path, Refusal};
 use tokio::runtime::{Builder, Runtime};
 
 const SCHEME: &str = "synod://";
@@ -107,7 +107,7 @@ impl<'a> Remote<'a> {
         })
     }
 
-    pub(crate) fn status(&self) -> io::Result<synod_files::Status> {
+    pub(crate) fn status(&self) -> io::Result<synod_fs_client::Status> {
         let (client, path) = self.resolve()?;
         wait(client.status(&path))
     }

@@ -1,6 +1,6 @@
 //! Brings the plan of a job up to date with its input before the job is resumed.
 
-use synod_jobs::{Fact, Phase};
+use synod_mapreduce_core::{Fact, Phase};
 
 use crate::JobError;
 use crate::folder::remove;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use synod_jobs::{Attempt, Fact, Phase, Task, Tasks, Work};
+use synod_mapreduce_core::{Attempt, Fact, Phase, Task, Tasks, Work};
 
 use crate::local::Records;
 use crate::plan::Plan;

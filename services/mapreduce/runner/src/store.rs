@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use synod_files::{Change, Layout};
+use synod_fs_client::{Change, Layout};
 
 pub use crate::input::pattern::{matches, split_list};
 use crate::remote::{Remote, wait};
@@ -50,7 +50,7 @@ impl Entry {
         }
     }
 
-    fn remote(path: PathBuf, status: &synod_files::Status) -> Self {
+    fn remote(path: PathBuf, status: &synod_fs_client::Status) -> Self {
         Self {
             path,
             is_folder: status.is_directory(),
@@ -92,7 +92,7 @@ pub fn without_file_scheme(name: &str) -> &str {
     path.filter(|path| path.starts_with('/')).unwrap_or(name)
 }
 
-fn remote(path: &Path) -> io::Result<Option<(synod_files::Client, synod_files::Path)>> {
+fn remote(path: &Path) -> io::Result<Option<(synod_fs_client::Client, synod_fs_client::Path)>> {
     Remote::named(path).map(|remote| remote.resolve()).transpose()
 }
 

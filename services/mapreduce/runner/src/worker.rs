@@ -15,7 +15,7 @@ use synod_engine::{Engine, Input, NodeId, TaskId};
 use synod_io::driver::{Action, Driver};
 use synod_io::process::{Signal, signal_group};
 use synod_io::random;
-use synod_jobs::{Config, Event, Failure, Message, Node, Output, Request, Work};
+use synod_mapreduce_core::{Config, Event, Failure, Message, Node, Output, Request, Work};
 
 use crate::plan::Plan;
 use crate::work::{Factory, Progress, TaskContext};

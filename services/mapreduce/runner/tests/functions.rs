@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use synod_mapreduce::{Code, Emit, Failed, Jobs, Kind, Launch, MapReduce, Spec, Status, Values};
+use synod_mapreduce_runner::{
+    Code, Emit, Failed, Jobs, Kind, Launch, MapReduce, Spec, Status, Values,
+};
 
 /// Counts words, and panics on lines that match `is_bad`.
 struct Words {

@@ -1,4 +1,4 @@
-//! MapReduce in a node. This crate does the I/O, and [`synod_jobs::cluster`] makes the decisions.
+//! MapReduce in a node. This crate does the I/O, and [`synod_mapreduce_core::cluster`] makes the decisions.
 //!
 //! | module | contents |
 //! |---|---|
@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use synod_engine::NodeId;
-use synod_jobs::cluster::{DutyInput, Jobs, Orders, WorkerId};
-use synod_node::JsonService;
+use synod_http::JsonService;
+use synod_mapreduce_core::cluster::{DutyInput, Jobs, Orders, WorkerId};
 use synod_runtime::{DutiesHandle, Handle, Oneshot};
 
 pub use config::Config;

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use synod_engine::{ClusterId, NodeId};
+use synod_http::backup::external::ExternalData;
+use synod_http::{Lifecycle, Page, Setup};
 use synod_io::sync::lock;
-use synod_jobs::cluster::{Answer, Query, Stage, WorkerView};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
-use synod_node::backup::external::ExternalData;
-use synod_node::{Lifecycle, Page, Setup};
+use synod_mapreduce_core::cluster::{Answer, Query, Stage, WorkerView};
 use synod_runtime::Outcome;
 use tokio::task::spawn_blocking;
 

@@ -21,12 +21,14 @@ use axum::routing::post;
 use axum::{Extension, Router};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use synod_auth::{Kind, Names};
-use synod_files::Path;
+use synod_auth_core::{Kind, Names};
+use synod_fs_client::Path;
+use synod_http::{Caller, Calls, JsonService, Needs, RequestContext, refuse};
 use synod_io::clock;
-use synod_jobs::cluster::{Answer, Command, Grant, JobId, Jobs, Paths, Query, Stage, Submission};
 use synod_mapreduce_client::{About, Resume, link};
-use synod_node::{Caller, Calls, JsonService, Needs, RequestContext, refuse};
+use synod_mapreduce_core::cluster::{
+    Answer, Command, Grant, JobId, Jobs, Paths, Query, Stage, Submission,
+};
 use synod_runtime::Outcome;
 
 use crate::SERVICE;

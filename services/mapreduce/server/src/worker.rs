@@ -1,4 +1,4 @@
-//! A worker of a cluster. It drives the pure [`synod_jobs::cluster::Worker`].
+//! A worker of a cluster. It drives the pure [`synod_mapreduce_core::cluster::Worker`].
 //!
 //! `uplink` keeps the link to the leader, `process` runs each step in a child process, and
 //! `shuffle` serves and fetches map output. The worker itself holds no data in memory.
@@ -18,12 +18,12 @@ use std::time::Duration;
 
 use synod_engine::{NodeId, Sound};
 use synod_io::random;
-use synod_jobs::cluster::{
-    self, Assignment, Effect, Fetch, FetchError, HEARTBEAT_MS, Orders, WorkId, WorkerId, WorkerInfo,
-};
-use synod_jobs::{Failure, Output};
 use synod_mapreduce_client::link::Up;
 use synod_mapreduce_client::step::{Order, Scratch};
+use synod_mapreduce_core::cluster::{
+    self, Assignment, Effect, Fetch, FetchError, HEARTBEAT_MS, Orders, WorkId, WorkerId, WorkerInfo,
+};
+use synod_mapreduce_core::{Failure, Output};
 use synod_runtime::{DiskReserve, FreeSpace};
 use synod_tls::{Connector, Tls};
 use tokio::net::TcpListener;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use synod_engine::{Violation, Without};
-use synod_jobs::{Node, Phase, Tasks};
+use synod_mapreduce_core::{Node, Phase, Tasks};
 use synod_sim::{ClientId, Outside, Verdict, Workload};
 
 use crate::machine::{COUNTER, Job, Machine, RECORDS_PER_MAP};

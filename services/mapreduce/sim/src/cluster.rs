@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use synod_consensus::{Options, Scripted};
 use synod_engine::{NodeId, Random, Sound, Unchecked, Without};
-use synod_jobs::cluster::{Jobs, Stage};
-pub use synod_jobs::rules::{MEANINGS, RULES};
+use synod_mapreduce_core::cluster::{Jobs, Stage};
+pub use synod_mapreduce_core::rules::{MEANINGS, RULES};
 use synod_raft::Raft;
 use synod_sim::replicated::{Fronted, Replicated};
 use synod_sim::{Chance, Mix, Plan, Run, Sim, Transport};

@@ -7,12 +7,12 @@ use std::rc::Rc;
 
 use serde_json::{Value, json};
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
-use synod_jobs::invariants::Safety;
-use synod_jobs::{
+use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, running};
+use synod_mapreduce_core::invariants::Safety;
+use synod_mapreduce_core::{
     Attempt, Config, Doing, End, Fact, Message, Node, Order, Phase, Request, Storage, Task, Tasks,
     View,
 };
-use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, running};
 use synod_sim::{Entry, Sim, Transport};
 
 use crate::checker::Checker;

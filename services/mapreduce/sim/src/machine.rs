@@ -6,7 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use synod_engine::{Input, NodeId, TaskId, Token, Without};
-use synod_jobs::{Attempt, Counters, Event, Failure, Node, Output, Phase, Request, Storage, Work};
+use synod_mapreduce_core::{
+    Attempt, Counters, Event, Failure, Node, Output, Phase, Request, Storage, Work,
+};
 use synod_sim::{App, Caller};
 
 type Context<'a> = synod_sim::AppContext<'a, Node<Without>, Machine>;

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use synod_engine::{NodeId, Random, Without};
-use synod_jobs::invariants::Safety;
-use synod_jobs::{Config, End, Node, Storage, Tasks};
+use synod_mapreduce_core::invariants::Safety;
+use synod_mapreduce_core::{Config, End, Node, Storage, Tasks};
 use synod_sim::{Chance, Mix, Plan, Run, Sim, Transport};
 
 use crate::checker::Checker;
@@ -17,10 +17,10 @@ use crate::machine::{Job, Machine};
 const LOCAL_RULES: usize = 4;
 
 /// The names of the rules.
-pub const RULES: &[&str] = synod_jobs::rules::RULES.split_at(LOCAL_RULES).0;
+pub const RULES: &[&str] = synod_mapreduce_core::rules::RULES.split_at(LOCAL_RULES).0;
 
 /// The description of each rule.
-pub const MEANINGS: &[&str] = synod_jobs::rules::MEANINGS.split_at(LOCAL_RULES).0;
+pub const MEANINGS: &[&str] = synod_mapreduce_core::rules::MEANINGS.split_at(LOCAL_RULES).0;
 
 /// The mixes of faults that a job survives.
 pub const MIXES: &[Mix] = &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::SLOW_DISKS, Mix::CALM];

@@ -2,8 +2,8 @@
 //! permanently, and report each step.
 //!
 //! ```no_run
-//! use synod_decree::console::{Answer, Question, ask_any};
-//! use synod_decree::{Config, Node, Peers, Value};
+//! use synod_paxos_server::console::{Answer, Question, ask_any};
+//! use synod_paxos_server::{Config, Node, Peers, Value};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let peers = [(1, "127.0.0.1:7401"), (2, "127.0.0.1:7402"), (3, "127.0.0.1:7403")];

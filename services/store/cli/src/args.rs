@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use synod_cli::absent::AbsentArgs;
 use synod_cli::listing::EscapeArgs;
 use synod_cli::target::ClusterArgs;
-use synod_store::{DEFAULT_KEYSPACE, Error, Level, Tuning};
+use synod_store_core::{DEFAULT_KEYSPACE, Error, Level, Tuning};
 
 /// The command line of `synod store`.
 #[derive(Args, Debug)]

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::target::Target;
-use synod_store::{Error, MAX_VALUE_BYTES};
 use synod_store_client::Client;
+use synod_store_core::{Error, MAX_VALUE_BYTES};
 
 use args::Command;
 pub use args::{StoreArgs, TuningArgs};

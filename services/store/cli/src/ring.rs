@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::json;
-use synod_clerk::{Joining, Operator, status_of};
 use synod_cli::exit::{self, Exit, Failure};
 use synod_cli::output::{print_json, print_json_list, table};
 use synod_cli::target::{ClusterArgs, Target};
 use synod_cli::{note, outln};
 use synod_consensus::{Change, MemberRole};
 use synod_engine::NodeId;
-use synod_store::{Conflicts, Error, Keyspace, Layout, NodeView, View};
+use synod_kv_client::{Joining, Operator, status_of};
 use synod_store_client::Client;
+use synod_store_core::{Conflicts, Error, Keyspace, Layout, NodeView, View};
 
 use crate::args::Keyspaces;
 

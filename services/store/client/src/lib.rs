@@ -27,7 +27,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_io::sync::lock;
 use synod_net::{Failover, Outcome, Retry};
-pub use synod_store::{
+pub use synod_store_core::{
     Answer, Call, Conflicts, Entry, Error, Guarantee, Keyspace, Level, Operation, Tuning, View,
 };
 use tokio::time::{Instant, timeout_at};
@@ -57,7 +57,7 @@ impl Client {
         Self {
             nodes: addresses.iter().cloned().map(Node::at).collect(),
             failover: Arc::new(Failover::new(addresses)),
-            keyspace: synod_store::DEFAULT_KEYSPACE.into(),
+            keyspace: synod_store_core::DEFAULT_KEYSPACE.into(),
             tuning: Tuning::default(),
             timeout: Duration::from_secs(5),
         }

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use synod_io::sync::lock;
 use synod_net::Outcome;
 use synod_net::http::{self, Request, StatusCode, Timeouts};
-use synod_store::{Answer, Call, Error};
+use synod_store_core::{Answer, Call, Error};
 use synod_tls::Connector;
 use tokio::sync::{Semaphore, oneshot};
 

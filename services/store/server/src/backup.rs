@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
-use synod_node::backup::external::{ExternalData, Sink, Source, Step, Transfer};
+use synod_http::backup::external::{ExternalData, Sink, Source, Step, Transfer};
 use synod_store_client::{Client, Error, Keyspace};
 use synod_tls::DENIED;
 

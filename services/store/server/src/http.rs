@@ -10,10 +10,12 @@ use axum::routing::{get, post};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use synod_auth::{Kind, Names};
+use synod_auth_core::{Kind, Names};
+use synod_http::{Caller, Calls, Denial, Hosted, JsonService, Needs, refuse};
 use synod_lifecycle::FeatureLevel;
-use synod_node::{Caller, Calls, Denial, Hosted, JsonService, Needs, refuse};
-use synod_store::{Answer, Call, Command, Entry, Error, MAX_VALUE_BYTES, Operation, RingChange};
+use synod_store_core::{
+    Answer, Call, Command, Entry, Error, MAX_VALUE_BYTES, Operation, RingChange,
+};
 
 use crate::query;
 use crate::server::{Rings, Server};

@@ -7,7 +7,7 @@
 //!                                          worker ──▶ Replica ──▶ tables, on disk
 //! ```
 //!
-//! A node hosts two groups for it: a replicated log of [`Ring`](synod_store::Ring)s, and the engine that [`seed`] makes,
+//! A node hosts two groups for it: a replicated log of [`Ring`](synod_store_core::Ring)s, and the engine that [`seed`] makes,
 //! which has the same members.
 
 mod backup;

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use synod_consensus::Role;
 use synod_engine::{ClusterId, NodeId};
+use synod_http::backup::external::ExternalData;
+use synod_http::{Lifecycle, Page, Setup};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
-use synod_node::backup::external::ExternalData;
-use synod_node::{Lifecycle, Page, Setup};
 use synod_runtime::Outcome;
-use synod_store::{NodeView, View};
+use synod_store_core::{NodeView, View};
 
 use crate::relay;
 use crate::server::{Rings, Server};

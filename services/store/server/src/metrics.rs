@@ -3,7 +3,7 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use synod_store::{Answer, Error, View};
+use synod_store_core::{Answer, Error, View};
 
 /// Clones count together.
 #[derive(Clone, Default)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use synod_runtime::Disk;
-use synod_store::{Request, View};
+use synod_store_core::{Request, View};
 use tokio::time::sleep;
 
 use crate::relay::members;

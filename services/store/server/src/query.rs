@@ -4,7 +4,7 @@
 use axum::http::{Method, Uri};
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
-use synod_store::{Call, Operation, Tuning};
+use synod_store_core::{Call, Operation, Tuning};
 
 /// Parses the call. An unknown parameter is an error, because it may be a mistyped `w`.
 pub(crate) fn call(method: &Method, uri: &Uri, body: Bytes) -> Result<Call, String> {
@@ -50,7 +50,7 @@ fn decoded(text: &str) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use synod_store::Level;
+    use synod_store_core::Level;
 
     use super::*;
 

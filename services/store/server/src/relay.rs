@@ -1,5 +1,5 @@
 //! Connects the engine to the log of rings. On each change, passes committed rings
-//! to the engine, and the engine's proposals to the leader's [`RingProposer`](synod_store::RingProposer).
+//! to the engine, and the engine's proposals to the leader's [`RingProposer`](synod_store_core::RingProposer).
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use synod_consensus::{MemberRole, Role, Status};
 use synod_lifecycle::ClusterState;
 use synod_runtime::DutiesHandle;
-use synod_store::{Command, Members, Request, Ring};
+use synod_store_core::{Command, Members, Request, Ring};
 use tokio::time::sleep;
 
 use crate::server::{Rings, Server};

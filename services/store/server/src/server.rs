@@ -4,12 +4,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 
 use synod_engine::{GroupId, Sound, TaskId, Token};
+use synod_http::Hosted;
 use synod_io::sync::lock;
 use synod_lifecycle::ClusterState;
-use synod_node::Hosted;
 use synod_runtime::solo::User;
 use synod_runtime::{AnyNode, AnySeed, EngineHandle, Handle, NodeConfig, Oneshot};
-use synod_store::{
+use synod_store_core::{
     Answer, Batch, Call, Config, Error, Event, Request, Ring, RingProposer, Store, View,
 };
 use tokio::sync::{Notify, oneshot};

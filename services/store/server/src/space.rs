@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use synod_runtime::{DiskReserve, NodeConfig};
-use synod_store::Space;
+use synod_store_core::Space;
 
 /// The output of a compaction of fjall's first two levels, at their usual size.
 const COMPACTION_BYTES: u64 = 320 << 20;

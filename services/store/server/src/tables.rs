@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
-use synod_store::{Backlog, Disk, Fault, Visitor};
+use synod_store_core::{Backlog, Disk, Fault, Visitor};
 
 pub(crate) use reclaim::Reclaimer;
 

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use synod_engine::TaskId;
 use synod_lifecycle::DiskUsage;
 use synod_runtime::EngineHandle;
-use synod_store::{Backlog, Batch, Config, Disk, DiskIncarnation, Done, Fault, Replica, Store};
+use synod_store_core::{
+    Backlog, Batch, Config, Disk, DiskIncarnation, Done, Fault, Replica, Store,
+};
 
 use crate::server::Mail;
 use crate::space::{Allowance, Volume};

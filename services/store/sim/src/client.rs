@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use synod_check::regular::{Act, Input, Output};
 use synod_sim::Rng;
-use synod_store::{Answer, Call, DEFAULT_KEYSPACE, Level, Operation, Tuning};
+use synod_store_core::{Answer, Call, DEFAULT_KEYSPACE, Level, Operation, Tuning};
 
 /// A call, with its representation for the checker.
 pub type Asked = (Call, Input);

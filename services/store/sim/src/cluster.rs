@@ -7,7 +7,7 @@ use synod_check::regular::{Recorded, check};
 use synod_check::{Operation, Return};
 use synod_engine::{Engine, NodeId, Unchecked, Violation, Without};
 use synod_sim::{ClientId, Outside, Plan, Sim, Verdict, Workload};
-use synod_store::{Answer, Call, Config, Error, Guarantee, Members};
+use synod_store_core::{Answer, Call, Config, Error, Guarantee, Members};
 
 use crate::machine::{Machine, Node, Shared, World};
 use crate::{Client, deletions, shown};

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use synod_check::regular::{Act, Recorded};
-use synod_store::Guarantee;
+use synod_store_core::Guarantee;
 
 /// Fails if a final read shows a value that was acknowledged before a weak deletion without a
 /// context began. Both maps are keyed by call; `guarantees` has the acknowledged calls.

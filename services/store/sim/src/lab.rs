@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use synod_engine::{Engine, NodeId, Unchecked, Without};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, running};
 use synod_sim::{ClientId, Entry, Sim, Transport};
-use synod_store::{
+use synod_store_core::{
     Call, Command, Config, Conflicts, Job, Keyspace, Level, Message, Outcome, Row, Tuning,
 };
 
@@ -35,8 +35,8 @@ pub const LAB: Spec = Spec {
         Setting::number("w", "W, write quorum", 1, 5, 2).live(),
         Setting::number("r", "R, read quorum", 1, 5, 2).live(),
     ],
-    rules: synod_store::RULES,
-    meanings: synod_store::MEANINGS,
+    rules: synod_store_core::RULES,
+    meanings: synod_store_core::MEANINGS,
     invariants: &[(
         REGULAR,
         "A read returns every acknowledged value that no write has replaced, and no replaced value. This needs W + R > N.",

@@ -23,5 +23,5 @@ mod trial;
 
 pub use client::{Asked, Client, shown};
 pub use lab::LAB;
-pub use synod_store::{MEANINGS, RULES};
+pub use synod_store_core::{MEANINGS, RULES};
 pub use trial::{MIXES, POINTS, TRANSPORTS, run};

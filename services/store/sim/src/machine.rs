@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synod_engine::{Input, NodeId, TaskId, Token, Without};
 use synod_sim::{App, AppContext, Caller, ClientId};
-use synod_store::{
+use synod_store_core::{
     Answer, Backlog, Batch, Call, Command, Config, Disk, DiskIncarnation, Error, Event, Fault,
     Members, Replica, Request, Ring, Space, Store, Visitor,
 };

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synod_engine::{NodeId, Without};
 use synod_sim::{Mix, Odds, Plan, Span};
-use synod_store::{Call, Command, Config, Conflicts, Keyspace, Level, Operation, Tuning};
+use synod_store_core::{Call, Command, Config, Conflicts, Keyspace, Level, Operation, Tuning};
 
 use crate::cluster::Cluster;
 

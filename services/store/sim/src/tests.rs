@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synod_engine::{Engine, NodeId, Sometimes, Without};
 use synod_sim::{Mix, Plan, Verdict};
-use synod_store::{
+use synod_store_core::{
     Call, Command, Config, Conflicts, Error, Guarantee, Holdings, Keyspace, Level, MAX_SIBLINGS,
     Operation, Tuning,
 };
@@ -289,7 +289,7 @@ fn a_node_whose_disk_is_full_can_leave() {
 #[test]
 fn a_stand_in_takes_any_number_of_writes_and_keeps_them_over_a_restart() {
     let mut scenario = scenario(5, config(), 1);
-    let [owners, _] = synod_store::Layout::of(scenario.world.borrow().ring.clone())
+    let [owners, _] = synod_store_core::Layout::of(scenario.world.borrow().ring.clone())
         .locate("default", "k".into())
         .unwrap();
     owners.iter().for_each(|owner| scenario.kill(owner.0));

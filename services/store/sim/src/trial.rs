@@ -10,7 +10,9 @@ use std::time::Duration;
 use synod_check::Operation;
 use synod_engine::{Engine, NodeId, Random, Without};
 use synod_sim::{Mix, Plan, Run, Transport};
-use synod_store::{Command, Config, Conflicts, DiskIncarnation, Keyspace, Layout, Level, Tuning};
+use synod_store_core::{
+    Command, Config, Conflicts, DiskIncarnation, Keyspace, Layout, Level, Tuning,
+};
 
 use crate::cluster::{Cluster, Nodes, PATIENCE};
 use crate::{Client, shown};

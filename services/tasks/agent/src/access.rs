@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use axum::http::StatusCode;
 use synod_io::sync::lock;
-use synod_tasks::{ContainerId, ExecutorId, ExecutorKind, FrameworkId};
+use synod_tasks_core::{ContainerId, ExecutorId, ExecutorKind, FrameworkId};
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 

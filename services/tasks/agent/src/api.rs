@@ -18,12 +18,12 @@ use hyper_util::service::TowerToHyperService;
 use serde_json::{Value, json};
 use synod_io::random;
 use synod_io::sync::lock;
-use synod_tasks::agent::{Agent, ExecutorCall, Input};
-use synod_tasks::{Json, Link, Refusal, Task, ToExecutor};
 use synod_tasks_client::now_ms;
 use synod_tasks_client::read::{self, Field};
 use synod_tasks_client::recordio::record;
 use synod_tasks_client::write::{self, id, merged, sparse, typed};
+use synod_tasks_core::agent::{Agent, ExecutorCall, Input};
+use synod_tasks_core::{Json, Link, Refusal, Task, ToExecutor};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 

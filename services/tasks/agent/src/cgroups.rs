@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
-use synod_tasks::{ContainerId, Resources};
+use synod_tasks_core::{ContainerId, Resources};
 
 /// Used where they exist and may be written, unless the configuration names others.
 const USUAL: [&str; 3] =
@@ -152,7 +152,7 @@ impl Cgroups {
 
 #[cfg(test)]
 mod tests {
-    use synod_tasks::Resource;
+    use synod_tasks_core::Resource;
 
     use super::*;
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use synod_engine::{Incarnation, NodeId};
 use synod_runtime::{DiskReserve, FreeSpace};
-use synod_tasks::{AgentInfo, NODE_ATTRIBUTES, Policy, Resource, check_name, node_attributes};
+use synod_tasks_core::{AgentInfo, NODE_ATTRIBUTES, Policy, Resource, check_name, node_attributes};
 
 use crate::capacity::Capacity;
 use crate::cgroups::Cgroups;

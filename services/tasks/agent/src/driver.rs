@@ -13,11 +13,13 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use synod_engine::Sound;
 use synod_io::file::{write_atomically, write_durably};
 use synod_io::random;
-use synod_tasks::agent::{Agent, Effect, ExecutorCall, Input};
-use synod_tasks::{Container, ExecutorId, FrameworkId, Resources, State, Status, Text, ToMaster};
 use synod_tasks_client::http::Masters;
 use synod_tasks_client::link::{self, Down, Reader, Up, Writer};
 use synod_tasks_client::now_ms;
+use synod_tasks_core::agent::{Agent, Effect, ExecutorCall, Input};
+use synod_tasks_core::{
+    Container, ExecutorId, FrameworkId, Resources, State, Status, Text, ToMaster,
+};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};

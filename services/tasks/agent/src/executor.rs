@@ -20,13 +20,13 @@ use rustix::fs::Mode;
 use rustix::process::{Signal, geteuid, setsid, umask};
 use serde_json::{Value, json};
 use synod_io::random;
-use synod_tasks::agent::GRACE_MS;
-use synod_tasks::{State, Status, TaskId};
 use synod_tasks_client::command::Command;
 use synod_tasks_client::http::{Ask, Response, ask_local};
 use synod_tasks_client::read::Field;
 use synod_tasks_client::recordio::Events;
 use synod_tasks_client::write::{self, id, typed};
+use synod_tasks_core::agent::GRACE_MS;
+use synod_tasks_core::{State, Status, TaskId};
 use tokio::net::TcpStream;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
@@ -288,8 +288,8 @@ impl Executor {
 
 #[cfg(test)]
 mod tests {
-    use synod_tasks::{ContainerId, Source};
     use synod_tasks_client::recordio::record;
+    use synod_tasks_core::{ContainerId, Source};
     use tokio::io::AsyncWriteExt;
     use tokio::net::TcpListener;
 

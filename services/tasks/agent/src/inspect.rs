@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use synod_lifecycle::DiskUsage;
-use synod_tasks::agent::GRACE_MS;
+use synod_tasks_core::agent::GRACE_MS;
 
 use crate::process::{Stat, Table};
 use crate::record::{self, Record};
@@ -98,7 +98,7 @@ mod tests {
     use std::io::{BufRead, BufReader};
     use std::process::{Command, Stdio};
 
-    use synod_tasks::ContainerId;
+    use synod_tasks_core::ContainerId;
 
     use super::*;
     use crate::process::Process;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synod_io::journal::{self, Durability, RewriteError};
-use synod_tasks::agent::Record;
+use synod_tasks_core::agent::Record;
 
 /// The journal is rewritten when it exceeds twice its size after the last rewrite by this amount.
 const SLACK_BYTES: u64 = 1 << 20;
@@ -84,8 +84,8 @@ impl Journal {
 #[cfg(test)]
 mod tests {
     use synod_engine::Sound;
-    use synod_tasks::agent::Agent;
-    use synod_tasks::{AgentInfo, Resources};
+    use synod_tasks_core::agent::Agent;
+    use synod_tasks_core::{AgentInfo, Resources};
 
     use super::*;
 

@@ -1,4 +1,4 @@
-//! The agent of the cluster manager on a Linux machine. [`synod_tasks::agent`] makes the decisions;
+//! The agent of the cluster manager on a Linux machine. [`synod_tasks_core::agent`] makes the decisions;
 //! this crate has the processes, files and sockets.
 //!
 //! ```text

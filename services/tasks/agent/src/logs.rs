@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
-use synod_tasks::ContainerId;
 use synod_tasks_client::link::{Piece, Read};
+use synod_tasks_core::ContainerId;
 
 use crate::{record, sandbox, system};
 

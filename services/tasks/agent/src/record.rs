@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use synod_tasks::ContainerId;
+use synod_tasks_core::ContainerId;
 
 use crate::logs;
 use crate::process::Process;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synod_runtime::DiskReserve;
-use synod_tasks::ContainerId;
+use synod_tasks_core::ContainerId;
 
 use crate::{logs, record};
 

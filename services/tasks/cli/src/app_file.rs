@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use synod_cli::exit::{self, Failure};
 use synod_cli::input::read_bytes;
 use synod_io::duration;
-use synod_tasks::{UpdateSettings, check_name};
+use synod_tasks_core::{UpdateSettings, check_name};
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue, ValueDeserializer};
 

@@ -20,19 +20,19 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use serde_json::json;
-use synod_agent::{Config, Placement, Supervisor};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::start_logging;
 use synod_cli::target::ClusterArgs;
 use synod_cli::{LogFormat, block_on, note};
 use synod_io::process::die_with_parent;
+use synod_tasks_agent::{Config, Placement, Supervisor};
 
 use app_file::AppFile;
 pub use args::TasksArgs;
 use args::{Command, Run};
 use master::Master;
-pub use synod_agent::end_tasks;
+pub use synod_tasks_agent::end_tasks;
 
 /// Runs the command.
 pub fn run(args: TasksArgs, log_format: LogFormat) -> Result<Exit> {
@@ -45,7 +45,7 @@ pub fn run(args: TasksArgs, log_format: LogFormat) -> Result<Exit> {
 #[must_use]
 pub fn execute() -> ExitCode {
     let done = block_on(async {
-        synod_agent::execute().await.map_err(|error| Failure::new(Exit::Fatal, error))
+        synod_tasks_agent::execute().await.map_err(|error| Failure::new(Exit::Fatal, error))
     });
     done.inspect_err(Failure::report).map_or_else(|failure| failure.exit, |()| Exit::Done).into()
 }
@@ -98,7 +98,7 @@ async fn dispatch(
             start_logging(log_format, "info")?;
             let (placement, mut stop) =
                 (serde_json::from_str(&placement).map_err(Failure::usage)?, Stop::listen()?);
-            let served = synod_agent::serve(placement, stop.requested()).await;
+            let served = synod_tasks_agent::serve(placement, stop.requested()).await;
             served.map(|()| Exit::Done).map_err(|error| {
                 Failure::new(Exit::Data, format!("the agent has stopped: {error}"))
             })

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use rustix::process::{Resource::Nofile, getrlimit, setrlimit};
 use synod_io::random;
-use synod_tasks::agent::PING_MS;
-use synod_tasks::{
-    AgentInfo, ContainerId, Registration, Report, Resource, Resources, Source, State, Status, Task,
-    ToAgent, ToMaster,
-};
 use synod_tasks_client::http::Masters;
 use synod_tasks_client::link::{Down, Up, connect};
 use synod_tasks_client::now_ms;
+use synod_tasks_core::agent::PING_MS;
+use synod_tasks_core::{
+    AgentInfo, ContainerId, Registration, Report, Resource, Resources, Source, State, Status, Task,
+    ToAgent, ToMaster,
+};
 use tokio::time::{sleep, timeout};
 
 static REGISTERED: AtomicU64 = AtomicU64::new(0);

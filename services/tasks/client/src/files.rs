@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use hyper::Uri as Url;
 use ring::digest::{Context, SHA256};
-use synod_tasks::Digest;
+use synod_tasks_core::Digest;
 
 use crate::read::{Field, Result};
 

@@ -5,7 +5,7 @@
 //! | [`http`] | requests, and finding the master among the nodes |
 //! | [`link`] | the connection between an agent and the master |
 //! | [`recordio`] | the event streams of Mesos |
-//! | [`read`], [`mod@write`] | conversion between Mesos v1 JSON and the types of [`synod_tasks`] |
+//! | [`read`], [`mod@write`] | conversion between Mesos v1 JSON and the types of [`synod_tasks_core`] |
 //! | [`command`] | the programs and health checks in that JSON |
 //! | [`files`] | the files of a program, and the routes of submitted files |
 //! | [`unsupported`] | the parts of that JSON that are refused |

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode, frame};
 use synod_io::random;
 use synod_net::Framed;
-use synod_tasks::{ContainerId, ToAgent, ToMaster};
+use synod_tasks_core::{ContainerId, ToAgent, ToMaster};
 use tokio::io::{ReadHalf, WriteHalf};
 
 use crate::http::{Ask, Masters};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::Value;
-use synod_tasks::{
+use synod_tasks_core::{
     Amount, ExecutorKind, ExecutorSpec, FrameworkInfo, Json, Resource, Resources, Role, Source,
     Status, TaskId, TaskSpec, Text, check_name,
 };

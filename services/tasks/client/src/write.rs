@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
-use synod_tasks::{
+use synod_tasks_core::{
     AgentId, AgentInfo, Amount, Container, Resource, Resources, Source, State, Status,
 };
 

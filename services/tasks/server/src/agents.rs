@@ -11,14 +11,14 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, UPGRADE};
 use axum::response::{IntoResponse, Response};
+use synod_http::{Caller, refuse};
 use synod_io::random;
 use synod_io::sync::lock;
-use synod_node::{Caller, refuse};
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{AgentId, Link, ToMaster};
 use synod_tasks_client::link::{
     Down, FOLLOWS_MASTERS, PROTOCOL, Piece, Read, Reader, Up, Writer, halves,
 };
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{AgentId, Link, ToMaster};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::timeout;
 
@@ -190,7 +190,7 @@ async fn send_frames(
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use synod_tasks::ContainerId;
+    use synod_tasks_core::ContainerId;
 
     use super::*;
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use synod_tasks::{App, AppSpec, Restart, UpdateSettings};
 use synod_tasks_client::files::STORED;
 use synod_tasks_client::read::Field;
 use synod_tasks_client::write::units;
+use synod_tasks_core::{App, AppSpec, Restart, UpdateSettings};
 
 /// Number of hexadecimal digits that are shown of a file's digest.
 const DIGEST_DIGITS: usize = 12;

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use synod_consensus::Outcome;
 use synod_engine::NodeId;
+use synod_http::Small;
 use synod_io::random;
-use synod_node::Small;
 use synod_runtime::{Handle, Oneshot};
-use synod_tasks::Replicated;
-use synod_tasks::master::{Input, TICK_MS, Turn};
 use synod_tasks_client::now_ms;
+use synod_tasks_core::Replicated;
+use synod_tasks_core::master::{Input, TICK_MS, Turn};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 

@@ -15,17 +15,17 @@ use axum::{Extension, Router};
 use bytes::Bytes;
 use futures_util::stream::iter;
 use serde_json::json;
-use synod_agent::FileSettings;
 use synod_consensus::Outcome;
+use synod_http::refuse;
 use synod_io::{clock, size};
 use synod_lifecycle::FeatureLevel;
-use synod_node::refuse;
-use synod_tasks::{Digest, FileCommand, FileStore, PieceId, Registry};
+use synod_tasks_agent::FileSettings;
 use synod_tasks_client::files::{
     DECLARE_ROUTE, DOWNLOAD_ROUTE, Hasher, MAX_FILE_BYTES, MAX_PIECE_BYTES, MIN_PIECE_BYTES,
     PIECE_ROUTE, read_digest, stored_in,
 };
 use synod_tasks_client::read::{self, Field};
+use synod_tasks_core::{Digest, FileCommand, FileStore, PieceId, Registry};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};

@@ -8,10 +8,10 @@ use axum::Router;
 use axum::http::Uri;
 use axum::routing::{get, post};
 use serde_json::{Value, json};
-use synod_tasks::{
+use synod_tasks_client::write::{self, sparse, units};
+use synod_tasks_core::{
     AgentId, AgentView, BUILT_IN, Cluster, FrameworkId, FrameworkView, Offer, Report, Resources,
 };
-use synod_tasks_client::write::{self, sparse, units};
 
 use crate::pump::Front;
 use crate::request::{self, Answer, AtMaster, bad, json, parameter};

@@ -1,4 +1,4 @@
-//! The master of the cluster manager in a node. This crate translates requests, and [`synod_tasks`]
+//! The master of the cluster manager in a node. This crate translates requests, and [`synod_tasks_core`]
 //! makes the decisions.
 //!
 //! ```text
@@ -39,12 +39,12 @@ use axum::middleware::from_fn;
 use axum::routing::{get, post};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
-use synod_agent::Config;
 use synod_engine::NodeId;
-use synod_node::{JsonService, follow_redirect};
+use synod_http::{JsonService, follow_redirect};
 use synod_runtime::{Handle, Oneshot};
-use synod_tasks::Replicated;
+use synod_tasks_agent::Config;
 use synod_tasks_client::link;
+use synod_tasks_core::Replicated;
 
 #[expect(deprecated, reason = "the old name stays importable")]
 pub use deprecated::open;

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_agent::{Config, Failures};
 use synod_engine::{ClusterId, NodeId};
+use synod_http::backup::external::ExternalData;
+use synod_http::{Lifecycle, Page, Setup};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
-use synod_node::backup::external::ExternalData;
-use synod_node::{Lifecycle, Page, Setup};
-use synod_tasks::Cluster;
-use synod_tasks::master::{Input, Output};
+use synod_tasks_agent::{Config, Failures};
+use synod_tasks_core::Cluster;
+use synod_tasks_core::master::{Input, Output};
 use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
@@ -108,7 +108,7 @@ impl Lifecycle for TasksLifecycle {
             let (dir, usage) = (self.dir.clone(), self.usage.clone());
             let measuring = spawn_blocking(move || {
                 let begin = Instant::now();
-                usage.send_replace(synod_agent::disk_usage(&dir));
+                usage.send_replace(synod_tasks_agent::disk_usage(&dir));
                 *measure_at = Instant::now() + MEASURE_PAUSE_FACTOR * begin.elapsed();
             });
             timeout(MEASURE_TIMEOUT, measuring).await.ok();

@@ -8,13 +8,13 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
-use synod_tasks::master::Input;
-use synod_tasks::{
+use synod_tasks_client::read::{Field, Result};
+use synod_tasks_client::write::{self, id, sparse};
+use synod_tasks_core::master::Input;
+use synod_tasks_core::{
     AgentId, Cluster, Drain, DrainConfig, DrainState, InverseOffer, MachineId, MaintenanceOrder,
     Order, Unavailability, Window,
 };
-use synod_tasks_client::read::{Field, Result};
-use synod_tasks_client::write::{self, id, sparse};
 
 use crate::request::{Answer, AtMaster, bad, json, posted};
 

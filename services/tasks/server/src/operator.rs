@@ -4,12 +4,12 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
-use synod_node::refuse;
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{Cluster, News, Order, Text};
+use synod_http::refuse;
 use synod_tasks_client::read::{Field, Result};
 use synod_tasks_client::recordio::record;
 use synod_tasks_client::write::{self, id, typed, units};
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{Cluster, News, Order, Text};
 
 use crate::request::{Answer, AtMaster, HEARTBEAT, bad, closing, json, posted};
 use crate::{VERSION, maintenance, state};
@@ -77,7 +77,7 @@ fn read_order(kind: &str, body: Field<'_>) -> Result<Option<Order>> {
             return Err("'guarantees' are not supported, only 'limits'".into());
         }
         let one = |(name, limit): (&String, &Value)| -> Result<(Text, u64)> {
-            synod_tasks::check_name("the name of a resource", name)?;
+            synod_tasks_core::check_name("the name of a resource", name)?;
             Ok((name.as_str().into(), Field(name, limit).at("value").thousandths()?))
         };
         Ok((

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use synod_tasks::{AgentId, AgentView, App, Cluster, Report, Standing};
 use synod_tasks_client::write::{self, units};
+use synod_tasks_core::{AgentId, AgentView, App, Cluster, Report, Standing};
 
 use crate::state::{flat, used};
 use crate::updates::mode;
@@ -31,7 +31,7 @@ fn tasks<'a>(cluster: &'a Cluster, name: Option<&str>) -> Vec<(&'a AgentId, Repo
     let matches = |Report { task, .. }: &Report| {
         let framework = cluster.registry.frameworks.get(&task.key.0).map(|info| &*info.name);
         name.is_none_or(|name| match is_app {
-            true => &*task.key.0 == synod_tasks::BUILT_IN && &*task.name == name,
+            true => &*task.key.0 == synod_tasks_core::BUILT_IN && &*task.name == name,
             false => {
                 [&*task.name, &task.key.1, &task.key.0].contains(&name) || framework == Some(name)
             }

@@ -7,14 +7,14 @@ use axum::http::header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderName, StatusCode, Uri};
 use axum::response::IntoResponse;
 use serde_json::json;
+use synod_http::refuse;
 use synod_io::random;
-use synod_node::refuse;
-use synod_tasks::master::Input;
-use synod_tasks::{AppSpec, ContainerId, Order, Resource, Restart, Text, check_name};
 use synod_tasks_client::command::Launchable;
 use synod_tasks_client::link::Read;
 use synod_tasks_client::read::{Field, Result};
 use synod_tasks_client::unsupported::check_task;
+use synod_tasks_core::master::Input;
+use synod_tasks_core::{AppSpec, ContainerId, Order, Resource, Restart, Text, check_name};
 
 use crate::overview;
 use crate::request::{Answer, AtMaster, bad, json, parameter, posted};
@@ -39,7 +39,7 @@ pub(crate) async fn addresses(master: AtMaster, uri: Uri) -> Answer {
 
 pub(crate) async fn explain(master: AtMaster, uri: Uri) -> Answer {
     let name = needed(&uri, "name").map_err(bad)?;
-    let explain = move |cluster: &synod_tasks::Cluster| match cluster.explain(&name) {
+    let explain = move |cluster: &synod_tasks_core::Cluster| match cluster.explain(&name) {
         Some(lines) => json(&json!(lines)),
         None => refuse(StatusCode::NOT_FOUND, format!("there is no app, framework or task {name}")),
     };

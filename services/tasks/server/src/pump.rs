@@ -9,9 +9,9 @@ use synod_io::random;
 use synod_io::sync::lock;
 use synod_lifecycle::ClusterState;
 use synod_runtime::{DutiesHandle, DutiesSender, DutiesSession, Handle, Oneshot};
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{DutyInput, Event, Link, Nodes, Replicated, ToAgent};
 use synod_tasks_client::now_ms;
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{DutyInput, Event, Link, Nodes, Replicated, ToAgent};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::agents::{AgentIps, MAX_LINKS, Readers};

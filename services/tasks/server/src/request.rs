@@ -13,10 +13,10 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream::{StreamExt, iter, unfold};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
-use synod_node::{RequestContext, refuse};
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{Cluster, Event, Link, Refusal};
+use synod_http::{RequestContext, refuse};
 use synod_tasks_client::recordio::record;
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{Cluster, Event, Link, Refusal};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -88,7 +88,7 @@ async fn other_master(front: &Front) -> Answer<Option<String>> {
 
 /// Redirects to a location without a scheme, as Mesos does.
 fn moved(address: &str, path: &str) -> Response {
-    let location = format!("//{address}{}", synod_node::escape_target(path));
+    let location = format!("//{address}{}", synod_http::escape_target(path));
     (StatusCode::TEMPORARY_REDIRECT, [(LOCATION, location)]).into_response()
 }
 

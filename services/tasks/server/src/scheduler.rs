@@ -9,12 +9,12 @@ use axum::extract::Request;
 use axum::http::{HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
+use synod_http::refuse;
 use synod_io::sync::lock;
-use synod_node::refuse;
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{Call, Event, FrameworkId, Link, Offer, Operation, Subscription};
 use synod_tasks_client::read::{Field, Result};
 use synod_tasks_client::write::{self, id, sparse, typed};
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{Call, Event, FrameworkId, Link, Offer, Operation, Subscription};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 

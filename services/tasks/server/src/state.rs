@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use axum::{Extension, extract};
 use serde_json::{Value, json};
-use synod_node::RequestContext;
-use synod_tasks::{
+use synod_http::RequestContext;
+use synod_tasks_client::write::{self, id, sparse, units};
+use synod_tasks_core::{
     AgentId, AgentView, Amount, BUILT_IN, Cluster, FrameworkView, Offer, Report, Resources,
     Standing, State,
 };
-use synod_tasks_client::write::{self, id, sparse, units};
 
 use crate::pump::Front;
 use crate::request::{Answer, AtMaster, json};

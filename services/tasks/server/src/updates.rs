@@ -7,12 +7,12 @@ use axum::extract::Request;
 use axum::http::Uri;
 use serde_json::json;
 use synod_lifecycle::FeatureLevel;
-use synod_tasks::master::Input;
-use synod_tasks::{
+use synod_tasks_client::read::{Field, Result};
+use synod_tasks_core::master::Input;
+use synod_tasks_core::{
     AgentId, App, AppName, Cluster, DrainConfig, DrainState, MaintenanceOrder, Order, Plan,
     Refusal, UpdateSettings,
 };
-use synod_tasks_client::read::{Field, Result};
 use tokio::time::timeout;
 
 use crate::changes::changes;

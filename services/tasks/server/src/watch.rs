@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::http::Uri;
 use serde_json::json;
-use synod_tasks::Cluster;
+use synod_tasks_core::Cluster;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep};
 

@@ -13,8 +13,8 @@ use synod_consensus::{Batch, Epoch, Event, Index, Payload};
 use synod_engine::Instant;
 use synod_lifecycle::FeatureLevel;
 use synod_replica::{Callers, Duties, Effect, Outbox, Replica};
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{
     AgentInfo, Duty, DutyInput, Link, Nodes, Order, Registration, Replicated, Report, Resource,
     Source, State, Status, ToAgent, ToMaster,
 };

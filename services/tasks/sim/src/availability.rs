@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use synod_consensus::{Index, StateMachine};
 use synod_engine::Violation;
-use synod_tasks::{
+use synod_tasks_core::{
     App, AppName, BUILT_IN, Cluster, Registry, Replicated, Slot, Source, Standing, TaskKey,
 };
 

@@ -1,12 +1,12 @@
-//! Checks the invariants of [`synod_tasks`] against the tasks that ran and the messages that were
+//! Checks the invariants of [`synod_tasks_core`] against the tasks that ran and the messages that were
 //! sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use synod_engine::Violation;
-use synod_tasks::master::Output;
-use synod_tasks::{
+use synod_tasks_core::master::Output;
+use synod_tasks_core::{
     AgentId, BUILT_IN, Event, FrameworkId, Link, Registry, Standing, State, Status, TaskId, TaskKey,
 };
 

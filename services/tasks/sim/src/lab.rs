@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use synod_engine::{NodeId, Token, Unchecked, Violation};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System};
 use synod_sim::Transport;
-use synod_tasks::master::Input;
-use synod_tasks::{AgentId, Cluster, Link, Operation, Order, Policy, Standing, State, TaskId};
+use synod_tasks_core::master::Input;
+use synod_tasks_core::{AgentId, Cluster, Link, Operation, Order, Policy, Standing, State, TaskId};
 
 use crate::availability::{PROMISE_KEPT, UNLISTED_FIRST};
 use crate::checker::RESOURCES_USED_ONCE;
@@ -29,8 +29,8 @@ pub const LAB: Spec = Spec {
         Setting::number("agents", "Agents", 1, 4, 2),
         Setting::choice("schedulers", "Schedulers", &["manual", "competing", "none"]),
     ],
-    rules: synod_tasks::RULES,
-    meanings: synod_tasks::MEANINGS,
+    rules: synod_tasks_core::RULES,
+    meanings: synod_tasks_core::MEANINGS,
     invariants: &[
         (RESOURCES_USED_ONCE, "No CPU or memory is in two offers or tasks at once."),
         ("a task is launched at most once", "A task is launched at most once."),

@@ -11,7 +11,7 @@
 //! | `master` | the master's duties on a replica, and the log |
 //! | `machine`, `scheduler` | models of the programs that users bring: executors and schedulers |
 //! | `program`, `operator` | the programs of apps, and an operator who updates and drains them |
-//! | `checker`, `availability` | the invariants of [`synod_tasks`] |
+//! | `checker`, `availability` | the invariants of [`synod_tasks_core`] |
 //!
 //! The log is modelled by its contract: a proposal is committed late, out of order, after the next
 //! leader has begun, or never, and a deposed leader learns of its successor late. The logs have
@@ -37,6 +37,6 @@ pub use node::Connection;
 pub use program::{Program, settings};
 pub use scheduler::{Framework, Scheduler, executor, task};
 pub use simulation::{POLICY, Simulation, app, resources};
-pub use synod_tasks::{MEANINGS, RULES};
+pub use synod_tasks_core::{MEANINGS, RULES};
 pub use trial::{MIXES, POINTS, TRANSPORTS, run};
 pub use world::World;

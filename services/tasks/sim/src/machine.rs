@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_engine::{Incarnation, NodeId};
-use synod_tasks::agent::{Effect, ExecutorCall, Input};
-use synod_tasks::{
+use synod_tasks_core::agent::{Effect, ExecutorCall, Input};
+use synod_tasks_core::{
     AgentId, AgentInfo, Container, ContainerId, Link, Resource, Resources, Source, State, Status,
     Task, TaskId, ToExecutor, node_attributes,
 };

@@ -9,8 +9,8 @@ use synod_consensus::{Batch, Epoch, Event, Index, Payload, StateMachine};
 use synod_engine::{Instant, NodeId, Without};
 use synod_lifecycle::FeatureLevel;
 use synod_replica::{Callers, Effect, Outbox, Replica, Round, Run};
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{Cluster, Duty, DutyInput, Link, Nodes, Order, Replicated};
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{Cluster, Duty, DutyInput, Link, Nodes, Order, Replicated};
 
 use crate::app;
 use crate::node::Packet;
@@ -194,7 +194,8 @@ impl Host<'_, '_> {
     pub(crate) fn master_receives(&mut self, from: NodeId, input: Input) {
         let master = self.master();
         match input {
-            Input::Agent(link, synod_tasks::ToMaster::Register(_)) | Input::Subscribe(link, _) => {
+            Input::Agent(link, synod_tasks_core::ToMaster::Register(_))
+            | Input::Subscribe(link, _) => {
                 if master.run.is_none() {
                     return self.send(from, Packet::FromMaster(link, Output::Close));
                 }

@@ -3,8 +3,8 @@
 use std::fmt::Display;
 
 use synod_engine::{Narrative, Scene, To};
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{Call, Event, Offer, Operation, Resources, State, ToAgent, ToMaster};
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{Call, Event, Offer, Operation, Resources, State, ToAgent, ToMaster};
 
 use crate::node::{Node, Packet};
 

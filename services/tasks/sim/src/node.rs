@@ -17,8 +17,8 @@ use synod_engine::{
     Class, Context, Corrupt, Engine, Input, Instant, LinkState, Message, Narrative, NodeId, Scene,
     Without,
 };
-use synod_tasks::agent::{self, Agent, Effect};
-use synod_tasks::{AgentId, AgentInfo, Link, master};
+use synod_tasks_core::agent::{self, Agent, Effect};
+use synod_tasks_core::{AgentId, AgentInfo, Link, master};
 
 const AGENT_TICK: Duration = Duration::from_millis(200);
 /// Number of journal records after which the agent writes a checkpoint.

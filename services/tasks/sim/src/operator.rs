@@ -1,6 +1,6 @@
 //! An operator who updates, scales, rolls back and drains at random, while the faults last.
 
-use synod_tasks::{
+use synod_tasks_core::{
     AppSpec, DrainConfig, MaintenanceOrder, Order, Resource, Resources, RolloutState,
 };
 

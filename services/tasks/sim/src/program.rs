@@ -1,6 +1,6 @@
 //! The programs that simulated apps run. An app's `json` names its program.
 
-use synod_tasks::{AppSpec, UpdateSettings};
+use synod_tasks_core::{AppSpec, UpdateSettings};
 
 use crate::app;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synod_engine::NodeId;
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{
     AgentId, Call, Event, ExecutorKind, ExecutorSpec, FrameworkId, FrameworkInfo, Link, Offer,
     Operation, Resources, State, Status, Subscription, TaskId, TaskSpec,
 };

@@ -11,8 +11,8 @@ use synod_consensus::Index;
 use synod_engine::{NodeId, Token, Unchecked, Without};
 use synod_lifecycle::FeatureLevel;
 use synod_sim::{ClientId, Mix, Plan, Sim, Span};
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{
     AgentId, AppSpec, Call, Cluster, ExecutorSpec, Link, Nodes, Operation, Order, Policy, Refusal,
     Registration, Replicated, Resource, Resources, Restart, State, TaskSpec, ToMaster, agent,
 };

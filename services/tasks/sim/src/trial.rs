@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use synod_engine::Without;
 use synod_sim::{Mix, Plan, Run, Transport, Verdict};
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{BUILT_IN, Cluster, MaintenanceOrder, Order, Policy, RolloutState};
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{BUILT_IN, Cluster, MaintenanceOrder, Order, Policy, RolloutState};
 
 use crate::checker::require;
 use crate::operator::{SERVICE, SERVICE_INSTANCES, service};

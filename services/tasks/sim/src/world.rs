@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use synod_engine::{NodeId, TaskId, Token, Violation};
 use synod_sim::{App, AppContext, Caller};
-use synod_tasks::master::Output;
-use synod_tasks::{Link, Nodes};
+use synod_tasks_core::master::Output;
+use synod_tasks_core::{Link, Nodes};
 
 use crate::checker::Checker;
 use crate::master::{Log, MasterNode};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::builder::ArgPredicate;
 use clap::{Args, Subcommand, value_parser};
 use synod_cli::absent::AbsentArgs;
-use synod_vm::Config;
+use synod_vm_core::Config;
 use synod_vm_server::Ticket;
 use synod_vm_server::address::Cidr;
 use synod_vm_server::relay::TICKET;

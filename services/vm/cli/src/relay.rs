@@ -9,7 +9,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::program::program;
 use synod_cli::{block_on, note, outln};
-use synod_vm::{Ending, Outcome};
+use synod_vm_core::{Ending, Outcome};
 use synod_vm_server::control::Report;
 use synod_vm_server::relay::{Ports, Relay};
 use synod_vm_server::{Home, Ticket};

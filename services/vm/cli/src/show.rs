@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{is_lost, print_json, table, write_raw};
 use synod_cli::{note, outln};
-use synod_vm::{Metrics, Standing, StreamId};
+use synod_vm_core::{Metrics, Standing, StreamId};
 use synod_vm_server::control::{self, NotFound, Replica, Report};
 use synod_vm_server::relay::Settings;
 use synod_vm_server::{Home, replay};

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::target::ClusterArgs;
 use synod_cli::{block_on, note};
-use synod_vm::{Config, Setup};
+use synod_vm_core::{Config, Setup};
 use synod_vm_server::address::Address;
 use synod_vm_server::control::{self, NotFound, Report};
 use synod_vm_server::relay::{Plan, Ports, Relay, Replicas, Settings};

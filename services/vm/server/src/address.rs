@@ -1,4 +1,4 @@
-//! The guest's own address (`--address`): its settings, and the driver of [`synod_vm::tcp`].
+//! The guest's own address (`--address`): its settings, and the driver of [`synod_vm_core::tcp`].
 //!
 //! The guest's sockets live in a private network namespace whose only device is a TAP. The replica
 //! carries frames between that device and a packet socket on the real interface. The machine's own

@@ -5,8 +5,8 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use synod_clerk::{Clerk, Expect, Options, Swap};
 use synod_engine::{ClusterId, NodeId};
+use synod_kv_client::{Clerk, Expect, Options, Swap};
 
 /// The shared storage that breaks the tie when primary and backup lose contact.
 #[derive(Clone, Debug, Serialize, Deserialize)]

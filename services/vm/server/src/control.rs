@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_vm::{Standing, Status, StreamId};
+use synod_vm_core::{Standing, Status, StreamId};
 use tokio::net::ToSocketAddrs;
 use tokio::sync::mpsc;
 use tokio::time::timeout;

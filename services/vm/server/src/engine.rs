@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
-use synod_vm::{Dialect, Ending, Function};
+use synod_vm_core::{Dialect, Ending, Function};
 use wasmtime::{
     AsContextMut, Caller, Config, Engine, Extern, ExternType, FuncType, Global, InstancePre,
     Linker, Memory, Module, ResourceLimiter, Store, Trap, Val, ValType, WasmBacktrace,

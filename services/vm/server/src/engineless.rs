@@ -19,7 +19,7 @@ impl Program {
         Err(Error::NoEngine)
     }
 
-    pub(crate) fn imports(&self, _: synod_vm::Dialect) -> bool {
+    pub(crate) fn imports(&self, _: synod_vm_core::Dialect) -> bool {
         match self.0 {}
     }
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use synod_vm::Divergence;
+use synod_vm_core::Divergence;
 
 /// An error in running or controlling a virtual machine.
 #[derive(Debug, thiserror::Error)]

@@ -8,7 +8,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use synod_vm::{Folder, INODE_BYTES, Item};
+use synod_vm_core::{Folder, INODE_BYTES, Item};
 
 use crate::error::cannot;
 use crate::{Error, Result};

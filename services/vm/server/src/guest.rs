@@ -4,8 +4,8 @@ use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use synod_vm::format1::StoredWorld;
-use synod_vm::{Dialect, Ending, Errno, Function, Need, Outcome, Position, Step, World};
+use synod_vm_core::format1::StoredWorld;
+use synod_vm_core::{Dialect, Ending, Errno, Function, Need, Outcome, Position, Step, World};
 
 use crate::engine::{Instance, Program};
 use crate::snapshot::{Frozen, Snapshot};
@@ -115,7 +115,7 @@ impl Guest {
         }
     }
 
-    /// The guest of a log of [format 1](synod_vm::format1).
+    /// The guest of a log of [format 1](synod_vm_core::format1).
     pub(crate) fn of_format_1(image: &Image, snapshot: Option<&Bytes>) -> Result<Self> {
         match snapshot {
             Some(snapshot) => Self::restore::<StoredWorld>(snapshot),

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use synod_io::file::write_durably;
 use synod_io::random;
-use synod_vm::Outcome;
+use synod_vm_core::Outcome;
 
 use crate::error::cannot;
 use crate::{Error, Result, Ticket};

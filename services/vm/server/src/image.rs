@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_vm::{Dialect, Setup};
+use synod_vm_core::{Dialect, Setup};
 
 use crate::engine::Program;
 use crate::error::cannot;

@@ -1,4 +1,4 @@
-//! The processes of a fault-tolerant virtual machine: sockets, files and a WebAssembly engine around [`synod_vm`].
+//! The processes of a fault-tolerant virtual machine: sockets, files and a WebAssembly engine around [`synod_vm_core`].
 //!
 //! | module | contents |
 //! |---|---|

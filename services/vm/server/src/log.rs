@@ -20,7 +20,7 @@ use bytes::{Bytes, BytesMut};
 use rustix::fs::fstatvfs;
 use serde::{Deserialize, Serialize};
 use synod_io::file::sync_dir;
-use synod_vm::{Entry, LogStop};
+use synod_vm_core::{Entry, LogStop};
 
 use crate::error::cannot;
 use crate::wire::{Decoder, VALUE_BYTES, put};
@@ -264,7 +264,7 @@ fn encoded(value: &impl Serialize) -> Vec<u8> {
 pub(crate) mod tests {
     use std::ops::Range;
 
-    use synod_vm::{Setup, Time};
+    use synod_vm_core::{Setup, Time};
 
     use super::*;
 

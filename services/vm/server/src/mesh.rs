@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use synod_engine::{Input, LinkState, NodeId, To};
 use synod_io::driver::Driver;
-use synod_vm::{Message, Standing, Vm};
+use synod_vm_core::{Message, Standing, Vm};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use synod_io::driver::{Action, Driver};
-use synod_vm::{
+use synod_vm_core::{
     Event, Inbound, Message, Notice, Outbound, Outcome, Request, Standing, StreamId, Vm,
 };
 use tokio::process::Child;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use synod_vm::{Entry, Need, Outbound, Outcome, Position, StreamId, Time, World};
+use synod_vm_core::{Entry, Need, Outbound, Outcome, Position, StreamId, Time, World};
 
 use crate::engine::Program;
 use crate::error::cannot;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use synod_engine::{Engine, Input, NodeId, TaskId, To};
 use synod_io::driver::{Action, Driver};
-use synod_vm::{Done, Event, Message, Order, Position, Request, Standing, Task, Vm};
+use synod_vm_core::{Done, Event, Message, Order, Position, Request, Standing, Task, Vm};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};

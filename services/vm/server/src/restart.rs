@@ -14,7 +14,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 use synod_io::file::sync_dir;
-use synod_vm::Ending;
+use synod_vm_core::Ending;
 
 use crate::error::cannot;
 use crate::log::Reader;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode, frame};
 use synod_engine::NodeId;
 use synod_net::{Framed, accept_limited};
-use synod_vm::{Config, Message};
+use synod_vm_core::{Config, Message};
 use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use synod_engine::{Engine, NodeId, Without};
 use synod_sim::{Plan, Sim};
-use synod_vm::{Checks, Config, Standing, Vm};
+use synod_vm_core::{Checks, Config, Standing, Vm};
 
 use crate::machine::{Environment, Machine};
 use crate::trial::FaultScript;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use synod_vm::{Dialect, Ending, Errno, Function, Need, Setup, Step, World};
+use synod_vm_core::{Dialect, Ending, Errno, Function, Need, Setup, Step, World};
 
 pub(crate) const CLIENTS: u64 = 2;
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use synod_engine::{Engine, NodeId, Token, Without};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System};
 use synod_sim::{Entry, Sim, Transport};
-use synod_vm::{Checks, Config, Event, Inbound, Message, Outbound, Request, Standing, Vm};
+use synod_vm_core::{Checks, Config, Event, Inbound, Message, Outbound, Request, Standing, Vm};
 
 use crate::guest::{answer, digits, word};
 use crate::machine::{Environment, Machine};
@@ -25,8 +25,8 @@ pub const LAB: Spec = Spec {
         Setting::number("replicas", "Replicas", 2, 4, 3),
         Setting::choice("arbiter", "Arbiter", &["reachable", "unreachable"]).live(),
     ],
-    rules: synod_vm::RULES,
-    meanings: synod_vm::MEANINGS,
+    rules: synod_vm_core::RULES,
+    meanings: synod_vm_core::MEANINGS,
     invariants: &[
         ("one primary", "In each epoch, at most one replica sends output."),
         ("one output", "All replicas that send the same output send the same bytes."),
@@ -90,7 +90,7 @@ fn is_answer(output: &Outbound) -> bool {
     matches!(output, Outbound::Data(..))
 }
 
-fn describe_entry(entry: &synod_vm::Entry) -> String {
+fn describe_entry(entry: &synod_vm_core::Entry) -> String {
     match entry.inputs.last() {
         Some(Inbound::Connected(..)) => "connect".into(),
         Some(Inbound::Attached(_)) => "new relay".into(),

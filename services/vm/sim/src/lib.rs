@@ -20,5 +20,5 @@ mod trial;
 pub use cluster::{CONFIG, Cluster, Side};
 pub use lab::LAB;
 pub use machine::Environment;
-pub use synod_vm::{MEANINGS, RULES};
+pub use synod_vm_core::{MEANINGS, RULES};
 pub use trial::{MIXES, POINTS, TRANSPORTS, run};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synod_engine::{Input, NodeId, TaskId, Token, Without};
 use synod_sim::{App, Caller};
-use synod_vm::{
+use synod_vm_core::{
     Buffer, Done, Ending, Entry, Event, Inbound, Need, Notice, Order, Outbound, Request, Served,
     StreamId, Suspicion, Task, Time, Vm,
 };

@@ -1,7 +1,7 @@
 //! The run of one seed with a guest that has its own address. Clients stream through an echo server
 //! while replicas crash, pause and lose contact. No connection may break, lose a byte or repeat one.
 //!
-//! The replicas run the production [`synod_vm::tcp`] code. The TCP of clients and kernels is a model.
+//! The replicas run the production [`synod_vm_core::tcp`] code. The TCP of clients and kernels is a model.
 
 mod echo;
 mod lan;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use synod_engine::{Engine, NodeId, Token, Violation, Without};
 use synod_sim::{ClientId, Outside, Plan, Run, Sim, Verdict, Workload};
-use synod_vm::{Checks, Config, Request, Standing, Vm};
+use synod_vm_core::{Checks, Config, Request, Standing, Vm};
 
 use crate::cluster::CONFIG;
 use lan::Lan;

@@ -8,7 +8,7 @@ use synod_engine::{NodeId, Token, Without};
 use synod_sim::{
     Chance, ClientId, Mix, Odds, Often, Outside, Plan, Run, Span, Transport, Verdict, Workload,
 };
-use synod_vm::{Config, Request, Vm};
+use synod_vm_core::{Config, Request, Vm};
 
 use crate::cluster::{CONFIG, Cluster, REPLICAS, Side};
 use crate::machine::{Environment, Machine};

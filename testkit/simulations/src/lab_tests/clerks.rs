@@ -10,9 +10,9 @@ use bytes::Bytes;
 use synod_check::registers::{Input, Output};
 use synod_consensus::{Outcome, Refusal, ReplicatedLog};
 use synod_engine::{NodeId, Violation};
-use synod_kv::Store;
-use synod_kv::message::{Answer, Command, Query, Response, SessionId};
-use synod_kv::rules::Rules;
+use synod_kv_core::Store;
+use synod_kv_core::message::{Answer, Command, Query, Response, SessionId};
+use synod_kv_core::rules::Rules;
 use synod_sim::replicated::{Answer as Reply, Call, Replica};
 use synod_sim::{ClientId, Outside, Rng, Verdict, Workload};
 

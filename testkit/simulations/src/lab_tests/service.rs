@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_check::registers::{Input, Output};
 use synod_engine::NodeId;
-use synod_kv::Store;
+use synod_kv_core::Store;
 use synod_sim::{Plan, Verdict};
 
 use super::clerks::Clerks;

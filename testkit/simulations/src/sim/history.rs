@@ -12,7 +12,7 @@ use synod_check::registers::{Input, Output, Registers};
 use synod_check::watch::{Event, Write};
 use synod_check::{DEFAULT_MAX_STEPS, Operation, Return, Verdict as CheckVerdict, check};
 use synod_engine::Violation;
-use synod_kv::message::{Done, Revision, TxnDone, Written};
+use synod_kv_core::message::{Done, Revision, TxnDone, Written};
 use synod_sim::{ClientId, Verdict};
 
 use super::operation;

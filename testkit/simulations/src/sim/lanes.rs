@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use synod_codec::encode;
-use synod_kv::message::{Command, Query, Response, SessionId};
+use synod_kv_core::message::{Command, Query, Response, SessionId};
 use synod_sim::replicated::Call;
 
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,7 @@
 //! Converts the checker's inputs to commands of the store.
 
 use synod_check::registers::Input;
-use synod_kv::message::{Action, Compare, Expect, Op, Relation, Span, Target, Txn};
+use synod_kv_core::message::{Action, Compare, Expect, Op, Relation, Span, Target, Txn};
 
 pub(super) use synod_workload::registers::{draw_keys, draw_part, draw_write, key, serials};
 

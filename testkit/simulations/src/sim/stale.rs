@@ -10,9 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::{Index, ReplicatedLog};
 use synod_engine::{NodeId, Violation};
-use synod_kv::Store;
-use synod_kv::message::{Answer, Entry, Query, Revision};
-use synod_kv::rules::Rules;
+use synod_kv_core::Store;
+use synod_kv_core::message::{Answer, Entry, Query, Revision};
+use synod_kv_core::rules::Rules;
 use synod_sim::replicated::{Call, Replica};
 use synod_sim::{ClientId, Outside};
 

@@ -109,7 +109,7 @@ impl Subject {
     #[must_use]
     pub fn service_rules(self) -> &'static [&'static str] {
         match self {
-            Self::Store(_) => synod_kv::rules::RULES,
+            Self::Store(_) => synod_kv_core::rules::RULES,
             Self::Alone(_) => &[],
         }
     }
@@ -119,7 +119,7 @@ impl Subject {
     #[must_use]
     pub fn service_meanings(self) -> &'static [&'static str] {
         match self {
-            Self::Store(_) => synod_kv::rules::MEANINGS,
+            Self::Store(_) => synod_kv_core::rules::MEANINGS,
             Self::Alone(_) => &[],
         }
     }

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use synod_check::watch::{Batch, Broken, Event, Watched, check_history, check_watch};
 use synod_consensus::ReplicatedLog;
 use synod_engine::Violation;
-use synod_kv::Store;
-use synod_kv::message::{Answer, Event as Change, Query, Revision, Span};
-use synod_kv::rules::Rules;
+use synod_kv_core::Store;
+use synod_kv_core::message::{Answer, Event as Change, Query, Revision, Span};
+use synod_kv_core::rules::Rules;
 use synod_sim::replicated::{Call, Replica};
 use synod_sim::{ClientId, Outside};
 

@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use synod_cluster::layout::CLUSTER_FILE;
 use synod_engine::{NodeId, Random};
-use synod_files::disks::DiskState;
-use synod_files::{Client, Error, Layout, Path};
+use synod_fs_client::disks::DiskState;
+use synod_fs_client::{Client, Error, Layout, Path};
 use synod_io::process::{Monitor, Signal};
 use synod_io::sync::lock;
 use tokio::task::JoinSet;

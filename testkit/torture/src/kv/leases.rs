@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_check::watch::{Batch, Event};
-use synod_clerk::mvcc::{self, Output, Read};
-use synod_clerk::{Clerk, Options};
 use synod_engine::Random;
 use synod_io::sync::lock;
+use synod_kv_client::mvcc::{self, Output, Read};
+use synod_kv_client::{Clerk, Options};
 use synod_workload::leases::{Leases, Watch, key};
 use tokio::sync::watch;
 use tokio::task::JoinSet;

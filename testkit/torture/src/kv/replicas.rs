@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_clerk::{Answer, Entry, Options, Query, look};
+use synod_kv_client::{Answer, Entry, Options, Query, look};
 use tokio::time::{sleep, timeout};
 
 use super::after;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use synod_check::Operation;
 use synod_check::registers::{Input, Output};
 use synod_check::watch::{Batch, Event, Watched, check_watch};
-use synod_clerk::{Clerk, Options, WatchError, WatchOptions, Watcher};
+use synod_kv_client::{Clerk, Options, WatchError, WatchOptions, Watcher};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -129,7 +129,7 @@ async fn listen(
     }
 }
 
-pub(super) fn to_checker_event(event: &synod_clerk::Event) -> Event {
+pub(super) fn to_checker_event(event: &synod_kv_client::Event) -> Event {
     Event {
         revision: event.revision(),
         key: event.key().clone(),

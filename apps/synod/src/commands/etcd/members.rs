@@ -6,11 +6,11 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use synod_clerk::{OpenError, Options, status_of};
 use synod_cli::block_on;
 use synod_codec::Hash;
 use synod_engine::{ClusterId, NodeId};
-use synod_kv::wire::Goodbye;
+use synod_kv_client::{OpenError, Options, status_of};
+use synod_kv_core::wire::Goodbye;
 use synod_kv_etcd::added_member_id;
 use synod_tls::Connector;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use synod_cli::output::cannot_start;
 use synod_cluster::listening::Listening;
+use synod_http::HttpServer;
 use synod_kv_etcd::{Admission, Options};
-use synod_node::HttpServer;
 use synod_runtime::{Reserved, Resolver};
 use synod_tls::{Connector, Files, Mode, Tls};
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
-use synod_clerk::mvcc::LeaseId;
-use synod_clerk::script::parse_lease;
-use synod_clerk::{Reads, Span};
 use synod_cli::absent::AbsentArgs;
 use synod_cli::listing::EscapeArgs;
+use synod_kv_client::mvcc::LeaseId;
+use synod_kv_client::script::parse_lease;
+use synod_kv_client::{Reads, Span};
 
 use super::lease::{LeaseCommand, parse_ttl};
 use super::lock::LockArgs;

@@ -1,13 +1,13 @@
 //! `synod kv history`: the size and the limit of the store's history.
 
 use serde_json::json;
-use synod_clerk::Clerk;
-use synod_clerk::mvcc::{Configure, Output, Read, Write};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
 use synod_io::size;
-use synod_kv::limits::{HISTORY_LIMIT_RANGE, MAX_HISTORY_BYTES};
+use synod_kv_client::Clerk;
+use synod_kv_client::mvcc::{Configure, Output, Read, Write};
+use synod_kv_core::limits::{HISTORY_LIMIT_RANGE, MAX_HISTORY_BYTES};
 
 pub(super) fn parse_limit(text: &str) -> std::result::Result<u64, String> {
     let (min, max) = HISTORY_LIMIT_RANGE.into_inner();

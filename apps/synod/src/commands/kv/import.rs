@@ -9,13 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
-use synod_clerk::mvcc::{self, Import, LeaseId, NO_LEASE, Output, Write};
-use synod_clerk::{Clerk, Entry};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::target::ClusterArgs;
 use synod_cli::{note, outln};
-use synod_kv::limits::MIN_TTL_S;
+use synod_kv_client::mvcc::{self, Import, LeaseId, NO_LEASE, Output, Write};
+use synod_kv_client::{Clerk, Entry};
+use synod_kv_core::limits::MIN_TTL_S;
 use synod_kv_etcd::Status;
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{

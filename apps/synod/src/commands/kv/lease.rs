@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::json;
-use synod_clerk::mvcc::LeaseId;
-use synod_clerk::script::parse_lease;
-use synod_clerk::{Clerk, RequestError};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::listing::EscapeArgs;
 use synod_cli::output::{bytes_as_json, print_json};
 use synod_cli::{note, outln};
 use synod_io::duration;
+use synod_kv_client::mvcc::LeaseId;
+use synod_kv_client::script::parse_lease;
+use synod_kv_client::{Clerk, RequestError};
 use tokio::time::sleep;
 
 /// Pause after a failed renewal.

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::json;
-use synod_clerk::{Clerk, Lock, LockError, Lost};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{self, print_json};
 use synod_cli::{note, outln};
 use synod_io::duration;
 use synod_io::process::Signal;
+use synod_kv_client::{Clerk, Lock, LockError, Lost};
 use tokio::time::{sleep, timeout};
 
 use super::lease::{format_id, parse_ttl};

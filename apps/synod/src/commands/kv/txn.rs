@@ -4,13 +4,13 @@ use std::path::Path;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use synod_clerk::mvcc::{self, KeyValue, NO_LEASE, Op, Output, Read, Write};
-use synod_clerk::{Clerk, Done, Entry, Txn, script};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_text;
 use synod_cli::listing::EscapeArgs;
 use synod_cli::output::{bytes_as_json, print_json};
 use synod_cli::{note, outln};
+use synod_kv_client::mvcc::{self, KeyValue, NO_LEASE, Op, Output, Read, Write};
+use synod_kv_client::{Clerk, Done, Entry, Txn, script};
 
 use super::entry_as_json;
 use super::lease::format_id;
@@ -111,7 +111,7 @@ impl Branch {
 }
 
 impl Step {
-    fn of_flat((action, done): (&synod_clerk::Action, &Done)) -> Self {
+    fn of_flat((action, done): (&synod_kv_client::Action, &Done)) -> Self {
         let keys = |entries: &[(Bytes, Entry)]| {
             entries
                 .iter()
@@ -122,7 +122,7 @@ impl Step {
         match done {
             Done::Put { prev } => {
                 let key = match action {
-                    synod_clerk::Action::Put { key, .. } => key.clone(),
+                    synod_kv_client::Action::Put { key, .. } => key.clone(),
                     _ => Bytes::new(),
                 };
                 Self::Put { key, prev: prev.clone() }

@@ -3,11 +3,11 @@
 use std::io::Write;
 
 use serde_json::json;
-use synod_clerk::{Clerk, Event, Filter, WatchOptions, Watcher};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::listing::EscapeArgs;
 use synod_cli::note;
 use synod_cli::output::{as_text, bytes_as_json, print_json};
+use synod_kv_client::{Clerk, Event, Filter, WatchOptions, Watcher};
 
 use super::args::{Only, WatchArgs};
 use super::entry_as_json;

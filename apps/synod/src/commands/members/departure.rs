@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_clerk::{Nodes, Operator};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_engine::NodeId;
+use synod_kv_client::{Nodes, Operator};
 use synod_lifecycle::{AdminReply, AdminRequest, Departure};
 
 use super::leave::has_same_directory;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use synod_clerk::{Joining, NodeReport, Nodes, status_of};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
 use synod_consensus::Member;
 use synod_engine::NodeId;
+use synod_kv_client::{Joining, NodeReport, Nodes, status_of};
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand, ClusterState, FeatureLevel};
 use tokio::time::sleep;
 
@@ -214,7 +214,9 @@ impl Session {
             node.id.is_some() && node.id == nodes.leader().map(|leader| leader.log.node)
         });
         let address = &leader.expect("callers have waited for a leader").address;
-        match synod_clerk::ask_admin(address, &AdminRequest::Cluster, &self.target.options).await {
+        match synod_kv_client::ask_admin(address, &AdminRequest::Cluster, &self.target.options)
+            .await
+        {
             Ok(Some(AdminReply::Cluster(cluster))) => Ok(cluster),
             Ok(Some(AdminReply::Refused(why))) => {
                 Err(Failure::new(Exit::NotDone, format!("{why}; nothing was changed")))

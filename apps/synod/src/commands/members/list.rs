@@ -2,11 +2,11 @@
 
 use comfy_table::Cell;
 use serde_json::json;
-use synod_clerk::{NodeReport, Nodes};
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
 use synod_cli::target::Target;
 use synod_consensus::{Member, MemberRole};
+use synod_kv_client::{NodeReport, Nodes};
 
 /// One member's row in the table.
 struct Row<'a> {

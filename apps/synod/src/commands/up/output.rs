@@ -9,7 +9,7 @@ use synod_cli::program::{program, shell_quote};
 use synod_cluster::config::{AUTH, Cluster, ETCD, Node, TlsSettings};
 use synod_cluster::processes::{Ended, Processes};
 use synod_cluster::{discovery, layout};
-use synod_serve::{SERVICES, Service};
+use synod_host::{SERVICES, Service};
 use synod_tls::Files;
 
 /// The pids of the running nodes, by node id.

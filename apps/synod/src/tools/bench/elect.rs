@@ -7,7 +7,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{block_on, interrupt, outln};
 use synod_cluster::ports;
-use synod_elect::Algorithm;
+use synod_elect_server::Algorithm;
 
 use super::failure;
 

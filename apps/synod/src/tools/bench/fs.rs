@@ -9,7 +9,7 @@ use synod_cli::interrupt::Stop;
 use synod_cli::output::{print_json, table};
 use synod_cli::target::ClusterArgs;
 use synod_cli::{block_on, note, outln};
-use synod_files::{Client, Layout, Options, Path};
+use synod_fs_client::{Client, Layout, Options, Path};
 use synod_io::{random, size};
 
 use super::{failure, servers, spinner};

@@ -5,7 +5,7 @@ use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{make_nonblocking, print_json, start_logging};
 use synod_cli::{LogFormat, block_on, outln};
 use synod_cluster::processes::die_with;
-use synod_decree::{Config, Node};
+use synod_paxos_server::{Config, Node};
 use synod_runtime::StopReason;
 
 use super::{NodeArgs, failure};

@@ -6,10 +6,10 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
-use synod_decree::Value;
-use synod_decree::console::{Answer, Conversation, Question, ask_any};
-use synod_decree::seen::value_json;
 use synod_engine::NodeId;
+use synod_paxos_server::Value;
+use synod_paxos_server::console::{Answer, Conversation, Question, ask_any};
+use synod_paxos_server::seen::value_json;
 use tokio::time::timeout;
 
 use super::{ProposeArgs, unreachable};

@@ -4,8 +4,8 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
-use synod_decree::console::status;
-use synod_decree::seen::{ballot_json, proposal_json, value_json};
+use synod_paxos_server::console::status;
+use synod_paxos_server::seen::{ballot_json, proposal_json, value_json};
 
 use super::{StatusArgs, unreachable};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use bytes::Bytes;
-use synod_files::inode::{Kind, Make, Op, Owner, Stat, Time, Update};
-use synod_files::{Client, InodeId, Layout, Options, Path};
+use synod_fs_client::inode::{Kind, Make, Op, Owner, Stat, Time, Update};
+use synod_fs_client::{Client, InodeId, Layout, Options, Path};
 
 use super::{json_output, words};
 use crate::cluster::{Cluster, until};

@@ -5,7 +5,7 @@ use std::fs;
 
 use bytes::Bytes;
 use serde_json::json;
-use synod_files::{Access, Attribute, Change, Layout, Path, Status};
+use synod_fs_client::{Access, Attribute, Change, Layout, Path, Status};
 use synod_store_client::{Conflicts, Keyspace, View};
 
 use super::{TIMEOUT, json_output, words};
@@ -19,17 +19,17 @@ const BEYOND_A_HOLE: u64 = 1 << 40;
 struct Both {
     cluster: Cluster,
     store: synod_store_client::Client,
-    files: synod_files::Client,
+    files: synod_fs_client::Client,
 }
 
 impl Both {
     async fn start(nodes: usize) -> Self {
         let cluster = Cluster::start_with(nodes, r#"services = ["kv", "store", "fs"]"#).await;
         let store = synod_store_client::Client::new(&cluster.https).within(TIMEOUT);
-        let mut options = synod_files::Options::default();
+        let mut options = synod_fs_client::Options::default();
         options.timeout_ms = 60_000;
         let both =
-            Self { files: synod_files::Client::new(&cluster.https, options), store, cluster };
+            Self { files: synod_fs_client::Client::new(&cluster.https, options), store, cluster };
         both.store.until(View::is_settled).await.unwrap();
         let are_there = async || (both.files.servers().await.ok()?.len() == nodes).then_some(());
         until("all chunk servers are known", are_there).await;

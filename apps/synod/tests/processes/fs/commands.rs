@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use synod_files::Layout;
+use synod_fs_client::Layout;
 
 use super::{ALL, QUICK, noise, path, put, start};
 use crate::cluster::{Cluster, run, until};

@@ -5,8 +5,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::os::unix::net::UnixListener;
 use std::time::{Duration, UNIX_EPOCH};
 
-use synod_files::inode::{Kind, Make};
-use synod_files::{Client, Options};
+use synod_fs_client::inode::{Kind, Make};
+use synod_fs_client::{Client, Options};
 
 use super::{healthy, path, start};
 use crate::cluster::{Cluster, until};

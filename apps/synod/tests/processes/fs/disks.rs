@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 
 use serde_json::Value;
-use synod_files::{Client, Layout};
+use synod_fs_client::{Client, Layout};
 
 use super::storage::{StorageNode, id, start_master};
 use super::{ALL, healthy, noise, path, put, read};

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use serde_json::Value;
-use synod_files::inode::InodeError;
-use synod_files::{Attribute, Change, Client, Error, Layout, Refusal, Session};
+use synod_fs_client::inode::InodeError;
+use synod_fs_client::{Attribute, Change, Client, Error, Layout, Refusal, Session};
 use tokio::task::JoinSet;
 
 use super::{ALL, QUICK, SMALL, configure, healthy, noise, path, put, read, start};

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use synod_files::{Change, Refusal};
+use synod_fs_client::{Change, Refusal};
 use tempfile::TempDir;
 
 use super::lifecycle::{copies, problem};

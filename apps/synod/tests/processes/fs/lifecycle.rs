@@ -3,9 +3,9 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
-use synod_clerk::ask_admin;
 use synod_engine::NodeId;
-use synod_files::{Change, Client, Layout};
+use synod_fs_client::{Change, Client, Layout};
+use synod_kv_client::ask_admin;
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand, Departure, Problem};
 
 use super::faults::chunk_files;

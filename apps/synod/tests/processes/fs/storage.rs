@@ -5,8 +5,8 @@ use std::fs;
 use std::process::{Child, Command};
 
 use rustix::process::{Pid, Signal, kill_process};
-use synod_files::disks::DiskState;
-use synod_files::{Client, Layout, NodeId, Options};
+use synod_fs_client::disks::DiskState;
+use synod_fs_client::{Client, Layout, NodeId, Options};
 
 use super::{ALL, configure, healthy, noise, path, put, read};
 use crate::cluster::{Cluster, run, until};

@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use serde_json::Value;
-use synod_files::{Change, Client};
+use synod_fs_client::{Change, Client};
 
 use super::{ALL, path, read, start};
 use crate::cluster::{Cluster, until};

@@ -27,7 +27,7 @@ async fn start_with(nodes: usize, settings: &str, more_services: &str) -> (Clust
     let site = Site(folder, Some(cluster.path("cluster.toml")));
     wait_for_workers(&site, if settings.contains("worker = false") { 0 } else { nodes }).await;
     until("all chunk servers are up", async || {
-        let servers = synod_files::Client::new(cluster.https.clone(), Default::default());
+        let servers = synod_fs_client::Client::new(cluster.https.clone(), Default::default());
         let servers = servers.servers().await.ok()?;
         (servers.values().filter(|server| server.is_up).count() == nodes).then_some(())
     })
@@ -65,7 +65,7 @@ fn fs_done(cluster: &Cluster, line: &str) -> String {
 
 /// Waits until neither the file system nor any node's worker has files of a job.
 async fn wait_until_clean(cluster: &Cluster, directory: &str) {
-    let files = synod_files::Client::new(cluster.https.clone(), Default::default());
+    let files = synod_fs_client::Client::new(cluster.https.clone(), Default::default());
     let directory = directory.parse().unwrap();
     until("the files of all jobs are gone", async || {
         let is_empty = |node| {

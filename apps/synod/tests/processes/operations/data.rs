@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use synod_clerk::Clerk;
-use synod_files::Layout;
+use synod_fs_client::Layout;
+use synod_kv_client::Clerk;
 use synod_store_client::{Conflicts, Keyspace};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -54,7 +54,7 @@ pub(crate) struct Losses {
 pub(crate) struct Clients {
     clerk: Clerk,
     store: synod_store_client::Client,
-    fs: synod_files::Client,
+    fs: synod_fs_client::Client,
     https: Vec<String>,
 }
 
@@ -62,7 +62,7 @@ impl Clients {
     pub(crate) async fn connect(site: &Site) -> Self {
         let https = site.https();
         let store = synod_store_client::Client::new(&https);
-        let fs = synod_files::Client::new(&https, synod_files::Options::default());
+        let fs = synod_fs_client::Client::new(&https, synod_fs_client::Options::default());
         Self { clerk: site.cluster.clerk(TIMEOUT).await, store, fs, https }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use synod_clerk::Clerk;
+use synod_kv_client::Clerk;
 use synod_tls::Connector;
 use tokio::task::JoinHandle;
 

@@ -1,11 +1,11 @@
 //! Sessions, files and chunks have numbers that are easily guessed. A user who names those of another gets nothing.
 
 use bytes::BytesMut;
-use synod_files::wire::Request;
-use synod_files::{Client, Error, Layout, NodeId, Path};
-use synod_kv::message::{Command, Op, Rejected, Response, SessionId};
-use synod_kv::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command};
-use synod_namespace::{Answer, Query};
+use synod_fs_client::wire::Request;
+use synod_fs_client::{Client, Error, Layout, NodeId, Path};
+use synod_fs_namespace::{Answer, Query};
+use synod_kv_core::message::{Command, Op, Rejected, Response, SessionId};
+use synod_kv_core::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{MINUTE, Secure};
@@ -84,7 +84,7 @@ async fn files_are_apart(secure: &Secure, name: &str) -> NodeId {
         Request::Query(Query::Holdings(chunks[0].holders[0], chunks[0].handle)),
     ] {
         let answer =
-            bo.links().master::<Result<Answer, synod_files::Refusal>>(&request, MINUTE).await;
+            bo.links().master::<Result<Answer, synod_fs_client::Refusal>>(&request, MINUTE).await;
         assert!(matches!(answer, Err(Error::Denied(_))), "{answer:?}");
     }
     assert!(bo.links().read(&chunks[0], 0..8).await.is_err());

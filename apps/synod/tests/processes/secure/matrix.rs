@@ -5,10 +5,10 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use synod_clerk::{
+use synod_fs_client::{Attribute, Change, Client, Layout, Path};
+use synod_kv_client::{
     Action, Clerk, Compare, Expect, Reads, Relation, Span, Target, Txn, WatchOptions,
 };
-use synod_files::{Attribute, Change, Client, Layout, Path};
 use synod_tls::Connector;
 use tokio::time::timeout;
 
@@ -302,7 +302,7 @@ impl Ann {
         }
     }
 
-    async fn fs(&self, what: &str) -> Result<(), synod_files::Error> {
+    async fn fs(&self, what: &str) -> Result<(), synod_fs_client::Error> {
         let files = &self.files;
         let [a, file, b, copy, moved, w] =
             ["/a", "/a/f", "/b", "/b/copy", "/b/f", "/w"].map(|it| it.parse::<Path>().unwrap());

@@ -1,8 +1,8 @@
 //! Permissions for leases, nested transactions, compaction and settings in the native protocol.
 
-use synod_clerk::RequestError;
-use synod_kv::message::Span;
-use synod_kv::mvcc::{Configure, Delete, Import, Op, Put, Range, Read, Txn, Write};
+use synod_kv_client::RequestError;
+use synod_kv_core::message::Span;
+use synod_kv_core::mvcc::{Configure, Delete, Import, Op, Put, Range, Read, Txn, Write};
 
 use super::Secure;
 

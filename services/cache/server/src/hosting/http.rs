@@ -11,7 +11,7 @@ use serde_json::json;
 use synod_cache_core::Status;
 use synod_cluster::config::CACHE;
 use synod_engine::NodeId;
-use synod_node::{Hosted, Needs, ReadinessProbe, Service};
+use synod_http::{Hosted, Needs, ReadinessProbe, Service};
 use synod_runtime::{NodeStatus, Outcome};
 
 use super::Control;

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use synod_cache_core::Map;
 use synod_consensus::Role;
 use synod_engine::{ClusterId, NodeId};
+use synod_http::backup::external::ExternalData;
+use synod_http::{Lifecycle, Page, Setup};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
-use synod_node::backup::external::ExternalData;
-use synod_node::{Lifecycle, Page, Setup};
 use synod_runtime::Outcome;
 
 use super::Control;

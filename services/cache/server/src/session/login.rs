@@ -1,7 +1,7 @@
 //! `AUTH` and `HELLO`. The node's users are checked on a blocking thread, one password at a time.
 
 use synod_cache_keyspace::{Protocol, Reply, parse_i64};
-use synod_node::Unidentified;
+use synod_http::Unidentified;
 use synod_tls::Credential;
 
 use super::client::check_name;

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use synod_cast::chat::{Chat, Report, Shown};
-use synod_cast::{Config, Order};
+use synod_cast_server::chat::{Chat, Report, Shown};
+use synod_cast_server::{Config, Order};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{cannot_start, escape_for_terminal};

@@ -1,5 +1,5 @@
 //! `synod chat`: a terminal chat with ordered delivery over an unreliable network.
-//! [`synod_cast::chat`] does the ordering; this module reads and prints lines.
+//! [`synod_cast_server::chat`] does the ordering; this module reads and prints lines.
 
 mod demo;
 mod lines;
@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use synod_cast::chat::{Chat, Plan, Report, Shown, Update};
-use synod_cast::{Config, Error, Faults};
+use synod_cast_server::chat::{Chat, Plan, Report, Shown, Update};
+use synod_cast_server::{Config, Error, Faults};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_bytes;
 use synod_cli::interrupt::Stop;

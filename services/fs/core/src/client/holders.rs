@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
-use synod_chunks::Fault;
 use synod_engine::{Instant, NodeId};
+use synod_fs_chunks::Fault;
 
 use super::Peers;
 use crate::Sizes;

@@ -7,7 +7,7 @@ use core::cmp::Reverse;
 use core::time::Duration;
 
 use synod_engine::{Instant, NodeId};
-use synod_namespace::Server;
+use synod_fs_namespace::Server;
 
 /// Time for which a failed server is avoided. By then the master knows if it is down.
 const SUSPICION: Duration = Duration::from_secs(10);
@@ -139,7 +139,7 @@ impl Peers {
 
 #[cfg(test)]
 mod tests {
-    use synod_chunks::Fault;
+    use synod_fs_chunks::Fault;
 
     use super::*;
     use crate::Sizes;

@@ -6,9 +6,9 @@ use core::ops::Range;
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_chunks::{Chunk, Fault};
 use synod_engine::Instant;
-use synod_namespace::Error as Refusal;
+use synod_fs_chunks::{Chunk, Fault};
+use synod_fs_namespace::Error as Refusal;
 
 use super::backoff::Backoff;
 use crate::Error;

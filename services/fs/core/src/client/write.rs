@@ -9,9 +9,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_chunks::{Handle, Lease, Payload, Position, RequestId, Version, Write, WriteError};
 use synod_engine::{Instant, NodeId};
-use synod_namespace::{Done, Error as Refusal, InodeId, LeaseRequest, Response, Target};
+use synod_fs_chunks::{Handle, Lease, Payload, Position, RequestId, Version, Write, WriteError};
+use synod_fs_namespace::{Done, Error as Refusal, InodeId, LeaseRequest, Response, Target};
 
 use super::Peers;
 use super::backoff::Backoff;

@@ -10,9 +10,9 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::mem::take;
 
-use synod_chunks::{Chunk, Fault, Handle, Rules, Version};
 use synod_engine::NodeId;
-use synod_namespace::{Command, Holdings, Namespace, PAGE};
+use synod_fs_chunks::{Chunk, Fault, Handle, Rules, Version};
+use synod_fs_namespace::{Command, Holdings, Namespace, PAGE};
 
 use super::Inventory;
 
@@ -73,7 +73,7 @@ impl Locations {
         Self { may_offer: state.is_upgraded(), chunks }
     }
 
-    /// The locations in the answer to a [`Query::Locate`](synod_namespace::Query::Locate) of
+    /// The locations in the answer to a [`Query::Locate`](synod_fs_namespace::Query::Locate) of
     /// `handles`. A master that has disks accepts offers.
     #[must_use]
     pub fn of_answer(handles: Vec<Handle>, chunks: Vec<Option<Chunk>>) -> Self {

@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_chunks::{Fault, MAX_PIECE_BYTES, Mutation, Payload};
 use synod_engine::{Instant, NodeId};
-use synod_namespace::MAX_COPIES;
+use synod_fs_chunks::{Fault, MAX_PIECE_BYTES, Mutation, Payload};
+use synod_fs_namespace::MAX_COPIES;
 
 use crate::Sizes;
 

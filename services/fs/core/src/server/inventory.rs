@@ -3,8 +3,8 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use synod_chunks::Handle;
-use synod_namespace::{Heartbeat, Holdings, PAGE, Server};
+use synod_fs_chunks::Handle;
+use synod_fs_namespace::{Heartbeat, Holdings, PAGE, Server};
 
 /// The in-memory index of a chunk directory.
 #[derive(Default)]

@@ -8,11 +8,11 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use synod_chunks::{
+use synod_engine::{Instant, NodeId, Random};
+use synod_fs_chunks::{
     Commit, Fault, Lease, Mutation, Payload, Primary, Round, Version, Write, WriteError,
 };
-use synod_engine::{Instant, NodeId, Random};
-use synod_namespace::{Done, MAX_COPIES, Response};
+use synod_fs_namespace::{Done, MAX_COPIES, Response};
 
 use crate::{Error, Sizes};
 

@@ -6,7 +6,7 @@
 use core::ops::{DerefMut, Range};
 
 use bytes::Bytes;
-use synod_chunks::{Chunk, Fault, Handle, Medium, Mutation, Replica, Rules, Stamp, Version};
+use synod_fs_chunks::{Chunk, Fault, Handle, Medium, Mutation, Replica, Rules, Stamp, Version};
 
 use super::Inventory;
 

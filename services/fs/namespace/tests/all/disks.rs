@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use synod_consensus::StateMachine;
 use synod_engine::NodeId;
-use synod_namespace::disks::{DiskAnswer, DiskCommand, DiskState, Profile, is_disk};
-use synod_namespace::{Error, Namespace};
+use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskState, Profile, is_disk};
+use synod_fs_namespace::{Error, Namespace};
 
 use crate::leader::{CHUNK_BYTES, Leader, nodes};
 use crate::master::path;

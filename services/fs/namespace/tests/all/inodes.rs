@@ -3,14 +3,14 @@
 mod random;
 
 use bytes::Bytes;
-use synod_chunks::{Chunk, Commit, Lease, RequestId, Stamp};
 use synod_consensus::{Epoch, Index, StateMachine};
 use synod_engine::NodeId;
-use synod_namespace::inode::{
+use synod_fs_chunks::{Chunk, Commit, Lease, RequestId, Stamp};
+use synod_fs_namespace::inode::{
     InodeAnswer, InodeError, InodeQuery, Kind, Lock, LockFamily, LockMode, Make, Name, Op, Outcome,
     Renewal, ReservationId, SessionId, Stat, Subject, Update,
 };
-use synod_namespace::{
+use synod_fs_namespace::{
     Access, Answer, Change, Command, Deleted, Done, Duty, Entry, Error, InodeId, Layout,
     LeaseRequest, Namespace, Path, Query, Response, Server, Target,
 };

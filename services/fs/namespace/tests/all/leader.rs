@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_chunks::{Chunk, Commit, Handle, Lease, RequestId, Stamp};
 use synod_consensus::{Batch, Epoch, Index, Outcome, Payload};
 use synod_engine::{Instant, NodeId};
-use synod_namespace::disks::{
+use synod_fs_chunks::{Chunk, Commit, Handle, Lease, RequestId, Stamp};
+use synod_fs_namespace::disks::{
     DiskAnswer, DiskCommand, DiskQuery, DiskState, Profile, Report, Space,
 };
-use synod_namespace::{
+use synod_fs_namespace::{
     Access, Answer, Change, Command, Done, Drain, Entry, Error, Heartbeat, Layout, LeaseRequest,
     Maintenance, Namespace, Query, Reports, Response, Roster, Server, Survey, Target,
 };

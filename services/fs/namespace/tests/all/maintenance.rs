@@ -2,7 +2,7 @@
 
 use synod_consensus::StateMachine;
 use synod_engine::NodeId;
-use synod_namespace::{Answer, Change, Command, Error, Namespace, Query};
+use synod_fs_namespace::{Answer, Change, Command, Error, Namespace, Query};
 
 use crate::leader::{CHUNK_BYTES, Leader, nodes};
 use crate::master::path;

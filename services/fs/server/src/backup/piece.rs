@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_files::inode::{Kind, Make, Op, Owner, Stat, Time, Update};
-use synod_files::{Access, Attribute, Change, Client, Error, Layout, Path, Refusal, Status};
-use synod_node::backup::external::Sink;
+use synod_fs_client::inode::{Kind, Make, Op, Owner, Stat, Time, Update};
+use synod_fs_client::{Access, Attribute, Change, Client, Error, Layout, Path, Refusal, Status};
+use synod_http::backup::external::Sink;
 
 use super::Done;
 

@@ -6,13 +6,13 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use synod_chunks::RequestId;
-use synod_files::wire::Request;
+use synod_fs_chunks::RequestId;
+use synod_fs_client::wire::Request;
+use synod_fs_namespace::disks::{DiskCommand, DiskState};
+use synod_fs_namespace::{Command, Response};
+use synod_http::StandaloneServer;
 use synod_io::random;
 use synod_io::sync::lock;
-use synod_namespace::disks::{DiskCommand, DiskState};
-use synod_namespace::{Command, Response};
-use synod_node::StandaloneServer;
 use synod_tls::address;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};

@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use synod_chunks::{Handle, RequestId};
 use synod_engine::{ClusterId, NodeId};
-use synod_files::wire::{Request, TIMEOUT, greet, within};
-use synod_files::{Client, Options};
+use synod_fs_chunks::{Handle, RequestId};
+use synod_fs_client::wire::{Request, TIMEOUT, greet, within};
+use synod_fs_client::{Client, Options};
+use synod_fs_namespace::disks::{DiskCommand, is_disk};
+use synod_fs_namespace::{Answer, Command, Done, Error, Query, Response, Server};
 use synod_io::random;
-use synod_namespace::disks::{DiskCommand, is_disk};
-use synod_namespace::{Answer, Command, Done, Error, Query, Response, Server};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 

@@ -10,8 +10,8 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
-use synod_files::wire::{Action, ROUTE, Verdict};
-use synod_node::{Origin, refuse};
+use synod_fs_client::wire::{Action, ROUTE, Verdict};
+use synod_http::{Origin, refuse};
 
 use super::Visitor;
 use super::disk::Disk;

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
-use synod_auth::{NODE, ROOT};
-use synod_files::wire::{Action, Inquiry, Presented, Request, Verdict};
-use synod_files::{Error, Links};
+use synod_auth_core::{NODE, ROOT};
+use synod_fs_client::wire::{Action, Inquiry, Presented, Request, Verdict};
+use synod_fs_client::{Error, Links};
+use synod_fs_namespace::Path;
+use synod_http::Origin;
 use synod_io::sync::lock;
-use synod_namespace::Path;
-use synod_node::Origin;
 use synod_tls::Tls;
 
 use super::disk::Disk;

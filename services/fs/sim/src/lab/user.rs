@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_namespace::InodeId;
+use synod_fs_namespace::InodeId;
 
 use super::{CLIENT, letter, word};
 use crate::checker::{Kind, value_of};

@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use synod_consensus::Refusal;
-use synod_kv::message::{Rejected, Response};
-use synod_kv::mvcc;
-use synod_kv::wire::{NodeReport, Outcome, Reply};
+use synod_kv_core::message::{Rejected, Response};
+use synod_kv_core::mvcc;
+use synod_kv_core::wire::{NodeReport, Outcome, Reply};
 use tokio::time::Instant;
 
 use super::{CallState, InFlight, SessionState};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_kv::message::{Op, Written};
+use synod_kv_core::message::{Op, Written};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::*;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_kv::message::{Revision, Span};
-use synod_kv::mvcc::{self, Done, KeyValue, Output, Page, Read, Write};
+use synod_kv_core::message::{Revision, Span};
+use synod_kv_core::mvcc::{self, Done, KeyValue, Output, Page, Read, Write};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 

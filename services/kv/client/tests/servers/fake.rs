@@ -7,16 +7,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use synod_clerk::{Clerk, Options};
 use synod_codec::decode;
 use synod_consensus::{
     Contact, Epoch, Index, Member, Membership, Refusal, Role, StateMachine, Status,
 };
 use synod_engine::{ClusterId, Incarnation, NodeId};
-use synod_kv::Store;
-use synod_kv::limits::MAX_COMMAND_BYTES;
-use synod_kv::message::{Command, Event, Response};
-use synod_kv::wire::{
+use synod_kv_client::{Clerk, Options};
+use synod_kv_core::Store;
+use synod_kv_core::limits::MAX_COMMAND_BYTES;
+use synod_kv_core::message::{Command, Event, Response};
+use synod_kv_core::wire::{
     Ask, Ended, FromClient, Goodbye, Hello, Leader, Limits, MEMBERS_PROTOCOL, NodeReport, Outcome,
     PROTOCOL, Reply, Request, Watch, WatchMessage, Welcome, write_members, write_watch_message,
 };

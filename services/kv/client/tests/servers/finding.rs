@@ -3,12 +3,12 @@
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use synod_clerk::{
+use synod_consensus::Refusal;
+use synod_engine::NodeId;
+use synod_kv_client::{
     Clerk, ConnectError, NotOperated, Operator, Options, Reads, Reason, Trouble, WatchOptions,
     WriteError, leader_of, status_of, survey,
 };
-use synod_consensus::Refusal;
-use synod_engine::NodeId;
 use tokio::io::copy_bidirectional;
 use tokio::net::TcpStream;
 

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use synod_clerk::mvcc::{Error, Put, Write};
-use synod_clerk::{Lost, Reason, RequestError};
-use synod_kv::message::Command;
-use synod_kv::wire::MVCC_PROTOCOL;
+use synod_kv_client::mvcc::{Error, Put, Write};
+use synod_kv_client::{Lost, Reason, RequestError};
+use synod_kv_core::message::Command;
+use synod_kv_core::wire::MVCC_PROTOCOL;
 
 use crate::fake::{Act, Fake, World, clerk, until};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_clerk::{Clerk, Options, Reason, Trouble, WriteError};
-use synod_kv::message::Command;
-use synod_kv::wire::OLDEST_PROTOCOL;
+use synod_kv_client::{Clerk, Options, Reason, Trouble, WriteError};
+use synod_kv_core::message::Command;
+use synod_kv_core::wire::OLDEST_PROTOCOL;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use synod_clerk::{
+use synod_consensus::Refusal;
+use synod_engine::{ClusterId, NodeId};
+use synod_kv_client::{
     Action, Clerk, Compare, ConnectError, Entry, Expect, Options, Reason, Relation, Span, Swap,
     Target, Trouble, Txn, WriteError,
 };
-use synod_consensus::Refusal;
-use synod_engine::{ClusterId, NodeId};
-use synod_kv::limits::{MAX_COMMAND_BYTES, MAX_VALUE_BYTES};
-use synod_kv::message::{Command, Rejected};
+use synod_kv_core::limits::{MAX_COMMAND_BYTES, MAX_VALUE_BYTES};
+use synod_kv_core::message::{Command, Rejected};
 
 use crate::fake::{Act, CLUSTER, Fake, NO_LEADER, World, clerk, until};
 

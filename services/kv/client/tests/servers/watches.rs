@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use synod_clerk::{Clerk, Event, Reads, Span, WatchError, WatchOptions, Watcher};
-use synod_kv::limits::MAX_VALUE_BYTES;
+use synod_kv_client::{Clerk, Event, Reads, Span, WatchError, WatchOptions, Watcher};
+use synod_kv_core::limits::MAX_VALUE_BYTES;
 
 use crate::fake::{Act, Fake, World, clerk};
 
@@ -115,7 +115,8 @@ async fn changes_can_be_asked_for_in_single_steps() {
     let world = World::default();
     let clerk = clerk(&[&Fake::start(&world).await]).await;
     put(&clerk, 5).await;
-    let synod_clerk::Changes::Happened(happened) = clerk.changes(Span::all(), 2, 2).await.unwrap()
+    let synod_kv_client::Changes::Happened(happened) =
+        clerk.changes(Span::all(), 2, 2).await.unwrap()
     else {
         panic!("nothing is forgotten")
     };

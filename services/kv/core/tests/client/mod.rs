@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use synod_codec::encode;
 use synod_consensus::{Index, StateMachine};
-use synod_kv::Store;
-use synod_kv::message::{
+use synod_kv_core::Store;
+use synod_kv_core::message::{
     Answer, Command, Entry, Expect, Op, Query, Rejected, Response, SessionId, Written,
 };
-use synod_kv::mvcc::{Error, LeaseId, Output, Page, Range, Read, Reply, Write};
-use synod_kv::wire::encode_write;
+use synod_kv_core::mvcc::{Error, LeaseId, Output, Page, Range, Read, Reply, Write};
+use synod_kv_core::wire::encode_write;
 
 pub(crate) fn bytes(text: impl AsRef<[u8]>) -> Bytes {
     Bytes::copy_from_slice(text.as_ref())
@@ -114,7 +114,7 @@ impl Log {
     /// Replicated time moves on, however far, in steps within the bound.
     pub(crate) fn pass_ms(&mut self, mut elapsed_ms: u64) {
         while elapsed_ms > 0 {
-            let step_ms = elapsed_ms.min(synod_kv::limits::MAX_TICK_MS);
+            let step_ms = elapsed_ms.min(synod_kv_core::limits::MAX_TICK_MS);
             assert_eq!(self.apply(&Command::Tick { elapsed_ms: step_ms }), Response::Ticked);
             elapsed_ms -= step_ms;
         }

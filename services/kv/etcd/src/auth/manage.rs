@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_auth::{
+use synod_auth_core::{
     AUTH, Batch, Change, Command, KeyGrant, KeyRange, Kind, Names, Password, Proof, ROOT, Rights,
 };
 use synod_consensus::Outcome;
@@ -281,7 +281,10 @@ pub(crate) async fn revoke_permission(
 }
 
 fn add_root_role() -> Change {
-    Change::Command(Command::Grant(ROOT_ROLE.into(), vec![synod_auth::Permission::everything()]))
+    Change::Command(Command::Grant(
+        ROOT_ROLE.into(),
+        vec![synod_auth_core::Permission::everything()],
+    ))
 }
 
 fn roles_of<'a>(rights: &'a Rights, user: &str) -> Result<&'a BTreeSet<String>, Status> {

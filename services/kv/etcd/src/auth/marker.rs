@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use synod_auth::Rights;
-use synod_node::HttpServer;
+use synod_auth_core::Rights;
+use synod_http::HttpServer;
 
 const NAME: &str = "auth-enabled";
 

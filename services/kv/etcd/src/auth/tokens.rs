@@ -11,7 +11,7 @@ use std::sync::Mutex;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use synod_auth::{Digest, Password, Proof, Rights};
+use synod_auth_core::{Digest, Password, Proof, Rights};
 use synod_io::clock;
 use synod_io::sync::lock;
 

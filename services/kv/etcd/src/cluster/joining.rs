@@ -7,10 +7,10 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use synod_clerk::{Joining, Operator, status_of};
 use synod_codec::Hash;
 use synod_engine::NodeId;
-use synod_kv::mvcc::{Configure, Write};
+use synod_kv_client::{Joining, Operator, status_of};
+use synod_kv_core::mvcc::{Configure, Write};
 use tokio::time::sleep;
 
 use super::{clerk_options, client_addresses};

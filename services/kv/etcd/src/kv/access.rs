@@ -1,8 +1,8 @@
 //! The permissions that each request needs.
 
 use bytes::Bytes;
-use synod_kv::mvcc::{Done, LeaseId, NO_LEASE, Output, Read};
-use synod_native::Consistency;
+use synod_kv_core::mvcc::{Done, LeaseId, NO_LEASE, Output, Read};
+use synod_kv_server::Consistency;
 
 use crate::Status;
 use crate::auth::Permissions;

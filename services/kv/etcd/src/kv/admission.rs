@@ -1,9 +1,9 @@
 //! Admits writes that also read ranges. They cannot be refused once they are in the log, and every
 //! node evaluates them on its apply thread, so their ranges are counted first.
 
-use synod_kv::message::Span;
-use synod_kv::mvcc::{Delete, Done, Op, Output, Range, Read, SortOrder, Txn, Write};
-use synod_native::Consistency;
+use synod_kv_core::message::Span;
+use synod_kv_core::mvcc::{Delete, Done, Op, Output, Range, Read, SortOrder, Txn, Write};
+use synod_kv_server::Consistency;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::response;

@@ -1,9 +1,9 @@
 //! Validates requests in the order in which etcd does, and converts them for the store.
 
 use bytes::Bytes;
-use synod_kv::limits::MAX_TXN_ACTIONS;
-use synod_kv::message::{Relation, Span};
-use synod_kv::mvcc::{self, Delete, Op, Put, Range, Target, Txn};
+use synod_kv_core::limits::MAX_TXN_ACTIONS;
+use synod_kv_core::message::{Relation, Span};
+use synod_kv_core::mvcc::{self, Delete, Op, Put, Range, Target, Txn};
 
 use crate::messages::{
     Compare, CompareOperand, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest,

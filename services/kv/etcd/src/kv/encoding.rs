@@ -2,7 +2,7 @@
 //! response, where these functions let it be sent in chunks.
 
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
-use synod_kv::mvcc::KeyValue;
+use synod_kv_core::mvcc::KeyValue;
 
 /// The size of a field with `length` bytes of content. All field numbers here fit into one byte.
 pub(crate) fn field_bytes(length: usize) -> usize {

@@ -1,6 +1,6 @@
 //! Encodes the result of a KV call. A large response is sent in chunks, as the client reads it.
 
-use synod_kv::mvcc::{Done, KeyValue, Output, Page};
+use synod_kv_core::mvcc::{Done, KeyValue, Output, Page};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 

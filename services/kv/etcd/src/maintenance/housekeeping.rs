@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use synod_kv::mvcc::{Alarm, Configure, Write};
+use synod_kv_core::mvcc::{Alarm, Configure, Write};
 use tokio::time::sleep;
 
 use crate::call::Api;

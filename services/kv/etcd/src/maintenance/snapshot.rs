@@ -13,10 +13,12 @@ use bytes::Bytes;
 use prost::Message;
 use prost::encoding::int64;
 use ring::digest::{Context, SHA256};
-use synod_kv::message::Span;
-use synod_kv::mvcc::{self, Error, LeaseId, NO_LEASE, Output, Range, Read, SortOrder, SortTarget};
-use synod_native::{CallError, Consistency};
-use synod_node::backup::{MAX_CONCURRENT, Sources};
+use synod_http::backup::{MAX_CONCURRENT, Sources};
+use synod_kv_core::message::Span;
+use synod_kv_core::mvcc::{
+    self, Error, LeaseId, NO_LEASE, Output, Range, Read, SortOrder, SortTarget,
+};
+use synod_kv_server::{CallError, Consistency};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 

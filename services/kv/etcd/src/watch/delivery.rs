@@ -1,9 +1,9 @@
 //! Reads the events of one watch from the feed, and encodes its responses in chunks.
 
 use prost::Message;
-use synod_kv::message::Event;
-use synod_kv::mvcc::KeyValue;
-use synod_native::Compacted;
+use synod_kv_core::message::Event;
+use synod_kv_core::mvcc::KeyValue;
+use synod_kv_server::Compacted;
 use tokio::task::coop::consume_budget;
 
 use super::events::Events;

@@ -1,8 +1,8 @@
 //! Reads consecutive batches of the feed as one. A store with few writers publishes each event
 //! alone, and a reader that took them one at a time would never catch up with many watches.
 
-use synod_kv::message::{Event, Revision};
-use synod_native::{Batch, Compacted, Feed};
+use synod_kv_core::message::{Event, Revision};
+use synod_kv_server::{Batch, Compacted, Feed};
 
 /// Size at which no further batch is added.
 const FULL_BYTES: usize = 256 << 10;

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use prometheus_client::metrics::gauge::Gauge;
 use synod_io::sync::lock;
-use synod_kv::message::{Revision, Span};
-use synod_native::{Compacted, Feed};
+use synod_kv_core::message::{Revision, Span};
+use synod_kv_server::{Compacted, Feed};
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 

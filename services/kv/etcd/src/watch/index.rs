@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use synod_kv::message::{Event, Span};
+use synod_kv_core::message::{Event, Span};
 
 use super::hub::Revisions;
 

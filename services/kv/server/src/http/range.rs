@@ -3,12 +3,12 @@
 use axum::response::Response;
 use bytes::Bytes;
 use serde_json::{Value, json};
-use synod_clerk::Reads;
 use synod_consensus::StateMachine;
-use synod_kv::Store;
-use synod_kv::limits::{MAX_KEY_BYTES, MAX_RANGE_ENTRIES};
-use synod_kv::message::{Answer, Entry, Query, Span};
-use synod_kv::wire::Ask;
+use synod_kv_client::Reads;
+use synod_kv_core::Store;
+use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_RANGE_ENTRIES};
+use synod_kv_core::message::{Answer, Entry, Query, Span};
+use synod_kv_core::wire::Ask;
 use synod_runtime::Call;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;

@@ -8,10 +8,10 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode};
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
-use synod_clerk::Reads;
-use synod_kv::limits::{MAX_KEY_BYTES, MAX_RANGE_ENTRIES};
-use synod_kv::message::{Compare, Rejected, Relation, Revision, Span, Target};
-use synod_kv::wire::{Filter, Watch};
+use synod_kv_client::Reads;
+use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_RANGE_ENTRIES};
+use synod_kv_core::message::{Compare, Rejected, Relation, Revision, Span, Target};
+use synod_kv_core::wire::{Filter, Watch};
 
 use super::range::{Range, Shape, decode_cursor};
 use super::response::Refusal;

@@ -10,9 +10,9 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde_json::{Value, json};
-use synod_clerk::{ReadError, Reason, WriteError};
-use synod_kv::message::{Entry, Revision};
-use synod_node::{Denial, refuse};
+use synod_http::{Denial, refuse};
+use synod_kv_client::{ReadError, Reason, WriteError};
+use synod_kv_core::message::{Entry, Revision};
 
 /// A request that failed.
 #[derive(Debug)]

@@ -8,10 +8,10 @@ use synod_check::watch::{self as check, Watched as Checked, check_history, check
 use synod_codec::encode;
 use synod_consensus::{Index, StateMachine};
 use synod_engine::Random;
-use synod_kv::Store;
-use synod_kv::limits::MIN_LEASE_MS;
-use synod_kv::message::{Action, Command, Op, SessionId, Txn};
-use synod_kv::wire::FromServer;
+use synod_kv_core::Store;
+use synod_kv_core::limits::MIN_LEASE_MS;
+use synod_kv_core::message::{Action, Command, Op, SessionId, Txn};
+use synod_kv_core::wire::FromServer;
 
 use super::*;
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use synod_cli::exit::Result;
 use synod_cli::note;
-use synod_mapreduce::hadoop::{Configuration, Invocation};
-use synod_mapreduce::{Spec, store};
+use synod_mapreduce_runner::hadoop::{Configuration, Invocation};
+use synod_mapreduce_runner::{Spec, store};
 
 use super::paths::{Paths, site_configuration};
 use super::{refusal, report};

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::outln;
 use synod_cli::output::write_note;
-use synod_mapreduce::store::{self, Entry};
+use synod_mapreduce_runner::store::{self, Entry};
 
 use super::paths::{Name, Paths, site_configuration};
 use super::refusal;

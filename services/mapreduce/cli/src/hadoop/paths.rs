@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use synod_cli::exit::Result;
 use synod_cli::target::addresses_in_url;
-use synod_mapreduce::hadoop::Configuration;
-use synod_mapreduce::store;
+use synod_mapreduce_runner::hadoop::Configuration;
+use synod_mapreduce_runner::store;
 
 use super::refusal;
 

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use synod_cli::output::write_note;
-use synod_mapreduce::Status;
-use synod_mapreduce::hadoop::NEGATIVE;
+use synod_mapreduce_runner::Status;
+use synod_mapreduce_runner::hadoop::NEGATIVE;
 
 /// Whether this process was called as Hadoop. This holds wherever its job runs.
 static IS_ENABLED: AtomicBool = AtomicBool::new(false);

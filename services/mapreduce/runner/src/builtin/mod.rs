@@ -11,7 +11,7 @@ mod table;
 pub(crate) mod tabular;
 mod warnings;
 
-use synod_jobs::Task;
+use synod_mapreduce_core::Task;
 
 use self::pattern::Pattern;
 use crate::functions::MapReduce;

@@ -1,6 +1,6 @@
 //! Formats the results of the built-in jobs, as tab-separated text or as JSON Lines.
 
-use synod_jobs::{Phase, Task};
+use synod_mapreduce_core::{Phase, Task};
 
 use super::sum::RESULTS;
 use crate::functions::{Emit, without_cr};

@@ -1,6 +1,6 @@
 //! Tests of the built-in jobs.
 
-use synod_jobs::{Counters, Failure};
+use synod_mapreduce_core::{Counters, Failure};
 
 use super::sort::Sort;
 use super::*;
@@ -20,7 +20,7 @@ impl Sink for Kept {
 fn mapped(code: &Code, text: impl AsRef<[u8]>) -> Vec<String> {
     check(code).unwrap();
     let (mut kept, mut counters) = (Kept::default(), Counters::new());
-    let task = Task { phase: synod_jobs::Phase::Map, number: 0 };
+    let task = Task { phase: synod_mapreduce_core::Phase::Map, number: 0 };
     let mut job = make(&Spec::new(code.clone(), Vec::new(), None), task, 1 << 20).unwrap();
     let mut out = Emit::new(&mut kept, &mut counters);
     job.map_lines(text.as_ref(), &mut out).unwrap();

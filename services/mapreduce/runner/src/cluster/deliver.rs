@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
 
-use synod_jobs::cluster::JobView;
+use synod_mapreduce_core::cluster::JobView;
 
 use super::folder::Folder;
 use crate::JobError;
@@ -38,7 +38,7 @@ pub(super) fn deliver(folder: &Folder, view: &JobView) -> Result<(), JobError> {
 }
 
 /// The files of a result in their order, each with its size.
-type Parts = [(synod_files::Path, u64)];
+type Parts = [(synod_fs_client::Path, u64)];
 
 /// Writes the result into a new folder, which appears atomically.
 fn download(folder: &Folder, parts: &Parts, output: &Path, view: &JobView) -> io::Result<()> {

@@ -11,9 +11,9 @@
 use std::io::{self, Read, Seek};
 
 use ring::digest::{Context, SHA256};
-use synod_files::{Access, Change, Client, Error, Layout, Path, Refusal};
-use synod_jobs::Attempt;
-use synod_jobs::cluster::Seal;
+use synod_fs_client::{Access, Change, Client, Error, Layout, Path, Refusal};
+use synod_mapreduce_core::Attempt;
+use synod_mapreduce_core::cluster::Seal;
 
 use crate::portable::Bundle;
 use crate::remote::{RemoteFile, block_on, wait};
@@ -100,7 +100,7 @@ impl Folder {
         layout: Layout,
         mut from: impl Read,
     ) -> io::Result<u64> {
-        let access = Access::new(&synod_files::Options::default().user, 0o644);
+        let access = Access::new(&synod_fs_client::Options::default().user, 0o644);
         let mut writer = wait(self.files.create_as(path, layout, access, true))?.writer(0);
         let mut bytes = 0;
         loop {

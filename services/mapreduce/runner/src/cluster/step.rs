@@ -8,10 +8,10 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
 
-use synod_files::{Change, Client, Options};
-use synod_jobs::cluster::{Fetch, Step, WorkerId};
-use synod_jobs::{Attempt, Failure, Output, Phase, Source, Work};
+use synod_fs_client::{Change, Client, Options};
 use synod_mapreduce_client::step::{Order, Update};
+use synod_mapreduce_core::cluster::{Fetch, Step, WorkerId};
+use synod_mapreduce_core::{Attempt, Failure, Output, Phase, Source, Work};
 use synod_tls::{Connector, Files, Tls};
 
 use super::cache;
@@ -149,7 +149,7 @@ fn mount(order: &Order, folder: &Folder, plan: &mut Plan, numbers: Vec<u32>) -> 
 
 fn may_read(prefixes: &[String], input: &std::path::Path) -> bool {
     let path =
-        Remote::named(input).and_then(|remote| remote.path.parse::<synod_files::Path>().ok());
+        Remote::named(input).and_then(|remote| remote.path.parse::<synod_fs_client::Path>().ok());
     let name = path.map(|path| format!("{path}/"));
     name.is_some_and(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)))
 }
@@ -185,8 +185,8 @@ fn commit(
     };
     let (draft, target) = (folder.draft().map_err(&failed)?, target.map_err(&failed)?);
     let exists =
-        |path: &synod_files::Path| wait(folder.files.find(path)).map(|found| found.is_some());
-    let rename = |from: &synod_files::Path, to: &synod_files::Path| {
+        |path: &synod_fs_client::Path| wait(folder.files.find(path)).map(|found| found.is_some());
+    let rename = |from: &synod_fs_client::Path, to: &synod_fs_client::Path| {
         folder.change(from, Change::Rename { to: to.clone(), replace: false })
     };
     let publish = || -> io::Result<Option<String>> {
@@ -203,7 +203,7 @@ fn commit(
         }
         if exists(&draft)? {
             let found = wait(folder.files.list(&draft))?;
-            let is_short = |(name, status): &&(String, synod_files::Status)| {
+            let is_short = |(name, status): &&(String, synod_fs_client::Status)| {
                 expected.get(name).is_some_and(|bytes| *bytes != status.size)
             };
             if let Some((name, _)) = found.iter().find(is_short) {

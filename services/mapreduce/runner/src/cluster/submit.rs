@@ -7,10 +7,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use synod_engine::NodeId;
-use synod_files::disks::is_disk;
-use synod_files::{Error, Layout, Path, Server};
-use synod_jobs::cluster::{JobId, JobView, Paths, Seal, Split, Submission};
+use synod_fs_client::disks::is_disk;
+use synod_fs_client::{Error, Layout, Path, Server};
 use synod_mapreduce_client::Outcome;
+use synod_mapreduce_core::cluster::{JobId, JobView, Paths, Seal, Split, Submission};
 
 use super::folder::Folder;
 use super::{Cluster, ClusterError, Result};
@@ -97,7 +97,7 @@ impl Cluster {
 
     /// Whether a remote path is in this cluster, whose nodes may have other names too.
     fn has(&self, remote: &Remote<'_>) -> io::Result<bool> {
-        let addresses = |client: &synod_files::Client| {
+        let addresses = |client: &synod_fs_client::Client| {
             let servers = wait(client.servers())?.into_iter();
             io::Result::Ok(servers.map(|(id, server)| (id, server.address)).collect::<Vec<_>>())
         };

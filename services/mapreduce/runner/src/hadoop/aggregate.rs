@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use synod_jobs::Failure;
+use synod_mapreduce_core::Failure;
 
 use crate::failure::Try;
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_jobs::Counters;
+use synod_mapreduce_core::Counters;
 
 /// Ends the name of a counter whose total is below zero.
 pub const NEGATIVE: &str = " (negative)";

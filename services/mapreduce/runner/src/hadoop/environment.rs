@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use synod_jobs::{Attempt, Phase};
+use synod_mapreduce_core::{Attempt, Phase};
 
 use super::streaming::Invocation;
 use super::{names, splits};

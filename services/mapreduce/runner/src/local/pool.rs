@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use synod_engine::{Engine, NodeId};
 use synod_io::process::{BlockingGroup, Signal, describe_exit};
-use synod_jobs::{Failure, Message, Node, View};
+use synod_mapreduce_core::{Failure, Message, Node, View};
 
 use crate::plan::Plan;
 use crate::work::timeout;
@@ -55,7 +55,7 @@ impl<'a> WorkerPool<'a> {
     /// Starts workers until the pool has its target size.
     pub(super) fn fill(&mut self, coordinator: &Node) -> Result<(), JobError> {
         let missing = coordinator.tasks().map_or(0, |tasks| {
-            let phases = [synod_jobs::Phase::Map, synod_jobs::Phase::Reduce];
+            let phases = [synod_mapreduce_core::Phase::Map, synod_mapreduce_core::Phase::Reduce];
             phases.map(|phase| tasks.len(phase) - tasks.done(phase)).into_iter().max().unwrap_or(0)
         });
         // Allow one more worker than there are tasks left, for a backup attempt.

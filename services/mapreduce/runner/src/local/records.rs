@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use synod_engine::Corrupt;
 use synod_io::journal::{self, Durability, Journal};
-use synod_jobs::{Fact, Failure};
+use synod_mapreduce_core::{Fact, Failure};
 
 use crate::JobError;
 
@@ -77,7 +77,7 @@ fn survives_resume(fact: &Fact) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use synod_jobs::End;
+    use synod_mapreduce_core::End;
 
     use super::*;
 

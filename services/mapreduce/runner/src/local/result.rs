@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
-use synod_jobs::{Attempt, Failure, Phase, Tasks};
+use synod_mapreduce_core::{Attempt, Failure, Phase, Tasks};
 
 use crate::plan::Plan;
 use crate::remote::Remote;

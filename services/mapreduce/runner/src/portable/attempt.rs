@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use synod_jobs::{Attempt, Failure, Output, Phase, Work};
+use synod_mapreduce_core::{Attempt, Failure, Output, Phase, Work};
 
 use super::Bundle;
 use crate::failure::{cannot_read, cannot_write};
@@ -160,7 +160,7 @@ impl Unpacked {
 
 #[cfg(test)]
 mod tests {
-    use synod_jobs::Task;
+    use synod_mapreduce_core::Task;
 
     use super::*;
     use crate::{Code, Spec};

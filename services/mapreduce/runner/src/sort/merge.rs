@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use synod_jobs::Failure;
+use synod_mapreduce_core::Failure;
 
 use super::prefix;
 use super::run::Cursor;

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use synod_codec::hash;
-use synod_jobs::Failure;
+use synod_mapreduce_core::Failure;
 
 use super::source::Source;
 use crate::failure::{cannot_write, damaged};

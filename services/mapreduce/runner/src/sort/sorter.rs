@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use synod_jobs::Failure;
+use synod_mapreduce_core::Failure;
 
 use super::merge::Merge;
 use super::prefix;

@@ -1,6 +1,6 @@
 //! Records in order of their keys, and the groups of equal keys among them.
 
-use synod_jobs::Failure;
+use synod_mapreduce_core::Failure;
 
 /// A cursor over sorted records. [`advance`](Self::advance) selects the current one.
 pub(crate) trait Source {

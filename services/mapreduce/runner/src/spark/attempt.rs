@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use synod_jobs::{Attempt, Failure, Output, Phase, Task};
+use synod_mapreduce_core::{Attempt, Failure, Output, Phase, Task};
 
 use crate::failure::{Try, cannot_read};
 use crate::portable::{AttemptOptions, Segment, Unpacked};

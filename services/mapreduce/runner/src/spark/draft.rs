@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use synod_jobs::{Phase, Tasks};
+use synod_mapreduce_core::{Phase, Tasks};
 
 use crate::plan::Plan;
 use crate::{JobError, local, store};

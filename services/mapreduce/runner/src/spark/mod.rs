@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use synod_jobs::{Attempt, Fact, Output, Phase, Tasks};
+use synod_mapreduce_core::{Attempt, Fact, Output, Phase, Tasks};
 
 use self::draft::Draft;
 use self::submission::{Event, Part, Submission};

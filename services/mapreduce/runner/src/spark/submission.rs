@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 use serde_json::json;
 use synod_io::process::BlockingGroup;
-use synod_jobs::{Attempt, Failure, Output};
+use synod_mapreduce_core::{Attempt, Failure, Output};
 
 use super::Spark;
 use crate::plan::Plan;

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use synod_jobs::Failure;
+use synod_mapreduce_core::Failure;
 
 use super::result_file::ResultFile;
 use crate::failure::{Try, cannot_write};

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-use synod_jobs::{Counters, Failure, Output};
+use synod_mapreduce_core::{Counters, Failure, Output};
 
 use super::lines::Lines;
 use super::window::Window;

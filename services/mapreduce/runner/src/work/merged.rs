@@ -4,7 +4,7 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use synod_jobs::{Attempt, Failure};
+use synod_mapreduce_core::{Attempt, Failure};
 
 use super::TaskContext;
 use crate::failure::{Try, cannot_read, cannot_write};

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use synod_jobs::{Failure, Output, Phase, Work};
+use synod_mapreduce_core::{Failure, Output, Phase, Work};
 
 use crate::builtin;
 use crate::failure::Try;

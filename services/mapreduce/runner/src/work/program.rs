@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::thread;
 
-use synod_jobs::{Counters, Failure, Output, Phase};
+use synod_mapreduce_core::{Counters, Failure, Output, Phase};
 
 use super::map::{MAX_LINE_BYTES, sizes};
 use super::result_file::ResultFile;

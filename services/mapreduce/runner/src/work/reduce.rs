@@ -1,6 +1,6 @@
 //! A reduce task: merges its partition of every map's output, and writes a part of the result.
 
-use synod_jobs::{Counters, Failure, Output};
+use synod_mapreduce_core::{Counters, Failure, Output};
 
 use super::lines::Lines;
 use super::{TaskContext, catch_panic, merged, program};

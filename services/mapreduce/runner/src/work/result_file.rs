@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
-use synod_files::{Access, Layout, Options};
+use synod_fs_client::{Access, Layout, Options};
 
 use crate::remote::{Remote, wait};
 
@@ -19,7 +19,7 @@ pub(super) struct ResultFile {
 enum Target {
     Local(File),
     /// The file, and the bytes that have not been sent yet.
-    Remote(synod_files::File, Vec<u8>),
+    Remote(synod_fs_client::File, Vec<u8>),
 }
 
 impl ResultFile {

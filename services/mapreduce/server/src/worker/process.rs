@@ -8,9 +8,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use synod_io::process::{Child, describe_exit};
-use synod_jobs::cluster::StepId;
-use synod_jobs::{Failure, Output};
 use synod_mapreduce_client::step::{ARGUMENTS, Order, TIMEOUT_EXIT_CODE, Update};
+use synod_mapreduce_core::cluster::StepId;
+use synod_mapreduce_core::{Failure, Output};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::sync::{mpsc, oneshot};

@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_io::sync::lock;
-use synod_jobs::cluster::{Fetch, FetchError, SILENCE_MS};
 use synod_mapreduce_client::step::Scratch;
+use synod_mapreduce_core::cluster::{Fetch, FetchError, SILENCE_MS};
 use synod_runtime::DiskReserve;
 use synod_tls::{Certificate, Connector, Mode, Stream, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -198,8 +198,8 @@ async fn ask(mut stream: Stream, fetch: Fetch) -> io::Result<(Stream, u64)> {
 
 #[cfg(test)]
 mod tests {
-    use synod_jobs::cluster::JobId;
-    use synod_jobs::{Attempt, Phase, Task};
+    use synod_mapreduce_core::cluster::JobId;
+    use synod_mapreduce_core::{Attempt, Phase, Task};
     use synod_runtime::FreeSpace;
 
     use super::*;

@@ -4,8 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use synod_io::random;
-use synod_jobs::cluster::LINK_TIMEOUT_MS;
 use synod_mapreduce_client::link::{self, Down, Up};
+use synod_mapreduce_core::cluster::LINK_TIMEOUT_MS;
 use synod_net::{Failover, Framed, Outcome};
 use synod_tls::Stream;
 use tokio::sync::{mpsc, watch};

@@ -7,8 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_consensus::Epoch;
 use synod_engine::{Violation, Without};
-use synod_jobs::cluster::{Duty, DutyInput, JobId, Jobs, Orders, Report, Response, Step, WorkerId};
-use synod_jobs::{Attempt, Phase, Task};
+use synod_mapreduce_core::cluster::{
+    Duty, DutyInput, JobId, Jobs, Orders, Report, Response, Step, WorkerId,
+};
+use synod_mapreduce_core::{Attempt, Phase, Task};
 use synod_replica::{Duties, InteractiveDuties};
 use synod_sim::Caller;
 use synod_sim::replicated::{Front, Port};

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use synod_consensus::Outcome;
 use synod_engine::{NodeId, Random, Without};
-use synod_jobs::cluster::{
+use synod_mapreduce_core::cluster::{
     Assignment, Command, Effect, Fetch, FetchError, Grant, HEARTBEAT_MS, JobId, Jobs,
     LINK_TIMEOUT_MS, Paths, Response, Seal, Split, Step, Submission, WorkId, Worker, WorkerId,
     WorkerInfo,
 };
-use synod_jobs::{Failure, Output, Phase};
+use synod_mapreduce_core::{Failure, Output, Phase};
 use synod_raft::Raft;
 use synod_sim::replicated::{Answer, Call, FrontedAnswer, FrontedCall};
 use synod_sim::{App, ClientId, Verdict, Workload};

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synod_engine::{Violation, Without};
-use synod_jobs::cluster::{Assignment, Fetch, JobId, Jobs, Step, Submission, WorkerId};
-use synod_jobs::{Attempt, Counters, Failure, Output, Phase, Work};
+use synod_mapreduce_core::cluster::{Assignment, Fetch, JobId, Jobs, Step, Submission, WorkerId};
+use synod_mapreduce_core::{Attempt, Counters, Failure, Output, Phase, Work};
 
 use crate::machine::{COUNTER, RECORDS_PER_MAP, Record};
 

@@ -2,7 +2,7 @@
 
 use synod_engine::NodeId;
 use synod_lifecycle::{Departure, Problem};
-use synod_store::{Layout, NodeView, View};
+use synod_store_core::{Layout, NodeView, View};
 
 use super::{History, TROUBLE_DELAY, readable, troubles};
 

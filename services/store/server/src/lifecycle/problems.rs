@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_lifecycle::{ClusterState, Problem, Severity};
-use synod_store::{Layout, NodeView, View};
+use synod_store_core::{Layout, NodeView, View};
 
 use super::{History, TROUBLE_DELAY, readable, troubles};
 use crate::worker::{BROKEN_ADVICE, Condition, FULL_ADVICE};

@@ -1,7 +1,7 @@
 //! Tests of problems and departures, on views of three nodes.
 
 use synod_lifecycle::{ClusterCommand, Problem, Severity};
-use synod_store::{Conflicts, DiskIncarnation, Holdings, Keyspace, Ring};
+use synod_store_core::{Conflicts, DiskIncarnation, Holdings, Keyspace, Ring};
 
 use super::*;
 use crate::worker::Condition;

@@ -45,7 +45,7 @@ pub(super) fn finish(dir: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use synod_store::Disk;
+    use synod_store_core::Disk;
 
     use super::*;
     use crate::tables::Tables;

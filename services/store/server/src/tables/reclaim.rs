@@ -13,7 +13,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use fjall::AbstractTree;
-use synod_store::Fault;
+use synod_store_core::Fault;
 
 use super::{FLUSH_WAIT, Tables, fault, open_database, wait_until};
 use crate::space::Allowance;

@@ -10,7 +10,7 @@ use synod_check::Return;
 use synod_check::regular::{Act, Input, Output, Recorded, check};
 use synod_engine::{NodeId, Token, Violation};
 use synod_sim::{ClientId, Entry, Outside, Workload};
-use synod_store::{Answer, Error, Event, Job, Message, Operation, Outcome};
+use synod_store_core::{Answer, Error, Event, Job, Message, Operation, Outcome};
 
 use crate::machine::{Machine, Node};
 

@@ -1,6 +1,6 @@
 //! Scenarios of weak deletions, full or slow disks, dropped keyspaces and recovery.
 
-use synod_store::{Backlog, Layout, Members, RingChange};
+use synod_store_core::{Backlog, Layout, Members, RingChange};
 
 use super::*;
 use crate::machine::Memory;

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use serde_json::Value;
-use synod_tasks::ContainerId;
 use synod_tasks_client::command;
+use synod_tasks_core::ContainerId;
 
 use super::children::{Children, Group};
 use super::output::Output;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 use synod_io::process::describe_exit;
-use synod_tasks::agent::GRACE_MS;
-use synod_tasks::{Resources, Source, State, Status, TaskId};
 use synod_tasks_client::command::{Command, Launchable};
 use synod_tasks_client::now_ms;
 use synod_tasks_client::read::Field;
+use synod_tasks_core::agent::GRACE_MS;
+use synod_tasks_core::{Resources, Source, State, Status, TaskId};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 

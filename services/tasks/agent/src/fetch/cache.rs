@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use synod_runtime::DiskReserve;
-use synod_tasks::Digest;
 use synod_tasks_client::files::Hasher;
+use synod_tasks_core::Digest;
 use tempfile::{Builder, NamedTempFile, TempPath};
 
 const TEMPORARY: &str = "temporary-";

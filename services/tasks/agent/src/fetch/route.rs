@@ -18,9 +18,9 @@ use bytes::Bytes;
 use futures_util::stream::{StreamExt, pending};
 use serde::Deserialize;
 use serde_json::Value;
-use synod_tasks::agent::Input;
 use synod_tasks_client::files::{Origin, Uri};
 use synod_tasks_client::read::Field;
+use synod_tasks_core::agent::Input;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 

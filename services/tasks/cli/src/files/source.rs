@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_files::{Client, Error, Options, Refusal};
+use synod_fs_client::{Client, Error, Options, Refusal};
 use synod_io::size;
 use synod_tasks_client::files::MAX_FILE_BYTES;
 
@@ -106,7 +106,7 @@ fn pack(root: &Path) -> io::Result<File> {
 }
 
 /// Copies a file or a tree of synod's file system to this machine.
-async fn copy_remote(client: &Client, path: synod_files::Path, to: PathBuf) -> Result<()> {
+async fn copy_remote(client: &Client, path: synod_fs_client::Path, to: PathBuf) -> Result<()> {
     let status = client.status(&path).await.map_err(remote_failure)?;
     let (mut pending, mut bytes) = (vec![(path, status, to)], 0);
     while let Some((path, status, to)) = pending.pop() {

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use synod_tasks::Digest;
+use synod_tasks_core::Digest;
 
 /// The long help of `--file`.
 pub(crate) const HELP: &str = "Deliver a file into the sandbox, where the program then runs; may be repeated

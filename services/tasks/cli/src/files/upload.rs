@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_net::http::{Client, Request, StatusCode, Timeouts};
 use synod_net::{Failover, Outcome, Retry};
-use synod_tasks::{Digest, PieceId};
 use synod_tasks_client::files::{
     DECLARE_ROUTE, Hasher, MAX_PIECE_BYTES, MIN_PIECE_BYTES, PIECE_ROUTE,
 };
+use synod_tasks_core::{Digest, PieceId};
 use synod_tls::Connector;
 
 use super::source::check_size;

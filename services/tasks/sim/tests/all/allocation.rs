@@ -1,6 +1,6 @@
 //! Resource allocation, and the output of `explain` when nothing is allocated.
 
-use synod_tasks::{AppSpec, Call, Operation, Order, Refusal, Resource, Resources};
+use synod_tasks_core::{AppSpec, Call, Operation, Order, Refusal, Resource, Resources};
 use synod_tasks_sim::{POLICY, Simulation, app, resources};
 
 /// Starts frameworks with these roles and task sizes, then adds the machine. Returns the final

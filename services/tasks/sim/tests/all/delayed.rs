@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use synod_engine::Sound;
-use synod_tasks::agent::{Agent, Effect, Input};
-use synod_tasks::{Container, ContainerId, Launch, Order, State, Task, ToAgent, ToMaster};
+use synod_tasks_core::agent::{Agent, Effect, Input};
+use synod_tasks_core::{Container, ContainerId, Launch, Order, State, Task, ToAgent, ToMaster};
 use synod_tasks_sim::{Simulation, app, executor, resources};
 
 /// Replaces the master while the first agent is down.

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Payload};
 use synod_engine::Instant;
 use synod_replica::{Duties, Effect, Outbox, Replica};
-use synod_tasks::master::{Input, Output};
-use synod_tasks::{Duty, DutyInput, Link, Replicated};
+use synod_tasks_core::master::{Input, Output};
+use synod_tasks_core::{Duty, DutyInput, Link, Replicated};
 
 type Leader = Replica<Replicated, Duty>;
 
@@ -50,7 +50,7 @@ fn the_master_reads_the_log_only_when_it_has_an_output() {
 fn turns_still_run_the_master() {
     let mut leader = leader();
     let turn = |is_first, inputs| {
-        Some(Arc::new(synod_tasks::master::Turn { life: 1, is_first, now_ms: 0, inputs }))
+        Some(Arc::new(synod_tasks_core::master::Turn { life: 1, is_first, now_ms: 0, inputs }))
     };
     assert!(leader.read(&turn(false, Vec::new())).is_none(), "no master has started");
     let first = leader.read(&turn(true, vec![Input::Look(Link(1))])).unwrap();

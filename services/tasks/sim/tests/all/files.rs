@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use synod_consensus::{Index, StateMachine};
-use synod_tasks::agent::{Input, SUBSCRIBE_MS};
-use synod_tasks::{Digest, FileCommand, PieceId, Replicated, State};
+use synod_tasks_core::agent::{Input, SUBSCRIBE_MS};
+use synod_tasks_core::{Digest, FileCommand, PieceId, Replicated, State};
 use synod_tasks_sim::{Simulation, executor};
 
 const A: Digest = Digest([b'A'; 32]);

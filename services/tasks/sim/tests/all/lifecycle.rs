@@ -1,8 +1,8 @@
 //! Nodes drain, restart and leave; the master reports problems. Machine 0 is node 1, and so on.
 
 use synod_engine::{Incarnation, NodeId};
-use synod_tasks::State::{Killed, Running};
-use synod_tasks::{AppSpec, Order, Restart};
+use synod_tasks_core::State::{Killed, Running};
+use synod_tasks_core::{AppSpec, Order, Restart};
 use synod_tasks_sim::{POLICY, Simulation, app, executor, resources};
 
 const FIRST: NodeId = NodeId(1);

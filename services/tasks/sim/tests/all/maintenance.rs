@@ -1,7 +1,9 @@
 //! Operators deactivate and drain agents, and take machines down.
 
-use synod_tasks::MaintenanceOrder::{self, Deactivate, Drain, Reactivate, Schedule, Start, Stop};
-use synod_tasks::{
+use synod_tasks_core::MaintenanceOrder::{
+    self, Deactivate, Drain, Reactivate, Schedule, Start, Stop,
+};
+use synod_tasks_core::{
     DrainConfig, DrainState, MachineId, Order, Refusal, Standing, Unavailability, Window,
 };
 use synod_tasks_sim::{POLICY, Simulation, app, resources};

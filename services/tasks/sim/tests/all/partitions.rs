@@ -1,9 +1,9 @@
 //! Agents fall silent, and schedulers ask what became of their tasks.
 
-use synod_tasks::State::{
+use synod_tasks_core::State::{
     self, Dropped, Finished, Gone, GoneByOperator, Killed, Lost, Running, Unknown, Unreachable,
 };
-use synod_tasks::{AgentId, Call, Order};
+use synod_tasks_core::{AgentId, Call, Order};
 use synod_tasks_sim::{POLICY, Simulation, app};
 
 /// Two machines; task `a` runs on the first.

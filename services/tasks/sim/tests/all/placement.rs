@@ -1,6 +1,6 @@
 //! Instances are spread over racks and machines, and avoid the places where they have failed.
 
-use synod_tasks::{AppSpec, Order};
+use synod_tasks_core::{AppSpec, Order};
 use synod_tasks_sim::{Program, Simulation, app, resources};
 
 /// Adds instances one by one, and returns the tasks on each machine after each.

@@ -1,9 +1,9 @@
 //! Agents and schedulers die and come back. Five scenarios are named after tests that are switched off in
 //! Mesos's `slave_recovery_tests.cpp`.
 
-use synod_tasks::State::{Dropped, Error, Failed, Finished, Killed, Running};
-use synod_tasks::agent::{Input, SUBSCRIBE_MS};
-use synod_tasks::{Call, Operation, Order, Refusal};
+use synod_tasks_core::State::{Dropped, Error, Failed, Finished, Killed, Running};
+use synod_tasks_core::agent::{Input, SUBSCRIBE_MS};
+use synod_tasks_core::{Call, Operation, Order, Refusal};
 use synod_tasks_sim::{POLICY, Simulation, app, executor, resources, task};
 
 /// One machine on which task `a` runs in an executor of the framework.

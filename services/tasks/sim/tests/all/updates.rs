@@ -1,8 +1,8 @@
 //! Rolling updates and rollbacks. The simulation itself checks the promised number of instances, and
 //! that tasks leave the address list before TERM.
 
-use synod_tasks::RolloutState::{Done, Failed, Paused, RolledBack, Updating};
-use synod_tasks::{
+use synod_tasks_core::RolloutState::{Done, Failed, Paused, RolledBack, Updating};
+use synod_tasks_core::{
     AppSpec, DrainConfig, DrainState, MaintenanceOrder, Order, Plan, Refusal, Restart, Rollout,
     RolloutState, UpdateSettings,
 };

@@ -6,7 +6,9 @@ use serde::Deserialize;
 use synod_codec::decode;
 use synod_consensus::{Epoch, Index, StateMachine};
 use synod_lifecycle::FeatureLevel;
-use synod_tasks::{Admission, AppSpec, FrameworkInfo, Order, Refusal, Replicated, Status, Task};
+use synod_tasks_core::{
+    Admission, AppSpec, FrameworkInfo, Order, Refusal, Replicated, Status, Task,
+};
 use synod_tasks_sim::{Program, Simulation, app, resources, settings};
 
 /// The formats of that release, as far as they have grown since.

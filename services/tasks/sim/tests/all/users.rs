@@ -1,6 +1,6 @@
 //! Tasks that name a user, on an agent of the first release, which would ignore it.
 
-use synod_tasks::{AppSpec, Operation, Order, State, TaskSpec};
+use synod_tasks_core::{AppSpec, Operation, Order, State, TaskSpec};
 use synod_tasks_sim::{Simulation, app, resources, task};
 
 fn as_user(name: &str) -> String {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use synod_codec::{decode, encode};
 use synod_engine::{NodeId, Random, Sound};
-use synod_vm::{
+use synod_vm_core::{
     Buffer, Change, Dialect, Errno, Folder, Function, Inbound, Item, Order, Outbound, Piece,
     Served, Setup, Step, StreamId, Time, Update, World, WriterReply,
 };

@@ -1,7 +1,7 @@
 //! Failure detection by a backup.
 
 use synod_engine::{Context, Effect, Engine, Input, Instant, NodeId, Random, Sound, TaskId};
-use synod_vm::{Config, Done, Message, Position, Task, Vm};
+use synod_vm_core::{Config, Done, Message, Position, Task, Vm};
 
 #[test]
 fn a_silent_logging_channel_is_tolerated_for_four_timeouts_while_heartbeats_arrive() {

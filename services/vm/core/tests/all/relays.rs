@@ -1,7 +1,7 @@
 //! The guest's streams while its relay is absent.
 
 use synod_engine::Sound;
-use synod_vm::{
+use synod_vm_core::{
     Buffer, Dialect, Errno, Function, Inbound, Need, Order, Outbound, Setup, Step, StreamId, Time,
     WINDOW_BYTES, World,
 };

@@ -5,11 +5,11 @@ use std::mem;
 
 use bytes::Bytes;
 use synod_engine::Sound;
-use synod_vm::tcp::flags::{ACK, FIN, RST, SYN};
-use synod_vm::tcp::{
+use synod_vm_core::tcp::flags::{ACK, FIN, RST, SYN};
+use synod_vm_core::tcp::{
     Broken, Config, Endpoint, Frame, Header, Host, Input, MAX_CONNECTIONS, Socket, Station,
 };
-use synod_vm::{Entry, Inbound, Outbound, Setup, StreamId, Time, WINDOW_BYTES, World};
+use synod_vm_core::{Entry, Inbound, Outbound, Setup, StreamId, Time, WINDOW_BYTES, World};
 
 const FIRST: StreamId = StreamId::FIRST_DIRECT;
 const GUEST: Station = Station { mac: [0x02, 0x73, 10, 0, 0, 50], ip: [10, 0, 0, 50], port: 80 };

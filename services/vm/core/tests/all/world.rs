@@ -1,7 +1,7 @@
 //! WASI, call by call. Files are tried by a program in C, among the tests of the commands.
 
 use synod_engine::{Random, Sound};
-use synod_vm::{
+use synod_vm_core::{
     Buffer, Dialect, Divergence, Entry, Errno, Folder, Function, Inbound, Item, Need, Order,
     Outbound, Served, Setup, Step, StreamId, Time, WINDOW_BYTES, World,
 };

@@ -14,7 +14,7 @@ use std::{io, mem, ptr, thread};
 
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 use socket2::{Domain, SockFilter, Socket, Type};
-use synod_vm::{WINDOW_BYTES, tcp};
+use synod_vm_core::{WINDOW_BYTES, tcp};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 

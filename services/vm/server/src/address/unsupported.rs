@@ -1,6 +1,6 @@
 //! The stand-in for `front.rs` on systems other than Linux.
 
-use synod_vm::{Event, Inbound};
+use synod_vm_core::{Event, Inbound};
 
 use super::Address;
 use crate::{Error, Result};

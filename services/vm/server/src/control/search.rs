@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use synod_tls::address::resolvable;
-use synod_vm::Standing;
+use synod_vm_core::Standing;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 

@@ -15,7 +15,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use synod_io::file::DEFAULT_MODE;
-use synod_vm::{Attributes, Change, Item, Patch, Update};
+use synod_vm_core::{Attributes, Change, Item, Patch, Update};
 
 use super::modified_ns;
 use crate::Result;

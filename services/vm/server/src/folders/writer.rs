@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_codec::decode;
-use synod_vm::{Change, Inbound, Piece, WriterReply};
+use synod_vm_core::{Change, Inbound, Piece, WriterReply};
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout};
@@ -81,7 +81,7 @@ impl Writer {
         Self { pieces, task: tokio::spawn(task.run(received)) }
     }
 
-    /// Takes one output of the guest on [`StreamId::CHANGES`](synod_vm::StreamId::CHANGES).
+    /// Takes one output of the guest on [`StreamId::CHANGES`](synod_vm_core::StreamId::CHANGES).
     pub(crate) fn receive(&self, output: Bytes) {
         self.pieces.send(output).ok();
     }

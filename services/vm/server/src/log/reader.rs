@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use synod_codec::frame;
-use synod_vm::format1::StoredSetup;
-use synod_vm::{Entry, LogStop};
+use synod_vm_core::format1::StoredSetup;
+use synod_vm_core::{Entry, LogStop};
 
 use super::{Header, Record, Role};
 use crate::error::cannot;
@@ -31,7 +31,7 @@ pub(crate) struct Reader {
     /// The offset of the next frame.
     offset: u64,
     decoder: Decoder,
-    /// Whether the log has [format 1](synod_vm::format1), which can only be replayed.
+    /// Whether the log has [format 1](synod_vm_core::format1), which can only be replayed.
     pub(crate) is_format_1: bool,
     /// The last role that was read.
     pub(crate) role: Option<Role>,

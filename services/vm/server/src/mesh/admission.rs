@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use synod_engine::{Engine, Input, NodeId};
 use synod_io::driver::Driver;
-use synod_vm::{Message, Request, Standing, Status, Vm};
+use synod_vm_core::{Message, Request, Standing, Status, Vm};
 use tokio::time::timeout;
 
 use super::Mesh;

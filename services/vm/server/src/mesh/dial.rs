@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synod_engine::{Input, LinkState};
 use synod_io::driver::Driver;
-use synod_vm::Vm;
+use synod_vm_core::Vm;
 use tokio::time::timeout;
 
 use super::{Mesh, MeshEvent};

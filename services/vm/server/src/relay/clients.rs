@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_engine::NodeId;
-use synod_vm::{Inbound, Outbound, StreamId, WINDOW_BYTES};
+use synod_vm_core::{Inbound, Outbound, StreamId, WINDOW_BYTES};
 use tokio::io::AsyncReadExt;
 use tokio::net::tcp::OwnedReadHalf;
 use tokio::net::{TcpListener, TcpStream};

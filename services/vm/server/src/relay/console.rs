@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread;
 
 use bytes::Bytes;
-use synod_vm::{Inbound, StreamId};
+use synod_vm_core::{Inbound, StreamId};
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -167,7 +167,7 @@ mod tests {
             let read_only = [(); 2].map(|()| File::open(&file).unwrap());
             let ((printer, queue), (inputs, mut received)) =
                 (mpsc::unbounded_channel(), mpsc::channel(1));
-            let window = vec![0; synod_vm::WINDOW_BYTES as usize];
+            let window = vec![0; synod_vm_core::WINDOW_BYTES as usize];
             printer.send((Some(StreamId::STDOUT), window.into())).unwrap();
             drop(printer);
             print(read_only, is_detached, queue, &inputs);

@@ -11,7 +11,7 @@ use synod_engine::{Engine, Sound};
 use synod_io::driver::Driver;
 use synod_io::random;
 use synod_tls::address::resolvable;
-use synod_vm::{Config, Request, Vm};
+use synod_vm_core::{Config, Request, Vm};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 

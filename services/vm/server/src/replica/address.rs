@@ -2,7 +2,7 @@
 
 use synod_engine::Engine;
 use synod_io::driver::Action;
-use synod_vm::{Event, Order, Request, Standing};
+use synod_vm_core::{Event, Order, Request, Standing};
 
 use super::Replica;
 use crate::address::Front;

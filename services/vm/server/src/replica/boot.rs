@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_engine::NodeId;
-use synod_vm::Position;
+use synod_vm_core::Position;
 
 use super::{Context, TaskEvent, resume};
 use crate::guest::{self, Guest};

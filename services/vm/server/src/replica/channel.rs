@@ -11,7 +11,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use synod_engine::Sound;
 use synod_io::{clock, random};
-use synod_vm::{Buffer, Need, Order, Position, Progress, Served, Time, World};
+use synod_vm_core::{Buffer, Need, Order, Position, Progress, Served, Time, World};
 use tokio::sync::{Notify, oneshot};
 
 use crate::guest::{Interrupt, Source};

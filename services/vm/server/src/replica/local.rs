@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use synod_engine::{Engine, NodeId};
 use synod_io::driver::Driver;
 use synod_io::process::{Signal, signal};
-use synod_vm::{Request, Standing, Vm};
+use synod_vm_core::{Request, Standing, Vm};
 use tokio::process::Child;
 use tokio::time::Instant;
 

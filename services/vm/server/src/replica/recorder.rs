@@ -8,7 +8,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use synod_vm::{Entry, LogStop, Progress};
+use synod_vm_core::{Entry, LogStop, Progress};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use synod_engine::Sound;
-use synod_vm::{Buffer, Entry, Inbound, Need, Order, Position, Vm, World};
+use synod_vm_core::{Buffer, Entry, Inbound, Need, Order, Position, Vm, World};
 
 use super::channel::Channel;
 use super::{Context, TaskEvent, boot};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use synod_engine::{Engine, Sound};
 use synod_io::driver::Driver;
-use synod_vm::Vm;
+use synod_vm_core::Vm;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::mpsc;
 

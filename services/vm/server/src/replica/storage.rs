@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
-use synod_vm::Entry;
+use synod_vm_core::Entry;
 
 use crate::Result;
 use crate::log::{Log, Role, draft_path};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
-use synod_vm::{Entry, Inbound};
+use synod_vm_core::{Entry, Inbound};
 
 use crate::Result;
 use crate::log::{Reader, Role};

@@ -1,7 +1,7 @@
 //! A guest that echoes one connection after another, and then exits. Later clients meanwhile fill
 //! their windows.
 
-use synod_vm::{Dialect, Ending, Errno, Function, Need, Setup, Step, World};
+use synod_vm_core::{Dialect, Ending, Errno, Function, Need, Setup, Step, World};
 
 use super::lan::CLIENTS;
 use crate::guest::word;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use synod_engine::NodeId;
 use synod_sim::Rng;
-use synod_vm::tcp::{Config, Frame, Socket, Station};
+use synod_vm_core::tcp::{Config, Frame, Socket, Station};
 
 use super::model::{MSS, State, Tcp, distance};
 

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::mem;
 use std::time::Duration;
 
-use synod_vm::WINDOW_BYTES;
-use synod_vm::tcp::flags::{ACK, FIN, RST, SYN};
-use synod_vm::tcp::{Header, KERNEL_SCALE, Socket, Station};
+use synod_vm_core::WINDOW_BYTES;
+use synod_vm_core::tcp::flags::{ACK, FIN, RST, SYN};
+use synod_vm_core::tcp::{Header, KERNEL_SCALE, Socket, Station};
 
 /// Large segments keep the number of events small.
 pub(super) const MSS: u16 = 8_000;

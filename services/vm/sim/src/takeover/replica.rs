@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_engine::{Input, NodeId, TaskId, Token, Without};
 use synod_sim::{App, Caller};
-use synod_vm::tcp::{self, Broken, Endpoint, Frame, Socket};
-use synod_vm::{Buffer, Done, Entry, Event, Order, Request, Served, StreamId, Task, Time, Vm};
+use synod_vm_core::tcp::{self, Broken, Endpoint, Frame, Socket};
+use synod_vm_core::{Buffer, Done, Entry, Event, Order, Request, Served, StreamId, Task, Time, Vm};
 
 use super::echo::Echo;
 use super::lan::{self, Lan};

@@ -1,7 +1,7 @@
 //! Relays that die, are paused, or are cut off.
 
 use synod_engine::{Engine, NodeId};
-use synod_vm::{Notice, Standing, Suspicion, Vm};
+use synod_vm_core::{Notice, Standing, Suspicion, Vm};
 use synod_vm_sim::{CONFIG, Cluster};
 
 use crate::scenarios::{SECOND, answers_within, assert_finishes, begin, count_notices};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use synod_engine::{NodeId, Without};
 use synod_sim::Plan;
-use synod_vm::{Config, Notice, Suspicion, Vm};
+use synod_vm_core::{Config, Notice, Suspicion, Vm};
 use synod_vm_sim::{CONFIG, Cluster, Environment, MIXES, Side};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use synod_consensus::Epoch;
 use synod_engine::Without;
-use synod_kv::message::Response;
-use synod_kv::{LeaseTimers, Store};
+use synod_kv_core::message::Response;
+use synod_kv_core::{LeaseTimers, Store};
 use synod_replica::{Duties, Orders};
 
 pub(in crate::sim) struct Expiry(LeaseTimers);

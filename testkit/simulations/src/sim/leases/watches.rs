@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_check::watch::{Batch, Event, Write, check_history};
 use synod_consensus::ReplicatedLog;
-use synod_kv::message::{Answer, Query, Revision, Span};
+use synod_kv_core::message::{Answer, Query, Revision, Span};
 use synod_sim::ClientId;
 use synod_sim::replicated::Call;
 use synod_workload::leases::{Leases, Watch, lease_of};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_check::watch::{Batch, Event};
-use synod_clerk::Options;
+use synod_kv_client::Options;
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{
     self, CompactionRequest, EventType, LeaseGrantRequest, LeaseKeepAliveRequest,

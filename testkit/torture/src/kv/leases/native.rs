@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod_check::watch::Batch;
-use synod_clerk::{Clerk, Options, RequestError, WatchError, WatchOptions, mvcc};
+use synod_kv_client::{Clerk, Options, RequestError, WatchError, WatchOptions, mvcc};
 
 use super::{Failed, Protocol, Request};
 use crate::kv::watchers::to_checker_event;

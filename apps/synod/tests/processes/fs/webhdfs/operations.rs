@@ -1,7 +1,7 @@
 //! The parameters of `CREATE`, and the operations on lengths, attributes, snapshots and space.
 
-use synod_files::inode::{Kind, Make};
-use synod_files::{Client, Options};
+use synod_fs_client::inode::{Kind, Make};
+use synod_fs_client::{Client, Options};
 
 use super::{check, json, start_extended};
 use crate::cluster::{Cluster, until};

@@ -10,8 +10,8 @@ use synod_cache_core::{Addresses, Map, Picture, Report, SLOTS, ShardId, SlotRang
 use synod_cache_keyspace::{Command, Protocol, Reply};
 use synod_election::failover::hosted::{Assignment, CopyReport, Role};
 use synod_engine::{Instant, NodeId};
+use synod_http::Security;
 use synod_net::{Arrival, Port};
-use synod_node::Security;
 use synod_tls::Connector;
 use tokio::net::TcpListener;
 use tokio::sync::watch;

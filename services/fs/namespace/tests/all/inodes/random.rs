@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 
-use synod_chunks::Lease;
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
-use synod_namespace::inode::{
+use synod_fs_chunks::Lease;
+use synod_fs_namespace::inode::{
     InodeAnswer, InodeQuery, Kind, Lock, LockFamily, LockMode, Make, Name, Op, Owner, Renewal,
     SessionId, Stat, Subject, Time, Update,
 };
-use synod_namespace::{
+use synod_fs_namespace::{
     Access, Attribute, Change, Command, Done, Duty, InodeId, Path, Response, SNAPSHOTS,
 };
 

@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 use std::sync::atomic::AtomicU64;
 
-use synod_jobs::{Failure, Task};
+use synod_mapreduce_core::{Failure, Task};
 
 use super::TableOptions;
 use super::boundary::record_start;

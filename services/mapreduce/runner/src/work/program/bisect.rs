@@ -8,7 +8,7 @@ use std::io::{Write, sink};
 use std::ops::Range;
 use std::process::{ChildStdin, Stdio};
 
-use synod_jobs::{Failure, Output};
+use synod_mapreduce_core::{Failure, Output};
 
 use super::{feed, run};
 use crate::failure::Try;
@@ -150,7 +150,7 @@ fn quote(context: &TaskContext<'_>, record: u64) -> Try<String> {
     let text = String::from_utf8_lossy(&counted.first);
     let split = context.plan.splits.get(context.work.attempt.task.number as usize);
     let file = match (context.work.attempt.task.phase, split.map(Vec::as_slice)) {
-        (synod_jobs::Phase::Map, Some([piece])) => {
+        (synod_mapreduce_core::Phase::Map, Some([piece])) => {
             format!(", in {}", context.plan.files[piece.file as usize].path.display())
         }
         _ => String::new(),

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 
-use synod_jobs::Counters;
+use synod_mapreduce_core::Counters;
 
 use crate::hadoop::counters::unsigned;
 use crate::work::Progress;

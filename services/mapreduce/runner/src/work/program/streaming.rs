@@ -15,7 +15,7 @@ use std::path::Path;
 use std::process::{ChildStdin, ChildStdout, Stdio};
 use std::sync::atomic::Ordering;
 
-use synod_jobs::{Counters, Output};
+use synod_mapreduce_core::{Counters, Output};
 
 use super::bisect::{Selection, run_skipping_bad_records};
 use super::{Fed, run};
@@ -134,7 +134,7 @@ fn sort(
     produce: impl FnOnce(&mut Put<'_>) -> Try<Counters>,
 ) -> Try<(Run, Counters)> {
     let (spec, reduces) = (&context.plan.spec, context.plan.reduces);
-    let reducer = context.plan.program(synod_jobs::Phase::Reduce).and_then(Class::named);
+    let reducer = context.plan.program(synod_mapreduce_core::Phase::Reduce).and_then(Class::named);
     let aggregates = reducer == Some(Class::Aggregate) && !spec.keys.has_order();
     let combine = aggregates.then(|| Box::new(combine_aggregate) as Box<Combine<'_>>);
     let mut sorter = Sorter::new(path, reduces as usize, context.memory(), combine);

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use synod_jobs::Phase;
+use synod_mapreduce_core::Phase;
 
 use super::pair_of;
 use crate::failure::{Try, bad_input};

@@ -1,0 +1,177 @@
+//! The state of each service in a backup, and founding a new cluster from it.
+//!
+//! [`synod_http::backup`] defines the format and the route. This module connects them to the types
+//! of services and logs.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde_json::{Map, Value};
+use synod_cluster::config::Node;
+use synod_consensus::{Epoch, Index, Membership, RestoreError, Snapshot};
+use synod_engine::NodeId;
+use synod_engines::{EngineName, Restorable, with_engine};
+use synod_http::backup::Sources;
+use synod_http::backup::external::ExternalData;
+use synod_http::backup::format::{Held, LeftOut};
+use synod_runtime::restore::{Restored, restore};
+use synod_runtime::{AnyNode, Frozen, HostedState, NodeConfig, StartError};
+
+use crate::{SERVICES, Service};
+
+/// The chunks of one service.
+pub type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
+
+/// Summary figures of a state, such as its number of keys.
+pub(crate) type Facts = Map<String, Value>;
+
+/// The functions that read back and describe a service's replicated state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StateBackup {
+    pub(crate) load: fn(Chunks<'_>, Beginning<'_>) -> Result<Frozen, RestoreError>,
+    /// Returns `None` for the state of another service.
+    pub(crate) facts: fn(&Frozen) -> Option<Facts>,
+    /// A line that `synod restore` prints. `{synod}` stands for the program.
+    pub(crate) hint: Option<&'static str>,
+}
+
+impl StateBackup {
+    /// Restores the state as it was saved.
+    pub(crate) const fn unchanged<S: HostedState + Default>() -> Self {
+        Self { load: |chunks, at| load::<S>(chunks, at, |_, _| ()), facts: |_| None, hint: None }
+    }
+}
+
+/// The log position at which a restored service starts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Beginning<'a> {
+    index: Index,
+    epoch: Epoch,
+    /// The services whose data is written back in a second step.
+    pub(crate) unrestored: &'a [String],
+}
+
+/// Restores a state. `resume` gets a number above all that the old cluster has issued to clients.
+pub(crate) fn load<S: HostedState + Default>(
+    chunks: Chunks<'_>,
+    Beginning { index, epoch, .. }: Beginning<'_>,
+    resume: impl FnOnce(&mut S, u64),
+) -> Result<Frozen, RestoreError> {
+    let mut state = S::default().restore(chunks)?;
+    resume(&mut state, index.0);
+    Ok(Frozen::of(&state, index, epoch))
+}
+
+/// The services that a backup of this node includes or leaves out.
+#[must_use]
+pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sources {
+    let (mut held, mut left_out) = (Vec::new(), Vec::new());
+    for service @ &Service { name, group, .. } in services {
+        if let Some(why) = service.offline.left_out {
+            left_out.push(LeftOut { name: name.into(), instead: why.into() });
+            continue;
+        }
+        match service.external_data() {
+            None => held.extend(node.freezer(group).map(|freezer| (name, freezer))),
+            Some(ExternalData { items, .. }) => {
+                let instead =
+                    format!("`synod backup` copies its {items}, unless --without excludes them");
+                left_out.push(LeftOut { name: name.into(), instead });
+            }
+        }
+    }
+    Sources { engine: engine.name(), held, left_out, facts }
+}
+
+/// Returns summary figures of a state, such as its number of keys.
+#[must_use]
+pub fn facts(frozen: &Frozen) -> Map<String, Value> {
+    SERVICES.iter().find_map(|service| (service.backup.facts)(frozen)).unwrap_or_default()
+}
+
+/// A service of a backup, read into memory.
+pub struct Loaded {
+    /// The service that this data belongs to.
+    pub service: Service,
+    /// The service's initial state in the new cluster.
+    pub state: Frozen,
+}
+
+impl Loaded {
+    /// Reads the chunks of a service, for a cluster that starts `now_us` microseconds after 1970.
+    ///
+    /// The log continues at index `now_us`. The old cluster, or an earlier restored one, may have
+    /// advanced beyond the backup, but no cluster applies an entry every microsecond. No index,
+    /// session or revision is therefore issued twice.
+    ///
+    /// # Errors
+    /// If this program cannot decode the chunks.
+    pub fn read(held: &Held, chunks: Chunks<'_>, now_us: u64) -> Result<Self, String> {
+        Self::read_awaiting(held, chunks, now_us, &[])
+    }
+
+    /// Like [`read`](Self::read), for a cluster that must still get the data of the `unrestored`
+    /// services.
+    ///
+    /// # Errors
+    /// If this program cannot decode the chunks.
+    pub fn read_awaiting(
+        held: &Held,
+        chunks: Chunks<'_>,
+        now_us: u64,
+        unrestored: &[String],
+    ) -> Result<Self, String> {
+        let name = &held.name;
+        let Some(service) =
+            Service::named(name).filter(|service| service.external_data().is_none())
+        else {
+            return Err(format!(
+                "the backup holds the service {name}, which this program cannot restore"
+            ));
+        };
+        let (index, epoch) = (Index(now_us.max(held.index + 1)), Epoch(held.epoch.max(1)));
+        let state = (service.backup.load)(chunks, Beginning { index, epoch, unrestored });
+        Ok(Self { service, state: state.map_err(|error| format!("{name}: {error}"))? })
+    }
+
+    /// A line for the operator who restores the service. `{synod}` stands for the program.
+    #[must_use]
+    pub fn hint(&self) -> Option<&'static str> {
+        self.service.backup.hint
+    }
+
+    /// Whether the state's epoch is valid for this engine. The epochs of Multi-Paxos are large
+    /// numbers, and those of ZAB small.
+    #[must_use]
+    pub fn fits(&self, engine: EngineName) -> bool {
+        with_engine!(engine, Log => self.state.epoch <= Log::LATEST_EPOCH)
+    }
+}
+
+/// Creates the data directory of a founding member whose services start with these states.
+///
+/// # Errors
+/// As [`restore`].
+pub fn found(file: &Node, loaded: &[Loaded]) -> Result<(), StartError> {
+    let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let config = NodeConfig {
+        limits: file.limits.runtime(),
+        engine: file.engine.written(),
+        ..NodeConfig::new(file.id(), file.cluster(), &file.dir, nowhere, BTreeMap::new())
+    };
+    let founders = file.nodes.iter().map(|member| NodeId(member.id)).collect();
+    let members = Arc::new(Membership::founded_by(&founders));
+    let restored = loaded.iter().map(|Loaded { service, state }| Restored {
+        group: service.group,
+        service: service.name,
+        state,
+    });
+    let restored: Vec<_> = restored.collect();
+    with_engine!(file.engine, Log => {
+        restore(&config, file.engine.name(), &restored, |state, blob| {
+            Log::restored(members.clone(), Snapshot { index: state.index, epoch: state.epoch, blob })
+        })
+    })
+}

@@ -1,0 +1,67 @@
+//! The work queue over HTTP, as JSON, at any node.
+//!
+//! | `POST` | body | answers |
+//! |---|---|---|
+//! | `/queue/push` | `{"work": "…"}` | `{"Pushed": 1}`, the task's number; `"Full"` |
+//! | `/queue/take` | `{"silence_ms": 30000}`: the worker's timeout; `wait_ms`: how long to wait for a task, by default 10,000 | `{"Offered": {"task", "attempt", "work", "silence_ms"}}`; `"Empty"` |
+//! | `/queue/working` | `{"attempt": 1}` | `"GoOn"`: the worker keeps the task for another `silence_ms`; `"Stop"` |
+//! | `/queue/size` | | `{"Size": [2, 1]}`: waiting tasks, and tasks in progress |
+//! | `/queue/done` | `{"attempt": 1}` | `"Done"`; `"Over"`: another worker may have the task |
+//!
+//! An unanswered request can be repeated, and is applied once, if it has `client` (a random number)
+//! and `number` (which grows with each request). The timeout counts from when the worker sent the
+//! request, plus the header `synod-waited-ms`.
+
+use serde::Deserialize;
+use serde_json::json;
+use synod_auth_core::Kind;
+use synod_http::{Awaited, Calls, JsonService, Needs, Page};
+use synod_queue::{Answer, Command, Query, Queue, Response, Take};
+use synod_runtime::{Handle, Oneshot};
+
+use crate::backup::{Facts, StateBackup, load};
+
+pub(crate) const BACKUP: StateBackup = StateBackup {
+    load: |chunks, at| load(chunks, at, Queue::resume_beyond),
+    facts: |frozen| {
+        let queue = frozen.state::<Queue>()?;
+        Some(Facts::from_iter([("tasks".to_owned(), (queue.waiting() + queue.taken()).into())]))
+    },
+    hint: None,
+};
+
+pub(crate) const PAGE: Page = Page::new("Queue", include_str!("queue/page.js"));
+
+/// The default of `wait_ms`.
+const WAIT_MS: u64 = 10_000;
+
+#[derive(Deserialize)]
+struct Wait {
+    wait_ms: Option<u64>,
+    #[serde(flatten)]
+    take: Take,
+}
+
+#[derive(Deserialize)]
+struct Attempt {
+    attempt: u64,
+}
+
+/// The queue's HTTP routes.
+pub(crate) fn shown(handle: Handle<Queue, Oneshot<Queue>>) -> JsonService<Queue> {
+    let calls = Calls::new(handle.clone());
+    let awaited = Awaited::<Queue> {
+        is_nothing: |response| *response == Response::Empty,
+        is_there: |queue| queue.waiting() > 0,
+    };
+    let take = |Wait { wait_ms, take }| (Command::Take(take), wait_ms.unwrap_or(WAIT_MS));
+    let working = |Attempt { attempt }| Query::Working(attempt);
+    JsonService::new("queue", handle, Query::Size)
+        .shows(|queue| json!({ "waiting": queue.waiting(), "taken": queue.taken() }))
+        .route("/push", calls.write(Command::Push))
+        .route("/take", calls.write_when(awaited, take))
+        .route("/working", calls.read_of_leader(|answer| *answer == Answer::AskLeader, working))
+        .route("/size", calls.read(|(): ()| Query::Size))
+        .route("/done", calls.write(Command::Done))
+        .needs("/queue/size", Needs::Right(Kind::Read))
+}

@@ -1,0 +1,118 @@
+//! The cluster manager in a node: a master, and an agent beside it in a process of its own.
+
+use std::time::Duration;
+
+use synod_engine::{GroupId, NodeId, Sound};
+use synod_http::Hosted;
+use synod_runtime::{AnySeed, Handle, Oneshot};
+use synod_tasks_agent::{Config, Failures, Placement, Stop, Supervisor};
+use synod_tasks_core::{Duty, Replicated};
+use synod_tasks_server::TasksLifecycle;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use crate::backup::{Facts, StateBackup, load};
+use crate::{Base, Front, Offline, Service};
+
+/// Pause before the next attempt to take the agent's directory.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+pub(crate) const SERVICE: Service = Service {
+    name: "tasks",
+    group: GroupId(6),
+    seed,
+    shown: None,
+    offline: Offline::of::<TasksLifecycle>(),
+    backup: BACKUP,
+    tries: &[],
+    hints: &["{synod} tasks run --name hello --wait{cluster} -- echo hello"],
+};
+
+const BACKUP: StateBackup = StateBackup {
+    // Task ids continue from the backup and stay short. They are unique within a cluster.
+    load: |chunks, at| load(chunks, at, |state: &mut Replicated, _| state.resume_beyond(0)),
+    facts: |frozen| {
+        let (.., registry) =
+            frozen.state::<<Replicated as synod_consensus::StateMachine>::Frozen>()?;
+        let apps = registry.apps.iter().filter(|(_, app)| !app.is_over());
+        let apps = apps.map(|(name, app)| (name.to_string(), app.instances));
+        Some(Facts::from_iter([("instances".to_owned(), apps.collect())]))
+    },
+    hint: Some("Apps are stopped: `{synod} tasks scale NAME N` starts one"),
+};
+
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+    let (id, dir, group) = (base.node.node, base.node.dir.clone(), service.group);
+    let config = Config::read(&dir)?;
+    let empty = Replicated::new(config.policy(), Sound);
+    let reserve_bytes = Some(base.reserve.kept_bytes());
+    let mut seed = base.seed::<_, Oneshot<_>, Duty>(service, empty);
+    let duties = seed.connect_duties::<_, Oneshot<Replicated>, Duty>();
+    let duties = duties.expect("the seed was just made with these duties");
+    base.front(move |node, file| {
+        // A node that joins hosts every service, though its cluster may have no tasks.
+        let Some(address) = &file.me().http else { return Ok(Front::default()) };
+        let master = node.group(group).expect("the node was started with this seed");
+        let addresses = || {
+            file.nodes.iter().filter_map(|member| Some((NodeId(member.id), member.http.clone()?)))
+        };
+        let (shown, lifecycle) = synod_tasks_server::start(
+            id,
+            addresses().collect(),
+            master.clone(),
+            duties,
+            dir.clone(),
+        );
+        let agent_config = Placement {
+            node: Some(id.0),
+            host: address.rsplit_once(':').map(|(host, _)| host.into()),
+            incarnation: Some(node.identity().incarnation.0),
+            reserve_bytes,
+            ..Placement::new(dir, addresses().map(|(_, address)| address).collect())
+        };
+        let (stop, stopped) = oneshot::channel();
+        let agent = run_agent(master, agent_config, lifecycle.failures(), stopped);
+        let agent = config.has_agent().then(|| tokio::spawn(agent));
+        let mut interrupts = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
+        let stop = async move {
+            // Ctrl-C and `synod down` send SIGINT. Every other stop is the first half of a restart.
+            let is_interrupted = timeout(Duration::ZERO, interrupts.recv()).await.is_ok();
+            stop.send(if is_interrupted { Stop::Shutdown } else { Stop::Restart }).ok();
+            if let Some(agent) = agent {
+                agent.await.expect("the supervisor does not panic");
+            }
+        };
+        let shown = Hosted::new(shown).with_lifecycle(lifecycle);
+        Ok(Front { shown: Some(shown), stop: Some(Box::pin(stop)), attach: None })
+    });
+    Ok(vec![seed])
+}
+
+/// Runs the agent once the cluster is known to have the service. A node must not run programs
+/// unless configured to.
+async fn run_agent(
+    master: Handle<Replicated, Oneshot<Replicated>>,
+    agent_config: Placement,
+    failures: Failures,
+    mut stop: oneshot::Receiver<Stop>,
+) {
+    let take = async {
+        master.changes().wait_for(|status| !status.log.members.is_empty()).await.ok();
+        loop {
+            match Supervisor::take(agent_config.clone()).await {
+                Ok(supervisor) => return supervisor,
+                Err(error) => {
+                    tracing::error!(%error, "this node runs no agent");
+                    failures.record(error.to_string(), RETRY_PAUSE);
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+    };
+    let supervisor = tokio::select! {
+        supervisor = take => supervisor,
+        _ = &mut stop => return,
+    };
+    supervisor.run_until(async { stop.await.unwrap_or(Stop::Restart) }, &failures).await;
+}
