@@ -21,11 +21,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("drivers/runtime", &["drivers/tls", "drivers/wal"]),
     ("platform/*", &["core/*", "drivers/runtime", "drivers/tls", "platform/*"]),
     ("platform/engines", &["protocols/*"]),
-    // Exceptions to "platform names no service": routes check permissions, and the list of members
-    // is reached through the key-value store's protocol.
-    ("platform/http", &["services/auth/core"]),
-    ("platform/cluster", &["services/kv/core", "services/kv/client", "services/kv/server"]),
-    ("platform/cli", &["services/kv/client"]),
     ("services/*/core", &["core/*", "protocols/gossip"]),
     ("services/cache/core", &["protocols/election"]),
     ("services/cache/keyspace", &[]),
@@ -62,6 +57,17 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("apps/console", &["apps/ops"]),
     ("apps/synod", &["apps/console", "apps/lab", "apps/host", "apps/ops"]),
     ("xtask", &[]),
+];
+
+/// Layers that depend on no service, whatever `ALLOWED` says, and not even in tests.
+const SERVICE_FREE: &[&str] = &["platform/*"];
+
+/// The only exceptions: routes check permissions, and the list of members is reached through the
+/// key-value store's protocol.
+const SERVICE_EXCEPTIONS: &[(&str, &[&str])] = &[
+    ("platform/http", &["services/auth/core"]),
+    ("platform/cluster", &["services/kv/core", "services/kv/client", "services/kv/server"]),
+    ("platform/cli", &["services/kv/client"]),
 ];
 
 /// Shared I/O code, and the only crates of the workspace that it may depend on. Every impure crate
@@ -153,6 +159,13 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
         };
         for dependency in &package.dependencies {
             match &dependency.home {
+                Some(to) if is_service_exception(home, to) => {}
+                Some(to) if allows(SERVICE_FREE, home) && matches("services/*/*", to) => {
+                    report(format!(
+                        "depends on {to}, but its layer names no service; let the service declare \
+                         what is needed, as docs/use/adding-a-service.md shows"
+                    ));
+                }
                 Some(to) if rows.iter().any(|(_, patterns)| allows(patterns, to)) => {}
                 Some(to) if is_usable_plumbing(to) => {}
                 Some(to) if dependency.dev && allows(LIBRARIES, to) => {}
@@ -172,6 +185,10 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
         }
     }
     findings
+}
+
+fn is_service_exception(home: &str, to: &str) -> bool {
+    SERVICE_EXCEPTIONS.iter().any(|(from, services)| *from == home && services.contains(&to))
 }
 
 /// The name of the package in the folder `home`: its path without the layer.
@@ -263,6 +280,18 @@ mod tests {
         ] {
             assert_eq!(findings(from, vec![on(to)]).len(), 1, "{from} -> {to}");
         }
+    }
+
+    #[test]
+    fn the_platform_may_depend_on_no_service_but_members_and_permissions() {
+        for from in ["platform/service", "platform/cluster", "platform/net", "platform/new"] {
+            for to in [on("services/kv/etcd"), in_tests(on("services/cache/core"))] {
+                assert!(findings(from, vec![to])[0].contains("names no service"), "{from}");
+            }
+        }
+        assert_eq!(findings("platform/cluster", vec![on("services/kv/client")]), [""; 0]);
+        assert_eq!(findings("platform/http", vec![on("services/auth/core")]), [""; 0]);
+        assert_eq!(findings("platform/service", vec![on("services/kv/client")]).len(), 1);
     }
 
     #[test]

@@ -7,69 +7,27 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use serde_json::{Map, Value};
 use synod_cluster::config::Node;
-use synod_consensus::{Epoch, Index, Membership, RestoreError, Snapshot};
+use synod_consensus::{Epoch, Index, Membership, Snapshot};
 use synod_engine::NodeId;
 use synod_engines::{EngineName, Restorable, with_engine};
 use synod_http::backup::Sources;
 use synod_http::backup::external::ExternalData;
 use synod_http::backup::format::{Held, LeftOut};
 use synod_runtime::restore::{Restored, restore};
-use synod_runtime::{AnyNode, Frozen, HostedState, NodeConfig, StartError};
+use synod_runtime::{AnyNode, Frozen, NodeConfig, StartError};
+use synod_service::backup::Beginning;
+pub use synod_service::backup::Chunks;
 
 use crate::{SERVICES, Service};
-
-/// The chunks of one service.
-pub type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
-
-/// Summary figures of a state, such as its number of keys.
-pub(crate) type Facts = Map<String, Value>;
-
-/// The functions that read back and describe a service's replicated state.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct StateBackup {
-    pub(crate) load: fn(Chunks<'_>, Beginning<'_>) -> Result<Frozen, RestoreError>,
-    /// Returns `None` for the state of another service.
-    pub(crate) facts: fn(&Frozen) -> Option<Facts>,
-    /// A line that `synod restore` prints. `{synod}` stands for the program.
-    pub(crate) hint: Option<&'static str>,
-}
-
-impl StateBackup {
-    /// Restores the state as it was saved.
-    pub(crate) const fn unchanged<S: HostedState + Default>() -> Self {
-        Self { load: |chunks, at| load::<S>(chunks, at, |_, _| ()), facts: |_| None, hint: None }
-    }
-}
-
-/// The log position at which a restored service starts.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Beginning<'a> {
-    index: Index,
-    epoch: Epoch,
-    /// The services whose data is written back in a second step.
-    pub(crate) unrestored: &'a [String],
-}
-
-/// Restores a state. `resume` gets a number above all that the old cluster has issued to clients.
-pub(crate) fn load<S: HostedState + Default>(
-    chunks: Chunks<'_>,
-    Beginning { index, epoch, .. }: Beginning<'_>,
-    resume: impl FnOnce(&mut S, u64),
-) -> Result<Frozen, RestoreError> {
-    let mut state = S::default().restore(chunks)?;
-    resume(&mut state, index.0);
-    Ok(Frozen::of(&state, index, epoch))
-}
 
 /// The services that a backup of this node includes or leaves out.
 #[must_use]
 pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sources {
     let (mut held, mut left_out) = (Vec::new(), Vec::new());
     for service @ &Service { name, group, .. } in services {
-        if let Some(why) = service.offline.left_out {
+        if let Some(why) = service.declaration.without_backup {
             left_out.push(LeftOut { name: name.into(), instead: why.into() });
             continue;
         }
@@ -88,7 +46,10 @@ pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sour
 /// Returns summary figures of a state, such as its number of keys.
 #[must_use]
 pub fn facts(frozen: &Frozen) -> Map<String, Value> {
-    SERVICES.iter().find_map(|service| (service.backup.facts)(frozen)).unwrap_or_default()
+    SERVICES
+        .iter()
+        .find_map(|service| (service.declaration.backup.facts)(frozen))
+        .unwrap_or_default()
 }
 
 /// A service of a backup, read into memory.
@@ -132,14 +93,15 @@ impl Loaded {
             ));
         };
         let (index, epoch) = (Index(now_us.max(held.index + 1)), Epoch(held.epoch.max(1)));
-        let state = (service.backup.load)(chunks, Beginning { index, epoch, unrestored });
+        let state =
+            (service.declaration.backup.load)(chunks, Beginning { index, epoch, unrestored });
         Ok(Self { service, state: state.map_err(|error| format!("{name}: {error}"))? })
     }
 
     /// A line for the operator who restores the service. `{synod}` stands for the program.
     #[must_use]
     pub fn hint(&self) -> Option<&'static str> {
-        self.service.backup.hint
+        self.service.declaration.backup.hint
     }
 
     /// Whether the state's epoch is valid for this engine. The epochs of Multi-Paxos are large

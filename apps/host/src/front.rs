@@ -1,5 +1,7 @@
-//! The front of a service: its routes, background tasks and graceful stop in a running node.
+//! The fronts of a node's services, as the program that runs the node sees them. These types name
+//! the node's servers, which those of [`synod_service`] cannot.
 
+use std::any::Any;
 use std::net::IpAddr;
 use std::pin::Pin;
 
@@ -7,10 +9,7 @@ use synod_cluster::config::Node;
 use synod_http::{Hosted, HttpServer};
 use synod_kv_server::Server;
 use synod_runtime::AnyNode;
-
-/// Opens the front of a service, given the running node and its file. It is called within the runtime of
-/// the main thread, where it may spawn tasks. An error is a message for the operator.
-pub(crate) type Open = Box<dyn FnOnce(&mut AnyNode, &Node) -> Result<Front, String>>;
+use synod_service::Open;
 
 /// The running front of one service.
 #[derive(Default)]
@@ -49,6 +48,20 @@ impl Fronts {
     /// # Errors
     /// The reason why a service cannot start.
     pub fn open(self, node: &mut AnyNode, file: &Node) -> Result<Vec<Front>, String> {
-        self.0.into_iter().map(|open| open(node, file)).collect()
+        self.0.into_iter().map(|open| open(node, file).map(adapt)).collect()
     }
+}
+
+fn adapt(synod_service::Front { shown, stop, attach }: synod_service::Front) -> Front {
+    let Some(attach) = attach else { return Front { shown, stop, attach: None } };
+    let attach = move |node: &Attachment<'_>| {
+        let extensions: &[&dyn Any] = &[
+            node.server,
+            #[cfg(feature = "etcd")]
+            node.etcd.as_ref().map_or(&() as &dyn Any, |options| options),
+        ];
+        let Attachment { http, client_addresses, .. } = *node;
+        attach(&synod_service::Attachment { http, client_addresses, extensions });
+    };
+    Front { shown, stop, attach: Some(Box::new(attach)) }
 }

@@ -1,13 +1,28 @@
-//! The key-value store in a backup. Its state includes that of the whole cluster.
+//! The key-value store in a node. Its state includes that of the whole cluster.
+//!
+//! The declaration is here because the platform uses the store's server for the list of members, so
+//! that crate cannot depend on `synod-service`.
 
+use synod_cluster::config::STORE;
 use synod_consensus::RestoreError;
 use synod_kv_core::Store;
+use synod_kv_server::{ReplyTo, SessionClock, Watched};
 use synod_lifecycle::{ClusterState, FeatureLevel};
-use synod_runtime::Frozen;
+use synod_runtime::{AnySeed, Frozen};
+use synod_service::backup::{Beginning, Chunks, Facts, StateBackup, load};
+use synod_service::{Base, Profile, Service};
 
-use crate::backup::{Beginning, Chunks, Facts, StateBackup, load};
+pub(crate) static DECLARATION: Service = Service {
+    backup: StateBackup { load: restore, facts, hint: None },
+    hints: &["{synod} kv put greeting hello{cluster}", "{synod} kv get greeting{cluster}"],
+    ..Service::new::<Watched>(Profile::new(STORE), 0, seed)
+};
 
-pub(crate) const BACKUP: StateBackup = StateBackup { load: restore, facts, hint: None };
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+    let store = base.members_state.take().and_then(|state| state.downcast().ok());
+    let store = store.ok_or("the key-value store is hosted twice")?;
+    Ok(vec![base.seed::<Watched, ReplyTo, SessionClock>(service, *store)])
+}
 
 fn restore(chunks: Chunks<'_>, at: Beginning<'_>) -> Result<Frozen, RestoreError> {
     // Drains and restarts concerned the old cluster's nodes. The new nodes all run this program.

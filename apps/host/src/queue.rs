@@ -15,13 +15,25 @@
 use serde::Deserialize;
 use serde_json::json;
 use synod_auth_core::Kind;
-use synod_http::{Awaited, Calls, JsonService, Needs, Page};
-use synod_queue::{Answer, Command, Query, Queue, Response, Take};
+use synod_http::{Awaited, Calls, Hosted, JsonService, Needs, Page};
+use synod_queue::{Answer, Command, Query, Queue, Response, Take, Watch};
 use synod_runtime::{Handle, Oneshot};
+use synod_service::backup::{Facts, StateBackup, load};
+use synod_service::{Profile, Service};
 
-use crate::backup::{Facts, StateBackup, load};
+pub(crate) static DECLARATION: Service = Service {
+    shown: |node, group| Some(Hosted::new(shown(node.group(group)?)).with_page(PAGE)),
+    tries: &[
+        ("queue/push", r#"{"work": "resize cat.jpg"}"#),
+        ("queue/take", r#"{"silence_ms": 30000}"#),
+    ],
+    backup: BACKUP,
+    ..Service::new::<Queue>(Profile::new("queue"), 1, |base, service| {
+        Ok(vec![base.seed::<_, Oneshot<_>, Watch>(service, Queue::default())])
+    })
+};
 
-pub(crate) const BACKUP: StateBackup = StateBackup {
+const BACKUP: StateBackup = StateBackup {
     load: |chunks, at| load(chunks, at, Queue::resume_beyond),
     facts: |frozen| {
         let queue = frozen.state::<Queue>()?;
@@ -30,7 +42,7 @@ pub(crate) const BACKUP: StateBackup = StateBackup {
     hint: None,
 };
 
-pub(crate) const PAGE: Page = Page::new("Queue", include_str!("queue/page.js"));
+const PAGE: Page = Page::new("Queue", include_str!("queue/page.js"));
 
 /// The default of `wait_ms`.
 const WAIT_MS: u64 = 10_000;
@@ -48,7 +60,7 @@ struct Attempt {
 }
 
 /// The queue's HTTP routes.
-pub(crate) fn shown(handle: Handle<Queue, Oneshot<Queue>>) -> JsonService<Queue> {
+fn shown(handle: Handle<Queue, Oneshot<Queue>>) -> JsonService<Queue> {
     let calls = Calls::new(handle.clone());
     let awaited = Awaited::<Queue> {
         is_nothing: |response| *response == Response::Empty,

@@ -14,7 +14,7 @@ use synod_cli::output::print_json;
 use synod_cli::program::{program, shell_quote};
 use synod_cli::{note, outln};
 use synod_cluster::LocalOptions;
-use synod_cluster::config::{AUTH, Cluster, ETCD, Node};
+use synod_cluster::config::{AUTH, Cluster, Node, Profile};
 use synod_cluster::layout::{CLUSTER_FILE, node_file, prepare};
 use synod_engines::EngineName;
 use synod_host::Service;
@@ -109,9 +109,10 @@ fn cluster_options(
         .chain(empty.filter_map(|entry| Service::named(entry)));
     // Users that a cluster has only for the etcd API come with that service, and need no TLS.
     let is_plain = manifest.services.iter().any(|held| held.facts.contains_key(WITHOUT_TLS));
-    let name = |service: Service| match service.name {
-        AUTH if is_plain => ETCD.to_owned(),
-        name => name.to_owned(),
+    let implying = Profile::declared().into_iter().find(|profile| profile.implies == Some(AUTH));
+    let name = |service: Service| match implying {
+        Some(profile) if is_plain && service.name == AUTH => profile.name.to_owned(),
+        _ => service.name.to_owned(),
     };
     Ok(LocalOptions {
         services: services.map(name).collect(),

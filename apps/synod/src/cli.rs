@@ -9,7 +9,7 @@ use synod_cli::target::ClusterArgs;
 use synod_engine::ClusterId;
 
 use crate::VERSION;
-use crate::commands::kv::Operation;
+use crate::commands::declared::ServiceCommand;
 use crate::commands::log::LogArgs;
 use crate::commands::node::NodeArgs;
 use crate::commands::up::UpArgs;
@@ -37,21 +37,10 @@ pub(crate) enum Command {
     Ui(crate::commands::ui::UiArgs),
     /// Run one node, configured by flags, environment variables or a file
     Node(NodeArgs),
-    /// Read and write keys in the key-value store
-    Kv(KvArgs),
-    /// Push tasks into the work queue, and take them; `synod up queue` starts it
-    Queue(crate::commands::queue::QueueArgs),
-    /// Read and write the tunable store, which has no leader: each request chooses its consistency
-    #[cfg(feature = "store")]
-    Store(synod_store_cli::StoreArgs),
-    /// Read and write the cache for Redis clients, and show its shards; `synod up cache` starts it
-    #[cfg(feature = "cache")]
-    Cache(synod_cache_cli::CacheArgs),
     /// Show and change the members and the leader of a cluster
     Members(MembersArgs),
-    #[cfg(feature = "auth")]
     #[command(flatten)]
-    Auth(synod_auth_cli::Command),
+    Service(ServiceCommand),
     /// Show the status of a cluster's nodes
     Status(StatusArgs),
     /// Show the logs of a cluster's nodes, or the trace of a simulated run, side by side
@@ -64,45 +53,9 @@ pub(crate) enum Command {
     #[cfg(feature = "ops")]
     #[command(flatten)]
     Ops(synod_ops::Command),
-    /// Store files of any size on the disks of all nodes; `synod up fs` starts it
-    #[cfg(feature = "fs")]
-    Fs(synod_fs_cli::FsArgs),
-    /// Chat in a terminal over ordered multicast: all members see the lines in the same order
-    #[cfg(feature = "cast")]
-    Chat(synod_cast_cli::chat::ChatArgs),
-    /// Send files to many receivers at once, or receive them
-    #[cfg(feature = "cast")]
-    Cast {
-        #[command(subcommand)]
-        what: synod_cast_cli::cast::Cast,
-    },
-    /// Discover processes, detect failures and share small values by gossip, without a cluster
-    #[cfg(feature = "gossip")]
-    Gossip(synod_gossip_cli::Gossip),
-    /// Run a MapReduce job over files of any size, on this machine or on a cluster
-    #[cfg(feature = "job")]
-    #[command(visible_alias = "jobs")]
-    Job {
-        #[command(flatten)]
-        what: synod_mapreduce_cli::JobArgs,
-    },
-    /// Run programs on the machines of a cluster, and keep them running; `synod up tasks` starts it
-    #[cfg(feature = "tasks")]
-    #[command(visible_alias = "task")]
-    Tasks(synod_tasks_cli::TasksArgs),
-    /// Run a WASI program with a backup replica that takes over if its machine fails
-    #[cfg(feature = "vm-commands")]
-    Vm {
-        #[command(subcommand)]
-        what: synod_vm_cli::Vm,
-    },
     #[cfg(feature = "tools")]
     #[command(flatten)]
     Tool(crate::tools::Tool),
-    /// Send requests to etcd or synod over gRPC, for `benches/etcd/run`
-    #[cfg(feature = "etcd")]
-    #[command(hide = true)]
-    EtcdLoad(crate::commands::etcd_load::LoadArgs),
     /// Print the version, as `--version` does
     #[command(hide = true)]
     Version,
@@ -238,14 +191,6 @@ pub(crate) enum MembersCommand {
         /// The new leader's id [default: chosen by the current leader]
         node: Option<u64>,
     },
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct KvArgs {
-    #[command(flatten)]
-    pub(crate) cluster: ClusterArgs,
-    #[command(subcommand)]
-    pub(crate) operation: Operation,
 }
 
 #[cfg(test)]

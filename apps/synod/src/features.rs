@@ -1,50 +1,51 @@
 //! Explains what a build without some features lacks, and how to get it.
 
-/// A Cargo feature of this crate that adds commands, services or flags.
-struct Feature {
-    is_built: bool,
-    /// Whether `cargo up` builds the feature.
-    is_in_cargo_up: bool,
-    commands: &'static [&'static str],
-    /// Services and flags that the feature adds to other commands, with the command.
-    arguments: &'static [(&'static str, &'static str)],
-}
+use std::sync::LazyLock;
 
-impl Feature {
-    const fn tool(is_built: bool, commands: &'static [&'static str]) -> Self {
-        Self { is_built, is_in_cargo_up: false, commands, arguments: &[] }
-    }
+/// Whether a feature is built, and its words: `COMMAND`, or `COMMAND ARGUMENT`.
+type Row = (bool, &'static [&'static str]);
 
-    const fn service(
-        is_built: bool,
-        commands: &'static [&'static str],
-        arguments: &'static [(&'static str, &'static str)],
-    ) -> Self {
-        Self { is_built, is_in_cargo_up: true, commands, arguments }
-    }
-}
+const SERVICES: &[Row] = synod_host::features!();
 
-const FEATURES: &[Feature] = &[
-    Feature::service(cfg!(feature = "store"), &["store"], &[("up", "store")]),
-    Feature::service(cfg!(feature = "cache"), &["cache"], &[("up", "cache"), ("up", "--safe")]),
-    Feature::service(cfg!(feature = "etcd"), &[], &[("up", "etcd")]),
-    Feature::service(cfg!(feature = "fs"), &["fs"], &[("up", "fs")]),
-    Feature::service(cfg!(feature = "tasks"), &["tasks"], &[("up", "tasks")]),
-    Feature::service(cfg!(feature = "auth"), &["certs", "users", "roles"], &[("up", "--secure")]),
-    Feature::service(
-        cfg!(feature = "ops"),
-        &["backup", "restore", "doctor"],
-        &[("node", "--check")],
-    ),
-    Feature::tool(cfg!(feature = "job"), &["job"]),
-    Feature::tool(cfg!(feature = "cast"), &["chat", "cast"]),
-    Feature::tool(cfg!(feature = "gossip"), &["gossip"]),
-    Feature::tool(cfg!(feature = "vm-commands"), &["vm"]),
-    Feature::tool(
+const OTHERS: &[Row] = &[
+    (cfg!(feature = "ops"), &["backup", "restore", "doctor", "node --check"]),
+    (
         cfg!(feature = "tools"),
         &["bench", "check", "elect", "explore", "lab", "paxos", "sim", "swarm", "torture"],
     ),
 ];
+
+/// Notes begin with the features of these commands. All others follow in the order of their rows.
+const NAMED_FIRST: [&str; 6] = ["store", "cache", "fs", "tasks", "certs", "backup"];
+
+static FEATURES: LazyLock<Vec<Feature>> = LazyLock::new(|| {
+    let mut features = Vec::from_iter(SERVICES.iter().chain(OTHERS).map(Feature::new));
+    features.sort_by_key(|feature| {
+        NAMED_FIRST.iter().take_while(|name| !feature.commands.contains(name)).count()
+    });
+    features
+});
+
+/// A Cargo feature of this crate that adds commands, services or flags.
+struct Feature {
+    is_built: bool,
+    commands: Vec<&'static str>,
+    /// Services and flags that the feature adds to other commands, with the command.
+    arguments: Vec<(&'static str, &'static str)>,
+}
+
+impl Feature {
+    fn new(&(is_built, words): &Row) -> Self {
+        let commands = words.iter().copied().filter(|word| !word.contains(' ')).collect();
+        let arguments = words.iter().filter_map(|word| word.split_once(' ')).collect();
+        Self { is_built, commands, arguments }
+    }
+
+    /// `cargo up` builds every feature that adds arguments to `up` or `node`.
+    fn is_in_cargo_up(&self) -> bool {
+        !self.arguments.is_empty()
+    }
+}
 
 /// The message for a word that `command` would accept in a fuller build. `words` are the arguments
 /// of the program.
@@ -93,12 +94,12 @@ pub(crate) fn missing_commands_note() -> Option<String> {
 
 /// A line for `synod up`, if this build lacks services.
 pub(crate) fn missing_services_note() -> Option<String> {
-    let missing = FEATURES.iter().filter(|feature| !feature.is_built && feature.is_in_cargo_up);
+    let missing = FEATURES.iter().filter(|feature| !feature.is_built && feature.is_in_cargo_up());
     note(missing, "cargo up")
 }
 
 fn note<'a>(missing: impl Iterator<Item = &'a Feature>, remedy: &str) -> Option<String> {
-    let names: Vec<_> = missing.flat_map(|feature| feature.commands).copied().collect();
+    let names: Vec<_> = missing.flat_map(|feature| &feature.commands).copied().collect();
     (!names.is_empty())
         .then(|| format!("Not in this build: {}. `{remedy}` builds them.", names.join(", ")))
 }
@@ -147,8 +148,8 @@ mod tests {
     #[test]
     fn the_table_agrees_with_the_commands_of_this_build() {
         let cli = crate::help::command();
-        for feature in FEATURES {
-            for name in feature.commands {
+        for feature in FEATURES.iter() {
+            for name in &feature.commands {
                 assert_eq!(cli.find_subcommand(name).is_some(), feature.is_built, "{name}");
             }
         }

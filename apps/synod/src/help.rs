@@ -5,8 +5,10 @@ use std::fmt::Write;
 use anstyle::Style;
 use clap::{Command, CommandFactory};
 use synod_cli::exit::CODES;
+use synod_service::commands::Heading;
 
 use crate::cli::Cli;
+use crate::commands::DECLARED;
 use crate::{arguments, features, timeout};
 
 mod notes;
@@ -14,11 +16,12 @@ mod notes;
 /// The heading of the simulators, checkers and benchmarks.
 pub(crate) const TEST_TOOLS: &str = "Test and measure";
 
-/// The headings of `--help` and of the reference page, with their commands in order.
-const GROUPS: [(&str, &[&str]); 5] = [
-    ("Start here", &["up", "status", "ui", "down"]),
-    ("Use a service", &["kv", "store", "cache", "fs", "queue", "tasks", "job"]),
+/// The headings of `--help` and of the reference page, with the program's own commands in order.
+const GROUPS: [(Heading, &str, &[&str]); 5] = [
+    (Heading::Start, "Start here", &["up", "status", "ui", "down"]),
+    (Heading::Use, "Use a service", &[]),
     (
+        Heading::Operate,
         "Operate a cluster",
         &[
             "node",
@@ -27,23 +30,31 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "log",
             "backup",
             "restore",
-            "certs",
-            "users",
-            "roles",
             "repair",
             "recover",
             "completions",
         ],
     ),
-    ("Tools that need no cluster", &["elect", "gossip", "cast", "chat", "vm"]),
-    (TEST_TOOLS, &["lab", "sim", "swarm", "explore", "torture", "check", "bench", "paxos"]),
+    (Heading::Standalone, "Tools that need no cluster", &["elect"]),
+    (
+        Heading::Test,
+        TEST_TOOLS,
+        &["lab", "sim", "swarm", "explore", "torture", "check", "bench", "paxos"],
+    ),
 ];
+
+/// The released order of commands in completion scripts and suggestions. All other commands take
+/// the place of `*`, so a new one needs no entry.
+const COMPLETION_ORDER: &str = "up down ui node kv queue store cache members certs users roles \
+    status log repair recover backup restore doctor fs chat cast gossip job tasks vm * etcd-load \
+    version reference completions";
 
 const MORE: &str = "`synod COMMAND --help` describes a command.";
 
 /// The definition of the whole command line.
 pub(crate) fn command() -> Command {
-    let cli = notes::add_notes(timeout::add_flag(arguments::add_json_objects(Cli::command())));
+    let cli = in_completion_order(Cli::command());
+    let cli = notes::add_notes(timeout::add_flag(arguments::add_json_objects(cli)));
     let (heading, name) = (Style::new().bold().underline(), Style::new().bold());
     let mut list = String::new();
     for (title, commands) in groups(&cli) {
@@ -66,12 +77,17 @@ pub(crate) fn command() -> Command {
 
 /// The visible commands of `cli` by group. Empty groups are left out.
 pub(crate) fn groups(cli: &Command) -> Vec<(&'static str, Vec<&Command>)> {
-    let named = |name: &&str| cli.get_subcommands().find(|command| command.get_name() == *name);
-    let mut groups: Vec<(_, Vec<_>)> = GROUPS
-        .iter()
-        .map(|(title, names)| (*title, names.iter().filter_map(named).collect()))
-        .collect();
-    let is_grouped = |name| GROUPS.iter().any(|(_, names)| names.contains(&name));
+    let mut places = Vec::from_iter(DECLARED.iter().flat_map(|service| service.places).copied());
+    for (heading, _, names) in GROUPS {
+        places.extend(names.iter().zip(1..).map(|(name, number)| heading.at(10 * number, name)));
+    }
+    places.sort_by_key(|place| place.rank);
+
+    let mut groups = Vec::from(GROUPS.map(|(heading, title, _)| {
+        let below = places.iter().filter(|place| place.heading == heading);
+        (title, Vec::from_iter(below.filter_map(|place| cli.find_subcommand(place.command))))
+    }));
+    let is_grouped = |name: &str| places.iter().any(|place| place.command == name);
     let others = cli.get_subcommands().filter(|command| !is_grouped(command.get_name()));
     groups.push(("Other", others.filter(|command| !command.is_hide_set()).collect()));
     groups.retain(|(_, commands)| !commands.is_empty());
@@ -82,4 +98,12 @@ pub(crate) fn groups(cli: &Command) -> Vec<(&'static str, Vec<&Command>)> {
 fn summary(command: &Command) -> String {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     about.split([';', ':']).next().unwrap_or_default().to_owned()
+}
+
+fn in_completion_order(cli: Command) -> Command {
+    let position = |name: &str| COMPLETION_ORDER.split(' ').position(|listed| listed == name);
+    let mut names = Vec::from_iter(cli.get_subcommands().map(|inner| inner.get_name().to_owned()));
+    names.sort_by_cached_key(|name| position(name).or_else(|| position("*")));
+    // `mut_subcommand` moves the command to the end.
+    names.iter().fold(cli, |cli, name| cli.mut_subcommand(name, |command| command))
 }

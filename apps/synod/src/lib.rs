@@ -3,8 +3,8 @@
 //! `cli` defines the arguments. `commands` has a module for each subcommand that runs or contacts
 //! nodes, and `tools` has simulators, checkers and benchmarks. `arguments` reorders flags and
 //! adds hints to errors, `help` and `reference` describe the commands. Shared
-//! helpers are in [`synod_cli`]. The commands of other services are crates on top of that, each
-//! behind a feature of this one.
+//! helpers are in [`synod_cli`]. Services declare their own commands, and the table in
+//! [`synod_host`] registers them, each behind a feature of this crate.
 
 mod arguments;
 mod cli;
@@ -40,20 +40,13 @@ pub fn main() -> ExitCode {
 }
 
 fn run() -> ExitCode {
-    #[cfg(feature = "tasks")]
-    if std::env::args_os().skip(1).eq(["tasks", "executor"]) {
-        return synod_tasks_cli::execute();
+    synod_host::declare_services();
+    if let Some(code) = commands::DECLARED.iter().find_map(|service| (service.intercept)()) {
+        return code;
     }
-    #[cfg(feature = "etcd")]
-    if commands::etcd::is_called() {
-        return commands::etcd::run()
-            .inspect_err(exit::Failure::report)
-            .unwrap_or_else(|failure| failure.exit)
-            .into();
-    }
-    let args = std::env::args_os();
-    #[cfg(feature = "job")]
-    let args = synod_mapreduce_cli::hadoop::translated(args);
+
+    let args = std::env::args_os().collect();
+    let args = commands::DECLARED.iter().fold(args, |args, service| (service.translate)(args));
     let command = help::command();
     let args = arguments::reorder(args, &command);
     let cli = match parse(command, &args) {

@@ -10,8 +10,8 @@
 //! | [`target`] | selection of the cluster |
 //! | [`program`] | printing commands that can be pasted into a shell |
 //!
-//! A service's commands are a crate on top of this one, with a clap type and a function that runs
-//! it. `synod-mapreduce-cli` is a good example to copy.
+//! A service's commands are a crate on top of this one, which declares them with the types of
+//! `synod-service`.
 
 pub mod absent;
 mod deprecated;

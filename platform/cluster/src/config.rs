@@ -20,21 +20,28 @@ use synod_log::Part;
 use synod_runtime::Resolver;
 
 #[allow(deprecated)]
+pub use crate::deprecated::services::{CACHE, CachePort, CacheSettings, ETCD};
+use crate::deprecated::services::{ReleasedTable, is_unset};
+#[allow(deprecated)]
 pub use crate::deprecated::{LimitKnobs, TlsKnobs};
 use crate::error::{Error, Kind, Result};
 
-pub(crate) mod cache;
 mod hosted;
 mod hosts;
 mod limits;
+pub(crate) mod own_ports;
+mod profile;
 mod services;
 mod settings;
+pub(crate) mod tables;
 mod tls;
 
-pub use cache::{CACHE, CachePort, CacheSettings};
 pub use limits::LimitSettings;
-pub use services::{AUTH, ETCD, STORE, Services};
+pub use own_ports::{OwnPort, PortAddresses};
+pub use profile::Profile;
+pub use services::{AUTH, STORE, Services};
 pub use settings::{Settings, WITHOUT_FILE};
+pub use tables::{Setting, TableType};
 pub use tls::TlsSettings;
 
 /// Maximum size of a configuration file.
@@ -72,7 +79,8 @@ pub struct Member {
     pub http: Option<String>,
 }
 
-/// The contents of a node's configuration file.
+/// The contents of a node's configuration file. Use [`of`](Self::of) and
+/// [`to_toml`](Self::to_toml): the serde traits do not cover the tables that services declare.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Node {
@@ -101,9 +109,9 @@ pub struct Node {
     /// The node's limits.
     #[serde(default, skip_serializing_if = "LimitSettings::is_default")]
     pub limits: LimitSettings,
-    /// The settings of the cache.
-    #[serde(default, skip_serializing_if = "CacheSettings::is_default")]
-    pub cache: CacheSettings,
+    /// Kept for released programs. Use [`settings`](Self::settings) and [`set`](Self::set).
+    #[serde(default, skip_serializing_if = "is_unset")]
+    pub cache: ReleasedTable,
     /// The TLS settings. With them the node also hosts the user service and checks permissions.
     pub tls: Option<TlsSettings>,
     /// The nodes and their addresses.
@@ -158,7 +166,11 @@ impl Node {
     /// # Errors
     /// If the text is invalid.
     pub fn of(path: &Path, text: &str) -> Result<Self> {
-        parse::<Self>(path, text)?.checked(path)
+        let node = Self::from_text(text).map_err(|mut error| {
+            error.set_input(Some(text));
+            invalid(path, error.to_string().trim_end())
+        });
+        node?.checked(path)
     }
 
     /// Checks the settings, and resolves relative paths against the directory of `path`.
@@ -183,7 +195,7 @@ impl Node {
         }
         node.check_log().map_err(|error| invalid(path, &format!("[log] {error}")))?;
         node.limits.check().map_err(|what| invalid(path, &format!("[limits] {what}")))?;
-        node.check_cache().map_err(|what| invalid(path, &format!("[cache] {what}")))?;
+        node.check_tables().map_err(|what| invalid(path, &what))?;
         Ok(node)
     }
 
@@ -192,7 +204,9 @@ impl Node {
     pub fn to_toml(&self) -> String {
         let head =
             "# One synod node. Every setting has a default: see `docs/reference/config.md`.\n";
-        format!("{head}{}", toml::to_string(self).expect("a node is a table"))
+        let text = toml::to_string(self).expect("a node is a table");
+        let text = tables::write_settings(&text, &tables::settings_in(&self.services.tables));
+        format!("{head}{}", text.expect("the text was just written as TOML"))
     }
 
     /// The node's id.
@@ -229,9 +243,10 @@ impl Node {
 
     /// Checks the log settings. The error names the invalid one.
     fn check_log(&self) -> std::result::Result<(), String> {
-        let serves_etcd = self.services.names().any(|name| name == ETCD);
-        if serves_etcd && self.log.forward_proposals == Some(false) {
-            return Err("forward_proposals is false, but the service etcd needs it".into());
+        let forwarding = self.services.profiles().find(|profile| !profile.forwards.is_empty());
+        if let (Some(Profile { name, .. }), Some(false)) = (forwarding, self.log.forward_proposals)
+        {
+            return Err(format!("forward_proposals is false, but the service {name} needs it"));
         }
         let set = toml::Table::try_from(&self.log).expect("settings are a table");
         with_engine!(self.engine, Log => {
@@ -381,106 +396,4 @@ mod hexadecimal {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn node() -> Node {
-        let member = |id: u64| Member {
-            id,
-            client: format!("127.0.0.1:{}", 7100 + id),
-            peer: format!("127.0.0.1:{}", 7200 + id),
-            http: None,
-        };
-        Node {
-            id: 2,
-            dir: "node2".into(),
-            cluster: u64::MAX,
-            services: Services::default(),
-            join: false,
-            listen: Listen::default(),
-            engine: EngineName::default(),
-            log: LogSettings::default(),
-            limits: LimitSettings::default(),
-            cache: CacheSettings::default(),
-            tls: None,
-            nodes: vec![member(1), member(2)],
-        }
-    }
-
-    fn read(text: &str) -> std::result::Result<Node, String> {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("node.toml");
-        std::fs::write(&path, text).unwrap();
-        Node::read(&path).map_err(|failure| {
-            assert_eq!(failure.kind, Kind::Usage);
-            failure.what
-        })
-    }
-
-    #[test]
-    fn a_node_file_round_trips() {
-        let node = node();
-        let again = read(&node.to_toml()).unwrap();
-        assert!(again.dir.ends_with("node2"));
-        assert_eq!(Node { dir: node.dir.clone(), ..again }, node);
-    }
-
-    #[test]
-    fn an_existing_directory_called_tilde_is_still_used() {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::create_dir_all(dir.path().join("~/synod")).unwrap();
-        let text = Node { dir: "~/synod".into(), ..node() }.to_toml();
-        let node = Node::of(&dir.path().join("node.toml"), &text).unwrap();
-        assert_eq!(node.dir, dir.path().join("~/synod"));
-    }
-
-    /// Users copy this sample, so it must be valid.
-    #[test]
-    fn the_sample_in_the_guide_is_valid() {
-        let guide =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operate/three-machines.md");
-        let guide = std::fs::read_to_string(guide).unwrap();
-        let (_, sample) = guide.split_once("```toml\n").unwrap();
-        let node = read(sample.split_once("```").unwrap().0).unwrap();
-        assert_eq!((node.id, node.nodes.len(), node.join), (1, 3, false));
-    }
-
-    #[test]
-    fn errors_name_the_invalid_setting() {
-        let good = node().to_toml();
-        for (from, to, word) in [
-            ("id = 2", "id = 2\ncolour = 3", "unknown field `colour`"),
-            ("id = 2", "id = 7", "no [[node]] has that id"),
-            ("\"node2\"", "\"~/synod\"", "~ is not expanded"),
-            ("7202", "7201", "used twice"),
-            ("127.0.0.1:7202", "localhost", "is not host:port"),
-            ("ffffffffffffffff", "xyz", "hexadecimal"),
-            (
-                "[[node]]",
-                "[log]\nheartbeat_ms = 0\n\n[[node]]",
-                "[log] heartbeat_ms must be above 0",
-            ),
-            ("[[node]]", "[raft]\nheartbeat_ms = 0\n\n[[node]]", "heartbeat_ms must be above 0"),
-            ("id = 2", "id = 2\nengine = \"viewstamped\"", "unknown variant `viewstamped`"),
-            ("id = 2", "id = 2\nservices = [\"kv\", \"kv\"]", "services: \"kv\" is named twice"),
-            ("id = 2", "id = 2\nservices = [\"queue\"]", "services: \"kv\" is missing"),
-            ("[[node]]", "[limits]\nmax_connections = 0\n\n[[node]]", "max_connections"),
-            (
-                "[[node]]",
-                "[limits]\nlog_segment_bytes = 20000000\n\n[[node]]",
-                "[limits] log_segment_bytes is 20000000; it must be a multiple of 4096",
-            ),
-            ("[[node]]", "[limits]\nlog_segment_bytes = 2147483648\n\n[[node]]", "to 1 GiB"),
-            (
-                "[[node]]",
-                "[listen]\npeer = \"anywhere\"\n\n[[node]]",
-                "[listen] peer = \"anywhere\" is not host:port",
-            ),
-        ] {
-            assert!(good.contains(from));
-            let what = read(&good.replacen(from, to, 1)).unwrap_err();
-            assert!(what.contains(word), "{word:?} is not in {what:?}");
-            assert!(what.contains("nothing was changed"));
-        }
-    }
-}
+mod tests;

@@ -6,8 +6,11 @@ use crate::{Result, config, discovery, distance, lock};
 use std::path::Path;
 use std::time::Duration;
 
-#[deprecated(note = "renamed to `LocalOptions`")]
-pub type Wish = crate::LocalOptions;
+pub(crate) mod services;
+mod wish;
+
+#[allow(deprecated)]
+pub use wish::Wish;
 
 #[deprecated(note = "renamed to `LimitSettings`")]
 pub type LimitKnobs = config::LimitSettings;

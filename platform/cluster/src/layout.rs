@@ -8,14 +8,16 @@ use std::path::{Path, PathBuf};
 use synod_engines::EngineName;
 use synod_io::file::{rename_durably, write_durably};
 
-use crate::config::{Cluster, Member, Node, Services};
+use crate::config::{Cluster, Member, Node, Services, Setting};
 #[allow(deprecated)]
 pub use crate::deprecated::Wish;
 use crate::error::{Error, Kind, Result};
 use crate::lock::{DirLock, LOCK_FILE, acquire, try_lock_dir};
 use crate::ports;
 
-mod cache;
+mod tables;
+
+pub use tables::assign_ports;
 
 /// Describes the cluster to clients.
 pub const CLUSTER_FILE: &str = "cluster.toml";
@@ -43,6 +45,7 @@ pub struct LocalOptions {
     /// Whether killed nodes are restarted.
     pub restart: bool,
     /// Whether to put the cache into safe mode.
+    #[deprecated(note = "pass a `Setting` to `prepare_with` or `Local::start_with`")]
     pub safe_cache: bool,
 }
 
@@ -52,17 +55,30 @@ pub struct LocalOptions {
 /// If the existing cluster contradicts `options` or is in use, or a new one cannot get its
 /// directory or ports.
 pub fn prepare(dir: &Path, options: &LocalOptions) -> Result<(Cluster, DirLock)> {
+    prepare_with(dir, options, &[])
+}
+
+/// As [`prepare`], and writes each of the `settings` into the files that name its service.
+///
+/// # Errors
+/// As [`prepare`].
+pub fn prepare_with(
+    dir: &Path,
+    options: &LocalOptions,
+    settings: &[Setting],
+) -> Result<(Cluster, DirLock)> {
+    let settings = &[settings, options.released_setting().as_slice()].concat();
     if dir.join(CLUSTER_FILE).exists() {
         let (cluster, lock) = (existing(dir, options)?, acquire(dir, options.restart)?);
         for member in &cluster.nodes {
             add_services(&node_file(dir, member.id), &options.services)?;
-            cache::complete(&node_file(dir, member.id), options)?;
+            tables::complete_file(&node_file(dir, member.id), settings)?;
         }
         return Ok((cluster, lock));
     }
     check_empty(dir)?;
     let cluster = new_cluster(options)?;
-    let nodes = new_nodes(&cluster, options)?;
+    let nodes = new_nodes(&cluster, options, settings)?;
     check_ports(&nodes)?;
     let missing: Vec<&Path> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
     let made = std::fs::create_dir_all(dir).map_err(|error| cannot(dir, &error));
@@ -145,7 +161,7 @@ fn write(dir: &Path, cluster: &Cluster, nodes: &[Node]) -> std::io::Result<()> {
 }
 
 /// The files of the nodes of a new cluster.
-fn new_nodes(cluster: &Cluster, options: &LocalOptions) -> Result<Vec<Node>> {
+fn new_nodes(cluster: &Cluster, options: &LocalOptions, settings: &[Setting]) -> Result<Vec<Node>> {
     let describe = |member: &Member| {
         let mut node = Node {
             id: member.id,
@@ -161,9 +177,7 @@ fn new_nodes(cluster: &Cluster, options: &LocalOptions) -> Result<Vec<Node>> {
             tls: None,
             nodes: cluster.nodes.clone(),
         };
-        if node.names_cache() {
-            node.cache = cache::settings(member, &node.cache, options)?;
-        }
+        tables::complete(&mut node, settings)?;
         Ok(node)
     };
     cluster.nodes.iter().map(describe).collect()
@@ -274,9 +288,12 @@ fn check_ports(nodes: &[Node]) -> Result<()> {
     for node in nodes {
         let Member { id, client, peer, http } = node.me().clone();
         addresses.extend([client, peer].into_iter().chain(http).map(|address| (id, address)));
-        if node.names_cache() {
-            let too_high = |_| Error::new(Kind::Usage, "--port is too high for the cache's ports");
-            addresses.extend(node.cache_ports().map_err(too_high)?.map(|port| (id, port.listen)));
+        for profile in node.services.profiles() {
+            let ports = profile.addresses(node).map_err(|_| {
+                let what = format!("--port is too high for the {}'s ports", profile.name);
+                Error::new(Kind::Usage, what)
+            })?;
+            addresses.extend(ports.into_iter().map(|port| (id, port.listen)));
         }
     }
     for (node, address) in addresses {

@@ -11,7 +11,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use synod_runtime::{Reserved, Resolver};
 use tokio::net::TcpListener;
 
-use crate::config::Node;
+use crate::config::{Node, Profile};
+#[allow(deprecated)]
+pub use crate::deprecated::services::reserve_cache;
 use crate::error::{Error, Kind, Result};
 
 /// A node's reserved addresses. Connections are refused until the node serves.
@@ -47,9 +49,8 @@ impl Listening {
     /// As [`take`](Self::take).
     pub fn check(config: &Node, resolver: &Resolver) -> Result<()> {
         let _held = Self::reserve(config, resolver)?;
-        if config.names_cache() {
-            reserve_cache(config, resolver)?;
-        }
+        let services = config.services.profiles().map(|profile| profile.reserve(config, resolver));
+        services.collect::<Result<Vec<_>>>()?;
         Ok(())
     }
 
@@ -64,18 +65,19 @@ impl Listening {
     }
 }
 
-/// Reserves the addresses of the cache's cluster port and of its plain port.
-///
-/// # Errors
-/// If an address is in use or does not belong to this host.
-pub fn reserve_cache(config: &Node, resolver: &Resolver) -> Result<[Vec<Reserved>; 2]> {
-    let [cluster, plain] = config.cache_ports().map_err(|why| Error::new(Kind::Usage, why))?;
-    let take =
-        |endpoint: &str, purpose| take(endpoint, purpose, resolver, || outward(config, resolver));
-    Ok([
-        take(&cluster.listen, "the cache (`listen` in `[cache]`)")?,
-        take(&plain.listen, "the cache (`plain_listen` in `[cache]`)")?,
-    ])
+impl Profile {
+    /// Reserves the addresses of each of the service's [ports](Self::ports), in their order.
+    ///
+    /// # Errors
+    /// If an address is in use or does not belong to this host.
+    pub fn reserve(&self, config: &Node, resolver: &Resolver) -> Result<Vec<Vec<Reserved>>> {
+        let addresses = self.addresses(config).map_err(|why| Error::new(Kind::Usage, why))?;
+        let reserved = self.ports.iter().zip(addresses).map(|(port, address)| {
+            let purpose = format!("the {0} (`{1}` in `[{0}]`)", self.name, port.listen_key);
+            take(&address.listen, &purpose, resolver, || outward(config, resolver))
+        });
+        reserved.collect()
+    }
 }
 
 /// Starts listening on the reserved addresses. Must be called within a runtime.

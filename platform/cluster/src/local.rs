@@ -10,7 +10,7 @@ use synod_lifecycle::{AdminReply, AdminRequest};
 use synod_tls::Connector;
 use tokio::time::sleep;
 
-use crate::config::{CACHE, Cluster, Node};
+use crate::config::{Cluster, Node, Services, Setting};
 use crate::error::Result;
 use crate::layout::{self, LocalOptions};
 use crate::lock::DirLock;
@@ -31,8 +31,7 @@ pub struct Local {
     pub nodes: Processes,
     /// The connector for the nodes. Create clients in its [scope](Connector::scope).
     pub connector: Connector,
-    /// The names of the hosted services.
-    services: Vec<String>,
+    services: Services,
     _lock: DirLock,
 }
 
@@ -43,7 +42,20 @@ impl Local {
     /// # Errors
     /// As [`layout::prepare`] and [`Processes::start`].
     pub fn start(dir: &Path, options: &LocalOptions, program: Program) -> Result<Self> {
-        let (described, lock) = layout::prepare(dir, options)?;
+        Self::start_with(dir, options, &[], program)
+    }
+
+    /// As [`start`](Self::start), with settings for the cluster's services.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub fn start_with(
+        dir: &Path,
+        options: &LocalOptions,
+        settings: &[Setting],
+        program: Program,
+    ) -> Result<Self> {
+        let (described, lock) = layout::prepare_with(dir, options, settings)?;
         let connector = described.own_connector()?;
         let mut nodes = Processes::new(dir, program, options.restart);
         for node in &described.nodes {
@@ -51,8 +63,7 @@ impl Local {
         }
         let first = described.nodes.first().map(|node| layout::node_file(dir, node.id));
         let first = first.and_then(|file| Node::read(&file).ok());
-        let services = first.iter().flat_map(|node| node.services.names()).map(str::to_owned);
-        let services = services.collect();
+        let services = first.map(|node| node.services).unwrap_or_default();
         Ok(Self { described, nodes, connector, services, _lock: lock })
     }
 
@@ -62,7 +73,7 @@ impl Local {
         let addresses: Vec<_> =
             self.described.nodes.iter().map(|node| node.client.clone()).collect();
         let (pids, services) = (self.nodes.pids(), self.services.clone());
-        let has_cache = services.iter().any(|name| name == CACHE);
+        let needs_health = services.profiles().any(|profile| profile.reports_readiness);
         let cluster = Some(ClusterId(self.described.cluster));
         let options = Options { cluster, open_timeout_ms: 500, ..Options::default() };
         self.connector.clone().scope(async move {
@@ -76,8 +87,8 @@ impl Local {
                 let reports = || nodes.iter().flat_map(|node| &node.report);
                 let is_late = begin.elapsed() > READY_TIMEOUT;
                 let is_ready = (is_late || reports().all(|report| report.is_ready))
-                    && services.iter().all(|name| serves(name, &nodes, is_late))
-                    && (is_late || !has_cache || are_services_ready(&nodes, &options).await);
+                    && services.names().all(|name| serves(name, &nodes, is_late))
+                    && (is_late || !needs_health || are_services_ready(&nodes, &options).await);
                 match reports().find(|report| report.log.role == Role::Leader) {
                     Some(leader) if is_ready => return leader.log.node.0,
                     _ => sleep(POLL_INTERVAL).await,
@@ -87,7 +98,7 @@ impl Local {
     }
 }
 
-/// Whether no node reports a service that is not ready. The cache needs more than a leader.
+/// Whether no node reports a service that is not ready.
 async fn are_services_ready(nodes: &[Surveyed], options: &Options) -> bool {
     for node in nodes {
         let reply = ask_admin(&node.address, &AdminRequest::Health, options).await;

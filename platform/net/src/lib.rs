@@ -13,6 +13,7 @@
 //! The crate defines no wire format. TLS and credentials come from [`synod_tls`].
 
 mod accept;
+mod deprecated;
 mod error;
 mod failover;
 mod framed;
@@ -24,4 +25,4 @@ pub use accept::{accept, accept_limited, serve};
 pub use error::{Error, Outcome};
 pub use failover::{Failover, Retry};
 pub use framed::Framed;
-pub use shared_ports::{Arrival, Port, SharedPorts};
+pub use shared_ports::{Arrival, Claim, Port, SharedPorts};

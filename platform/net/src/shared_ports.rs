@@ -19,23 +19,6 @@ const MAX_WAITING: usize = 64;
 
 const HTTP_METHODS: [&str; 7] = ["GET ", "HEAD ", "POST ", "PUT ", "DELETE ", "OPTIONS ", "PATCH "];
 
-/// The starts of connections that belong to the etcd API, if the node serves it.
-const ETCD_STARTS: [&str; 10] = [
-    "PRI * HTTP/2",
-    "POST /v3",
-    "GET /v3",
-    "GET /version",
-    "GET /health ",
-    "GET /health?",
-    "GET /livez",
-    "GET /readyz/",
-    "GET /readyz?",
-    ETCD_READINESS,
-];
-
-/// At the HTTP port, this route is the node's own.
-const ETCD_READINESS: &str = "GET /readyz ";
-
 /// Status 421 means that the request had no effect, and that another address may serve it.
 const NO_HTTP: &[u8] = b"HTTP/1.1 421 Misdirected Request\r\nconnection: close\r\n\r\n\
     {\"error\":\"the node serves no HTTP at this IP address; see `http` in its configuration\"}\n";
@@ -50,18 +33,35 @@ pub enum Port {
     Http,
     /// The protocol between nodes. Never served at another port.
     Peer,
-    /// The etcd API: HTTP/2, and HTTP/1 that starts with one of etcd's routes. It has no port of its
-    /// own.
+    /// The claim that the etcd API made when it was released.
+    #[deprecated(note = "use `Port::Claimed`")]
     Etcd,
-    /// Replication between the caches of two nodes. Served only at the peer port, for connections
-    /// that start with [`Port::CACHE_MARK`].
+    /// The claim that the cache made when it was released.
+    #[deprecated(note = "use `Port::Claimed`")]
     Cache,
+    /// A service's protocol that has no port of its own.
+    Claimed(&'static Claim),
 }
 
-impl Port {
-    /// The first bytes of a connection for [`Port::Cache`]. The caller's node id follows, as a
-    /// little-endian `u64`.
-    pub const CACHE_MARK: &str = "SYNCACHE";
+/// The connections that a service takes from the node's ports. Claims are tried before the node's
+/// own protocols, in the order of their registration.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Claim {
+    /// The ports at which the protocol is served.
+    pub ports: &'static [Port],
+    /// The possible first bytes of a connection.
+    pub starts: &'static [&'static str],
+    /// Entries of `starts` that a port keeps for itself.
+    pub except: &'static [(Port, &'static str)],
+}
+
+impl Claim {
+    /// Whether a connection that arrived at `port` belongs to the service. Consumes no bytes.
+    async fn matches(&self, port: Port, stream: &mut Stream) -> bool {
+        let mut starts = self.starts.to_vec();
+        starts.retain(|start| !self.except.contains(&(port, start)));
+        starts_with_any(stream, &starts).await
+    }
 }
 
 /// A new connection, after the TLS handshake if there was one.
@@ -109,6 +109,7 @@ struct Listener {
 impl SharedPorts {
     /// Registers a listener that is bound to `ip`, until the result is dropped.
     pub fn register(&self, port: Port, ip: IpAddr) -> mpsc::Receiver<Arrival> {
+        let (port, ip) = crate::deprecated::as_claim(port, ip);
         let (arrivals, receiver) = mpsc::channel(MAX_WAITING);
         self.listeners().push(Listener { port, ip, arrivals });
         receiver
@@ -118,17 +119,14 @@ impl SharedPorts {
     /// connection is passed on or refused. Waits for the client's first bytes, so apply a timeout.
     pub async fn route(&self, port: Port, mut arrival: Arrival) -> Option<Arrival> {
         let ip = arrival.stream().socket().local_addr().ok()?.ip().to_canonical();
-        if let Some(etcd) = self.listener(Port::Etcd, Some(ip))
-            && is_for_etcd(port, arrival.stream()).await
-        {
-            return etcd.send(arrival).await.err().map(|refused| refused.0);
+        for claim in self.claims_at(port) {
+            if let Some(service) = self.listener(Port::Claimed(claim), Some(ip))
+                && claim.matches(port, arrival.stream()).await
+            {
+                return service.send(arrival).await.err().map(|refused| refused.0);
+            }
         }
-        if port == Port::Peer
-            && let Some(cache) = self.listener(Port::Cache, None)
-            && starts_with_any(arrival.stream(), &[Port::CACHE_MARK]).await
-        {
-            return cache.send(arrival).await.err().map(|refused| refused.0);
-        }
+
         let Some(wanted) = detect(arrival.stream()).await.filter(|wanted| *wanted != port) else {
             return Some(arrival);
         };
@@ -150,6 +148,14 @@ impl SharedPorts {
         self.is_peer_port_open.store(true, Ordering::Relaxed);
     }
 
+    fn claims_at(&self, port: Port) -> Vec<&'static Claim> {
+        let claim = |listener: &Listener| match listener.port {
+            Port::Claimed(claim) if claim.ports.contains(&port) => Some(claim),
+            _ => None,
+        };
+        self.listeners().iter().filter_map(claim).collect()
+    }
+
     /// The listener of `port` that may take a connection which arrived at `ip`, or anywhere.
     fn listener(&self, port: Port, ip: Option<IpAddr>) -> Option<mpsc::Sender<Arrival>> {
         let is_reachable =
@@ -165,13 +171,6 @@ impl SharedPorts {
         listeners.retain(|listener| !listener.arrivals.is_closed());
         listeners
     }
-}
-
-/// Whether a connection that arrived at `port` belongs to the etcd API. Consumes no bytes.
-async fn is_for_etcd(port: Port, stream: &mut Stream) -> bool {
-    let mut starts = ETCD_STARTS.to_vec();
-    starts.retain(|start| port != Port::Http || *start != ETCD_READINESS);
-    starts_with_any(stream, &starts).await
 }
 
 /// Whether a connection begins with one of `starts`. Consumes no bytes.

@@ -284,6 +284,7 @@ impl Shared {
 type Greeting = (ClusterId, NodeId, NodeId, Incarnation, u8);
 
 /// The id of the dialing node if it is a cache. The outer `None` asks for more bytes.
+#[allow(deprecated, reason = "the mark is a fixed wire format, and this crate uses no service")]
 fn cache_caller(first: &[u8]) -> Option<Option<u64>> {
     match first.split_at_checked(Port::CACHE_MARK.len())? {
         (mark, _) if mark != Port::CACHE_MARK.as_bytes() => Some(None),

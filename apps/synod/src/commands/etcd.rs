@@ -6,34 +6,42 @@
 //! `flags` parses, `members` founds or reopens the cluster, and `network` has listeners and TLS.
 
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::time::Duration;
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::start_logging;
 use synod_cli::{LogFormat, outln};
-use synod_cluster::config::{ETCD, LimitSettings, Listen, Member, Node, Services};
+use synod_cluster::config::{LimitSettings, Listen, Member, Node, Services};
 use synod_engine::NodeId;
 use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
-use synod_kv_etcd::{ETCD_VERSION, MemberInfo, Options, Retention};
+use synod_kv_etcd::{DECLARATION, ETCD_VERSION, MemberInfo, Options, Retention};
 
 use super::node::{self, Overrides};
 use crate::VERSION;
+pub(crate) use declaration::COMMANDS;
 use flags::{Flags, Url};
 use members::Members;
 use network::Network;
 
+mod declaration;
 mod flags;
+mod load;
 mod members;
 mod network;
 
 /// Whether this program was started through a link called `etcd`.
-pub(crate) fn is_called() -> bool {
+fn is_called() -> bool {
     std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("etcd"))
 }
 
+fn main() -> ExitCode {
+    run().inspect_err(Failure::report).unwrap_or_else(|failure| failure.exit).into()
+}
+
 /// Runs a member until a signal or a failure stops it.
-pub(crate) fn run() -> Result<Exit> {
+fn run() -> Result<Exit> {
     let args: std::result::Result<Vec<_>, _> =
         std::env::args_os().skip(1).map(std::ffi::OsString::into_string).collect();
     let args = args.map_err(|_| refused("an argument is not UTF-8"))?;
@@ -92,7 +100,7 @@ fn configure(flags: &Flags) -> std::result::Result<(Node, Overrides), String> {
         dir: data_dir.join("synod"),
         cluster: members.cluster,
         engine: EngineName::default(),
-        services: Services::default().with(&[ETCD.into()]),
+        services: Services::default().with(&[DECLARATION.profile.name.into()]),
         join: members.joins,
         listen: Listen::default(),
         log,

@@ -20,12 +20,13 @@ use synod_kv_client::{
 use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_PAIR_BYTES, MAX_RANGE_ENTRIES, MAX_VALUE_BYTES};
 use synod_kv_core::message::Rejected;
 
-use crate::cli::{KvArgs, StatusArgs};
+use crate::cli::StatusArgs;
 
-pub(crate) use args::Operation;
-use args::{ExpectArgs, Keys};
+use args::{ExpectArgs, Keys, KvArgs, Operation};
+pub(crate) use declaration::COMMANDS;
 
 mod args;
+mod declaration;
 mod history;
 #[cfg(feature = "etcd")]
 mod import;

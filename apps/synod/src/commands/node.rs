@@ -6,7 +6,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{cannot_start, start_logging};
 use synod_cli::{LogFormat, block_on};
-use synod_cluster::config::{ETCD, Member, Node, STORE};
+use synod_cluster::config::{Member, Node, STORE};
 use synod_cluster::founding::begin_services;
 use synod_cluster::lifecycle::{announce_restart, end_restart, enforce_level};
 use synod_cluster::listening::{Listening, allow_connections, listen};
@@ -80,8 +80,9 @@ fn prepare(config: &Node, connector: Option<Connector>) -> Result<Vec<Service>> 
     synod_runtime::private::restrict_umask();
     let limits = config.limits.native();
     let http_files = 2 * limits.max_http_connections as u32; // Two descriptors per connection.
-    // The etcd API has as many connections of its own as the native protocol.
-    let protocols = 1 + u32::from(config.services.names().any(|name| name == ETCD));
+    let named = config.services.names().filter_map(Service::named);
+    let sharing = named.filter(|service| service.declaration().shares_client_port);
+    let protocols = 1 + sharing.count() as u32;
     allow_connections(limits.max_connections.saturating_mul(protocols).saturating_add(http_files));
     let connector = connector.map_or_else(|| config.connector(), Ok)?;
     for (what, advice) in config.tls_warnings(&connector) {

@@ -19,6 +19,10 @@ use synod_net::{Error, Failover, Outcome, Retry};
 use synod_queue::{Answer, MAX_TASKS, Offer, Response};
 use synod_tls::Connector;
 
+pub(crate) use declaration::COMMANDS;
+
+mod declaration;
+
 /// Maximum size of a task's description that is read from standard input.
 const MAX_WORK_BYTES: usize = 1 << 20;
 /// Room for the largest description with every byte escaped.

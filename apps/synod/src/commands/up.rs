@@ -12,7 +12,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{make_nonblocking, print_json};
 use synod_cli::{LogFormat, note, outln};
-use synod_cluster::config::{AUTH, CACHE, Cluster};
+use synod_cluster::config::{AUTH, Cluster, Profile};
 use synod_cluster::discovery::DiscoveryFile;
 use synod_cluster::layout::CLUSTER_FILE;
 use synod_cluster::processes::{Ended, Program};
@@ -20,9 +20,11 @@ use synod_cluster::{Local, LocalOptions};
 use synod_host::SERVICES;
 
 use crate::engines::EngineName;
+use flags::ServiceFlags;
 
 mod background;
 pub(crate) mod down;
+mod flags;
 mod output;
 
 /// The word that stands for every service.
@@ -43,19 +45,10 @@ pub(crate) struct UpArgs {
     /// The cluster's data directory
     #[arg(long, default_value = "synod-data")]
     dir: PathBuf,
-    /// The first client port of a new cluster [default: 7101]; peer ports are 100 higher, HTTP
-    /// ports 200, and the cache's 300 and 400; 0 picks free ports. An existing cluster keeps its own
-    #[arg(long)]
+    #[arg(long, help = port_help())]
     port: Option<u16>,
-    /// Require TLS and check permissions; creates certificates in DIR/certs, also for an existing
-    /// cluster
-    #[cfg(feature = "auth")]
-    #[arg(long)]
-    secure: bool,
-    /// Put the cache into safe mode, for locks: a failover loses no acknowledged write
-    #[cfg(feature = "cache")]
-    #[arg(long)]
-    safe: bool,
+    #[command(flatten)]
+    flags: ServiceFlags,
     /// Restart nodes that were killed
     #[arg(long)]
     restart: bool,
@@ -84,11 +77,7 @@ impl UpArgs {
                 services.push(name);
             }
         }
-        #[cfg(feature = "cache")]
-        let safe_cache = self.safe;
-        #[cfg(not(feature = "cache"))]
-        let safe_cache = false;
-        LocalOptions { services, nodes, engine, port, restart, safe_cache }
+        LocalOptions { services, nodes, engine, port, restart, ..LocalOptions::default() }
     }
 
     /// Warns if `--port` is ignored because an existing cluster keeps its own ports.
@@ -105,20 +94,25 @@ impl UpArgs {
     }
 }
 
+fn port_help() -> String {
+    let mut services = String::new();
+    for profile in Profile::declared().iter().filter(|profile| !profile.ports.is_empty()) {
+        let offsets = Vec::from_iter(profile.ports.iter().map(|port| port.offset.to_string()));
+        services += &format!(", and the {}'s {}", profile.name, offsets.join(" and "));
+    }
+    format!(
+        "The first client port of a new cluster [default: 7101]; peer ports are 100 higher, HTTP \
+         ports 200{services}; 0 picks free ports. An existing cluster keeps its own"
+    )
+}
+
 /// A parser that accepts the name of any service, and `all`.
 fn service() -> PossibleValuesParser {
     PossibleValuesParser::new(SERVICES.iter().map(|service| service.name).chain([ALL]))
 }
 
 pub(crate) async fn run(args: UpArgs, log_format: LogFormat) -> Result<Exit> {
-    let LocalOptions { safe_cache, services, .. } = args.options();
-    if safe_cache && !services.iter().any(|name| name == CACHE) {
-        let what = "--safe is a mode of the cache: name `cache` too; nothing was changed";
-        return Err(Failure::usage(what).in_json(args.json));
-    }
-    #[cfg(feature = "auth")]
-    synod_auth_cli::secure(&args.dir, &args.options(), args.secure)
-        .map_err(|failure| failure.in_json(args.json))?;
+    args.flags.prepare(&args.dir, &args.options()).map_err(|failure| failure.in_json(args.json))?;
     let ended = match args.detach {
         true => background::start(&args, log_format).await,
         false => serve(&args, log_format).await,
@@ -135,7 +129,9 @@ fn program(log_format: LogFormat) -> Result<Program> {
 async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
     make_nonblocking()?;
     let mut stop = Stop::listen()?;
-    let mut cluster = Local::start(&args.dir, &args.options(), program(log_format)?)?;
+    let settings = args.flags.settings();
+    let mut cluster =
+        Local::start_with(&args.dir, &args.options(), &settings, program(log_format)?)?;
     args.warn_of_ignored_port(&cluster.described);
     let _discovery = DiscoveryFile::create(&args.dir.join(CLUSTER_FILE));
     if args.json {

@@ -182,7 +182,8 @@ async fn a_backup_leaves_the_cache_out_and_a_recovered_node_serves_it_empty() {
     assert!(
         synod_cluster::config::Node::read(&site.cluster.path("new/node1.toml"))
             .unwrap()
-            .names_cache()
+            .services
+            .has("cache")
     );
 
     site.cluster.kill_all();

@@ -42,7 +42,10 @@ const SOURCES: &[&str] = &[
     "examples/queue/tests/queue/main.rs",
     "drivers/runtime/tests/duties.rs",
     "apps/host/src/queue.rs",
-    "apps/host/src/lib.rs",
+    "apps/host/src/table.rs",
+    "platform/service/tests/guide/inbox.rs",
+    "services/cache/cli/src/declaration.rs",
+    "services/cache/server/src/service.rs",
     "testkit/simulations/src/sim/services.rs",
 ];
 

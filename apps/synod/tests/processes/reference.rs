@@ -23,7 +23,7 @@ fn the_command_reference_is_up_to_date() {
 fn every_setting_is_in_the_reference() {
     let page = fs::read_to_string(root().join("docs/reference/config.md")).unwrap();
     let mut sources = String::new();
-    for folder in ["platform/cluster/src", "platform/engines/src"] {
+    for folder in ["services/cache/server/src", "platform/cluster/src", "platform/engines/src"] {
         read_sources(&root().join(folder), &mut sources);
     }
     for knobs in ["struct CacheSettings {", "struct LimitSettings {", "struct LogSettings {"] {

@@ -3,52 +3,75 @@
 use serde::{Deserialize, Serialize};
 use toml_edit::{Array, DocumentMut};
 
+use super::Profile;
+use super::tables::Tables;
+
 /// The key-value store. Every node hosts it, because its protocol serves clients and operators.
 pub const STORE: &str = "kv";
 
 /// Users and roles, which every node with TLS hosts.
 pub const AUTH: &str = "auth";
 
-/// The etcd API, which serves the key-value store.
-pub const ETCD: &str = "etcd";
-
-/// A list of service names.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+/// A list of service names. In a [`Node`](super::Node), it also holds the settings of services.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Services(Vec<String>);
+pub struct Services {
+    names: Vec<String>,
+    #[serde(skip)]
+    pub(super) tables: Tables,
+}
+
+// A table differs from itself only if it contains NaN.
+impl Eq for Services {}
 
 impl Default for Services {
     fn default() -> Self {
-        Self(vec![STORE.to_owned()])
+        Self { names: vec![STORE.to_owned()], tables: Tables::new() }
     }
 }
 
 impl Services {
     pub(super) fn is_default(&self) -> bool {
-        *self == Self::default()
+        self.names == [STORE]
     }
 
     /// All names.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(String::as_str)
+        self.names.iter().map(String::as_str)
     }
 
-    /// The names, and the users if the etcd API needs them. Only a node with TLS may name those.
+    /// Whether the list names this service.
+    #[must_use]
+    pub fn has(&self, service: &str) -> bool {
+        self.names().any(|name| name == service)
+    }
+
+    /// The names, followed by the services that they [imply](Profile::implies).
     pub fn hosted(&self) -> impl Iterator<Item = &str> {
-        let has = |wanted| self.names().any(|name| name == wanted);
-        self.names().chain((has(ETCD) && !has(AUTH)).then_some(AUTH))
+        let mut hosted = Vec::from_iter(self.names());
+        for implied in self.profiles().filter_map(|profile| profile.implies) {
+            if !hosted.contains(&implied) {
+                hosted.push(implied);
+            }
+        }
+        hosted.into_iter()
+    }
+
+    /// The declared profiles of the named services.
+    pub fn profiles(&self) -> impl Iterator<Item = &'static Profile> {
+        Profile::declared().into_iter().filter(|profile| self.has(profile.name))
     }
 
     /// Returns the union of these services and `others`.
     #[must_use]
     pub fn with(&self, others: &[String]) -> Self {
-        let mut all = self.0.clone();
+        let mut all = self.names.clone();
         for name in others {
             if !all.contains(name) {
                 all.push(name.clone());
             }
         }
-        Self(all)
+        Self { names: all, tables: self.tables.clone() }
     }
 
     /// Adds the missing ones of these services to the text of a node's file, keeping its comments
@@ -67,11 +90,11 @@ impl Services {
 
     /// Checks that no service is repeated and that the key-value store is present.
     pub(super) fn check(&self) -> Result<(), String> {
-        let is_twice = |name: &&String| self.0.iter().filter(|other| other == name).count() > 1;
-        if let Some(name) = self.0.iter().find(is_twice) {
+        let is_twice = |name: &&String| self.names.iter().filter(|other| other == name).count() > 1;
+        if let Some(name) = self.names.iter().find(is_twice) {
             return Err(format!("{name:?} is named twice"));
         }
-        match self.0.iter().any(|name| name == STORE) {
+        match self.has(STORE) {
             true => Ok(()),
             false => Err(format!("{STORE:?} is missing; every node must host it")),
         }

@@ -8,12 +8,13 @@ use std::path::Path;
 
 use toml::{Table, Value};
 
+use super::tables::declared_tables;
 use super::{Node, hosts, invalid, parse};
 use crate::error::{Error, Kind, Result};
 
 const PREFIX: &str = "SYNOD_NODE_";
 const KEYS: [&str; 8] = ["id", "dir", "cluster", "engine", "services", "join", "hosts", "node"];
-const SECTIONS: [&str; 5] = ["listen", "log", "limits", "tls", "cache"];
+const SECTIONS: [&str; 4] = ["listen", "log", "limits", "tls"];
 
 /// The name of the configuration in messages, if there is no file.
 pub const WITHOUT_FILE: &str = "the node's settings";
@@ -92,7 +93,7 @@ impl Settings {
         let minimal = "id = 1\ndir = ''\ncluster = '0'\nnode = []\ntls.ca = ''";
         let mut table = minimal.parse().expect("this text is a table");
         insert(&mut table, key, value.clone());
-        table.try_into::<Node>().map_err(|error| refused(source, error.message()))?;
+        Node::from_values(table).map_err(|error| refused(source, error.message()))?;
         self.values.push((key.to_owned(), value));
         Ok(())
     }
@@ -143,8 +144,8 @@ impl Settings {
         }
         let has_id = table.contains_key("id");
         table.entry("id").or_insert(0.into());
-        let mut node: Node =
-            table.try_into().map_err(|error| invalid(path, error.to_string().trim_end()))?;
+        let mut node = Node::from_values(table)
+            .map_err(|error| invalid(path, error.to_string().trim_end()))?;
         if !has_id {
             node.id = hosts::own_id(&node.nodes, host_name).map_err(|why| invalid(path, &why))?;
         }
@@ -156,17 +157,22 @@ fn refused(source: &str, why: &str) -> Error {
     Error::new(Kind::Usage, format!("{source}: {why}; nothing was changed"))
 }
 
+/// The node's own sections, and the tables of services.
+fn sections() -> Vec<&'static str> {
+    SECTIONS.into_iter().chain(declared_tables().map(|(name, _)| name)).collect()
+}
+
 /// The key of a variable, given without its prefix.
 fn key_of(variable: &str) -> String {
     let key = variable.to_lowercase();
     match key.split_once('_') {
-        Some((section, name)) if SECTIONS.contains(&section) => format!("{section}.{name}"),
+        Some((section, name)) if sections().contains(&section) => format!("{section}.{name}"),
         _ => key,
     }
 }
 
 fn is_key(key: &str) -> bool {
-    key.split_once('.').map_or(KEYS.contains(&key), |(section, _)| SECTIONS.contains(&section))
+    key.split_once('.').map_or(KEYS.contains(&key), |(section, _)| sections().contains(&section))
 }
 
 /// Whether Kubernetes injected this variable for a Service, such as one called `synod`.
@@ -184,7 +190,7 @@ fn value_of(key: &str, text: &str) -> std::result::Result<Value, String> {
         _ if !is_key(key) => Err(format!(
             "there is no such setting; there are {}, and the keys of {}",
             KEYS.join(", "),
-            SECTIONS.join(", ")
+            sections().join(", ")
         )),
         _ if text.is_empty() => Err("the value is empty".into()),
         "hosts" => Value::try_from(hosts::parse(text)?).map_err(|error| error.to_string()),

@@ -68,6 +68,7 @@ async fn http_that_is_bound_to_another_ip_address_stays_private() {
 }
 
 #[tokio::test]
+#[allow(deprecated, reason = "the released variant stands for a claim")]
 async fn replication_of_the_cache_is_served_only_at_the_peer_port() {
     let ports = SharedPorts::default();
     let mut cache = ports.register(Port::Cache, [0, 0, 0, 0].into());
@@ -83,6 +84,7 @@ async fn replication_of_the_cache_is_served_only_at_the_peer_port() {
 }
 
 #[tokio::test]
+#[allow(deprecated, reason = "the released variant stands for a claim")]
 async fn the_etcd_api_takes_http2_and_its_own_routes() {
     let (ports, any) = (SharedPorts::default(), [0, 0, 0, 0].into());
     let (mut http, mut etcd) = (ports.register(Port::Http, any), ports.register(Port::Etcd, any));

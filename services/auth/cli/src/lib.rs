@@ -3,6 +3,7 @@
 //! `certs` works on files alone. `users` and `roles` ask the `nodes`. `local` makes a cluster of this machine secure.
 
 mod certs;
+mod declaration;
 mod local;
 mod nodes;
 mod password;
@@ -13,6 +14,7 @@ use clap::Subcommand;
 use synod_cli::block_on;
 use synod_cli::exit::{Exit, Result};
 
+pub use declaration::COMMANDS;
 pub use local::secure;
 
 /// The commands for certificates, users and roles.

@@ -18,6 +18,8 @@ mod grants;
 mod published;
 mod routes;
 pub mod secrets;
+mod service;
 
 pub use published::Published;
 pub use routes::{shown, shown_for, shown_with_accounts};
+pub use service::DECLARATION;

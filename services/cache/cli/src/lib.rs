@@ -2,6 +2,7 @@
 //!
 //! `keys` reads and writes through a plain port, and `status` shows the shards.
 
+mod declaration;
 mod keys;
 mod status;
 
@@ -15,6 +16,8 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::listing::EscapeArgs;
 use synod_cli::target::ClusterArgs;
 use synod_io::duration;
+
+pub use declaration::COMMANDS;
 
 /// Upper limit on timeouts, so that adding one to an instant cannot overflow.
 const MAX_TIMEOUT: Duration = Duration::from_secs(86_400);

@@ -43,3 +43,7 @@ pub use picture::{CopyReport, Import, Picture, Report};
 pub use planner::{Members, Planner, PlannerConfig};
 pub use status::{CopyView, HostView, MoveView, ShardView, Status};
 pub mod replication;
+
+/// The first bytes of a replication link, which arrives at a node's peer port. The caller's node id
+/// follows, as a little-endian `u64`.
+pub const LINK_MARK: &str = "SYNCACHE";

@@ -16,7 +16,7 @@ use synod_cache_core::{
     Addresses, DutyInput, Exchange, Map, MapDuties, Picture, Received, ShardId,
 };
 use synod_cluster::config::Node;
-use synod_cluster::listening::{allow_connections, reserve_cache};
+use synod_cluster::listening::allow_connections;
 use synod_election::failover::hosted::{self, Assignments};
 use synod_engine::{GroupId, NodeId, Sound};
 use synod_http::{Hosted, Security};
@@ -29,8 +29,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
 use crate::host::{Host, HostOptions};
+use crate::service::PROFILE;
 use control::Control;
 pub use lifecycle::CacheLifecycle;
+pub(crate) use settings::CacheSettings;
 pub use settings::Settings;
 
 /// Maximum number of statuses from other nodes that wait. Further ones are dropped.
@@ -112,7 +114,8 @@ impl Dormant {
     /// If `node` does not host the cache's groups.
     pub fn open(self, node: &mut AnyNode, file: &Node) -> Result<Opened, String> {
         let Self { groups, settings, duties, pictures, statuses } = self;
-        let listeners = file.names_cache().then(|| listen(file, &settings)).transpose()?;
+        let listeners =
+            file.services.has(PROFILE.name).then(|| listen(file, &settings)).transpose()?;
         let control = Arc::new(Control {
             me: file.id(),
             incarnation: node.identity().incarnation.0,
@@ -176,7 +179,8 @@ fn listen(file: &Node, settings: &Settings) -> Result<Listeners, String> {
     let limits = file.limits.native();
     let others = limits.max_connections.saturating_add(limits.max_http_connections as u32);
     allow_connections(others.saturating_mul(2).saturating_add(settings.max_connections));
-    let [cluster, plain] = reserve_cache(file, &Resolver::default()).map_err(|error| error.what)?;
+    let reserved = PROFILE.reserve(file, &Resolver::default()).map_err(|error| error.what)?;
+    let [cluster, plain] = reserved.try_into().expect("the cache has two ports");
     let open = |port: Vec<Reserved>| {
         let listeners: io::Result<_> = port.into_iter().map(Reserved::listen).collect();
         listeners.map_err(|error| format!("cannot listen for the cache: {error}"))
@@ -196,7 +200,7 @@ fn start(
         Some(host) => listeners[0].local_addr().map(|bound| format!("{host}:{}", bound.port())),
         None => Ok(address),
     };
-    let [cluster, plain] = file.cache_ports()?;
+    let [cluster, plain] = PROFILE.addresses(file)?.try_into().expect("the cache has two ports");
     let addresses = Addresses {
         cluster: announce(cluster.announced, &cluster_listeners).map_err(cannot)?,
         plain: announce(plain.announced, &plain_listeners).map_err(cannot)?,

@@ -9,9 +9,11 @@ mod limits;
 mod plain;
 mod replication;
 mod resp;
+mod service;
 mod session;
 mod shard;
 mod threads;
 mod wire;
 
 pub use hosting::{CacheLifecycle, Dormant, Groups, Opened, Settings};
+pub use service::DECLARATION;

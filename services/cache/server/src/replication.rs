@@ -33,8 +33,6 @@ mod waiting;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use synod_net::Port;
-
 pub(crate) use counters::Counters;
 pub(crate) use state::{ShardReplication, Ticket, Unavailable};
 pub(crate) use waiting::{released, wait};
@@ -43,7 +41,8 @@ use crate::host::Host;
 
 /// Starts the tasks of replication. They end with the data threads.
 pub(crate) fn start(host: &Arc<Host>) {
-    let arrivals = host.security.ports().register(Port::Cache, Ipv4Addr::UNSPECIFIED.into());
+    let arrivals =
+        host.security.ports().register(crate::service::REPLICATION, Ipv4Addr::UNSPECIFIED.into());
     host.spawn(listener::run(host.clone(), arrivals));
     host.spawn(supervisor::run(host.clone()));
 }

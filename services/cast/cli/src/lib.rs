@@ -2,3 +2,6 @@
 
 pub mod cast;
 pub mod chat;
+mod declaration;
+
+pub use declaration::COMMANDS;

@@ -9,6 +9,7 @@
 mod args;
 mod attributes;
 mod check;
+mod declaration;
 mod describe;
 mod destination;
 mod disks;
@@ -38,6 +39,7 @@ use synod_fs_client::{Attribute, Change, Client, Error, Options, Path, Refusal};
 
 use args::Command;
 pub use args::FsArgs;
+pub use declaration::COMMANDS;
 use pattern::{expand, for_each};
 use show::done;
 

@@ -6,6 +6,7 @@
 mod args;
 mod client;
 mod control;
+mod declaration;
 mod join;
 mod seeds;
 mod show;
@@ -16,6 +17,7 @@ use synod_gossip_server::Error;
 
 use args::Command;
 pub use args::Gossip;
+pub use declaration::COMMANDS;
 
 /// Runs `synod gossip`.
 ///

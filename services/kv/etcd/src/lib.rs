@@ -30,6 +30,7 @@ mod metrics;
 mod options;
 mod queue;
 mod server;
+mod service;
 mod status;
 mod store;
 mod streams;
@@ -39,6 +40,7 @@ pub use auth::marker::remember_authentication;
 pub use cluster::joining::added_member_id;
 pub use options::{Admission, MemberInfo, Options, Retention};
 pub use server::{Config, Server};
+pub use service::DECLARATION;
 pub use status::{Code, Status};
 
 /// The release of etcd whose behaviour the API follows. Clients choose features by this number.

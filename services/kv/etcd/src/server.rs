@@ -122,7 +122,7 @@ impl Protocol for Etcd {
 }
 
 impl SharedProtocol for Etcd {
-    const PORT: Port = Port::Etcd;
+    const PORT: Port = Port::Claimed(&crate::service::CLAIM);
 
     async fn serve_arrival(self, arrival: Arrival, slot: ConnectionSlot) {
         let Self(api) = self;

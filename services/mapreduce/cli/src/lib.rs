@@ -3,6 +3,7 @@
 
 mod args;
 mod cluster;
+mod declaration;
 pub mod hadoop;
 mod place;
 mod progress;
@@ -20,6 +21,8 @@ use synod_mapreduce_runner::{Jobs, Kind, Launch, Spec};
 
 use args::{BuiltIn, RunArgs};
 use place::{PlaceArgs, RunOn};
+
+pub use declaration::COMMANDS;
 
 /// The arguments of `synod job`.
 #[derive(Args, Debug)]

@@ -11,6 +11,7 @@ mod config;
 mod front;
 mod lifecycle;
 mod routes;
+mod service;
 pub mod worker;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use synod_runtime::{DutiesHandle, Handle, Oneshot};
 
 pub use config::Config;
 pub use lifecycle::JobsLifecycle;
+pub use service::DECLARATION;
 
 /// The name of the service.
 pub const SERVICE: &str = "jobs";

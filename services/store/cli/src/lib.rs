@@ -3,6 +3,7 @@
 //! `args` defines the arguments, `keys` reads and writes, and `ring` shows data placement.
 
 mod args;
+mod declaration;
 mod keys;
 mod ring;
 
@@ -16,6 +17,7 @@ use synod_store_core::{Error, MAX_VALUE_BYTES};
 
 use args::Command;
 pub use args::{StoreArgs, TuningArgs};
+pub use declaration::COMMANDS;
 pub use ring::drain;
 
 /// Runs the command.

@@ -18,9 +18,11 @@ mod monitor;
 mod query;
 mod relay;
 mod server;
+mod service;
 mod space;
 mod tables;
 mod worker;
 
 pub use lifecycle::StoreLifecycle;
 pub use server::{Dormant, seed};
+pub use service::DECLARATION;

@@ -7,6 +7,7 @@
 mod app_file;
 mod apps;
 mod args;
+mod declaration;
 mod definition;
 mod drain;
 mod files;
@@ -31,6 +32,7 @@ use synod_tasks_agent::{Config, Placement, Supervisor};
 use app_file::AppFile;
 pub use args::TasksArgs;
 use args::{Command, Run};
+pub use declaration::COMMANDS;
 use master::Master;
 pub use synod_tasks_agent::end_tasks;
 

@@ -26,6 +26,7 @@ mod people;
 mod pump;
 mod request;
 mod scheduler;
+mod service;
 mod state;
 mod updates;
 mod watch;
@@ -51,6 +52,7 @@ pub use deprecated::open;
 pub use lifecycle::TasksLifecycle;
 use pump::Front;
 pub use pump::MasterHandle;
+pub use service::DECLARATION;
 
 /// The Mesos API version. Clients parse it, so it contains only numbers.
 const VERSION: &str = "1.11.0";

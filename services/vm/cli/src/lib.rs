@@ -2,6 +2,7 @@
 //! into a `Plan`; the server crate runs it.
 
 mod args;
+mod declaration;
 mod join;
 mod operate;
 mod relay;
@@ -17,6 +18,7 @@ use synod_vm_server::control::Command;
 use synod_vm_server::{Error, HAS_ENGINE, replica};
 
 pub use args::{RelayArgs, ReplayArgs, RestartArgs, RunArgs, Vm};
+pub use declaration::COMMANDS;
 
 /// Runs `synod vm`. `prefix` holds the arguments between the program's name and these subcommands.
 pub fn run(command: Vm, prefix: &[&str]) -> Result<Exit> {

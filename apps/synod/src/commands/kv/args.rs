@@ -8,6 +8,7 @@ use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use synod_cli::absent::AbsentArgs;
 use synod_cli::listing::EscapeArgs;
+use synod_cli::target::ClusterArgs;
 use synod_kv_client::mvcc::LeaseId;
 use synod_kv_client::script::parse_lease;
 use synod_kv_client::{Reads, Span};
@@ -15,6 +16,14 @@ use synod_kv_client::{Reads, Span};
 use super::lease::{LeaseCommand, parse_ttl};
 use super::lock::LockArgs;
 use super::txn::Script;
+
+#[derive(Args, Debug)]
+pub(crate) struct KvArgs {
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+    #[command(subcommand)]
+    pub(crate) operation: Operation,
+}
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Operation {

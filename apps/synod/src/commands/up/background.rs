@@ -34,7 +34,7 @@ pub(super) async fn start(args: &UpArgs, log_format: LogFormat) -> Result<Exit> 
         return Ok(Exit::Done);
     }
     // The files are created here, so that this process reports any errors in them.
-    let (cluster, lock) = layout::prepare(dir, &args.options())?;
+    let (cluster, lock) = layout::prepare_with(dir, &args.options(), &args.flags.settings())?;
     drop(lock);
     args.warn_of_ignored_port(&cluster);
     let mut stop = Stop::listen()?;

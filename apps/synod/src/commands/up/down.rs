@@ -16,6 +16,8 @@ use synod_cluster::lock::{Holder, holder};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use crate::commands::DECLARED;
+
 /// Maximum wait for `synod up` to exit. Longer than the time that it gives its nodes to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -77,10 +79,8 @@ async fn stop_and_report(args: &DownArgs) -> Result<Exit> {
 /// Ends the tasks that outlived their nodes, and returns their number. A node leaves its tasks running if it is killed
 /// or gets SIGTERM.
 pub(super) async fn end_tasks(dir: &Path, cluster: &Cluster) -> usize {
-    #[cfg(feature = "tasks")]
-    use synod_tasks_cli::end_tasks;
-    #[cfg(not(feature = "tasks"))]
-    let end_tasks = |_: &Path| 0;
+    let end_tasks =
+        |dir: &Path| DECLARED.iter().map(|service| (service.end_programs)(dir)).sum::<usize>();
     let dirs = cluster.nodes.iter().map(|node| node_dir(dir, node.id));
     let ending: JoinSet<_> = dirs.fold(JoinSet::new(), |mut ending, dir| {
         ending.spawn_blocking(move || end_tasks(&dir));

@@ -6,11 +6,11 @@ use std::path::Path;
 use serde_json::{Value, json};
 use synod_cli::outln;
 use synod_cli::program::{program, shell_quote};
-use synod_cluster::config::{AUTH, Cluster, ETCD, Node, TlsSettings};
+use synod_cluster::config::{AUTH, Cluster, Node};
 use synod_cluster::processes::{Ended, Processes};
 use synod_cluster::{discovery, layout};
 use synod_host::{SERVICES, Service};
-use synod_tls::Files;
+use synod_service::Startup;
 
 /// The pids of the running nodes, by node id.
 pub(super) type Pids = BTreeMap<u64, u32>;
@@ -25,8 +25,13 @@ pub(super) fn started_as_json(cluster: &Cluster, pids: &Pids, dir: &Path) -> Val
             "http": node.http,
             "log": layout::log_file(dir, node.id),
         });
-        if let Some([cluster, plain]) = cache_addresses(dir, node.id) {
-            described["cache"] = json!({ "cluster": cluster, "plain": plain });
+        if let Ok(file) = Node::read(&layout::node_file(dir, node.id)) {
+            for profile in file.services.profiles() {
+                let addresses = profile.addresses(&file).unwrap_or_default();
+                for (port, address) in profile.ports.iter().zip(addresses) {
+                    described[profile.name][port.name] = address.announced.into();
+                }
+            }
         }
         described
     });
@@ -49,6 +54,9 @@ pub(super) fn show_cluster(cluster: &Cluster, dir: &Path) {
 /// Prints the console's address and example commands for this cluster.
 pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: &Path) {
     let strong = anstyle::Style::new().bold();
+    let files = cluster.nodes.iter().map(|node| layout::node_file(dir, node.id));
+    let files = Vec::from_iter(files.filter_map(|file| Node::read(&file).ok()));
+    let startup = Startup { cluster, nodes: &files };
     let services = services(cluster, dir);
     let names: Vec<_> = services.iter().map(|service| service.name).collect();
     outln!("ready: node {leader} leads, and the cluster serves {}\n", names.join(", "));
@@ -58,23 +66,24 @@ pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: 
         false => format!(" --cluster {}", shell_quote(&dir.join(layout::CLUSTER_FILE))),
     };
     if let Some(http) = http {
-        outln!("Console: {strong}{}{strong:#}", secured(cluster, format!("http://{http}/")));
+        outln!(
+            "Console: {strong}{}{strong:#}",
+            startup.secured("curl", &format!("http://{http}/"))
+        );
         if cluster.tls.is_some() {
             outln!("{}", crate::commands::ui::how_to_log_in(&flag));
         }
         outln!("");
     }
-    if names.contains(&ETCD) {
-        let urls =
-            Vec::from_iter(cluster.nodes.iter().map(|node| format!("http://{}", node.client)));
-        outln!("etcd endpoints: {strong}{}{strong:#}", secured(cluster, urls.join(",")));
-        let example = secured(cluster, format!("etcdctl --endpoints {} get greeting", urls[0]));
-        outln!("Clients of etcd see the keys of `kv`: {example}\n");
+    let is_named = |service: &&Service| files.iter().any(|file| file.services.has(service.name));
+    for service in SERVICES.iter().filter(is_named) {
+        if let Some(text) = service.declaration().startup_text {
+            outln!("{}\n", text(&startup));
+        }
     }
-    show_cache(cluster, dir);
     outln!("Try it:");
     for hint in services.iter().flat_map(examples).chain(["{synod} status{cluster}".into()]) {
-        let hint = secured(cluster, hint.replace("{http}", http.unwrap_or_default()));
+        let hint = startup.secured("curl", &hint.replace("{http}", http.unwrap_or_default()));
         let hint = hint.replace("{synod}", program()).replace("{cluster}", &flag);
         outln!("  {strong}{hint}{strong:#}");
     }
@@ -92,46 +101,11 @@ pub(super) fn show_how_to_use(leader: u64, cluster: &Cluster, pids: &Pids, dir: 
     }
 }
 
-/// Prints the addresses of the cache, if the cluster hosts it.
-fn show_cache(cluster: &Cluster, dir: &Path) {
-    let strong = anstyle::Style::new().bold();
-    let nodes =
-        Vec::from_iter(cluster.nodes.iter().filter_map(|node| cache_addresses(dir, node.id)));
-    if nodes.is_empty() {
-        return;
-    }
-    let scheme = if cluster.tls.is_some() { "rediss" } else { "redis" };
-    let plain = Vec::from_iter(nodes.iter().map(|[_, plain]| format!("{scheme}://{plain}")));
-    let sharded = Vec::from_iter(nodes.iter().map(|[cluster, _]| cluster.as_str()));
-    outln!("Cache for any Redis client: {strong}{}{strong:#}", plain.join(" "));
-    outln!("Cache for Redis Cluster clients: {strong}{}{strong:#}\n", sharded.join(" "));
-}
-
-/// The announced addresses of a node's cluster port and plain port, if it hosts the cache.
-fn cache_addresses(dir: &Path, node: u64) -> Option<[String; 2]> {
-    let node = Node::read(&layout::node_file(dir, node)).ok().filter(Node::names_cache)?;
-    Some(node.cache_ports().ok()?.map(|port| port.announced))
-}
-
 /// The example commands of a service, with placeholders.
 fn examples(service: &Service) -> impl Iterator<Item = String> {
     let requests = service.tries.iter();
     let requests = requests.map(|(path, body)| format!("curl http://{{http}}/{path} -d '{body}'"));
     service.hints.iter().map(ToString::to_string).chain(requests)
-}
-
-/// Adapts an example command to TLS, if the cluster uses it.
-fn secured(cluster: &Cluster, line: String) -> String {
-    let Some(Files { ca, own: Some((cert, key)), .. }) =
-        cluster.tls.as_ref().map(TlsSettings::files)
-    else {
-        return line;
-    };
-    let line = line.replace("http://", "https://").replace("webhdfs://", "swebhdfs://");
-    let [ca, cert, key] = [ca, cert, key].map(|path| shell_quote(&path));
-    let flags = format!("--cacert {ca} --cert {cert} --key {key}");
-    let line = line.replace("curl ", &format!("curl {flags} "));
-    line.replace("etcdctl ", &format!("etcdctl {flags} "))
 }
 
 /// The hosted services, according to the first node's file.

@@ -9,7 +9,6 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use serde_json::json;
 use synod_cache_core::Status;
-use synod_cluster::config::CACHE;
 use synod_engine::NodeId;
 use synod_http::{Hosted, Needs, ReadinessProbe, Service};
 use synod_runtime::{NodeStatus, Outcome};
@@ -24,7 +23,7 @@ struct CacheService(Arc<Control>);
 
 impl Service for CacheService {
     fn name(&self) -> &str {
-        CACHE
+        crate::service::PROFILE.name
     }
 
     fn status(&self) -> NodeStatus {

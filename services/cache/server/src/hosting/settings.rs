@@ -1,14 +1,47 @@
-//! The defaults and the limits of the settings in `[cache]`.
+//! The table `[cache]` of a node's file, with its defaults and limits.
 
 use std::ops::RangeInclusive;
 
+use serde::Deserialize;
 use synod_cache_core::PlannerConfig;
 use synod_cache_keyspace::Policy;
-use synod_cluster::config::CacheSettings;
 
 const DAY_MS: u64 = 86_400_000;
 /// The smallest memory limit. Each copy of a shard gets a part of it, and an empty one takes 140 KB.
 const MIN_MEMORY_BYTES: u64 = 1 << 20;
+
+/// The table as it is written.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+#[allow(dead_code, reason = "the addresses are read through the declared ports")]
+pub(crate) struct CacheSettings {
+    /// The announced address of the port that speaks Redis Cluster.
+    address: Option<String>,
+    /// The announced address of the port that looks like a single Redis server.
+    plain_address: Option<String>,
+    /// The listen address of the cluster port. Port 0 takes a free one.
+    listen: Option<String>,
+    /// The listen address of the plain port. Port 0 takes a free one.
+    plain_listen: Option<String>,
+    /// Whether the cache runs in safe mode. `None` follows the cluster.
+    safe: Option<bool>,
+    /// The memory for all keys and values on this node. 0 means no limit.
+    max_memory_bytes: Option<u64>,
+    /// The eviction policy, by its name in Redis.
+    eviction: Option<String>,
+    /// The number of threads that serve clients.
+    threads: Option<usize>,
+    /// Maximum number of connections at each of the two ports.
+    max_connections: Option<u32>,
+    /// Time without a heartbeat after which a primary is replaced.
+    failover_timeout_ms: Option<u64>,
+    /// Time without an answer after which a primary goes on without its replica.
+    replica_timeout_ms: Option<u64>,
+    /// Time after which the copies of a silent node are made again on other nodes.
+    replace_after_ms: Option<u64>,
+    /// Time after which a script is stopped.
+    script_timeout_ms: Option<u64>,
+}
 
 /// The checked settings of the cache on one node.
 #[derive(Clone, Debug)]
@@ -29,7 +62,15 @@ impl Settings {
     ///
     /// # Errors
     /// A message that names the invalid key.
-    pub fn new(file: &CacheSettings) -> Result<Self, String> {
+    #[deprecated(note = "`DECLARATION` reads the settings from the node's file")]
+    #[allow(deprecated)]
+    pub fn new(file: &synod_cluster::config::CacheSettings) -> Result<Self, String> {
+        let table = serde_json::to_value(file).and_then(serde_json::from_value);
+        Self::checked(&table.expect("every released key is still accepted"))
+    }
+
+    /// Checks the table, and fills in the defaults. An error names the invalid key.
+    pub(crate) fn checked(file: &CacheSettings) -> Result<Self, String> {
         let max_memory_bytes = file.max_memory_bytes.unwrap_or(1 << 30);
         if (1..MIN_MEMORY_BYTES).contains(&max_memory_bytes) {
             return Err(format!(

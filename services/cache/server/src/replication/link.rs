@@ -1,6 +1,6 @@
 //! A connection between the caches of two hosts, and its messages.
 //!
-//! The caller sends [`Port::CACHE_MARK`], its id and a [`Hello`]. Each frame consists of two
+//! The caller sends [`LINK_MARK`], its id and a [`Hello`]. Each frame consists of two
 //! little-endian `u32` lengths, a [`Message`], and data in the keyspace's format for effects.
 
 use std::io;
@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use serde::{Deserialize, Serialize};
+use synod_cache_core::LINK_MARK;
 use synod_cache_core::replication::{Ack, Batch, History, Position, Start};
 use synod_cache_core::{MoveId, ShardId};
 use synod_engine::NodeId;
-use synod_net::{Framed, Port};
+use synod_net::Framed;
 use synod_tls::Stream;
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::time::timeout;
@@ -95,7 +96,7 @@ impl Link {
         };
         let stream = timeout(SILENCE_TIMEOUT, host.connector.connect(&other.peer)).await??;
         let mut link = Self::new(stream);
-        link.writer.buffer.extend_from_slice(Port::CACHE_MARK.as_bytes());
+        link.writer.buffer.extend_from_slice(LINK_MARK.as_bytes());
         link.writer.buffer.extend_from_slice(&picture.me.0.to_le_bytes());
         let hello = Hello { address: own.peer.clone(), purpose };
         link.writer.push(&Message::Hello(hello), &[])?;

@@ -3,8 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
+use synod_cache_core::LINK_MARK;
 use synod_engine::NodeId;
-use synod_net::{Arrival, Port};
+use synod_net::Arrival;
 use synod_tls::{Certificate, Stream};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -40,7 +41,7 @@ async fn serve(host: &Host, mut stream: Stream, permit: OwnedSemaphorePermit) ->
     stream.move_to_current_runtime()?;
     stream.socket().set_nodelay(true)?;
     let preamble = async {
-        stream.read_exact(&mut [0; Port::CACHE_MARK.len()]).await?;
+        stream.read_exact(&mut [0; LINK_MARK.len()]).await?;
         stream.read_u64_le().await
     };
     let from = NodeId(timeout(SILENCE_TIMEOUT, preamble).await??);

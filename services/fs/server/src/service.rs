@@ -1,26 +1,21 @@
 //! The file system in a node: a copy of the master, a chunk server, and WebHDFS.
 
-use synod_engine::{GroupId, Sound};
+use synod_engine::Sound;
 use synod_fs_namespace::{Maintenance, Namespace};
-use synod_fs_server::{Config, FileLifecycle, FileServer, Store};
 use synod_http::{Hosted, Needs};
 use synod_runtime::{AnySeed, Oneshot};
+use synod_service::{Base, Front, Offline, Profile, Service};
 
-use crate::backup::StateBackup;
-use crate::{Base, Front, Offline, Service};
+use crate::{Config, FileLifecycle, FileServer, Store};
 
-pub(crate) const SERVICE: Service = Service {
-    name: "fs",
-    group: GroupId(3),
-    seed,
-    shown: None,
+/// The file system as a service of a node.
+pub static DECLARATION: Service = Service {
     offline: Offline::of::<FileLifecycle>(),
-    backup: StateBackup::unchanged::<Namespace>(),
-    tries: &[],
     hints: &[
         "echo hello | {synod} fs put - /hello.txt{cluster}",
         "{synod} fs cat /hello.txt{cluster}",
     ],
+    ..Service::new::<Namespace>(Profile::new("fs"), 3, seed)
 };
 
 fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {

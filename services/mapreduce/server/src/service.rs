@@ -3,36 +3,33 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use synod_engine::{GroupId, NodeId};
+use synod_engine::NodeId;
 use synod_http::Hosted;
 use synod_io::sync::lock;
 use synod_mapreduce_core::cluster::{Duty, Jobs};
-use synod_mapreduce_server::worker::{Options, Worker};
-use synod_mapreduce_server::{Config, JobsLifecycle};
 use synod_runtime::{AnySeed, Handle, Oneshot};
+use synod_service::backup::{StateBackup, load};
+use synod_service::{Base, Front, Offline, Profile, Service};
 use synod_tls::Connector;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use crate::backup::{StateBackup, load};
-use crate::{Base, Front, Offline, Service};
+use crate::worker::{Options, Worker};
+use crate::{Config, JobsLifecycle, SERVICE};
 
 /// Pause before a worker that has failed is started again.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
-pub(crate) const SERVICE: Service = Service {
-    name: synod_mapreduce_server::SERVICE,
-    group: GroupId(8),
-    seed,
-    shown: None,
+/// MapReduce as a service of a node.
+pub static DECLARATION: Service = Service {
     offline: Offline::of::<JobsLifecycle>(),
     backup: StateBackup {
         load: |chunks, at| load(chunks, at, |jobs: &mut Jobs, _| jobs.restore_from_backup()),
         facts: |_| None,
         hint: None,
     },
-    tries: &[],
     hints: &["echo to be or not to be | {synod} job count --run-on cluster{cluster}"],
+    ..Service::new::<Jobs>(Profile { requires: Some("fs"), ..Profile::new(SERVICE) }, 8, seed)
 };
 
 fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
@@ -48,13 +45,8 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         let addresses = || {
             file.nodes.iter().filter_map(|member| Some((NodeId(member.id), member.http.clone()?)))
         };
-        let (shown, lifecycle) = synod_mapreduce_server::start(
-            id,
-            addresses().collect(),
-            jobs.clone(),
-            duties,
-            dir.clone(),
-        );
+        let (shown, lifecycle) =
+            crate::start(id, addresses().collect(), jobs.clone(), duties, dir.clone());
         let others = addresses().map(|(_, other)| other).filter(|other| other != address);
         let nodes = [address.clone()].into_iter().chain(others).collect();
         let host = address.rsplit_once(':').map_or(&**address, |(host, _)| host);

@@ -2,31 +2,28 @@
 
 use std::time::Duration;
 
-use synod_engine::{GroupId, NodeId, Sound};
+use synod_engine::{NodeId, Sound};
 use synod_http::Hosted;
 use synod_runtime::{AnySeed, Handle, Oneshot};
+use synod_service::backup::{Facts, StateBackup, load};
+use synod_service::{Base, Front, Offline, Profile, Service};
 use synod_tasks_agent::{Config, Failures, Placement, Stop, Supervisor};
 use synod_tasks_core::{Duty, Replicated};
-use synod_tasks_server::TasksLifecycle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::backup::{Facts, StateBackup, load};
-use crate::{Base, Front, Offline, Service};
+use crate::TasksLifecycle;
 
 /// Pause before the next attempt to take the agent's directory.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
-pub(crate) const SERVICE: Service = Service {
-    name: "tasks",
-    group: GroupId(6),
-    seed,
-    shown: None,
+/// The cluster manager as a service of a node.
+pub static DECLARATION: Service = Service {
     offline: Offline::of::<TasksLifecycle>(),
     backup: BACKUP,
-    tries: &[],
     hints: &["{synod} tasks run --name hello --wait{cluster} -- echo hello"],
+    ..Service::new::<Replicated>(Profile::new("tasks"), 6, seed)
 };
 
 const BACKUP: StateBackup = StateBackup {
@@ -57,13 +54,8 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         let addresses = || {
             file.nodes.iter().filter_map(|member| Some((NodeId(member.id), member.http.clone()?)))
         };
-        let (shown, lifecycle) = synod_tasks_server::start(
-            id,
-            addresses().collect(),
-            master.clone(),
-            duties,
-            dir.clone(),
-        );
+        let (shown, lifecycle) =
+            crate::start(id, addresses().collect(), master.clone(), duties, dir.clone());
         let agent_config = Placement {
             node: Some(id.0),
             host: address.rsplit_once(':').map(|(host, _)| host.into()),

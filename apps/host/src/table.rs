@@ -1,0 +1,27 @@
+//! The table of all services. A line has:
+//!
+//! - the condition under which the service is built, here and in the program;
+//! - its commands, and its arguments of other commands, for the hints of a build that lacks them;
+//! - `node`, its [`Service`](synod_service::Service), if a node hosts it;
+//! - `cli`, its [`Commands`](synod_service::commands::Commands), if it has any;
+//! - `kit`, its entries in the test tools, if it has any. Only the feature `tools` builds them.
+//!
+//! `synod up` lists services and their flags in this order.
+
+use crate::registration::register;
+use crate::{kv, queue};
+
+register! {
+    (true) [], node: kv::DECLARATION, cli: kv::COMMANDS;
+    (true) [], node: queue::DECLARATION, cli: queue::COMMANDS;
+    (feature = "store") ["store", "up store"], node: synod_store_server::DECLARATION, cli: synod_store_cli::COMMANDS;
+    (feature = "fs") ["fs", "up fs"], node: synod_fs_server::DECLARATION, cli: synod_fs_cli::COMMANDS;
+    (feature = "auth") ["certs", "users", "roles", "up --secure"], node: synod_auth_server::DECLARATION, cli: synod_auth_cli::COMMANDS;
+    (feature = "tasks") ["tasks", "up tasks"], node: synod_tasks_server::DECLARATION, cli: synod_tasks_cli::COMMANDS;
+    (feature = "job") ["job"], node: synod_mapreduce_server::DECLARATION, cli: synod_mapreduce_cli::COMMANDS;
+    (feature = "etcd") ["up etcd"], node: synod_kv_etcd::DECLARATION, cli: etcd::COMMANDS;
+    (feature = "cache") ["cache", "up cache", "up --safe"], node: synod_cache_server::DECLARATION, cli: synod_cache_cli::COMMANDS;
+    (feature = "cast") ["chat", "cast"], cli: synod_cast_cli::COMMANDS;
+    (feature = "gossip") ["gossip"], cli: synod_gossip_cli::COMMANDS;
+    (feature = "vm-commands") ["vm"], cli: synod_vm_cli::COMMANDS;
+}

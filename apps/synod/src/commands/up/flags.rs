@@ -1,0 +1,71 @@
+//! The flags of `synod up` that services declare.
+
+use std::path::Path;
+
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
+use synod_cli::exit::{self, Failure};
+use synod_cluster::LocalOptions;
+use synod_cluster::config::Setting;
+use synod_service::commands::{Effect, UpFlag};
+
+use crate::commands::DECLARED;
+
+/// The names of the flags that were given.
+#[derive(Debug)]
+pub(super) struct ServiceFlags(Vec<&'static str>);
+
+fn declared() -> impl Iterator<Item = &'static UpFlag> {
+    DECLARED.iter().flat_map(|service| service.up_flags)
+}
+
+impl ServiceFlags {
+    /// Checks the flags, and then lets services prepare the cluster's directory.
+    pub(super) fn prepare(&self, dir: &Path, options: &LocalOptions) -> exit::Result<()> {
+        for (service, flag) in self.modes() {
+            if !options.services.iter().any(|name| name == service) {
+                return Err(Failure::usage(format!(
+                    "--{flag} is a mode of the {service}: name `{service}` too; nothing was changed"
+                )));
+            }
+        }
+        declared().try_for_each(|flag| match flag.effect {
+            Effect::Prepare(prepare) => prepare(dir, options, self.0.contains(&flag.name)),
+            Effect::ModeOf(_) => Ok(()),
+        })
+    }
+
+    /// The settings for the nodes' files.
+    pub(super) fn settings(&self) -> Vec<Setting> {
+        self.modes().map(|(service, flag)| Setting::new(service, flag, true)).collect()
+    }
+
+    /// The modes that were asked for, as service and flag.
+    fn modes(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        declared().filter(|flag| self.0.contains(&flag.name)).filter_map(|flag| match flag.effect {
+            Effect::ModeOf(service) => Some((service, flag.name)),
+            Effect::Prepare(_) => None,
+        })
+    }
+}
+
+impl FromArgMatches for ServiceFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
+        Ok(Self(declared().map(|flag| flag.name).filter(|name| matches.get_flag(name)).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        Self::from_arg_matches(matches).map(|parsed| *self = parsed)
+    }
+}
+
+impl Args for ServiceFlags {
+    fn augment_args(up: Command) -> Command {
+        declared().fold(up, |up, &UpFlag { name, help, .. }| {
+            up.arg(Arg::new(name).long(name).help(help).action(ArgAction::SetTrue))
+        })
+    }
+
+    fn augment_args_for_update(up: Command) -> Command {
+        Self::augment_args(up)
+    }
+}

@@ -1,0 +1,65 @@
+//! The part of a service's declaration that configuration files and local clusters need.
+
+use std::sync::{LazyLock, Mutex};
+
+use synod_io::sync::lock;
+
+use super::{OwnPort, TableType};
+use crate::deprecated::services::RELEASED;
+
+/// The services of this program. The list is global because it depends on the build alone, not on
+/// a node or a cluster.
+static DECLARED: LazyLock<Mutex<Vec<&'static Profile>>> =
+    LazyLock::new(|| Mutex::new(Vec::from_iter(&RELEASED)));
+
+/// A service's name, settings, ports and requirements. Fields may be added, so end a literal with
+/// `..Profile::new(name)`.
+#[derive(Clone, Copy, Debug)]
+pub struct Profile {
+    /// The name in `services`, in commands, and of the service's table in a node's file.
+    pub name: &'static str,
+    /// The type of that table. `None` if the service has no settings there.
+    pub table: Option<TableType>,
+    /// The service's own ports. Their keys must be fields of the table.
+    pub ports: &'static [OwnPort],
+    /// A service that the node's file must name too. `synod up` adds it.
+    pub requires: Option<&'static str>,
+    /// A service that is hosted with this one, even if the file does not name it.
+    pub implies: Option<&'static str>,
+    /// The services whose followers must forward proposals, because this service's clients do not
+    /// look for the leader.
+    pub forwards: &'static [&'static str],
+    /// Whether the service needs more than a leader to be ready. A local cluster then also waits
+    /// for the nodes' health reports.
+    pub reports_readiness: bool,
+}
+
+impl Profile {
+    /// A service without settings, ports or requirements.
+    #[must_use]
+    pub const fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            table: None,
+            ports: &[],
+            requires: None,
+            implies: None,
+            forwards: &[],
+            reports_readiness: false,
+        }
+    }
+
+    /// Makes the service known to every later read of a node's file in this process. Replaces a
+    /// profile of the same name.
+    pub fn declare(&'static self) {
+        let mut declared = lock(&DECLARED);
+        declared.retain(|other| other.name != self.name);
+        declared.push(self);
+    }
+
+    /// All known profiles.
+    #[must_use]
+    pub fn declared() -> Vec<&'static Self> {
+        lock(&DECLARED).clone()
+    }
+}

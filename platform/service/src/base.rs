@@ -1,0 +1,94 @@
+//! The environment in which the services of a node create their groups.
+
+use std::any::Any;
+
+use synod_engine::{GroupId, Sound};
+use synod_engines::settings::LogSettings;
+use synod_engines::{EngineName, Wired, with_engine};
+use synod_http::backup::Sources;
+use synod_log::Part;
+use synod_runtime::{
+    AnyNode, AnySeed, DiskReserve, HostedDuties, HostedState, NodeConfig, Reply, Seed,
+};
+
+use crate::{Front, Node, Open, Service};
+
+/// The environment shared by the services of a node.
+pub struct Base<'a> {
+    /// The node's identity and data directory.
+    pub node: &'a NodeConfig,
+    /// The node's file, if it was started from one.
+    pub file: Option<&'a Node>,
+    /// The replicated log of all groups.
+    pub engine: EngineName,
+    /// The node's part in each group.
+    pub part: Part,
+    /// The settings of the log.
+    pub settings: &'a LogSettings,
+    /// The limit on what services write to the node's disk.
+    pub reserve: DiskReserve,
+    /// The services that this node hosts.
+    pub hosted: Vec<&'static Service>,
+    /// The names of all services of this program.
+    pub known: Vec<&'static str>,
+    /// The group that has the list of members. All others follow it.
+    pub members_group: GroupId,
+    /// That group's initial state, if the program made it in order to subscribe to it.
+    pub members_state: Option<Box<dyn Any>>,
+    /// Returns the contents of a backup of the running node, for protocols that offer one.
+    pub backup_sources: fn(&AnyNode, &Node) -> Result<Sources, String>,
+    /// The fronts that were added so far.
+    pub fronts: &'a mut Vec<Open>,
+}
+
+impl Base<'_> {
+    /// Creates the groups of all hosted services.
+    ///
+    /// # Errors
+    /// The message of the first service that cannot start.
+    pub fn seed_all(mut self) -> Result<Vec<AnySeed>, String> {
+        let mut seeds = Vec::new();
+        for service in self.hosted.clone() {
+            self.front(move |node, _| {
+                Ok(Front { shown: (service.shown)(node, service.group), ..Front::default() })
+            });
+            seeds.extend((service.seed)(&mut self, service)?);
+        }
+        Ok(seeds)
+    }
+
+    /// Adds a front, which is [opened](Open) once the node runs.
+    pub fn front(
+        &mut self,
+        open: impl FnOnce(&mut AnyNode, &Node) -> Result<Front, String> + 'static,
+    ) {
+        self.fronts.push(Box::new(open));
+    }
+
+    /// A group on the node's replicated log, with the members of the cluster. It starts as `empty`,
+    /// replies through `R`, and runs the duties `D` on its leader.
+    pub fn seed<S, R, D>(&self, service: &Service, empty: S) -> AnySeed
+    where
+        S: HostedState,
+        R: Reply<S>,
+        D: HostedDuties<S>,
+    {
+        let Self { engine, part, .. } = self;
+        let group = service.group;
+        let settings = &self.log_settings(service);
+        let seed = with_engine!(engine, Log => {
+            let engine = Log::config(part.clone(), settings, Sound);
+            AnySeed::with_duties::<Log, S, R, D>(Seed { group, engine, empty })
+        });
+        let seed = seed.named(service.profile.name, engine.name());
+        if group == self.members_group { seed } else { seed.follows(self.members_group) }
+    }
+
+    fn log_settings(&self, service: &Service) -> LogSettings {
+        let mut settings = self.settings.clone();
+        if self.hosted.iter().any(|other| other.profile.forwards.contains(&service.profile.name)) {
+            settings.forward_proposals.get_or_insert(true);
+        }
+        settings
+    }
+}

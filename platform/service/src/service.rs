@@ -1,0 +1,83 @@
+//! The declaration of a service that a node can host.
+
+use synod_engine::GroupId;
+use synod_http::{Hosted, Neutral, Setup};
+use synod_runtime::{AnyNode, AnySeed, HostedState};
+
+use crate::backup::StateBackup;
+use crate::{Base, Node, Offline, Profile, Startup};
+
+type SeedFn = fn(&mut Base<'_>, &Service) -> Result<Vec<AnySeed>, String>;
+
+/// A service that a node can host. Fields may be added, so end a literal with a constructor.
+///
+/// Declare it as a `static` in the server's crate. The generic code behind a `const` would be
+/// compiled in each crate that uses it, at that crate's level of optimisation.
+#[derive(Clone, Copy, Debug)]
+pub struct Service {
+    /// The name, settings, ports and requirements.
+    pub profile: Profile,
+    /// The group of the service's log. It is unique, equal on all nodes, and never changes.
+    pub group: GroupId,
+    /// The groups of the service's other engines, under the same rules.
+    pub other_groups: &'static [GroupId],
+    /// Creates the service's groups, after the node's directory is locked. It may add a front to
+    /// the base, which takes over anything opened here. An error is a message for the operator.
+    pub seed: SeedFn,
+    /// Returns the routes and the console page of a service that needs no front.
+    pub shown: fn(&AnyNode, GroupId) -> Option<Hosted>,
+    /// Checks the values in the service's table. An error is a message for the operator.
+    pub check_settings: fn(&Node) -> Result<(), String>,
+    /// Whether the service takes up to `max_connections` clients of its own at the client port.
+    pub shares_client_port: bool,
+    /// The part of the lifecycle that needs no running node.
+    pub offline: Offline,
+    /// Reads the state back from a backup. Unused if the lifecycle has external data.
+    pub backup: StateBackup,
+    /// The reason why backups leave the service out, if they do.
+    pub without_backup: Option<&'static str>,
+    /// Returns a paragraph that `synod up` prints, such as the addresses for clients.
+    pub startup_text: Option<fn(&Startup<'_>) -> String>,
+    /// Example HTTP requests that `synod up` prints, as path and body.
+    pub tries: &'static [(&'static str, &'static str)],
+    /// Commands that `synod up` prints: `{synod}` is the program, `{cluster}` the flag that names
+    /// the cluster if one is needed, `{http}` the address of a node.
+    pub hints: &'static [&'static str],
+}
+
+impl Service {
+    /// A service whose log replicates the state `S`.
+    pub const fn new<S: HostedState + Default>(profile: Profile, group: u32, seed: SeedFn) -> Self {
+        Self { backup: StateBackup::unchanged::<S>(), ..Self::front_end(profile, group, seed) }
+    }
+
+    /// A service that serves the state of another one. Its group is reserved, and never started.
+    pub const fn front_end(profile: Profile, group: u32, seed: SeedFn) -> Self {
+        Self {
+            profile,
+            group: GroupId(group),
+            other_groups: &[],
+            seed,
+            shown: |_, _| None,
+            check_settings: |_| Ok(()),
+            shares_client_port: false,
+            offline: Offline::of::<Neutral>(),
+            backup: StateBackup::STATELESS,
+            without_backup: None,
+            startup_text: None,
+            tries: &[],
+            hints: &[],
+        }
+    }
+
+    /// Validates the service's configuration on the node with this file. Changes nothing.
+    ///
+    /// # Errors
+    /// A message for the operator.
+    pub fn check(&self, file: &Node) -> Result<(), String> {
+        let mut setup = Setup::new(&file.dir, file.cluster(), file.id());
+        setup.lacks_http = file.me().http.is_none() && !file.joins_all_services();
+        (self.check_settings)(file)?;
+        (self.offline.check)(&setup)
+    }
+}

@@ -1,0 +1,69 @@
+//! The cache: a log with its map, and beside it the engines that elect primaries and carry statuses.
+
+use synod_cache_core::{LINK_MARK, Map, MapDuties};
+use synod_engine::GroupId;
+use synod_net::{Claim, Port};
+use synod_runtime::{AnySeed, Oneshot};
+use synod_service::{
+    Attachment, Base, Front, Offline, OwnPort, Profile, Service, Startup, TableType,
+};
+
+use crate::hosting::CacheSettings;
+use crate::{CacheLifecycle, Dormant, Groups, Settings};
+
+const GROUPS: Groups = Groups { map: GroupId(11), election: GroupId(12), exchange: GroupId(13) };
+
+/// Replication between the caches of two nodes, which is served only at the peer port.
+pub(crate) const REPLICATION: Port =
+    Port::Claimed(&Claim { ports: &[Port::Peer], starts: &[LINK_MARK], except: &[] });
+
+pub(crate) static PROFILE: Profile = Profile {
+    table: Some(TableType::of::<CacheSettings>()),
+    ports: &[
+        OwnPort { name: "cluster", address_key: "address", listen_key: "listen", offset: 300 },
+        OwnPort {
+            name: "plain",
+            address_key: "plain_address",
+            listen_key: "plain_listen",
+            offset: 400,
+        },
+    ],
+    reports_readiness: true,
+    ..Profile::new("cache")
+};
+
+/// The cache as a service of a node.
+pub static DECLARATION: Service = Service {
+    other_groups: &[GROUPS.election, GROUPS.exchange],
+    check_settings: |file| Settings::checked(&file.settings(PROFILE.name)?).map(drop),
+    offline: Offline::of::<CacheLifecycle>(),
+    without_backup: Some("its keys are in memory only, and a restored cache starts empty"),
+    startup_text: Some(startup_text),
+    hints: &["{synod} cache status{cluster}"],
+    ..Service::new::<Map>(PROFILE, GROUPS.map.0, seed)
+};
+
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+    let table = base.file.map(|file| file.settings(PROFILE.name)).transpose()?;
+    let settings = Settings::checked(&table.unwrap_or_default())?;
+    let mut map = base.seed::<Map, Oneshot<Map>, MapDuties>(service, Map::default());
+    let (cache, [election, exchange]) = Dormant::new(base.node.node, settings, GROUPS, &mut map);
+    base.front(|node, file| {
+        let cache = cache.open(node, file)?;
+        let (shown, stop) = (cache.shown(), Box::pin(cache.stop()));
+        let attach = move |node: &Attachment<'_>| cache.serve(node.http.security().clone());
+        Ok(Front { shown: Some(shown), stop: Some(stop), attach: Some(Box::new(attach)) })
+    });
+    Ok(vec![map, election, exchange])
+}
+
+fn startup_text(up: &Startup<'_>) -> String {
+    let scheme = if up.cluster.tls.is_some() { "rediss" } else { "redis" };
+    let plain = up.addresses(&PROFILE, "plain");
+    let urls = Vec::from_iter(plain.iter().map(|address| format!("{scheme}://{address}")));
+    format!(
+        "Cache for any Redis client: {}\nCache for Redis Cluster clients: {}",
+        up.strong(&urls.join(" ")),
+        up.strong(&up.addresses(&PROFILE, "cluster").join(" "))
+    )
+}

@@ -1,0 +1,27 @@
+//! The tunable store: a log of rings, and beside it the engine that has the rows.
+
+use synod_engine::GroupId;
+use synod_runtime::{AnySeed, Oneshot};
+use synod_service::{Base, Front, Offline, Profile, Service};
+use synod_store_core::{Ring, RingProposer};
+
+use crate::StoreLifecycle;
+
+/// The group of the row engine. It has no name, since it writes nothing to the node's log.
+const ENGINE: GroupId = GroupId(5);
+
+/// The tunable store as a service of a node.
+pub static DECLARATION: Service = Service {
+    other_groups: &[ENGINE],
+    offline: Offline::of::<StoreLifecycle>(),
+    hints: &["{synod} store put cart milk{cluster}", "{synod} store get cart{cluster}"],
+    ..Service::new::<Ring>(Profile::new("store"), 2, seed)
+};
+
+fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
+    let mut rings = base.seed::<Ring, Oneshot<Ring>, RingProposer>(service, Ring::default());
+    let (engine, store) = crate::seed(base.node, service.group, ENGINE);
+    let store = store.awaiting_cluster_state().with_proposer(&mut rings);
+    base.front(|node, _| Ok(Front { shown: Some(store.open(node)), ..Front::default() }));
+    Ok(vec![rings, engine])
+}
