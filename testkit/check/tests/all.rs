@@ -6,7 +6,6 @@ mod drawing;
 mod files;
 mod histories;
 mod jepsen;
-mod large;
 mod models;
 mod multicast;
 mod operations;

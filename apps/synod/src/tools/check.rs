@@ -15,9 +15,9 @@ use synod_check::{DEFAULT_MAX_STEPS, Progress, Verdict};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
-use synod_workload::MODELS;
+use synod_kit::command::named;
 
-use crate::tools::named;
+use super::kits::MODELS;
 
 #[derive(Args, Debug)]
 pub(crate) struct CheckArgs {
@@ -132,7 +132,7 @@ fn read(args: &CheckArgs) -> Result<Recording> {
     } else {
         Box::new(open(path).map_err(|error| named(&error))?)
     };
-    Recording::read_among(from, format, args.model, MODELS).map_err(|error| named(&error))
+    Recording::read_among(from, format, args.model, &MODELS).map_err(|error| named(&error))
 }
 
 /// Opens a file, or the history in a Jepsen result directory.

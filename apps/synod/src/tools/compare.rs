@@ -5,8 +5,7 @@ use serde_json::{Map, Value};
 use synod_cli::exit::Exit;
 use synod_cli::outln;
 use synod_cli::output::print_json;
-
-use crate::compare::{self, key};
+use synod_harness::compare::{self, key};
 
 #[derive(Args, Debug)]
 pub(crate) struct CompareArgs {

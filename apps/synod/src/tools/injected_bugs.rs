@@ -11,17 +11,18 @@ use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{interrupt, outln};
+use synod_harness::report::{bug_as_json, bug_as_row, write};
+use synod_harness::sim::{Found, InjectedBug};
 use synod_sim::Swarm;
-use synod_simulations::report::{bug_as_json, bug_as_row, write};
 
+use super::kits::{SUBJECTS, SubjectArg};
 use super::sim::write_failure;
-use crate::sim::{Found, InjectedBug, Subject};
 
 #[derive(Args, Debug)]
 pub(crate) struct CanariesArgs {
     /// Only the rules of this protocol, and of the store on it if it is a log [default: all]
     #[arg(value_enum)]
-    protocol: Option<Subject>,
+    protocol: Option<SubjectArg>,
     /// Only this rule
     #[arg(long)]
     rule: Option<String>,
@@ -91,7 +92,10 @@ pub(crate) fn run(args: &CanariesArgs) -> Result<Exit> {
 
 /// The injected bugs that the arguments select.
 fn bugs(args: &CanariesArgs) -> Result<Vec<InjectedBug>> {
-    let all = InjectedBug::all(args.protocol);
+    let all = match args.protocol {
+        Some(SubjectArg(subject)) => InjectedBug::all(&[subject]),
+        None => InjectedBug::all(&SUBJECTS),
+    };
     let Some(rule) = &args.rule else { return Ok(all) };
     let asked: Vec<_> = all.iter().filter(|bug| bug.rule() == rule).copied().collect();
     if asked.is_empty() {

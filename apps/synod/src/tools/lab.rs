@@ -5,10 +5,12 @@ use std::io::ErrorKind;
 use clap::Args;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::{note, outln};
+use synod_harness::sim::{lab_spec, open_in_lab};
 use synod_lab::{Lab, Spec};
 use synod_lab_server::Server;
 use synod_models::MODELS;
 
+use super::kits::{self, SUBJECTS};
 use crate::commands::ui::open;
 
 /// The port that is tried first, so that bookmarks keep working.
@@ -60,9 +62,10 @@ pub(crate) async fn run(args: LabArgs) -> Result<Exit> {
 
 /// The lab's systems, followed by the entries that open runs of `swarm` and `explore`.
 fn systems() -> Vec<Spec> {
-    let listed = synod_lab_systems::all();
-    let runs =
-        synod_simulations::sim::lab_specs().into_iter().chain(MODELS.map(|model| model.spec()));
+    let listed = synod_lab_systems::with_services(&kits::listed(|kit| kit.lab));
+    let swarms =
+        SUBJECTS.iter().map(|subject| lab_spec(*subject, |setup| open_in_lab(setup, &SUBJECTS)));
+    let runs = swarms.chain(MODELS.map(|model| model.spec()));
     // The logs have the same invariants in all three tools.
     let described = runs.map(|run| match listed.iter().find(|spec| spec.name == run.name) {
         Some(log) if run.picture == "log" => {

@@ -3,7 +3,6 @@
 //!
 //! They are behind the default feature `tools`. Without it, the build takes half the time.
 
-pub(crate) mod bench;
 mod check;
 mod compare;
 mod elect;
@@ -11,32 +10,30 @@ mod elections;
 mod epidemics;
 mod explore;
 mod injected_bugs;
+mod kits;
 mod lab;
-mod mit;
+mod machine;
 mod paxos;
 mod runs;
 mod script;
 mod sim;
-mod staleness;
 mod swarm;
 mod torture;
 
 use clap::Subcommand;
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::{LogFormat, block_on};
-use synod_cluster::config::Member;
-use synod_workload::Server;
+use synod_kit::command::Command;
 
-use bench::{BenchArgs, FailoverArgs, MachineArgs, QueueArgs, SuccessionArgs};
 use check::CheckArgs;
 use compare::CompareArgs;
 use elect::{ElectArgs, WatchdogArgs};
 use elections::ElectionsArgs;
 use explore::ExploreArgs;
 use injected_bugs::CanariesArgs;
+use kits::{Extended, ServiceCommand};
 use lab::LabArgs;
-use mit::MitArgs;
+use machine::MachineArgs;
 use paxos::Paxos;
 use script::ScriptArgs;
 use sim::SimArgs;
@@ -79,22 +76,8 @@ pub(crate) enum Tool {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Bench {
-    /// Benchmark the key-value store
-    Kv(BenchArgs),
-    /// Benchmark the work queue
-    Queue(QueueArgs),
-    /// Benchmark the tunable store; the keys that it writes under `synod-bench/` are kept
-    Store(bench::store::StoreArgs),
-    /// Benchmark the cache through its plain ports; its keys under `synod-bench/` expire after a minute
-    Cache(bench::cache::CacheArgs),
-    /// Benchmark the file system: write and read throughput, and metadata operations
-    Fs(bench::fs::FsArgs),
-    /// Benchmark the cluster manager: the rate and latency of tasks that end at once
-    Tasks(bench::tasks::TasksArgs),
-    /// Kill the leader of the local cluster, and measure how long writes are unavailable
-    Failover(FailoverArgs),
-    /// Kill the leaders of `synod elect`, and measure the time to detect and replace them
-    Elect(SuccessionArgs),
+    #[command(flatten)]
+    Service(ServiceCommand<Self>),
     /// Measure this machine's disk syncs, loopback network and memory
     Machine(MachineArgs),
 }
@@ -113,25 +96,28 @@ pub(crate) enum Sim {
     Compare(CompareArgs),
     /// Measure elections: the number of messages, and the time without a leader
     Elections(ElectionsArgs),
-    /// Run the lab tests of MIT's distributed systems course on every replicated log
-    Mit(MitArgs),
-    /// Measure stale reads and latency of the tunable store, for each N, W and R
-    Staleness(staleness::StalenessArgs),
+    #[command(flatten)]
+    Service(ServiceCommand<Self>),
+}
+
+impl Extended for Bench {
+    fn commands() -> Vec<Command> {
+        kits::listed(|kit| kit.benchmarks)
+    }
+}
+
+impl Extended for Sim {
+    fn commands() -> Vec<Command> {
+        kits::listed(|kit| kit.sim_commands)
+    }
 }
 
 /// Runs the command.
 pub(crate) fn run(tool: Tool, log_format: LogFormat) -> Result<Exit> {
     match tool {
         Tool::Bench { what } => match what {
-            Bench::Kv(args) => bench::run(&args),
-            Bench::Queue(args) => bench::queue::run(&args),
-            Bench::Store(args) => bench::store::run(&args),
-            Bench::Cache(args) => bench::cache::run(&args),
-            Bench::Fs(args) => bench::fs::run(&args),
-            Bench::Tasks(args) => bench::tasks::run(&args),
-            Bench::Failover(args) => bench::failover::run(&args),
-            Bench::Elect(args) => bench::elect::run(&args),
-            Bench::Machine(args) => bench::machine::run(&args),
+            Bench::Service(command) => command.run(),
+            Bench::Machine(args) => machine::run(&args),
         },
         Tool::Sim { what } => match what {
             Sim::Run(args) => sim::run(&args),
@@ -139,8 +125,7 @@ pub(crate) fn run(tool: Tool, log_format: LogFormat) -> Result<Exit> {
             Sim::Canaries(args) => injected_bugs::run(&args),
             Sim::Compare(args) => Ok(compare::run(&args)),
             Sim::Elections(args) => Ok(elections::run(&args)),
-            Sim::Staleness(args) => Ok(staleness::run(&args)),
-            Sim::Mit(args) => mit::run(&args),
+            Sim::Service(command) => command.run(),
         },
         Tool::Swarm(args) => swarm::run(&args),
         Tool::Explore(args) => explore::run(&args),
@@ -151,21 +136,4 @@ pub(crate) fn run(tool: Tool, log_format: LogFormat) -> Result<Exit> {
         Tool::Check(args) => check::run(&args),
         Tool::Torture(args) => torture::run(&args),
     }
-}
-
-/// A parser that selects one of these values by name.
-pub(crate) fn named<T: Clone + Send + Sync + 'static>(
-    all: &[(T, &'static str, &'static str)],
-) -> impl TypedValueParser<Value = T> + use<T> {
-    let all = all.to_vec();
-    let values = all.iter().map(|(_, name, what)| PossibleValue::new(*name).help(*what));
-    PossibleValuesParser::new(values.collect::<Vec<_>>()).map(move |typed| {
-        let known = all.iter().find(|(_, name, _)| *name == typed);
-        known.expect("clap accepts only these names").0.clone()
-    })
-}
-
-/// The addresses of a node for clients of any service.
-pub(crate) fn server(Member { client, http, .. }: &Member) -> Server {
-    Server { client: client.clone(), http: http.clone() }
 }

@@ -1,13 +1,10 @@
-//! Options, output and exit codes shared by single and repeated simulated runs.
+//! Options shared by single and repeated simulated runs.
 
 use clap::Args;
-use comfy_table::Table;
-use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::table;
-use synod_sim::{Kind, Mix, Transport};
-use synod_simulations::report::Rows;
-
-use crate::sim::{Planted, Runs, Subject};
+use synod_cli::exit::{Failure, Result};
+use synod_harness::sim::{Runs, Subject};
+use synod_kit::command::planted;
+use synod_sim::{Mix, Transport};
 
 #[derive(Args, Debug)]
 pub(super) struct RunArgs {
@@ -54,33 +51,5 @@ fn transport(name: &str) -> std::result::Result<Transport, String> {
         "sessions" => Ok(Transport::Sessions),
         "datagrams" => Ok(Transport::Datagrams),
         _ => Err("the transport must be sessions or datagrams".into()),
-    }
-}
-
-pub(super) fn planted(of: impl Into<Subject>, name: &str) -> Result<Planted> {
-    let of = of.into();
-    Planted::named(of, name).ok_or_else(|| {
-        let names: Vec<_> = Planted::all(of).map(|planted| planted.name(of)).collect();
-        let names = names.join(", ");
-        Failure::usage(format!("{of} has no rule {name:?}; the rules are {names}; nothing was run"))
-    })
-}
-
-/// Formats `rows` as a table.
-pub(super) fn rows(rows: &Rows) -> Table {
-    let mut table = table(rows.headings);
-    table.add_rows(&rows.rows);
-    table
-}
-
-/// The exit code for runs with this verdict.
-pub(super) fn exit(kind: Kind) -> Exit {
-    match kind {
-        Kind::Ok => Exit::Done,
-        Kind::Undecided => Exit::Undecided,
-        Kind::Liveness => Exit::Stalled,
-        Kind::Crash => Exit::Crash,
-        Kind::Nondeterministic => Exit::Parted,
-        Kind::Safety => Exit::Violation,
     }
 }

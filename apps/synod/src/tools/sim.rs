@@ -10,13 +10,15 @@ use synod_cli::input::read_text;
 use synod_cli::output::{print_json, write_bytes};
 use synod_cli::program::program;
 use synod_cli::{interrupt, outln};
+use synod_harness::report::{Program, Small, as_json, points, write};
+use synod_harness::sim::Runs;
+use synod_kit::command::{exit, rows};
 use synod_sim::{Chance, Decisions, Plan, Run};
-use synod_simulations::report::{Program, Small, as_json, points, write};
 
 use super::epidemics;
-use super::runs::{RunArgs, exit, rows};
+use super::kits::{SUBJECTS, SubjectArg};
+use super::runs::RunArgs;
 use crate::VERSION;
-use crate::sim::{Runs, Subject};
 
 /// Flags that describe one run, and mean nothing for a measurement over many.
 const OF_ONE_RUN: [&str; 10] = [
@@ -36,7 +38,7 @@ const OF_ONE_RUN: [&str; 10] = [
 pub(crate) struct SimArgs {
     /// A replicated log with the key-value store on it, another service, or a protocol by itself
     #[arg(value_enum, default_value_t)]
-    protocol: Subject,
+    protocol: SubjectArg,
     /// The seed; equal seeds give equal runs on every machine
     #[arg(long, default_value_t = 0)]
     seed: u64,
@@ -76,8 +78,8 @@ pub(crate) fn run(args: &SimArgs) -> Result<Exit> {
     if let Some(file) = &args.replay {
         return replay(args, file);
     }
-    match (args.protocol.name(), args.table, args.detection) {
-        (_, None, false) => one(args, &args.runs.of(args.protocol)?),
+    match (args.protocol.0.name(), args.table, args.detection) {
+        (_, None, false) => one(args, &args.runs.of(args.protocol.0)?),
         ("gossip", Some(number), false) => Ok(epidemics::table(number, args.json)),
         ("swim", None, true) => Ok(epidemics::detection(args.json)),
         _ => {
@@ -115,7 +117,7 @@ fn replay(args: &SimArgs, file: &Path) -> Result<Exit> {
     };
     let text = read_text(file)?;
     let decisions: Decisions = text.parse().map_err(|error| refuse(format!("{error}")))?;
-    let (runs, seed) = Runs::from_words(&decisions.config)
+    let (runs, seed) = Runs::from_words(&decisions.config, &SUBJECTS)
         .ok_or_else(|| refuse(format!("this version cannot run {:?}", decisions.config)))?;
     let mut plan = runs.plan(seed);
     plan.trace = args.trace;
@@ -151,7 +153,7 @@ fn shrunk(args: &SimArgs, run: &Run, file: &Path) -> Result<()> {
     interrupt::listen()?;
     let time = Duration::from_secs(args.shrink_seconds);
     let log = run.decisions.as_ref().expect("it was recorded, or replayed");
-    let small = Small::of(log, time, &|| !interrupt::is_stop_requested(), file);
+    let small = Small::of(log, &SUBJECTS, time, &|| !interrupt::is_stop_requested(), file);
     let Some(small) = small.map_err(|error| write_failure(file, &error))? else {
         let what =
             "the run failed, but its replay has a different verdict, so it is not deterministic";

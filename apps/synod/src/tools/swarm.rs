@@ -10,18 +10,20 @@ use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::{interrupt, outln};
+use synod_harness::report::{Batch, Small};
+use synod_harness::sim::Runs;
+use synod_kit::command::{exit, rows};
 use synod_sim::{Chance, Report, Swarm};
-use synod_simulations::report::{Batch, Small};
 
-use super::runs::{RunArgs, exit, rows};
+use super::kits::{SUBJECTS, SubjectArg};
+use super::runs::RunArgs;
 use super::sim::{this_program, write_failure};
-use crate::sim::{Runs, Subject};
 
 #[derive(Args, Debug)]
 pub(crate) struct SwarmArgs {
     /// A replicated log with the key-value store on it, another service, or a protocol by itself
     #[arg(value_enum)]
-    protocol: Subject,
+    protocol: SubjectArg,
     /// The first seed
     #[arg(long, default_value_t = 0)]
     seed: u64,
@@ -60,7 +62,7 @@ const ENOUGH: u64 = 1_000;
 const SHRUNK: usize = 3;
 
 pub(crate) fn run(args: &SwarmArgs) -> Result<Exit> {
-    let runs = args.runs.of(args.protocol)?;
+    let runs = args.runs.of(args.protocol.0)?;
     let begin = Instant::now();
     let swarm = swarm(args, begin)?;
     let bar = Bar::new(args, begin);
@@ -169,7 +171,7 @@ fn shrink_failures(
         let run = runs.make(plan);
         let log = run.decisions.expect("it was recorded");
         let file = args.keep.join(format!("{}-{seed}.decisions", runs.of));
-        let small = Small::of(&log, time, &|| !interrupt::is_stop_requested(), &file);
+        let small = Small::of(&log, &SUBJECTS, time, &|| !interrupt::is_stop_requested(), &file);
         small.map_err(|error| write_failure(&file, &error))
     });
     small.collect()

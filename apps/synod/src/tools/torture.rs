@@ -1,6 +1,8 @@
 //! `synod torture`: repeatedly injects faults into the real processes of a service, and checks what
 //! its clients saw.
 
+mod subjects;
+
 use std::fs::File;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -14,18 +16,19 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{block_on, note, outln};
 use synod_cluster::config::Cluster;
+use synod_harness::workload::Server;
 use synod_io::duration;
-use synod_torture::{
+use synod_kit::command::{named, server};
+use synod_kit::torture::{
     Error, Kind, Outcome, Plan, Report, Subject, Timeline, Torture, Verdict, file, page,
 };
 use synod_trace::torture_log;
-use synod_workload::Server;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::VERSION;
 use crate::engines::EngineName;
-use crate::tools::{named, server};
+use subjects::ServiceFlags;
 
 /// Interval between redraws of the progress line.
 const DRAW_INTERVAL: Duration = Duration::from_millis(250);
@@ -36,18 +39,16 @@ const UNLIMITED_RATE: u64 = 100_000;
 #[derive(Args, Clone, Debug)]
 pub(crate) struct TortureArgs {
     /// The service to test
-    #[arg(value_parser = named(&Subject::ALL), default_value = Subject::Kv.name(), conflicts_with = "resume")]
-    service: Subject,
+    #[arg(value_parser = subjects::parser(), default_value = subjects::all()[0].name, conflicts_with = "resume")]
+    service: &'static Subject,
     /// The replicated log of the nodes [default: raft]
     #[arg(long, value_enum, conflicts_with_all = ["attach", "resume"])]
     engine: Option<EngineName>,
     /// Number of nodes [default: 3]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9), conflicts_with_all = ["attach", "resume"])]
     nodes: Option<u64>,
-    /// For fs: keep all chunks on this many storage nodes, at least 5, and check their balance. The faults are then
-    /// kill, damage and churn, unless --faults names others
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100), conflicts_with_all = ["attach", "resume"])]
-    storage_nodes: Option<u64>,
+    #[command(flatten)]
+    flags: ServiceFlags,
     /// Use a running cluster, given by its cluster.toml or as `host:port,host:port`. The only fault is then leadership
     /// transfer
     #[arg(long, value_name = "FILE|ADDRESSES", value_delimiter = ',')]
@@ -93,10 +94,7 @@ pub(crate) fn run(args: &TortureArgs) -> Result<Exit> {
 
 async fn torture(args: &TortureArgs) -> Result<Exit> {
     let stop = count_stop_signals()?;
-    let mut torture =
-        Torture::begin_with_storage_nodes(plan(args)?, args.storage_nodes.unwrap_or(0))
-            .await
-            .map_err(failure)?;
+    let mut torture = Torture::begin(plan(args)?).await.map_err(failure)?;
     start_logging(&args.dir)?;
     print_start(args, torture.report());
     let bar = match !args.json && std::io::stderr().is_terminal() {
@@ -142,33 +140,40 @@ fn failure(error: Error) -> Failure {
 }
 
 /// Refuses the flags that `service` does not use. The library checks --faults and --attach.
-fn check_flags(args: &TortureArgs, service: Subject) -> Result<()> {
+fn check_flags(args: &TortureArgs, service: &Subject) -> Result<()> {
     let unsupported = [
-        ("--engine", args.engine.is_some() && !service.runs_on_nodes()),
-        ("--nodes", args.nodes.is_some() && !service.runs_on_nodes()),
-        ("--rate", args.rate.is_some() && service.default_rate().is_none()),
-        ("--keys", args.keys.is_some() && !service.has_keys()),
+        ("--engine", args.engine.is_some() && !service.runs_on_nodes),
+        ("--nodes", args.nodes.is_some() && !service.runs_on_nodes),
+        ("--rate", args.rate.is_some() && service.rate.is_none()),
+        ("--keys", args.keys.is_some() && !service.has_keys),
     ];
     let Some((flag, _)) = unsupported.into_iter().find(|(_, is_given)| *is_given) else {
         return Ok(());
     };
     // Earlier releases accepted this combination, so scripts may contain it.
-    if service == Subject::Queue {
-        note!("warning: {flag} has no effect on torture queue");
+    if service.deprecated_flags.contains(&flag) {
+        note!("warning: {flag} has no effect on torture {}", service.name);
         return Ok(());
     }
-    Err(Failure::usage(format!("torture {} does not support {flag}", service.name())))
+    Err(Failure::usage(format!("torture {} does not support {flag}", service.name)))
+}
+
+/// The service of the run in `dir`.
+fn resumed_service(dir: &Path) -> Result<&'static Subject> {
+    let name = Report::read(dir).map_err(failure)?.service;
+    subjects::all().into_iter().find(|subject| subject.name == name).ok_or_else(|| {
+        Failure::usage(format!("{} cannot be read: unknown service `{name}`", file(dir).display()))
+    })
 }
 
 fn plan(args: &TortureArgs) -> Result<Plan> {
     let service = match args.resume {
-        true => Report::read(&args.dir).map_err(failure)?.service,
+        true => resumed_service(&args.dir)?,
         false => args.service,
     };
     check_flags(args, service)?;
     let kinds = match args.faults.is_empty() {
-        true if args.storage_nodes.is_some() => vec![Kind::Kill, Kind::Damage, Kind::Churn],
-        true => service.default_faults(),
+        true => args.flags.default_faults().unwrap_or_else(|| service.default_faults()),
         false => args.faults.clone(),
     };
     let attached = match &args.attach[..] {
@@ -185,6 +190,7 @@ fn plan(args: &TortureArgs) -> Result<Plan> {
         version: VERSION.into(),
         resume: args.resume,
         service,
+        flags: args.flags.values(),
         engine: args.engine.unwrap_or_default(),
         nodes: args.nodes.unwrap_or(3),
         attached,
@@ -192,9 +198,9 @@ fn plan(args: &TortureArgs) -> Result<Plan> {
         seed: args.seed,
         time: args.duration,
         round: Duration::from_secs(args.round_seconds),
-        bound: args.recovery_seconds.map_or(service.default_recovery_time(), Duration::from_secs),
-        clients: args.clients.unwrap_or(service.default_clients()),
-        rate: args.rate.or(service.default_rate()).unwrap_or(UNLIMITED_RATE),
+        bound: args.recovery_seconds.map_or(service.recovery_time, Duration::from_secs),
+        clients: args.clients.unwrap_or(service.clients),
+        rate: args.rate.or(service.rate).unwrap_or(UNLIMITED_RATE),
         keys: args.keys.unwrap_or(40),
     })
 }

@@ -46,7 +46,7 @@ const SOURCES: &[&str] = &[
     "platform/service/tests/guide/inbox.rs",
     "services/cache/cli/src/declaration.rs",
     "services/cache/server/src/service.rs",
-    "testkit/simulations/src/sim/services.rs",
+    "services/queue/kit/src/lib.rs",
 ];
 
 pub(crate) fn root() -> PathBuf {

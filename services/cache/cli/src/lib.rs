@@ -4,6 +4,8 @@
 
 mod declaration;
 mod keys;
+#[cfg(feature = "kit")]
+pub mod kit;
 mod status;
 
 use std::ffi::OsString;

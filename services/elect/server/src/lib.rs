@@ -41,6 +41,8 @@ mod campaign;
 mod command;
 mod config;
 mod deprecated;
+#[cfg(feature = "kit")]
+pub mod kit;
 mod node;
 mod protocol;
 pub mod watchdog;

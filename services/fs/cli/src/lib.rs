@@ -16,6 +16,8 @@ mod disks;
 mod draft;
 mod entry;
 mod get;
+#[cfg(feature = "kit")]
+pub mod kit;
 mod list;
 mod mount;
 mod pattern;

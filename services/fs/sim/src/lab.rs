@@ -31,7 +31,7 @@ const NOTHING_LOST: &str = "No Committed Write Is Lost";
 const PREPARATION: Duration = Duration::from_secs(30);
 
 /// The system `fs`.
-pub const LAB: Spec = Spec {
+pub static LAB: Spec = Spec {
     title: "File system",
     group: "Services",
     about: "A file is split into chunks with three copies each. A master grants leases to write them.",

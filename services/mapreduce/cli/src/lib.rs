@@ -5,6 +5,8 @@ mod args;
 mod cluster;
 mod declaration;
 pub mod hadoop;
+#[cfg(feature = "kit")]
+pub mod kit;
 mod place;
 mod progress;
 mod show;

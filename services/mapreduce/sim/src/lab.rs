@@ -20,7 +20,7 @@ use crate::machine::{Job, Machine, Script};
 use crate::trial::COORDINATOR;
 
 /// The system `mapreduce`.
-pub const LAB: Spec = Spec {
+pub static LAB: Spec = Spec {
     title: "MapReduce",
     group: "Services",
     about: "A coordinator hands out map and reduce tasks, and runs them again if workers fail.",

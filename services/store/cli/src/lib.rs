@@ -5,6 +5,8 @@
 mod args;
 mod declaration;
 mod keys;
+#[cfg(feature = "kit")]
+pub mod kit;
 mod ring;
 
 use std::os::unix::ffi::OsStringExt;

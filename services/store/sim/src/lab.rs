@@ -25,7 +25,7 @@ const KEYSPACE_PLACE: u8 = 1;
 const PREPARATION: Duration = Duration::from_secs(600);
 
 /// The system `quorums`.
-pub const LAB: Spec = Spec {
+pub static LAB: Spec = Spec {
     title: "Quorums",
     group: "Replication",
     about: "A key has N copies. A write waits for W of them, and a read for R.",

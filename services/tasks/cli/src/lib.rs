@@ -11,6 +11,8 @@ mod declaration;
 mod definition;
 mod drain;
 mod files;
+#[cfg(feature = "kit")]
+pub mod kit;
 mod master;
 mod progress;
 mod rollout;

@@ -20,7 +20,7 @@ use crate::world::{FIRST_MASTER, Host, Process, Role, SCHEDULERS, role};
 use crate::{Machine, Program, Simulation, World, resources, settings, task};
 
 /// The system `tasks`.
-pub const LAB: Spec = Spec {
+pub static LAB: Spec = Spec {
     title: "Cluster manager",
     group: "Services",
     about: "A master offers the free resources of agents to schedulers, which launch tasks on them.",

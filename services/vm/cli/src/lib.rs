@@ -4,6 +4,8 @@
 mod args;
 mod declaration;
 mod join;
+#[cfg(feature = "kit")]
+pub mod kit;
 mod operate;
 mod relay;
 mod restart;

@@ -16,7 +16,7 @@ use crate::guest::{answer, digits, word};
 use crate::machine::{Environment, Machine};
 
 /// The system `vm`.
-pub const LAB: Spec = Spec {
+pub static LAB: Spec = Spec {
     title: "Fault-tolerant VM",
     group: "Services",
     about: "A backup replays the primary's log, and output waits until the backup has that log.",

@@ -1,0 +1,29 @@
+//! The table of all systems in the lab.
+//!
+//! The examples run them without `synod`: `shell` reads commands from standard input, `speed`
+//! measures stepping, and `wasm` is the module of the static site.
+
+use synod_lab::Spec;
+
+/// The systems of services. The module cannot take them from the services' kits, which use sockets
+/// and processes. A test of `synod` compares both lists.
+pub static SERVICES: &[&Spec] = &[
+    &synod_store_sim::LAB,
+    &synod_fs_sim::LAB,
+    &synod_mapreduce_sim::LAB,
+    &synod_tasks_sim::LAB,
+    &synod_vm_sim::LAB,
+];
+
+/// All systems, in the order of the menu.
+#[must_use]
+pub fn all() -> Vec<Spec> {
+    with_services(SERVICES)
+}
+
+/// The systems of all protocols, followed by `services`.
+#[must_use]
+pub fn with_services(services: &[&Spec]) -> Vec<Spec> {
+    let protocols = synod_lab_logs::SYSTEMS.iter().chain(synod_lab_classic::SYSTEMS);
+    protocols.chain(services.iter().copied()).copied().collect()
+}

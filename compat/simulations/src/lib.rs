@@ -1,0 +1,44 @@
+//! Deprecated: the harness is now `synod-harness`, and each service declares its own simulations.
+//!
+//! The types here bind the harness to the services that this package had.
+
+pub mod report;
+pub mod sim;
+
+pub use synod_harness::compare;
+
+/// The lab tests of MIT's course on distributed systems.
+pub mod lab_tests {
+    use synod_engines::EngineName;
+    pub use synod_kv_sim::lab_tests::*;
+
+    use crate::sim::Planted;
+
+    /// A run of a scenario.
+    #[derive(Clone, Copy, Debug)]
+    pub struct Setting {
+        /// The replicated log.
+        pub engine: EngineName,
+        /// The injected bug, if any.
+        pub planted: Planted,
+        /// Determines the run.
+        pub seed: u64,
+        /// Whether to record a trace.
+        pub trace: bool,
+    }
+
+    impl From<Setting> for synod_kv_sim::lab_tests::Setting {
+        fn from(Setting { engine, planted, seed, trace }: Setting) -> Self {
+            Self { engine, planted: planted.current(), seed, trace }
+        }
+    }
+}
+
+/// The former name of [`report`].
+#[deprecated(note = "renamed to `report`")]
+pub mod told {
+    pub use crate::report::*;
+    pub use crate::report::{
+        Program as Teller, bug_as_json as canary_as_json, bug_as_row as canary_as_row,
+    };
+}

@@ -1,0 +1,34 @@
+//! The file system in the test tools.
+
+mod bench;
+mod driver;
+pub mod load;
+mod torture;
+
+use synod_harness::sim::Subject;
+use synod_harness::trial;
+use synod_kit::Kit;
+use synod_kit::command;
+use synod_kit::command::Command;
+
+/// The service's entries for the test tools.
+pub static KIT: Kit = Kit {
+    simulations: &[(50, SIMULATIONS)],
+    tortures: &[(50, &driver::TORTURE)],
+    benchmarks: &[(50, FS_BENCH)],
+    lab: &[(50, &synod_fs_sim::LAB)],
+    ..Kit::EMPTY
+};
+
+static SIMULATIONS: &[Subject] = &[Subject::Alone(trial!(
+    "fs",
+    "The file system: master, chunk servers and clients",
+    synod_fs_sim
+))];
+
+const FS_BENCH: Command = command!(
+    "fs",
+    "Benchmark the file system: write and read throughput, and metadata operations",
+    bench::FsArgs,
+    bench::run
+);

@@ -1,0 +1,22 @@
+//! Runs of the mix `leases`. The batches of `conformance` include sound ones on every log.
+
+use clap::ValueEnum;
+use synod_engines::EngineName;
+use synod_harness::sim::{Planted, Runs};
+use synod_kv_sim::subject;
+use synod_sim::Verdict;
+
+#[test]
+fn an_early_expiry_is_found_on_every_log() {
+    for engine in EngineName::value_variants() {
+        let sound = Runs { max_events: 10_000, ..Runs::of(subject(*engine)) };
+        let planted = Planted::named(subject(*engine), "leases_last_their_ttl").expect("a rule");
+        let broken = Runs { planted, ..sound.clone() };
+        let mut seeds = (0..200).filter(|seed| sound.plan(*seed).mix.name == "leases");
+        let found = seeds.find(|seed| {
+            matches!(broken.run(*seed).verdict, Verdict::Violated(by) if by.invariant == "Lease Lasts")
+        });
+        let seed = found.unwrap_or_else(|| panic!("{engine}: the early expiry went unnoticed"));
+        assert_eq!(sound.run_twice(seed).verdict, Verdict::Sound, "{engine} {seed}");
+    }
+}

@@ -1,0 +1,42 @@
+//! The work queue in the test tools.
+
+mod bench;
+mod driver;
+mod sim;
+pub mod workload;
+
+use synod_check::foreign::Foreign;
+use synod_engines::{MultiPaxos, Raft, Without, Zab};
+use synod_harness::sim::{Subject, on_log};
+use synod_harness::workload::objects::Objects;
+use synod_kit::Kit;
+use synod_kit::command;
+use synod_kit::command::Command;
+
+use workload::{Task, Tasks};
+
+/// The service's entries for the test tools.
+pub static KIT: Kit = Kit {
+    simulations: &[(20, SIMULATIONS)],
+    tortures: &[(20, &driver::TORTURE)],
+    benchmarks: &[(20, QUEUE_BENCH)],
+    models: &[MODEL],
+    ..Kit::EMPTY
+};
+
+static SIMULATIONS: &[Subject] = &[
+    Subject::Alone(on_log::<Raft<Without>, Tasks>("queue", "The work queue on Raft")),
+    Subject::Alone(on_log::<MultiPaxos<Without>, Tasks>(
+        "queue-paxos",
+        "The work queue on Multi-Paxos",
+    )),
+    Subject::Alone(on_log::<Zab<Without>, Tasks>("queue-zab", "The work queue on ZAB")),
+];
+
+const QUEUE_BENCH: Command =
+    command!("queue", "Benchmark the work queue", bench::QueueArgs, bench::run);
+
+const MODEL: Foreign = Foreign::new::<Objects<Task>>(
+    "tasks",
+    "tasks of a work queue: pushed, offered, held, done, over, gone",
+);

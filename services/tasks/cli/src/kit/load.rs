@@ -1,0 +1,139 @@
+//! The load for the cluster manager: each client runs the program `true` as an app, waits until the
+//! master reports its end, and runs it again.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use synod_harness::workload::{Live, Outcome, Server, Workload};
+use synod_io::random;
+use synod_kit::bench::load::Measured;
+use synod_sim::Rng;
+use synod_tasks_client::http::{Ask, Masters, body};
+use tokio::time::{sleep, timeout};
+
+/// Interval between two looks at an app. It limits the resolution of the latencies.
+const POLL: Duration = Duration::from_millis(5);
+
+/// The load.
+#[derive(Clone, Debug)]
+pub struct Launches {
+    /// The prefix of the apps' names. The client's number follows it.
+    pub prefix: String,
+    /// Maximum time from the submission of an app to its end.
+    pub timeout: Duration,
+}
+
+impl Launches {
+    /// Stops the apps of this number of clients, so that none keeps waiting for an agent.
+    ///
+    /// # Errors
+    /// If no master answers.
+    pub async fn clean_up(&self, servers: &[Server], clients: u64) -> Result<(), String> {
+        let mut masters = masters(servers);
+        for client in 0..clients {
+            let stop = json!({ "name": self.client(client), "instances": 0 });
+            // The master refuses the name of an app that never ran, which is no failure here.
+            masters.ask("/tasks/scale", Ask::Post(&stop)).await.map_err(|why| why.to_string())?;
+        }
+        Ok(())
+    }
+}
+
+impl Workload for Launches {
+    /// The name of the app.
+    type Call = String;
+    type Answer = ();
+    type Client = String;
+
+    fn client(&self, number: u64) -> String {
+        format!("{}{number}", self.prefix)
+    }
+
+    fn draw(&self, name: &mut String, _: &mut Rng) -> String {
+        name.clone()
+    }
+
+    fn is_read(&self, _: &String) -> bool {
+        false
+    }
+
+    fn kind(&self, _: &String) -> &'static str {
+        "tasks"
+    }
+}
+
+impl Live for Launches {
+    type Connection = Masters;
+
+    async fn connect(&self, servers: &[Server], _: u64) -> Result<Masters, String> {
+        let mut masters = masters(servers);
+        ask(&mut masters, &format!("/tasks/overview?name={}", self.prefix), Ask::Get).await?;
+        Ok(masters)
+    }
+
+    async fn call(&self, masters: &Masters, name: &String) -> Outcome<()> {
+        let mut masters = masters.clone();
+        match timeout(self.timeout, launch(&mut masters, name)).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(why)) => Outcome::Unknown(why),
+            Err(_) => Outcome::Unknown(format!("{name} has not ended in time")),
+        }
+    }
+}
+
+impl Measured for Launches {
+    async fn epoch(&self, servers: &[Server]) -> u64 {
+        let mut newest = 0;
+        for address in servers.iter().filter_map(|server| server.http.as_deref()) {
+            let health = synod_harness::workload::http::health(address, "tasks").await;
+            newest = health.map_or(newest, |health| newest.max(health.epoch));
+        }
+        newest
+    }
+}
+
+fn masters(servers: &[Server]) -> Masters {
+    let addresses = servers.iter().map(|server| server.http.as_ref().unwrap_or(&server.client));
+    Masters::new(addresses.cloned().collect())
+}
+
+async fn launch(masters: &mut Masters, name: &str) -> Result<Outcome<()>, String> {
+    let app = json!({
+        "name": name,
+        // 52 bits, which a JSON double holds exactly.
+        "request": random::u64() >> 12,
+        "role": "*",
+        "resources": { "cpus": 0.01, "mem": 32 },
+        "ports": 0,
+        "instances": 1,
+        "restart": "never",
+        "attributes": {},
+        "task": { "command": { "shell": false, "value": "true", "arguments": ["true"] } },
+    });
+    ask(masters, "/tasks/run", Ask::Post(&app)).await?;
+    loop {
+        sleep(POLL).await;
+        let overview = ask(masters, &format!("/tasks/overview?name={name}"), Ask::Get).await?;
+        if overview["apps"][0]["is_over"] != true {
+            continue;
+        }
+        let mut tasks = overview["tasks"].as_array().into_iter().flatten();
+        return Ok(match tasks.find(|task| task["is_latest"] == true) {
+            Some(task) if task["state"] == "finished" => Outcome::Done(()),
+            Some(task) => Outcome::NotDone(format!("{name} failed: {}", task["message"])),
+            None => Outcome::NotDone(format!("{name} was stopped before it ran")),
+        });
+    }
+}
+
+async fn ask(masters: &mut Masters, path: &str, ask: Ask<'_>) -> Result<Value, String> {
+    let response = masters.ask(path, ask).await.map_err(|why| why.to_string())?;
+    let status = response.status();
+    let bytes = body(response).await.map_err(|why| why.to_string())?;
+    let value: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+    match value["error"].as_str() {
+        _ if status.is_success() => Ok(value),
+        Some(why) => Err(why.to_owned()),
+        None => Err(format!("{status}; `synod up tasks` starts the cluster manager")),
+    }
+}

@@ -1,0 +1,139 @@
+//! Maps seeds to runs.
+
+use synod_sim::{Mix, Plan, Report, Run, Transport};
+
+use super::{Planted, Subject};
+
+/// The settings shared by the runs of a batch.
+#[derive(Clone, Debug)]
+pub struct Runs {
+    /// The simulated subject.
+    pub of: Subject,
+    /// The faults; `None` takes those that the subject survives in turn.
+    pub mix: Option<Mix>,
+    /// The transport. `None` uses all that the subject supports, in turn.
+    pub transport: Option<Transport>,
+    /// Length of each run.
+    pub max_events: u64,
+    /// The injected bug, if any.
+    pub planted: Planted,
+}
+
+impl Runs {
+    /// The runs of `subject`, with all its rules enabled.
+    #[must_use]
+    pub fn of(subject: Subject) -> Self {
+        let max_events = Plan::default().max_events;
+        Self { of: subject, mix: None, transport: None, max_events, planted: Planted::Nothing }
+    }
+
+    /// The plan of one seed.
+    #[must_use]
+    pub fn plan(&self, seed: u64) -> Plan {
+        let (mixes, transports) = (self.of.mixes(), self.of.transports());
+        let turn = (seed % (mixes.len() * transports.len()) as u64) as usize;
+        let in_turn = match self.of {
+            Subject::Log(_, service) if (service.uses_own_mix)(seed) => &service.own_mix,
+            Subject::Log(..) | Subject::Alone(_) => &mixes[turn / transports.len()],
+        };
+        let mix = self.mix.clone().unwrap_or_else(|| in_turn.clone());
+        let transport = self.transport.unwrap_or(transports[turn % transports.len()]);
+        Plan { seed, mix, transport, max_events: self.max_events, ..Plan::default() }
+    }
+
+    /// The run of one of these plans.
+    #[must_use]
+    pub fn make(&self, plan: Plan) -> Run {
+        let seed = plan.seed;
+        let mut run = self.planted.run(self.of, plan);
+        if let Some(decisions) = &mut run.decisions {
+            decisions.config = self.words(seed);
+        }
+        run
+    }
+
+    /// Like `make`, with a narration in place of the trace. Never `None`.
+    #[must_use]
+    pub fn narrate(&self, plan: Plan) -> Option<Run> {
+        let (run, narration) = narrated(|| self.make(plan));
+        Some(Run { trace: Some(narration), ..run })
+    }
+
+    /// The run of one seed.
+    #[must_use]
+    pub fn run(&self, seed: u64) -> Report {
+        self.make(self.plan(seed)).report
+    }
+
+    /// Runs one seed twice. Any divergence becomes the verdict.
+    #[must_use]
+    pub fn run_twice(&self, seed: u64) -> Report {
+        let run = || self.make(Plan { keep_steps: true, ..self.plan(seed) });
+        run().and_again(&run())
+    }
+
+    /// The command that makes the run of `seed` again.
+    #[must_use]
+    pub fn command(&self, seed: u64) -> String {
+        let Plan { mix, transport, max_events, .. } = self.plan(seed);
+        let (of, mix, transport) = (self.of, mix.name, name_of(transport));
+        let mut command = format!(
+            "synod sim run {of} --seed {seed} --mix {mix} --transport {transport} --events {max_events}"
+        );
+        if self.planted != Planted::Nothing {
+            command += &format!(" --without {}", self.planted.name(of));
+        }
+        command
+    }
+
+    /// The lab's command that opens the run of `seed`.
+    #[must_use]
+    pub fn link(&self, seed: u64) -> String {
+        let Plan { mix, transport, max_events, .. } = self.plan(seed);
+        let (of, mix, transport, bug) =
+            (self.of, mix.name, name_of(transport), self.planted.name(self.of));
+        format!(
+            "open {of} from=swarm seed={seed} mix={mix} transport={transport} events={max_events} bug={bug}"
+        )
+    }
+
+    /// The run of `seed` in one line, which [`from_words`](Self::from_words) understands.
+    #[must_use]
+    pub fn words(&self, seed: u64) -> String {
+        let Plan { mix, transport, max_events, .. } = self.plan(seed);
+        let (of, transport, planted) = (self.of, name_of(transport), self.planted.name(self.of));
+        format!("{of} {seed} {} {transport} {max_events} {planted}", mix.name)
+    }
+
+    /// The run, and its seed, that were put into [`words`](Self::words). `None` unless it is a run
+    /// of one of `subjects`.
+    #[must_use]
+    pub fn from_words(words: &str, subjects: &[Subject]) -> Option<(Self, u64)> {
+        let words: Vec<_> = words.split(' ').collect();
+        let [of, seed, mix, transport, max_events, planted] = words[..] else { return None };
+        let of = *subjects.iter().find(|subject| subject.name() == of)?;
+        let transports = [Transport::Sessions, Transport::Datagrams];
+        let runs = Self {
+            of,
+            mix: Some(of.mix(mix)?),
+            transport: Some(transports.into_iter().find(|known| name_of(*known) == transport)?),
+            max_events: max_events.parse().ok()?,
+            planted: Planted::named(of, planted)?,
+        };
+        Some((runs, seed.parse().ok()?))
+    }
+}
+
+/// Calls `run`, and returns the narration of its simulation. A long one omits the details.
+pub fn narrated<T>(run: impl FnOnce() -> T) -> (T, String) {
+    const MAX_DETAILED_LINES: usize = 100;
+    let (result, mut narrative) = synod_sim::narrated(run);
+    (result, narrative.outline(MAX_DETAILED_LINES).join("\n"))
+}
+
+fn name_of(transport: Transport) -> &'static str {
+    match transport {
+        Transport::Sessions => "sessions",
+        Transport::Datagrams => "datagrams",
+    }
+}

@@ -1,0 +1,97 @@
+//! Faults that change the membership or transfer leadership.
+
+use std::time::Duration;
+
+use synod_cluster::config::Node;
+use synod_consensus::MemberRole;
+use synod_engine::{NodeId, Random};
+use synod_io::process::Signal;
+use synod_kv_client::{operate, status_of};
+use tokio::time::sleep;
+
+use super::Kind;
+use super::processes::start;
+use crate::torture::target::{POLL_INTERVAL, Target};
+use crate::torture::verdict::Verdict;
+
+/// Timeout of one attempt at a membership change, in milliseconds.
+const ATTEMPT_MS: &str = "10000";
+
+/// Pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Adds the spare node, makes it leader half of the time, and removes another node, which becomes
+/// the spare.
+pub(super) async fn churn(target: &Target, random: &mut Random) -> Result<(), Verdict> {
+    let cluster = target.cluster();
+    let members = target.nodes.members();
+    let Some(new) = cluster.nodes().find(|node| !members.contains(node)) else { return Ok(()) };
+    let Some(old) = target.victim(random).await else { return Ok(()) };
+    let _fault =
+        target.timeline.fault(Kind::Churn, format!("node {new} replaces node {}", old.node));
+    empty(target, new).map_err(Verdict::Died)?;
+    start(target, new)?;
+    wait_until_serving(target, new).await;
+    let address = cluster.client(new).to_owned();
+    change_members(target, &["add", &address]).await;
+    target.nodes.admit(new);
+    let reserved = target.nodes.reserve(new);
+    if random.below(2) == 0 {
+        // The transfer may fail, or another node may become leader.
+        cluster.synod(&["members", "lead", &new.to_string()]).await.ok();
+    }
+    drop(reserved);
+    change_members(target, &["remove", &old.node.to_string()]).await;
+    target.nodes.dismiss(old.node);
+    cluster.end(old.node, Signal::KILL).await;
+    Ok(())
+}
+
+/// Asks the leader to transfer leadership to a random voter.
+pub(super) async fn lead(target: &Target, random: &mut Random) {
+    let Some(leader) = target.leader().await else { return };
+    let others = leader.log.members.iter().filter(|member| member.seat == MemberRole::Voter);
+    let others: Vec<NodeId> =
+        others.map(|member| member.node).filter(|node| *node != leader.log.node).collect();
+    if others.is_empty() {
+        return;
+    }
+    let to = others[random.below(others.len() as u64) as usize];
+    let what = format!("from node {} to node {}", leader.log.node.0, to.0);
+    let _fault = target.timeline.fault(Kind::Lead, what);
+    let transfer = synod_kv_client::Operation::Transfer(Some(to));
+    // The transfer may be refused or fail.
+    operate(&leader.contact.client_address, &transfer, &target.options).await.ok();
+}
+
+/// Deletes a node's data and configures it to join as a new member.
+fn empty(target: &Target, node: u64) -> Result<(), String> {
+    let cluster = target.cluster();
+    let data = cluster.data(node);
+    if data.exists() {
+        std::fs::remove_dir_all(data)
+            .map_err(|error| format!("{} cannot be emptied: {error}", data.display()))?;
+    }
+    let path = cluster.file(node);
+    let file = Node::read(&path).map_err(|error| error.what)?;
+    let file = Node { join: true, ..file };
+    std::fs::write(&path, file.to_toml())
+        .map_err(|error| format!("{} cannot be written: {error}", path.display()))
+}
+
+/// Waits until a node answers status requests. The node need not be a member.
+pub(super) async fn wait_until_serving(target: &Target, node: u64) {
+    let address = target.cluster().client(node).to_owned();
+    while status_of(&address, &target.options).await.is_err() {
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Retries a `synod members` command until it succeeds. Success may have to wait until the faults
+/// end. The recovery time limit applies from then on.
+pub(super) async fn change_members(target: &Target, change: &[&str]) {
+    let arguments = [&["members", "--timeout-ms", ATTEMPT_MS], change].concat();
+    while target.cluster().synod(&arguments).await.is_err() {
+        sleep(PAUSE).await;
+    }
+}

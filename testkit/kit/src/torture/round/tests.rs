@@ -1,0 +1,120 @@
+//! Runs rounds against a mock service that is correct, but may make little progress.
+
+use synod_engine::Random;
+use synod_harness::workload::{Calls, Live, Outcome as CallOutcome, Server, Workload};
+use synod_sim::Rng;
+
+use super::*;
+use crate::torture::timeline::{Record, Timeline};
+
+struct Mock {
+    target: Arc<Target>,
+    /// Whether `inject` finds something to break.
+    has_victims: bool,
+    /// Whether calls succeed during the fault phase.
+    is_available: bool,
+}
+
+impl Workload for Mock {
+    type Call = ();
+    type Answer = ();
+    type Client = ();
+
+    fn client(&self, _: u64) {}
+
+    fn draw(&self, (): &mut (), _: &mut Rng) {}
+
+    fn is_read(&self, (): &()) -> bool {
+        false
+    }
+}
+
+impl Live for Mock {
+    type Connection = ();
+
+    async fn connect(&self, _: &[Server], _: u64) -> std::result::Result<(), String> {
+        Ok(())
+    }
+
+    async fn call(&self, (): &(), (): &()) -> CallOutcome<()> {
+        match self.is_available || self.target.is_healing() {
+            true => CallOutcome::Done(()),
+            false => CallOutcome::NotDone("unavailable".into()),
+        }
+    }
+}
+
+impl Service for Mock {
+    fn mean_gap(&self, _: Kind) -> Duration {
+        Duration::from_millis(20)
+    }
+
+    async fn inject(
+        &self,
+        kind: Kind,
+        target: &Target,
+        _: &mut Random,
+    ) -> std::result::Result<(), Verdict> {
+        if self.has_victims {
+            drop(target.timeline.fault(kind, String::new()));
+        }
+        Ok(())
+    }
+
+    async fn wait_until_healthy(&self, _: &Target, _: &mut String) {}
+
+    fn final_call(&self, (): &mut ()) -> Option<()> {
+        None
+    }
+
+    async fn inspect(
+        &self,
+        _: &[Server],
+        _: &[Arc<()>],
+        _: Duration,
+    ) -> std::result::Result<(), Verdict> {
+        Ok(())
+    }
+
+    fn check(&self, calls: Calls<Self>, _: &Path) -> Checked {
+        Checked::new(&calls, Verdict::Ok)
+    }
+}
+
+/// Runs a round that is shorter than the pause before its first fault. With `is_interrupted`, a stop
+/// is requested as soon as a fault could have been injected.
+async fn verdict(mock: Mock, bound: Duration, is_interrupted: bool) -> Verdict {
+    let round = Round {
+        number: 1,
+        config: LoadConfig { clients: 1, rate: 200, seed: 1 },
+        kinds: &[Kind::Kill],
+        time: Duration::from_millis(1),
+        bound,
+        kept: Path::new(""),
+    };
+    let (target, has_victims) = (mock.target.clone(), mock.has_victims);
+    let (sender, stop) = watch::channel(0);
+    let interrupt = async {
+        while has_victims && !target.timeline.has_faults() && is_interrupted {
+            sleep(POLL_INTERVAL).await;
+        }
+        sender.send_replace(is_interrupted.into());
+    };
+    tokio::join!(round.run(mock, &target, stop), interrupt).0.unwrap().verdict
+}
+
+fn mock(has_victims: bool, is_available: bool) -> Mock {
+    let timeline = Timeline::resume(Record::default(), Duration::ZERO);
+    Mock { target: Arc::new(Target::external(Vec::new(), timeline)), has_victims, is_available }
+}
+
+#[tokio::test]
+async fn a_round_passes_only_if_writes_completed_under_faults() {
+    let (short, long) = (Duration::from_millis(200), Duration::from_secs(60));
+    assert_eq!(verdict(mock(true, true), long, false).await, Verdict::Ok);
+    for (has_victims, reason) in [(false, "no fault was injected"), (true, "fewer than 10")] {
+        assert_ne!(verdict(mock(has_victims, !has_victims), short, false).await, Verdict::Ok);
+        let verdict = verdict(mock(has_victims, !has_victims), long, true).await;
+        assert!(verdict.word() == "undecided" && verdict.details().contains(reason), "{verdict:?}");
+    }
+}

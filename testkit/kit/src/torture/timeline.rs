@@ -1,0 +1,252 @@
+//! Records throughput and latency per second, and the start and end of each fault.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use synod_io::sync::lock;
+use tracing::info;
+
+use super::nemesis::Kind;
+
+/// The outcome of an operation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum End {
+    Done,
+    NotDone,
+    Unknown,
+}
+
+/// Statistics of the operations that ended in one second.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Second {
+    /// Seconds since the start of the run, excluding pauses.
+    pub(super) at: u64,
+    pub(super) done: u32,
+    pub(super) not_done: u32,
+    pub(super) unknown: u32,
+    /// Latencies of completed operations, in microseconds. 0 if there were none.
+    pub(super) p50_us: u32,
+    pub(super) p99_us: u32,
+    pub(super) max_us: u32,
+}
+
+/// An injected fault, from its start until it was fully healed.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Fault {
+    pub(super) kind: Kind,
+    pub(super) what: String,
+    pub(super) from_ms: u64,
+    /// `None` while the fault is active.
+    pub(super) until_ms: Option<u64>,
+}
+
+/// An interval in which no write completed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Gap {
+    /// Start of the interval, relative to the start of the run.
+    pub from_ms: u64,
+    /// Length of the interval, in milliseconds.
+    pub ms: u64,
+}
+
+/// The statistics and faults of a whole run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Record {
+    /// All seconds in which calls ended.
+    pub seconds: Vec<Second>,
+    /// All faults.
+    pub faults: Vec<Fault>,
+    /// The longest interval in which no write completed.
+    pub longest_gap: Gap,
+}
+
+/// Builds a `Record` during a run. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Timeline {
+    begin: Instant,
+    /// The time of earlier runs.
+    before: Duration,
+    shared: Arc<Mutex<Shared>>,
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    record: Record,
+    now: Second,
+    latencies: Vec<u32>,
+    /// Time of the last completed write. `None` while no clients run.
+    last_write_ms: Option<u64>,
+}
+
+impl Timeline {
+    /// Continues `record`, which already covers the time `before`.
+    pub fn resume(record: Record, before: Duration) -> Self {
+        let shared = Arc::new(Mutex::new(Shared { record, ..Shared::default() }));
+        Self { begin: Instant::now(), before, shared }
+    }
+
+    /// The running time so far.
+    #[must_use]
+    pub fn now(&self) -> Duration {
+        self.before + self.begin.elapsed()
+    }
+
+    /// Records the end of an operation and its latency.
+    pub(super) fn note(&self, end: End, is_write: bool, latency: Duration) {
+        let now_ms = self.now().as_millis() as u64;
+        let mut shared = self.lock();
+        shared.advance_to(now_ms / 1_000);
+        match end {
+            End::Done => {
+                shared.now.done += 1;
+                shared.latencies.push(latency.as_micros().try_into().unwrap_or(u32::MAX));
+                if is_write {
+                    shared.record_write(now_ms);
+                }
+            }
+            End::NotDone => shared.now.not_done += 1,
+            End::Unknown => shared.now.unknown += 1,
+        }
+    }
+
+    /// Starts measuring gaps between writes.
+    pub(super) fn open(&self) {
+        let now_ms = self.now().as_millis() as u64;
+        self.lock().last_write_ms = Some(now_ms);
+    }
+
+    /// Stops measuring gaps between writes, and closes the current second.
+    pub(super) fn close(&self) {
+        let now_ms = self.now().as_millis() as u64;
+        let mut shared = self.lock();
+        shared.record_write(now_ms);
+        shared.last_write_ms = None;
+        shared.advance_to(now_ms / 1_000 + 1);
+    }
+
+    /// Records the start of a fault. Dropping the result records its end.
+    pub fn fault(&self, kind: Kind, what: String) -> ActiveFault {
+        let from_ms = self.now().as_millis() as u64;
+        info!("{kind}: {what}");
+        let mut shared = self.lock();
+        shared.record.faults.push(Fault { kind, what, from_ms, until_ms: None });
+        ActiveFault { timeline: self.clone(), index: shared.record.faults.len() - 1 }
+    }
+
+    /// Returns the number of operations completed in the last recorded second, and the active
+    /// faults.
+    #[must_use]
+    pub fn progress(&self) -> (u32, Vec<Kind>) {
+        let shared = self.lock();
+        let done = shared.record.seconds.last().map_or(0, |second| second.done);
+        let faults = shared.record.faults.iter().filter(|fault| fault.until_ms.is_none());
+        (done, faults.map(|fault| fault.kind).collect())
+    }
+
+    /// Whether any fault has been injected in this run.
+    pub(super) fn has_faults(&self) -> bool {
+        !self.lock().record.faults.is_empty()
+    }
+
+    /// Returns a copy of the record so far.
+    pub(super) fn record(&self) -> Record {
+        self.lock().record.clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        lock(&self.shared)
+    }
+}
+
+impl Record {
+    /// Counts the faults of each kind.
+    #[must_use]
+    pub fn counts(&self) -> BTreeMap<Kind, usize> {
+        let mut counts = BTreeMap::new();
+        for fault in &self.faults {
+            *counts.entry(fault.kind).or_default() += 1;
+        }
+        counts
+    }
+}
+
+impl Shared {
+    /// Closes the current second, unless it is `second`.
+    fn advance_to(&mut self, second: u64) {
+        if self.now.at != second {
+            let ended = mem::replace(&mut self.now, Second { at: second, ..Second::default() });
+            let mut latencies = mem::take(&mut self.latencies);
+            if ended.done + ended.not_done + ended.unknown > 0 {
+                latencies.sort_unstable();
+                let at = |share: f64| {
+                    let index = (latencies.len() as f64 * share) as usize;
+                    latencies.get(index.min(latencies.len().saturating_sub(1))).copied()
+                };
+                let [p50_us, p99_us, max_us] =
+                    [0.5, 0.99, 1.0].map(|share| at(share).unwrap_or_default());
+                self.record.seconds.push(Second { p50_us, p99_us, max_us, ..ended });
+            }
+        }
+    }
+
+    fn record_write(&mut self, now_ms: u64) {
+        if let Some(from_ms) = self.last_write_ms.replace(now_ms) {
+            let ms = now_ms - from_ms;
+            if ms > self.record.longest_gap.ms {
+                self.record.longest_gap = Gap { from_ms, ms };
+            }
+        }
+    }
+}
+
+/// A fault that has not ended.
+#[derive(Debug)]
+pub struct ActiveFault {
+    timeline: Timeline,
+    index: usize,
+}
+
+impl ActiveFault {
+    /// Appends to the fault's description.
+    pub fn add(&self, text: &str) {
+        self.timeline.lock().record.faults[self.index].what.push_str(text);
+    }
+}
+
+impl Drop for ActiveFault {
+    fn drop(&mut self) {
+        let now_ms = self.timeline.now().as_millis() as u64;
+        let mut shared = self.timeline.lock();
+        let fault = &mut shared.record.faults[self.index];
+        fault.until_ms = Some(now_ms);
+        info!("{} is over: {}", fault.kind, fault.what);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_summarizes_the_calls_that_ended_in_it() {
+        let mut shared = Shared::default();
+        shared.now.done = 4;
+        shared.latencies = vec![40, 10, 30, 20];
+        shared.advance_to(1);
+        shared.advance_to(3);
+        let second = Second { done: 4, p50_us: 30, p99_us: 40, max_us: 40, ..Second::default() };
+        assert_eq!(shared.record.seconds, [second], "seconds without calls are omitted");
+    }
+
+    #[test]
+    fn the_longest_gap_is_between_two_writes_of_one_round() {
+        let mut shared = Shared { last_write_ms: Some(100), ..Shared::default() };
+        [150, 400, 410].into_iter().for_each(|now_ms| shared.record_write(now_ms));
+        shared.last_write_ms = None;
+        shared.record_write(9_000);
+        assert_eq!(shared.record.longest_gap, Gap { from_ms: 150, ms: 250 });
+    }
+}
