@@ -44,30 +44,33 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("services/*/sim", &["core/*", "drivers/sim", "testkit/*", "services/OWN/core"]),
     ("services/fs/sim", &["protocols/raft", "services/fs/chunks", "services/fs/namespace"]),
     ("services/mapreduce/sim", &["protocols/raft"]),
+    ("services/kv/sim", &["platform/engines"]),
+    ("services/*/kit", KIT),
     ("testkit/*", &["core/*", "protocols/*", "drivers/sim", "drivers/explore", "testkit/*"]),
-    // Exceptions to "testkit names no service": these hold the tables of services by name.
-    ("testkit/bench", WORKBENCH),
-    ("testkit/lab-systems", &["services/*/sim"]),
-    ("testkit/simulations", WORKBENCH),
-    ("testkit/torture", WORKBENCH),
-    ("testkit/torture", &["services/kv/etcd"]),
-    ("testkit/workload", WORKBENCH),
+    ("testkit/harness", &["drivers/tls", "platform/engines"]),
+    ("testkit/kit", &["drivers/wal", "platform/*"]),
     ("apps/*", LIBRARIES),
+    ("apps/lab", &["apps/lab-systems"]),
     ("apps/ops", &["apps/host"]),
     ("apps/console", &["apps/ops"]),
-    ("apps/synod", &["apps/console", "apps/lab", "apps/host", "apps/ops"]),
+    ("apps/synod", &["apps/console", "apps/lab", "apps/lab-systems", "apps/host", "apps/ops"]),
     ("xtask", &[]),
 ];
 
 /// Layers that depend on no service, whatever `ALLOWED` says, and not even in tests.
-const SERVICE_FREE: &[&str] = &["platform/*"];
+const SERVICE_FREE: &[&str] = &["platform/*", "testkit/*"];
+
+/// The crates of services. The example is a service too.
+const SERVICES: &[&str] = &["services/*/*", "examples/*"];
 
 /// The only exceptions: routes check permissions, and the list of members is reached through the
-/// key-value store's protocol.
+/// key-value store's protocol. The guide's service, a test of `platform/service`, extends the example.
 const SERVICE_EXCEPTIONS: &[(&str, &[&str])] = &[
     ("platform/http", &["services/auth/core"]),
     ("platform/cluster", &["services/kv/core", "services/kv/client", "services/kv/server"]),
     ("platform/cli", &["services/kv/client"]),
+    ("platform/service", &["examples/queue"]),
+    ("testkit/kit", &["services/kv/client"]),
 ];
 
 /// Shared I/O code, and the only crates of the workspace that it may depend on. Every impure crate
@@ -87,15 +90,16 @@ const SERVER: &[&str] = &[
     "services/auth/core",
 ];
 
-/// Dependencies of the crates that simulate, torture and measure whole services.
-const WORKBENCH: &[&str] = &[
-    "drivers/tls",
-    "drivers/wal",
+/// Dependencies of a service's entries for the test tools. Outside a crate of their own, they must
+/// be behind the feature `kit`, so that `cargo up` does not compile them.
+const KIT: &[&str] = &[
+    "core/*",
+    "protocols/*",
+    "drivers/sim",
     "platform/*",
-    "examples/*",
-    "services/*/core",
-    "services/*/client",
-    "services/*/sim",
+    "testkit/*",
+    "services/OWN/*",
+    "examples/OWN",
 ];
 
 /// Every crate that is not an app. Tests and examples may use all of these.
@@ -160,13 +164,14 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
         for dependency in &package.dependencies {
             match &dependency.home {
                 Some(to) if is_service_exception(home, to) => {}
-                Some(to) if allows(SERVICE_FREE, home) && matches("services/*/*", to) => {
+                Some(to) if allows(SERVICE_FREE, home) && allows(SERVICES, to) => {
                     report(format!(
                         "depends on {to}, but its layer names no service; let the service declare \
                          what is needed, as docs/use/adding-a-service.md shows"
                     ));
                 }
                 Some(to) if rows.iter().any(|(_, patterns)| allows(patterns, to)) => {}
+                Some(to) if allows(KIT, to) && is_for_kit(repository, home, &dependency.name) => {}
                 Some(to) if is_usable_plumbing(to) => {}
                 Some(to) if dependency.dev && allows(LIBRARIES, to) => {}
                 Some(to) => report(format!(
@@ -185,6 +190,15 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Whether the feature `kit` of the service's crate in `home` enables this optional dependency.
+fn is_for_kit(repository: &Repository, home: &str, dependency: &str) -> bool {
+    let manifest = repository.files.get(&format!("{home}/Cargo.toml"));
+    let feature = manifest.and_then(|text| text.split_once("\nkit = [")?.1.split(']').next());
+    matches("services/*/*", home)
+        && !is_pure(repository, home)
+        && feature.is_some_and(|list| list.contains(&format!("\"dep:{dependency}\"")))
 }
 
 fn is_service_exception(home: &str, to: &str) -> bool {
@@ -292,6 +306,34 @@ mod tests {
         assert_eq!(findings("platform/cluster", vec![on("services/kv/client")]), [""; 0]);
         assert_eq!(findings("platform/http", vec![on("services/auth/core")]), [""; 0]);
         assert_eq!(findings("platform/service", vec![on("services/kv/client")]).len(), 1);
+    }
+
+    #[test]
+    fn the_test_kit_may_depend_on_no_service_but_members() {
+        for from in ["testkit/harness", "testkit/kit", "testkit/new"] {
+            for to in
+                [on("services/fs/sim"), on("examples/queue"), in_tests(on("services/kv/core"))]
+            {
+                assert!(findings(from, vec![to])[0].contains("names no service"), "{from}");
+            }
+        }
+        assert_eq!(findings("testkit/kit", vec![on("services/kv/client")]), [""; 0]);
+        assert_eq!(findings("testkit/harness", vec![on("services/kv/client")]).len(), 1);
+    }
+
+    #[test]
+    fn commands_use_the_test_kit_only_behind_their_feature() {
+        for (feature, expected) in [("kit", 0), ("default", 1)] {
+            let manifest = format!("[lints]\nworkspace = true\n{feature} = [\"dep:inside\"]");
+            let mut repository = Repository::of_files(&[("services/fs/cli/Cargo.toml", &manifest)]);
+            repository.packages.push(Package {
+                name: "synod-fs-cli".into(),
+                home: "services/fs/cli".into(),
+                dependencies: vec![on("testkit/kit")],
+                roots: vec![],
+            });
+            assert_eq!(check(&repository).len(), expected, "{feature}");
+        }
     }
 
     #[test]

@@ -12,16 +12,17 @@ use crate::registration::register;
 use crate::{kv, queue};
 
 register! {
-    (true) [], node: kv::DECLARATION, cli: kv::COMMANDS;
-    (true) [], node: queue::DECLARATION, cli: queue::COMMANDS;
-    (feature = "store") ["store", "up store"], node: synod_store_server::DECLARATION, cli: synod_store_cli::COMMANDS;
-    (feature = "fs") ["fs", "up fs"], node: synod_fs_server::DECLARATION, cli: synod_fs_cli::COMMANDS;
+    (true) [], node: kv::DECLARATION, cli: kv::COMMANDS, kit: synod_kv_kit::KIT;
+    (true) [], node: queue::DECLARATION, cli: queue::COMMANDS, kit: synod_queue_kit::KIT;
+    (feature = "store") ["store", "up store"], node: synod_store_server::DECLARATION, cli: synod_store_cli::COMMANDS, kit: synod_store_cli::kit::KIT;
+    (feature = "fs") ["fs", "up fs"], node: synod_fs_server::DECLARATION, cli: synod_fs_cli::COMMANDS, kit: synod_fs_cli::kit::KIT;
     (feature = "auth") ["certs", "users", "roles", "up --secure"], node: synod_auth_server::DECLARATION, cli: synod_auth_cli::COMMANDS;
-    (feature = "tasks") ["tasks", "up tasks"], node: synod_tasks_server::DECLARATION, cli: synod_tasks_cli::COMMANDS;
-    (feature = "job") ["job"], node: synod_mapreduce_server::DECLARATION, cli: synod_mapreduce_cli::COMMANDS;
+    (feature = "tasks") ["tasks", "up tasks"], node: synod_tasks_server::DECLARATION, cli: synod_tasks_cli::COMMANDS, kit: synod_tasks_cli::kit::KIT;
+    (feature = "job") ["job"], node: synod_mapreduce_server::DECLARATION, cli: synod_mapreduce_cli::COMMANDS, kit: synod_mapreduce_cli::kit::KIT;
     (feature = "etcd") ["up etcd"], node: synod_kv_etcd::DECLARATION, cli: etcd::COMMANDS;
-    (feature = "cache") ["cache", "up cache", "up --safe"], node: synod_cache_server::DECLARATION, cli: synod_cache_cli::COMMANDS;
+    (feature = "cache") ["cache", "up cache", "up --safe"], node: synod_cache_server::DECLARATION, cli: synod_cache_cli::COMMANDS, kit: synod_cache_cli::kit::KIT;
     (feature = "cast") ["chat", "cast"], cli: synod_cast_cli::COMMANDS;
     (feature = "gossip") ["gossip"], cli: synod_gossip_cli::COMMANDS;
-    (feature = "vm-commands") ["vm"], cli: synod_vm_cli::COMMANDS;
+    (feature = "vm-commands") ["vm"], cli: synod_vm_cli::COMMANDS, kit: synod_vm_cli::kit::KIT;
+    (true) [], kit: synod_elect_server::kit::KIT;
 }

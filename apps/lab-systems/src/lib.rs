@@ -5,7 +5,7 @@
 
 use synod_lab::Spec;
 
-/// The systems of services. The module cannot take them from the services' kits, which use sockets
+/// The systems of services. The static site cannot take them from the services' kits, which use sockets
 /// and processes. A test of `synod` compares both lists.
 pub static SERVICES: &[&Spec] = &[
     &synod_store_sim::LAB,

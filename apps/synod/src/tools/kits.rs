@@ -12,20 +12,7 @@ use synod_harness::sim::{Subject, Trial};
 use synod_kit::command::Command;
 use synod_kit::{Kit, Listed};
 
-fn kits() -> impl Iterator<Item = &'static Kit> {
-    [
-        &synod_kv_kit::KIT,
-        &synod_queue_kit::KIT,
-        &synod_store_cli::kit::KIT,
-        &synod_cache_cli::kit::KIT,
-        &synod_fs_cli::kit::KIT,
-        &synod_tasks_cli::kit::KIT,
-        &synod_mapreduce_cli::kit::KIT,
-        &synod_vm_cli::kit::KIT,
-        &synod_elect_server::kit::KIT,
-    ]
-    .into_iter()
-}
+static KITS: &[&Kit] = synod_host::kits!();
 
 /// The simulations of all services, followed by those of single protocols.
 pub(super) static SUBJECTS: LazyLock<Vec<Subject>> = LazyLock::new(|| {
@@ -36,11 +23,11 @@ pub(super) static SUBJECTS: LazyLock<Vec<Subject>> = LazyLock::new(|| {
 
 /// The models of all services.
 pub(super) static MODELS: LazyLock<Vec<Foreign>> =
-    LazyLock::new(|| kits().flat_map(|kit| kit.models).copied().collect());
+    LazyLock::new(|| KITS.iter().flat_map(|kit| kit.models).copied().collect());
 
 /// One kind of entry of all services, ordered by position.
 pub(super) fn listed<T: Copy + 'static>(entries: fn(&Kit) -> &'static [Listed<T>]) -> Vec<T> {
-    let mut all: Vec<_> = kits().flat_map(entries).collect();
+    let mut all: Vec<_> = KITS.iter().copied().flat_map(entries).collect();
     all.sort_by_key(|(position, _)| *position);
     all.into_iter().map(|(_, entry)| *entry).collect()
 }

@@ -91,7 +91,8 @@ impl Cluster {
                 cache: Default::default(),
                 nodes: known.cloned().collect(),
             };
-            driver.configure(&mut node)?;
+            driver.configure(&mut node);
+            layout::assign_ports(&mut node)?;
             let file = layout::node_file(dir, member.id);
             std::fs::write(file, node.to_toml()).map_err(&cannot)?;
         }

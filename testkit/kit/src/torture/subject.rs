@@ -106,9 +106,7 @@ pub trait Driver: Send + Sync {
     }
 
     /// Adds the service's settings to the configuration of a new node.
-    fn configure(&self, _node: &mut Node) -> std::result::Result<(), synod_cluster::Error> {
-        Ok(())
-    }
+    fn configure(&self, _node: &mut Node) {}
 
     /// Runs before the nodes of a local cluster start.
     fn prepare(&mut self, _plan: &Plan, _program: &Program, _cluster: &Cluster) -> Result<()> {

@@ -1,7 +1,6 @@
 //! The faults and defaults of `synod torture`, and the setup of each round.
 
-use synod_cluster::config::Node;
-use synod_cluster::ports;
+use synod_cluster::config::{Node, Setting};
 use synod_kit::torture::Kind::{Churn, Kill, Lead, Partition, Restart, Slow, Stop};
 use synod_kit::torture::{Driver, NextRound, Outcome, Pending, Result, Subject};
 
@@ -17,13 +16,8 @@ pub(super) static TORTURE: Subject = Subject {
 struct Run;
 
 impl Driver for Run {
-    /// Selects safe mode, on two free ports.
-    fn configure(&self, node: &mut Node) -> std::result::Result<(), synod_cluster::Error> {
-        let ports = ports::free(2)?;
-        [node.cache.address, node.cache.plain_address] =
-            [0, 1].map(|index| Some(format!("127.0.0.1:{}", ports[index])));
-        node.cache.safe = Some(true);
-        Ok(())
+    fn configure(&self, node: &mut Node) {
+        node.set(&Setting::new("cache", "safe", true));
     }
 
     fn round<'a>(&self, round: &'a NextRound<'a>) -> Pending<'a, Result<Outcome>> {
