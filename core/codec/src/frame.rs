@@ -52,6 +52,8 @@ pub fn write(kind: u8, group: u32, out: &mut Vec<u8>, payload: impl FnOnce(&mut 
 /// [`end`].
 pub fn begin(kind: u8, group: u32, out: &mut Vec<u8>) -> usize {
     let start = out.len();
+
+    // The length and the checksum depend on the payload, so `end` fills them in.
     out.extend_from_slice(&[0; LENGTH_BYTES + 8]);
     out.push(FORMAT);
     out.push(kind);
@@ -78,6 +80,8 @@ pub fn end(start: usize, out: &mut [u8]) {
 pub fn read(buffer: &mut BytesMut, max_payload_bytes: usize) -> Result<Option<Frame>, FrameError> {
     let Some(length) = buffer.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
     let length = u32::from_le_bytes(*length) as usize;
+
+    // The length comes from the peer, and is checked before memory is reserved for it.
     if length < HEADER_BYTES || length - HEADER_BYTES > max_payload_bytes {
         return Err(FrameError::Size { length, max_payload_bytes });
     }
@@ -85,6 +89,8 @@ pub fn read(buffer: &mut BytesMut, max_payload_bytes: usize) -> Result<Option<Fr
         buffer.reserve(LENGTH_BYTES + length - buffer.len());
         return Ok(None);
     }
+
+    // The checksum comes first, so that a damaged byte is not reported as an unknown format.
     buffer.advance(LENGTH_BYTES);
     let mut body = buffer.split_to(length).freeze();
     let checksum = body.get_u64_le();
@@ -95,6 +101,7 @@ pub fn read(buffer: &mut BytesMut, max_payload_bytes: usize) -> Result<Option<Fr
     if format != FORMAT {
         return Err(FrameError::Format(format));
     }
+
     let kind = body.get_u8();
     let group = body.get_u32_le();
     Ok(Some(Frame { kind, group, payload: body }))
@@ -108,6 +115,7 @@ pub fn exactly(bytes: &[u8]) -> Option<(u8, u32, &[u8])> {
     let (checksum, rest) = body.split_first_chunk()?;
     let is_whole = u32::from_le_bytes(*length) as usize == body.len()
         && u64::from_le_bytes(*checksum) == hash(rest);
+
     let ([format, kind], rest) = rest.split_first_chunk()?;
     let (group, payload) = rest.split_first_chunk()?;
     (is_whole && *format == FORMAT).then_some((*kind, u32::from_le_bytes(*group), payload))

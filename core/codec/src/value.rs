@@ -24,6 +24,7 @@ pub fn encode<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
     match postcard::take_from_bytes(bytes) {
         Ok((value, [])) => Ok(value),
+        // The encoding does not name its type. Remaining bytes show that the writer used another.
         Ok((_, rest)) => {
             Err(Malformed(alloc::format!("{} unexpected bytes follow the value", rest.len())))
         }

@@ -177,6 +177,7 @@ impl Batch {
         if (first, last) == (self.first, self.last()) {
             return Some(self.clone());
         }
+
         let start = self.start + (first.0 - self.first.0) as usize;
         let len = (last.0 - first.0) as usize + 1;
         let size_bytes = self.payloads[start..start + len].iter().map(Payload::size_bytes).sum();
@@ -198,11 +199,14 @@ impl Batch {
         if self.size_bytes <= max_bytes {
             return self.clone();
         }
+
         let mut size_bytes = 0;
         let fitting = self.payloads().iter().take_while(|payload| {
             size_bytes += payload.size_bytes();
             size_bytes <= max_bytes
         });
+
+        // An entry above the limit must still be sent, or replication would stop at it.
         let count = fitting.count().max(1) as u64;
         self.slice(self.first..=Index(self.first.0 + count - 1))
             .expect("the head of a batch is not empty")
@@ -249,6 +253,8 @@ impl Serialize for Batch {
 impl<'de> Deserialize<'de> for Batch {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (first, epoch, payloads) = <(Index, Epoch, Vec<Payload>)>::deserialize(deserializer)?;
+
+        // These bytes come from a peer or a disk, and must not cause a panic in `new` or `last`.
         if payloads.is_empty() || first == Index::ZERO {
             return Err(D::Error::custom(
                 "a batch must have entries and start at index 1 or later",
@@ -257,6 +263,8 @@ impl<'de> Deserialize<'de> for Batch {
         if first.0.checked_add(payloads.len() as u64).is_none() {
             return Err(D::Error::custom("a batch must end below the largest index"));
         }
+
+        // Logs find membership changes through `members`, which would miss one among other entries.
         let brings_members = |payload: &Payload| matches!(payload, Payload::Members(_));
         if payloads.len() > 1 && payloads.iter().any(brings_members) {
             return Err(D::Error::custom("a membership must be the only entry of its batch"));

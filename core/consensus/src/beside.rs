@@ -128,6 +128,9 @@ impl<L: ReplicatedLog, E: Companion> Engine for Beside<L, E> {
             Input::Start => {
                 self.step_log(context, Input::Start);
                 self.step_other(context, Input::Start);
+
+                // These tokens cannot be confused with the log's, because the events of the other
+                // engine are dropped.
                 for (token, request) in (1..).map(Token).zip(self.asks.clone()) {
                     self.step_other(context, Input::Request { token, request });
                 }

@@ -125,15 +125,22 @@ impl Membership {
     /// too long, there are too many members, or there is no voter.
     #[must_use]
     pub fn new(members: impl IntoIterator<Item = Member>) -> Option<Self> {
-        let mut members: Vec<_> = members.into_iter().collect();
+        Some(Self::sorted(members.into_iter().collect())).filter(Self::is_valid)
+    }
+
+    fn sorted(mut members: Vec<Member>) -> Self {
         members.sort_by_key(|member| member.node);
-        let twice = members.windows(2).any(|pair| pair[0].node == pair[1].node);
-        let long = members.iter().filter_map(|member| member.contact.as_ref());
-        let long = long.clone().any(Contact::is_too_long);
-        let membership = Self(members);
-        let quorum = membership.quorum();
-        let decides = !quorum.is_empty() && membership.0.len() <= MAX_MEMBERS;
-        (!twice && !long && decides).then_some(membership)
+        Self(members)
+    }
+
+    fn is_valid(&self) -> bool {
+        let has_duplicate = self.0.windows(2).any(|pair| pair[0].node == pair[1].node);
+
+        // A membership travels as one log entry, so its size must be bounded.
+        let mut contacts = self.0.iter().filter_map(|member| member.contact.as_ref());
+        let is_too_large = self.0.len() > MAX_MEMBERS || contacts.any(Contact::is_too_long);
+
+        !has_duplicate && !is_too_large && !self.quorum().is_empty()
     }
 
     /// Whether there are no members, as on a node that belongs to no group yet.
@@ -169,15 +176,17 @@ impl Membership {
     /// The voter sets whose majorities decide.
     #[must_use]
     pub fn quorum(&self) -> Quorum {
-        let seated = |wanted: &[MemberRole]| -> Voters {
+        let with_roles = |wanted: &[MemberRole]| -> Voters {
             let chosen = self.0.iter().filter(|member| wanted.contains(&member.seat));
             chosen.map(|member| member.node).collect()
         };
-        let incoming = seated(&[MemberRole::Voter, MemberRole::Arbiter, MemberRole::Incoming]);
+
+        // A member that votes before and after a joint change counts in both sets.
+        let incoming = with_roles(&[MemberRole::Voter, MemberRole::Arbiter, MemberRole::Incoming]);
         if self.is_joint() {
             let outgoing =
                 [MemberRole::Voter, MemberRole::Arbiter, MemberRole::Outgoing, MemberRole::Demoted];
-            Quorum::joint(incoming, seated(&outgoing))
+            Quorum::joint(incoming, with_roles(&outgoing))
         } else {
             Quorum::of(incoming)
         }
@@ -234,6 +243,8 @@ impl MemberRole {
 impl<'de> Deserialize<'de> for Membership {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let members = Vec::<Member>::deserialize(deserializer)?;
+
+        // A node that belongs to no group yet has an empty list, which `new` refuses.
         if members.is_empty() {
             return Ok(Self::default());
         }

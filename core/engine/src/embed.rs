@@ -34,6 +34,8 @@ impl<E: Engine> Context<'_, E> {
     {
         let mut effects = Vec::new();
         inner.step(&mut self.within(&mut effects), input);
+
+        // The order is kept, because a held effect waits only for the records before it.
         let mut events = Vec::new();
         for effect in effects {
             let wrapped = match effect {

@@ -144,9 +144,12 @@ impl Narrative {
         why: String,
     ) {
         let (first, last) = span;
+
+        // A heartbeat at the same moment as an action is no sign of an idle cluster.
         self.sentences
             .pop_if(|last| matches!(last.what, Kind::Heartbeats(_)) && last.at == self.now);
         self.open = self.open.min(self.sentences.len());
+
         for sentence in self.sentences[self.open..].iter_mut().filter(|open| open.nodes == [node]) {
             if let Kind::Repeated { did: verb, last: end, why: known, .. } = &mut sentence.what
                 && *verb == did
@@ -159,6 +162,7 @@ impl Narrative {
                 return;
             }
         }
+
         self.push([node].into(), Kind::Repeated { did, first, last, why });
         self.sentences.last_mut().expect("a sentence was just added").is_detail = is_detail;
     }
@@ -190,6 +194,7 @@ impl Narrative {
         if whole.len() <= lines {
             return whole;
         }
+
         let is_kept = |sentence: &Sentence| match sentence.what {
             Kind::Heartbeats(count) => count >= MIN_HEARTBEATS,
             Kind::Single(_) | Kind::Repeated { .. } => !sentence.is_detail,
@@ -211,6 +216,7 @@ fn compose(sentences: Vec<Sentence>) -> Vec<String> {
     let is_all = sentences.len() == 1;
     let mut merged: Vec<Sentence> = Vec::new();
     for sentence in sentences {
+        // Merging across a single action could put an effect before its cause.
         let is_single = |earlier: &Sentence| !matches!(earlier.what, Kind::Repeated { .. });
         let since = merged.iter().rposition(is_single).unwrap_or(0);
         match merged[since..].iter_mut().find(|earlier| earlier.what == sentence.what) {
@@ -219,6 +225,7 @@ fn compose(sentences: Vec<Sentence>) -> Vec<String> {
             None => merged.push(sentence),
         }
     }
+
     for sentence in &mut merged {
         sentence.nodes.sort_unstable();
         sentence.nodes.dedup();
@@ -251,7 +258,7 @@ impl Display for Sentence {
     }
 }
 
-/// Formats nodes for a sentence: "n1, n2 and n3", or "no node" for an empty list.
+/// Formats nodes for a sentence: "n1, n2 and n3", or "nobody" for an empty list.
 pub fn all(nodes: impl IntoIterator<Item = NodeId>) -> String {
     let mut names: Vec<String> = nodes.into_iter().map(|node| node.to_string()).collect();
     match (names.pop(), names.is_empty()) {

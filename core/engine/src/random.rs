@@ -29,6 +29,8 @@ impl Random {
     /// If `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "the bound of a random number must be above 0");
+
+        // Scaling takes exactly one draw. Rejection sampling would take a varying number.
         ((u128::from(self.bits()) * u128::from(bound)) >> 64) as u64
     }
 
@@ -40,6 +42,7 @@ impl Random {
         assert!(low <= high, "the range of a random number must not be empty");
         match (high - low).checked_add(1) {
             Some(bound) => low + self.below(bound),
+            // The range covers all of `u64`, so its size does not fit into one.
             None => self.bits(),
         }
     }

@@ -67,6 +67,8 @@ impl Quorum {
 
     /// Whether the nodes that `member` selects form a quorum.
     pub fn is_quorum(&self, member: impl Fn(NodeId) -> bool) -> bool {
+        // During a change, some nodes still decide by the old set and others already by the new
+        // one. Only separate majorities of both overlap with each of them (Raft thesis §4.3).
         self.incoming.is_quorum(&member)
             && (self.outgoing.is_empty() || self.outgoing.is_quorum(&member))
     }
@@ -74,6 +76,7 @@ impl Quorum {
     /// The highest position that a quorum has reached, given each voter's `position`. `None` if
     /// there are no voters.
     pub fn reached<P: Ord + Copy>(&self, position: impl Fn(NodeId) -> P) -> Option<P> {
+        // Both majorities must have the position, so the slower set decides.
         let incoming = self.incoming.reached(&position)?;
         let outgoing = self.outgoing.reached(&position).unwrap_or(incoming);
         Some(incoming.min(outgoing))
@@ -86,6 +89,7 @@ impl Quorum {
         if !self.is_joint() {
             return incoming;
         }
+
         match (incoming, tally.outcome(&self.outgoing)) {
             (Outcome::Won, Outcome::Won) => Outcome::Won,
             (Outcome::Lost, _) | (_, Outcome::Lost) => Outcome::Lost,

@@ -35,12 +35,14 @@ impl Tally {
     /// The result among `voters`. Answers from other nodes are not counted.
     #[must_use]
     pub fn outcome(&self, voters: &Voters) -> Outcome {
-        let answered = |wanted| move |node| self.0.get(&node) == Some(&wanted);
-        if voters.is_quorum(answered(true)) {
+        if voters.is_quorum(|node| self.0.get(&node) == Some(&true)) {
             return Outcome::Won;
         }
+
+        // A silent voter may still grant its vote, so only refusals can lose an election.
         let refused = voters.iter().filter(|node| self.0.get(node) == Some(&false)).count();
-        if voters.len() - refused < voters.majority() { Outcome::Lost } else { Outcome::Open }
+        let possible = voters.len() - refused;
+        if possible < voters.majority() { Outcome::Lost } else { Outcome::Open }
     }
 }
 

@@ -17,10 +17,7 @@ pub struct Voters(Vec<NodeId>);
 impl Voters {
     /// Creates a set without duplicates. An empty set has no quorum and decides nothing.
     pub fn new(nodes: impl IntoIterator<Item = NodeId>) -> Self {
-        let mut nodes: Vec<_> = nodes.into_iter().collect();
-        nodes.sort_unstable();
-        nodes.dedup();
-        Self(nodes)
+        Self::from(Vec::from_iter(nodes))
     }
 
     /// Whether `node` is a voter.
@@ -49,6 +46,7 @@ impl Voters {
     /// The size of the smallest majority.
     #[must_use]
     pub fn majority(&self) -> usize {
+        // Any two sets of more than half share a voter, who carries a decision to the next leader.
         self.0.len() / 2 + 1
     }
 
@@ -72,15 +70,20 @@ impl Voters {
         for (place, node) in positions.iter_mut().zip(self.iter()) {
             *place = Some(position(node));
         }
-        positions.sort_unstable();
+
         // At most a minority may be behind the result.
-        *positions.get(self.len().checked_sub(self.majority())?)?
+        positions.sort_unstable();
+        let minority = self.len().checked_sub(self.majority())?;
+        positions[minority]
     }
 }
 
 impl From<Vec<NodeId>> for Voters {
-    fn from(nodes: Vec<NodeId>) -> Self {
-        Self::new(nodes)
+    fn from(mut nodes: Vec<NodeId>) -> Self {
+        // A node that is listed twice must not count twice towards a majority.
+        nodes.sort_unstable();
+        nodes.dedup();
+        Self(nodes)
     }
 }
 

@@ -71,6 +71,8 @@ impl<S: StateMachine, C> Work<S, C> {
     pub fn abandon(self, answers: &mut Vec<(C, Answer<S>)>) {
         match self {
             Self::Commit { batch, own } => answers.extend(own.into_iter().map(|(_, caller)| {
+                // A membership change is complete once it is committed. A write also needs the
+                // state machine's response, which will not be computed.
                 let answer = match batch.members() {
                     Some(_) => Answer::Operated(Outcome::Done(())),
                     None => Answer::Written(Outcome::Unknown),
@@ -178,17 +180,7 @@ impl<S: StateMachine, C> Callers<S, C> {
                 Action::Work(Work::Commit { batch, own })
             }
             Event::ReadReady { index, tokens } => {
-                let reads = tokens.into_iter().filter_map(|token| match self.ended(token) {
-                    Ok(Some(Waiting::Read(query, caller))) => Some(Ok((query, caller))),
-                    Ok(Some(Waiting::Confirm(round))) => {
-                        self.confirmations.push(Confirmation { round, is_ready: true });
-                        None
-                    }
-                    Ok(None) => None,
-                    Ok(Some(_)) => Some(Err(violation_of("only a read ends ready", token))),
-                    Err(violation) => Some(Err(violation)),
-                });
-                Action::Work(Work::Read { index, reads: reads.collect::<Result<_, _>>()? })
+                Action::Work(Work::Read { index, reads: self.ready(tokens)? })
             }
             Event::Install(snapshot) => Action::Work(Work::Install(snapshot)),
             Event::Refused { token, refusal } => match self.ended(token)? {
@@ -200,6 +192,8 @@ impl<S: StateMachine, C> Callers<S, C> {
                 None => Action::Nothing,
             },
             Event::Unknown { token } => match self.ended(token)? {
+                // Only a request that appends an entry can take effect after the log has lost track
+                // of it.
                 Some(Waiting::Read(..) | Waiting::Confirm(_) | Waiting::Transfer(_)) => {
                     let promise = "a read ends ready or refused, a transfer done or refused";
                     return Err(violation_of(promise, token));
@@ -236,28 +230,52 @@ impl<S: StateMachine, C> Callers<S, C> {
         batch: &Batch,
         own: Vec<(Index, Token)>,
     ) -> Result<Vec<(Index, C)>, Violation> {
+        let mut callers = Vec::with_capacity(own.len());
         let mut next = batch.first();
-        let callers = own.into_iter().filter_map(|(index, token)| {
+        for (index, token) in own {
+            // The replica walks through the batch and its callers in one pass.
             if index < next || index > batch.last() {
                 let detail = format!("{token} at {index}, {batch}");
                 let invariant = "own proposals lie in their batch, in order";
-                return Some(Err(Violation { invariant, detail }));
+                return Err(Violation { invariant, detail });
             }
             next = index.next();
+
+            // Another kind of entry at this index means that a later leader replaced the proposal.
+            // The log must not report that entry as the caller's.
             let payload = &batch.payloads()[(index.0 - batch.first().0) as usize];
-            match (self.ended(token), payload) {
-                (Ok(Some(Waiting::Write(caller))), Payload::Command(_))
-                | (Ok(Some(Waiting::Change(caller))), Payload::Members(_)) => {
-                    Some(Ok((index, caller)))
+            match (self.ended(token)?, payload) {
+                (Some(Waiting::Write(caller)), Payload::Command(_))
+                | (Some(Waiting::Change(caller)), Payload::Members(_)) => {
+                    callers.push((index, caller))
                 }
-                (Ok(Some(Waiting::Duties)), Payload::Command(_)) | (Ok(None), _) => None,
-                (Ok(Some(_)), _) => {
-                    Some(Err(violation_of("a proposal is committed as what was proposed", token)))
+                (Some(Waiting::Duties), Payload::Command(_)) | (None, _) => {}
+                (Some(_), _) => {
+                    return Err(violation_of(
+                        "a proposal is committed as what was proposed",
+                        token,
+                    ));
                 }
-                (Err(violation), _) => Some(Err(violation)),
             }
-        });
-        callers.collect()
+        }
+        Ok(callers)
+    }
+
+    /// Matches ready reads to their queries and callers.
+    fn ready(&mut self, tokens: Vec<Token>) -> Result<Vec<(S::Query, C)>, Violation> {
+        let mut reads = Vec::with_capacity(tokens.len());
+        for token in tokens {
+            match self.ended(token)? {
+                Some(Waiting::Read(query, caller)) => reads.push((query, caller)),
+                // A confirmation needs only the leadership check that precedes every read.
+                Some(Waiting::Confirm(round)) => {
+                    self.confirmations.push(Confirmation { round, is_ready: true });
+                }
+                Some(_) => return Err(violation_of("only a read ends ready", token)),
+                None => {}
+            }
+        }
+        Ok(reads)
     }
 
     /// Removes a finished request. Returns `None` for a driver's own request.
@@ -289,8 +307,11 @@ impl<Q, C> Waiting<Q, C> {
     /// The answer for a request whose outcome will never be reported.
     fn abandoned<S: StateMachine>(self) -> Action<S, C> {
         match self {
+            // The entry may be on other nodes, where a later leader can commit it. A refusal would
+            // invite a retry that applies it twice.
             Self::Write(caller) => Action::Answer(caller, Answer::Written(Outcome::Unknown)),
             Self::Change(caller) => Action::Answer(caller, Answer::Operated(Outcome::Unknown)),
+            // Reads and transfers append nothing, so a retry at another node is safe.
             Self::Read(..) | Self::Transfer(_) | Self::Duties | Self::Confirm(_) => {
                 self.refused(Refusal::NotLeader { leader: None })
             }

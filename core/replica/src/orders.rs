@@ -24,8 +24,10 @@ pub struct Orders<T> {
 impl<T: Copy + Ord> Orders<T> {
     /// Creates empty orders for the duties of `epoch`.
     pub(crate) fn new(epoch: Epoch, now: Instant) -> Self {
-        let (proposals, changed) = (Vec::new(), Vec::new());
-        let (deadlines, queue) = (BTreeMap::new(), BTreeSet::new());
+        let proposals = Vec::new();
+        let changed = Vec::new();
+        let deadlines = BTreeMap::new();
+        let queue = BTreeSet::new();
         Self { epoch, now, is_restarting: false, proposals, changed, deadlines, queue }
     }
 

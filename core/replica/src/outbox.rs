@@ -74,13 +74,17 @@ impl<O> Outbox<O> {
     /// The replica must have done all work that precedes the read. A ready read alone proves
     /// nothing, because a deposed leader can forward it before it reports its new role.
     pub fn confirmed(&mut self, now: Instant, confirmation: Confirmation) {
+        // A round of an earlier run began before the current outputs existed, and proves nothing
+        // about them.
         if confirmation.round != self.last_round || self.in_flight == 0 {
             return;
         }
+
         let covered = core::mem::take(&mut self.in_flight);
         if confirmation.is_ready {
             self.confirmed = covered;
         } else {
+            // The outputs stay. If leadership is lost, the end of the run drops them.
             self.retry_at = Some(now + CONFIRM_RETRY);
         }
     }
@@ -94,23 +98,34 @@ impl<O> Outbox<O> {
         mut perform: impl FnMut(Effect<O>),
     ) -> Option<Instant> {
         const { assert!(D::MAX_INPUTS > 0 && D::MAX_OUTPUTS > 0, "the queues need room") };
+
+        // The outputs of a run that has ended are dropped before any can be released.
         self.follow(replica.run(), &mut perform);
+
         let flush = |duties: &mut D, state: &S, orders: &mut _| {
             let mut outputs = Vec::new();
             duties.flush(state, orders, &mut outputs);
             self.outputs.append(&mut outputs);
+
+            // A leader without a majority gets no confirmations. Dropping single outputs would
+            // leave a silent gap, whereas the server is notified of a restart.
             if self.outputs.len() - self.confirmed > D::MAX_OUTPUTS {
                 orders.restart();
             }
         };
         let next = replica.attend_with(now, flush, |command| perform(Effect::Propose(command)));
+
         if !D::CONFIRMS_OUTPUTS {
             self.confirmed = self.outputs.len();
         }
         let confirmed = core::mem::take(&mut self.confirmed);
         self.outputs.drain(..confirmed).for_each(|output| perform(Effect::Output(output)));
+
+        // The duties may have restarted during this call.
         self.follow(replica.run(), &mut perform);
 
+        // One round confirms all outputs so far, as one round of heartbeats serves all waiting
+        // reads (Raft thesis §6.4). Later outputs need a round that begins after them.
         self.retry_at.take_if(|at| *at <= now);
         if self.in_flight == 0 && self.retry_at.is_none() && !self.outputs.is_empty() {
             self.last_round.0 += 1;
@@ -128,6 +143,8 @@ impl<O> Outbox<O> {
         if self.run.is_some() {
             perform(Effect::Ended);
         }
+
+        // Round numbers continue across runs, so a late result cannot match a new round.
         *self = Self { run, last_round: self.last_round, ..Self::default() };
         if let Some(run) = run {
             perform(Effect::Started(run));

@@ -31,10 +31,13 @@ impl<T> Pending<T> {
         if self.waiting * 2 > self.slots.len() {
             self.grow();
         }
+
+        // At least half of the slots are free, so this search ends.
         self.last += 1;
         while self.slots[self.slot(self.last)].is_some() {
             self.last += 1;
         }
+
         let slot = self.slot(self.last);
         self.slots[slot] = Some((self.last, waiting));
         Token(self.last)
@@ -42,6 +45,7 @@ impl<T> Pending<T> {
 
     /// Removes the request with this token.
     pub(crate) fn remove(&mut self, Token(token): Token) -> Option<T> {
+        // The slot may belong to a later request by now, so the whole number is compared.
         let slot = self.slot(token);
         let (_, waiting) = self.slots.get_mut(slot)?.take_if(|(number, _)| *number == token)?;
         self.waiting -= 1;
@@ -50,10 +54,14 @@ impl<T> Pending<T> {
 
     /// Removes all requests, in insertion order.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = T> + use<T> {
-        let mut waiting: Vec<_> = core::mem::take(&mut self.slots).into_iter().flatten().collect();
+        let mut slots = core::mem::take(&mut self.slots);
         self.waiting = 0;
-        waiting.sort_unstable_by_key(|(number, _)| *number);
-        waiting.into_iter().map(|(_, waiting)| waiting)
+
+        // Sorting the numbers alone keeps the sort independent of `T`, so it is compiled once.
+        let mut numbers: Vec<u64> = slots.iter().flatten().map(|(number, _)| *number).collect();
+        numbers.sort_unstable();
+        let mask = slots.len().wrapping_sub(1);
+        numbers.into_iter().filter_map(move |number| Some(slots[number as usize & mask].take()?.1))
     }
 
     fn slot(&self, number: u64) -> usize {

@@ -46,16 +46,20 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
         own: Vec<(Index, C)>,
         mut answer: impl FnMut(C, Answer<S>),
     ) -> Result<(), Violation> {
+        // Replicas stay equal only if all apply the same entries in the same order.
         if batch.first() != self.applied.next() {
             let detail = format!("{batch} after {}", self.applied);
             let invariant = "committed entries come without a gap";
             return Err(Violation { invariant, detail });
         }
+
         let mut own = own.into_iter().peekable();
         for (index, payload) in batch.iter() {
             let caller = own.next_if(|(at, _)| *at == index).map(|(_, caller)| caller);
             let result = match payload {
                 Payload::Noop => continue,
+                // The log has used this membership since it appended the entry (Raft thesis §4.1).
+                // Only the answer waited for the commit.
                 Payload::Members(_) => Answer::Operated(Outcome::Done(())),
                 Payload::Command(command) => {
                     let response = self.state.apply(index, command);
@@ -71,6 +75,8 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
         }
         assert!(own.next().is_none(), "callers wait for commands of this batch, in order");
         self.applied = batch.last();
+
+        // The batch may hold the begin command of this leader, or of its successor.
         if D::EXIST {
             self.runner.follow(&self.state);
         }
@@ -82,6 +88,8 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     /// # Errors
     /// Some entries up to `index` are not applied.
     pub fn reaches(&self, index: Index) -> Result<(), Violation> {
+        // Every write that was acknowledged before the read began is at or below the read index.
+        // Any state from there on gives a linearizable answer (Raft thesis §6.4).
         if index <= self.applied {
             return Ok(());
         }
@@ -92,6 +100,7 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     /// Answers a read that the log reported ready. Unconfirmed reads must go directly to the
     /// [state](Self::state), because the duties must not see them.
     pub fn read(&mut self, query: &S::Query) -> S::Answer {
+        // The duties come first, because they know things that are not replicated.
         let from_duties = if D::EXIST { self.runner.asked(&self.state, query) } else { None };
         from_duties.unwrap_or_else(|| self.state.read(query))
     }
@@ -101,11 +110,16 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     /// # Errors
     /// The snapshot is older than the applied index. Nothing changed.
     pub fn install(&mut self, snapshot: Snapshot, state: S) -> Result<(), Violation> {
+        // Going back would hide writes that readers have already seen.
         if snapshot.index < self.applied {
             let detail = format!("{snapshot} at {}", self.applied);
             return Err(Violation { invariant: "a snapshot does not lead back", detail });
         }
-        (self.state, self.applied) = (state, snapshot.index);
+
+        self.state = state;
+        self.applied = snapshot.index;
+
+        // The duties have not seen the commands that the snapshot skips.
         self.runner.restart(&self.state);
         Ok(())
     }
@@ -165,6 +179,7 @@ impl<S: StateMachine, D: InteractiveDuties<S>> Replica<S, D> {
     /// # Errors
     /// That run has ended. The input was dropped.
     pub fn receive(&mut self, run: Run, input: D::Input) -> Result<(), NotLeader> {
+        // An input may refer to volatile state of its run, which a later run does not have.
         let is_current = self.run() == Some(run);
         let (duties, orders) = self.runner.running().filter(|_| is_current).ok_or(NotLeader)?;
         duties.receive(&self.state, input, orders);

@@ -84,6 +84,9 @@ impl<S: StateMachine, D: Duties<S>> DutyRunner<S, D> {
         if !D::EXIST || epoch == self.epoch() {
             return;
         }
+
+        // A new leader's state may still lack entries of its predecessors, so the duties do not
+        // start with the election.
         self.phase = epoch.map_or(Phase::Over, |epoch| Phase::Begins { epoch, again: None });
         self.follow(state);
     }
@@ -92,12 +95,15 @@ impl<S: StateMachine, D: Duties<S>> DutyRunner<S, D> {
     /// accepts.
     pub(crate) fn follow(&mut self, state: &S) {
         match &self.phase {
+            // The begin command follows all earlier entries in the log. Once it is applied, the
+            // state is current and rejects the commands of earlier leaders.
             Phase::Begins { epoch, .. } if D::has_begun(state, *epoch) => {
                 let mut orders = Orders::new(*epoch, self.now);
                 let duties = D::start(state, &mut orders);
                 self.phase = Phase::On { duties, orders };
                 self.runs += 1;
             }
+            // A successor's begin command was applied, so the state rejects this run's commands.
             Phase::On { orders, .. } if !D::has_begun(state, orders.epoch()) => {
                 self.phase = Phase::Over;
             }
@@ -133,6 +139,9 @@ impl<S: StateMachine, D: Duties<S>> DutyRunner<S, D> {
         propose: impl FnMut(Bytes),
     ) -> Option<Instant> {
         self.now = now;
+
+        // The log may refuse or lose the begin command, and the duties get no answers. The command
+        // is therefore repeated until it shows in the state.
         if let Phase::Begins { epoch, again } = &mut self.phase {
             if again.is_none_or(|again| again <= now) {
                 D::begin(*epoch).into_iter().for_each(propose);
@@ -140,17 +149,23 @@ impl<S: StateMachine, D: Duties<S>> DutyRunner<S, D> {
             }
             return *again;
         }
+
         let (duties, orders) = self.running()?;
         orders.settle(now);
         while let Some(timer) = orders.take_due(now) {
             duties.fired(state, timer, orders);
         }
+
+        // Timers that were set just now get their deadlines only after the loop above. A timer
+        // without delay therefore cannot keep that loop running.
         flush(duties, state, orders);
         orders.settle(now);
         orders.proposals().for_each(propose);
         if !orders.is_restarting() {
             return orders.next();
         }
+
+        // The new run may have proposals and timers already, so the next call is due at once.
         self.restart(state);
         Some(now)
     }

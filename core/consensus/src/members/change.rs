@@ -93,28 +93,39 @@ impl Membership {
         for change in changes {
             apply_change(&mut members, change)?;
         }
-        members.sort_by_key(|member| member.node);
-        let next = Self(members);
+        let next = Self::sorted(members);
         if next == *self {
             return Err(BadChange::Unchanged);
         }
-        let (before, after) = (self.quorum(), next.quorum());
-        let (before, after) = (before.incoming(), after.incoming());
+
+        // Only a leader can change the membership, so a group without one could never be repaired.
+        let before = self.quorum().incoming().clone();
+        let after = next.quorum().incoming().clone();
         let may_lead = |node| next.member(node).is_some_and(|member| member.priority > 0);
         if !after.iter().any(may_lead) {
             return Err(BadChange::NoVoters);
         }
-        let come = after.iter().filter(|node| !before.contains(*node)).count();
-        let go = before.iter().filter(|node| !after.contains(*node)).count();
-        let is_direct = come + go <= 1;
-        if let Some(node) = self.reseated_arbiter(&next, is_direct) {
+
+        // If the voters differ by one, every old majority overlaps every new one (Raft thesis
+        // §4.1). Otherwise each could elect its own leader, so a joint step is needed (§4.3).
+        let added = after.iter().filter(|node| !before.contains(*node)).count();
+        let removed = before.iter().filter(|node| !after.contains(*node)).count();
+        let is_direct = added + removed <= 1;
+
+        // An arbiter has no log to bring into another role, and the joint roles cannot express an
+        // arbiter that joins or leaves.
+        if let Some(node) = self.misplaced_arbiter(&next, is_direct) {
             return Err(BadChange::Arbiter(node));
         }
         let next = if is_direct { next } else { self.towards(&next) };
+
+        // Arbiters enlarge the majority but store nothing. The others must be able to commit.
         if !next.quorum().is_quorum(|node| !next.is_arbiter(node)) {
             return Err(BadChange::TooManyArbiters);
         }
-        if let Some(node) = self.reborn_voter(&next) {
+
+        // These checks apply to the joint membership, which still lists the leaving voters.
+        if let Some(node) = self.replaced_voter(&next) {
             return Err(BadChange::OtherLife(node));
         }
         if next.0.len() > MAX_MEMBERS {
@@ -125,19 +136,20 @@ impl Membership {
 
     /// Finds a voter whose id votes under another incarnation in `next`. Majorities count ids, so
     /// they would treat the two incarnations as the same voter.
-    fn reborn_voter(&self, next: &Self) -> Option<NodeId> {
-        let (before, after) = (self.quorum(), next.quorum());
+    fn replaced_voter(&self, next: &Self) -> Option<NodeId> {
+        let before = self.quorum();
+        let after = next.quorum();
         let continues = |member: &&Member| {
             next.member(member.node).is_none_or(|later| member.continues_as(later))
         };
-        let mut reborn = self.0.iter().filter(|member| !continues(member));
+        let mut replaced = self.0.iter().filter(|member| !continues(member));
         let decides = |node| before.contains(node) && after.contains(node);
-        reborn.find(|member| decides(member.node)).map(|member| member.node)
+        replaced.find(|member| decides(member.node)).map(|member| member.node)
     }
 
     /// Finds a node that changes to or from the arbiter role, or an arbiter that is added or
     /// removed although `may_move` is false.
-    fn reseated_arbiter(&self, next: &Self, may_move: bool) -> Option<NodeId> {
+    fn misplaced_arbiter(&self, next: &Self, may_move: bool) -> Option<NodeId> {
         let mut arbiters =
             self.0.iter().chain(&next.0).filter(|member| member.seat == MemberRole::Arbiter);
         let is_misplaced = |node| match (self.member(node), next.member(node)) {
@@ -163,13 +175,14 @@ impl Membership {
             };
             Member { seat, ..member.clone() }
         });
+
+        // A removed voter counts among the old voters until the joint step ends. A removed learner
+        // counts nowhere, and leaves at once.
         let leaves = self.0.iter().filter(|member| {
             member.seat == MemberRole::Voter && next.member(member.node).is_none()
         });
         let leaves = leaves.map(|member| Member { seat: MemberRole::Outgoing, ..member.clone() });
-        let mut members: Vec<_> = stays.chain(leaves).collect();
-        members.sort_by_key(|member| member.node);
-        Self(members)
+        Self::sorted(stays.chain(leaves).collect())
     }
 }
 
@@ -179,8 +192,11 @@ fn apply_change(members: &mut Vec<Member>, change: &Change) -> Result<(), BadCha
     match change {
         Change::Add { node, contact } => {
             let contact = Some(contact.clone());
-            let (seat, priority) = (MemberRole::Learner, DEFAULT_PRIORITY);
-            enter(members, Member { node: *node, seat, priority, contact })?;
+
+            // A voter with an empty log would enlarge the majority before it can help to commit. A
+            // new member therefore catches up without a vote (Raft thesis §4.2.1).
+            let seat = MemberRole::Learner;
+            enter(members, Member { node: *node, seat, priority: DEFAULT_PRIORITY, contact })?;
         }
         Change::AddArbiter { node, contact } => {
             let contact = Some(contact.clone());
@@ -204,6 +220,8 @@ fn apply_change(members: &mut Vec<Member>, change: &Change) -> Result<(), BadCha
         }
         Change::Prioritise { node, priority } => {
             let position = position(*node).ok_or(BadChange::NoMember(*node))?;
+
+            // An arbiter has no log to lead with, so its priority stays 0.
             if members[position].seat == MemberRole::Arbiter {
                 return Err(BadChange::Arbiter(*node));
             }
@@ -217,6 +235,7 @@ fn apply_change(members: &mut Vec<Member>, change: &Change) -> Result<(), BadCha
 fn enter(members: &mut Vec<Member>, newcomer: Member) -> Result<(), BadChange> {
     let node = newcomer.node;
     match members.iter_mut().find(|member| member.node == node) {
+        // Another data directory has none of the member's votes and entries.
         Some(member) if !member.continues_as(&newcomer) => Err(BadChange::IsMember(node)),
         Some(member)
             if (member.seat == MemberRole::Arbiter) != (newcomer.seat == MemberRole::Arbiter) =>

@@ -22,26 +22,31 @@ impl Membership {
         contact: impl Fn(NodeId) -> Option<Contact>,
         is_responsive: impl Fn(NodeId) -> bool,
     ) -> Vec<Change> {
-        let comes = cluster.iter().filter_map(|wanted| self.admits(wanted, &contact));
-        let comes: Vec<_> = comes.collect();
-        if let Some(arbiter) = comes.iter().find(|change| change.adds_arbiter()) {
+        // Additions come first, so that a replacement can catch up before the old member leaves.
+        let additions = cluster.iter().filter_map(|wanted| self.admits(wanted, &contact));
+        let additions: Vec<_> = additions.collect();
+
+        // An arbiter cannot be part of a joint change, so it joins and leaves alone.
+        if let Some(arbiter) = additions.iter().find(|change| change.adds_arbiter()) {
             return vec![arbiter.clone()];
         }
-        if !comes.is_empty() {
-            return comes;
+        if !additions.is_empty() {
+            return additions;
         }
+
         let mut changes = Vec::new();
         for member in self.iter() {
             let node = member.node;
             let Some(wanted) = cluster.member(node).filter(|wanted| member.follows_as(wanted))
             else {
-                let goes = Change::Remove(node);
+                let removal = Change::Remove(node);
                 if member.seat == MemberRole::Arbiter {
-                    return vec![goes];
+                    return vec![removal];
                 }
-                changes.push(goes);
+                changes.push(removal);
                 continue;
             };
+
             match (member.seat, wanted.seat) {
                 (MemberRole::Learner, MemberRole::Voter) if is_responsive(node) => {
                     changes.push(Change::Promote(node));
@@ -64,6 +69,9 @@ impl Membership {
         contact: impl Fn(NodeId) -> Option<Contact>,
     ) -> Option<Change> {
         let node = wanted.node;
+
+        // A newcomer at a founder's address has lost that founder's data. It must be admitted to
+        // the cluster before a group adds it.
         let founder = || contact(node).filter(|contact| !contact.incarnation.is_newcomer());
         let contact = match self.member(node) {
             None => wanted.contact.clone().or_else(founder)?,
