@@ -57,11 +57,11 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
     /// flight are lost.
     pub(crate) fn outlook(&self, state: &State<E, I>) -> Option<Outlook> {
         let goal = self.goal.as_ref()?;
-        self.settle(goal, state.clone(), |_, _| {}).or_else(|| {
+        self.settle(goal, state.clone(), &mut |_, _| {}).or_else(|| {
             // Ignored datagrams are still in flight. Reaching the goal must not depend on them.
             let has_late = self.network == Network::Datagrams && !state.flights.is_empty();
             let all_lost = || State { flights: Vec::new(), ..state.clone() };
-            has_late.then(all_lost).and_then(|state| self.settle(goal, state, |_, _| {}))
+            has_late.then(all_lost).and_then(|state| self.settle(goal, state, &mut |_, _| {}))
         })
     }
 
@@ -77,7 +77,8 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
             all_lost.flights.remove(0);
         }
         let violating = |(state, mut commands): (_, Vec<String>)| {
-            let record = |state: &State<E, I>, next| commands.extend(self.commands(state, next));
+            let record =
+                &mut |state: &State<E, I>, next| commands.extend(self.commands(state, next));
             let outlook = self.settle(goal, state, record)?;
             matches!(outlook.end, End::Late(_)).then_some(commands)
         };
@@ -93,7 +94,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         &self,
         goal: &Goal<E>,
         state: State<E, I>,
-        mut before_move: impl FnMut(&State<E, I>, Move),
+        before_move: &mut dyn FnMut(&State<E, I>, Move),
     ) -> Option<Outlook> {
         let mut has_fired = false;
         let mut turn = Turn::new(self, state, 0);
@@ -138,9 +139,12 @@ fn next<E: Explored, I>(state: &State<E, I>) -> Option<What> {
     if !state.flights.is_empty() {
         return Some(What::Deliver(0));
     }
-    let timers = nodes.flat_map(|at| {
-        let timers = state.nodes[at].node.timers.values().enumerate();
-        timers.map(move |(position, due)| (*due, at, position))
-    });
-    timers.min().map(|(_, at, position)| What::Fire(at, position))
+    let mut timers = Vec::new();
+    for at in nodes {
+        let first = state.nodes[at].node.timers.deadlines().iter().zip(0..).min();
+        if let Some((due, position)) = first {
+            timers.push((*due, at, position));
+        }
+    }
+    timers.into_iter().min().map(|(_, at, position)| What::Fire(at, position))
 }

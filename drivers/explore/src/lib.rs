@@ -30,6 +30,7 @@ mod moves;
 mod scope;
 mod search;
 mod state;
+mod timers;
 mod trail;
 mod turn;
 mod twins;

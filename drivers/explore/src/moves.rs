@@ -76,8 +76,8 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
                 continue;
             };
             if left.timeouts > 0 {
-                let first = node.timers.values().min();
-                for (position, due) in node.timers.values().enumerate() {
+                let first = node.timers.deadlines().iter().min();
+                for (position, due) in node.timers.deadlines().iter().enumerate() {
                     if !self.is_timed || Some(due) == first {
                         may(What::Fire(at, position), Some(node));
                     }
@@ -186,10 +186,7 @@ impl<E: Explored, I: Folds<E>> Turn<'_, E, I> {
 
     /// Fires a timer. In timed mode, advances the clock to its deadline unless that has passed.
     fn fire(&mut self, at: usize, position: usize) -> Result<(), Violation> {
-        let timers = &mut self.state.node(at).timers;
-        let (timer, due) =
-            timers.iter().nth(position).map(|(timer, due)| (*timer, *due)).expect("it is set");
-        timers.remove(&timer);
+        let (timer, due) = self.state.node(at).timers.take(position);
         if self.is_timed {
             self.state.now = self.state.now.max(due);
         }

@@ -1,6 +1,5 @@
 //! The scope of a search: a few nodes, their users' requests, and a fault budget.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::Hash;
 use std::str::FromStr;
@@ -9,6 +8,7 @@ use std::sync::Arc;
 use synod_engine::{Engine, HeldQueue, Instant, Invariants, NodeId};
 
 use crate::state::{Node, Slot, State};
+use crate::timers::TimerList;
 use crate::turn::Turn;
 
 /// An engine whose states can be hashed and shared between threads.
@@ -168,7 +168,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
             let node = Node {
                 engine: None,
                 survivor,
-                timers: BTreeMap::new(),
+                timers: TimerList::new(),
                 unsynced: None,
                 held: HeldQueue::default(),
             };

@@ -1,6 +1,5 @@
 //! The state of a cluster, reduced to the data that determines its future.
 
-use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::hash::{BuildHasher as _, Hash, Hasher};
 use std::sync::Arc;
@@ -8,6 +7,7 @@ use std::sync::Arc;
 use synod_engine::{Class, Effect, Engine, HeldQueue, Instant, Message as _, NodeId, Violation};
 
 use crate::scope::{Budget, Explored, Network, Scope};
+use crate::timers::{TimerList, in_firing_order};
 
 /// A state of the cluster. Equal ones have the same future, and equal [prints](Self::print).
 #[derive(Clone)]
@@ -42,7 +42,7 @@ pub(crate) struct Node<E: Engine> {
     /// The engine as rebuilt from its durable records after a crash. `None` if no crash is left in
     /// the budget.
     pub(crate) survivor: Option<Arc<E>>,
-    pub(crate) timers: BTreeMap<E::Timer, Instant>,
+    pub(crate) timers: TimerList<E::Timer>,
     /// The unsynced records of a stalled disk; `None` for a disk that syncs immediately.
     pub(crate) unsynced: Option<Vec<E::Record>>,
     pub(crate) held: HeldQueue<Effect<E>>,
@@ -108,14 +108,12 @@ impl<E: Explored> Node<E> {
             }
             match timers {
                 Timers::Idle => {}
-                Timers::Set => self.timers.keys().for_each(|timer| timer.hash(hasher)),
+                Timers::Set => self.timers.names().iter().for_each(|timer| timer.hash(hasher)),
                 Timers::Timed => {
                     // For overdue timers, only the order matters.
-                    let mut timers: Vec<_> =
-                        self.timers.iter().map(|(earlier, due)| (due, earlier)).collect();
-                    timers.sort_unstable();
                     let mut before = None;
-                    for (due, timer) in timers {
+                    for (due, position) in in_firing_order(self.timers.deadlines()) {
+                        let timer = self.timers.names()[position];
                         (timer, due.since(now), before.replace(due) == Some(due)).hash(hasher);
                     }
                 }

@@ -108,20 +108,11 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         while at < commands.len() && state.broken.is_none() {
             let mut moves = Vec::new();
             self.moves(&state, &mut moves);
-            let as_commands = |step: &Move| self.commands(&state, *step);
-            // `hold` and what follows it are one move.
-            let fits = |step: &&Move| commands[at..].starts_with(&as_commands(step));
-            let Some(step) = moves.iter().filter(fits).max_by_key(|step| as_commands(step).len())
-            else {
-                let moves = moves.iter().filter(|step| !step.stalls);
-                let mut possible: Vec<_> = moves.flat_map(as_commands).collect();
-                possible.sort();
-                possible.dedup();
-                return Err(Impossible { command: at, possible });
-            };
+            let as_commands = |step| self.commands(&state, step);
+            let step = find_move(&moves, &as_commands, commands, at)?;
             let mut turn = Turn::new(self, state.clone(), 0);
             turn.lines = Some(Vec::new());
-            turn.make(*step);
+            turn.make(step);
             let words = as_commands(step);
             at += words.len();
             told.push((words.join(", "), turn.lines.take().unwrap_or_default()));
@@ -151,7 +142,7 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
                 (state.flights[step].link.1.into(), vec![format!("drop {}", flight(step))])
             }
             What::Fire(at, position) => {
-                let timer = state.nodes[at].node.timers.keys().nth(position).expect("it is set");
+                let timer = state.nodes[at].node.timers.names()[position];
                 (at, vec![format!("tick {} {timer:?}", id(at)).to_lowercase()])
             }
             What::Ask(at, number) => {
@@ -166,4 +157,23 @@ impl<E: Explored, I: Folds<E>> Scope<E, I> {
         }
         commands
     }
+}
+
+/// Finds the move that `commands` name at index `at`.
+fn find_move(
+    moves: &[Move],
+    as_commands: &dyn Fn(Move) -> Vec<String>,
+    commands: &[String],
+    at: usize,
+) -> Result<Move, Impossible> {
+    // `hold` and what follows it are one move.
+    let fitting =
+        moves.iter().copied().filter(|step| commands[at..].starts_with(&as_commands(*step)));
+    fitting.max_by_key(|step| as_commands(*step).len()).ok_or_else(|| {
+        let moves = moves.iter().copied().filter(|step| !step.stalls);
+        let mut possible: Vec<_> = moves.flat_map(as_commands).collect();
+        possible.sort();
+        possible.dedup();
+        Impossible { command: at, possible }
+    })
 }

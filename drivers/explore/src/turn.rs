@@ -10,6 +10,7 @@ use synod_engine::{
 
 use crate::scope::{Explored, Folds, Network, Scope};
 use crate::state::{Flight, State};
+use crate::timers::TimerList;
 
 /// A state transition in progress.
 pub(crate) struct Turn<'a, E: Explored, I> {
@@ -102,7 +103,7 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
     pub(crate) fn crash(&mut self, at: usize) -> Sound {
         let node = self.state.node(at);
         (node.engine, node.unsynced, node.held) = (None, None, Default::default());
-        node.timers.clear();
+        node.timers = TimerList::new();
         if self.scope.network != Network::Datagrams {
             let end = at as u8;
             self.state.flights.retain(|flight| flight.link.0 != end && flight.link.1 != end);
@@ -180,10 +181,10 @@ impl<'a, E: Explored, I: Folds<E>> Turn<'a, E, I> {
                 }
             }
             Effect::SetTimer { timer, after } => {
-                node.timers.insert(timer, now + after);
+                node.timers.set(timer, now + after);
             }
             Effect::CancelTimer(timer) => {
-                node.timers.remove(&timer);
+                node.timers.cancel(&timer);
             }
             Effect::AbortTask(task) => {
                 node.held

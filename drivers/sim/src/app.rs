@@ -6,7 +6,8 @@ use bytes::Bytes;
 use synod_engine::{Blob, Engine, Incarnation, Input, NodeId, TaskId, Token, Violation};
 
 use crate::blobs::{self, Pieces};
-use crate::node::Body;
+use crate::node::Node;
+use crate::payloads::{Payload, Payloads};
 use crate::world::{Later, World};
 use crate::{ClientId, Rng};
 
@@ -68,22 +69,23 @@ pub struct Caller {
 
 /// An [`App`]'s access to its node for the duration of one callback.
 pub struct AppContext<'a, E: Engine, A: App<E>> {
-    pub(crate) index: u32,
-    pub(crate) body: &'a mut Body<E>,
-    pub(crate) world: &'a mut World<E, A>,
+    pub(crate) node: &'a mut Node,
+    pub(crate) world: &'a mut World,
+    pub(crate) records: &'a [E::Record],
+    pub(crate) payloads: &'a mut Payloads<E, A>,
 }
 
 impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
     /// This node.
     #[must_use]
     pub fn node(&self) -> NodeId {
-        self.body.id
+        self.node.id
     }
 
     /// The number of times that this node has started.
     #[must_use]
     pub fn start_count(&self) -> u32 {
-        self.body.start_count
+        self.node.start_count
     }
 
     /// Virtual time since the run began.
@@ -99,14 +101,17 @@ impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
 
     /// Queues an input for the engine.
     pub fn submit(&mut self, input: Input<E>) {
-        self.body.inbox.push_back(input);
+        self.node.inbox.push_back(self.payloads.store_input(input));
     }
 
     /// Queues an input for the engine after a delay, unless the node crashes first.
     pub fn submit_after(&mut self, after: Duration, input: Input<E>) {
-        let start_count = self.body.start_count;
-        self.world
-            .later(after.as_nanos() as u64, Later::Input { node: self.index, start_count, input });
+        let input = self.payloads.store_input(input);
+        let start_count = self.node.start_count;
+        self.world.later(
+            after.as_nanos() as u64,
+            Later::Input { node: self.node.index, start_count, input },
+        );
     }
 
     /// Queues a request for the engine.
@@ -116,23 +121,29 @@ impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
 
     /// Calls [`App::alarm`] after a delay, unless the node crashes first.
     pub fn alarm(&mut self, after: Duration, tag: u64) {
-        let start_count = self.body.start_count;
-        self.world
-            .later(after.as_nanos() as u64, Later::Alarm { node: self.index, start_count, tag });
+        let start_count = self.node.start_count;
+        self.world.later(
+            after.as_nanos() as u64,
+            Later::Alarm { node: self.node.index, start_count, tag },
+        );
     }
 
     /// Answers a client. The answer may be delayed or lost.
     pub fn answer(&mut self, caller: Caller, answer: A::Answer) {
-        self.world.answer(caller, answer);
+        if let Some(delay) = self.world.client_delay() {
+            let answer = self.payloads.store(Payload::Answer(answer));
+            self.world.later(delay, Later::Answer { caller, answer });
+        }
     }
 
     /// Writes a blob. [`App::written`] is called once it is durable; a crash before that loses it.
     pub fn write_blob(&mut self, pieces: impl IntoIterator<Item = Bytes>) -> Blob {
         let pieces: Pieces = pieces.into_iter().collect();
         let blob = blobs::handle(self.world.rng.disk.bits(), &pieces);
-        let start_count = self.body.start_count;
-        let after = self.world.sync_time(&self.body.disk);
-        self.world.later(after, Later::Written { node: self.index, start_count, blob, pieces });
+        let start_count = self.node.start_count;
+        let after = self.world.sync_time(&self.node.disk);
+        self.world
+            .later(after, Later::Written { node: self.node.index, start_count, blob, pieces });
         blob
     }
 
@@ -140,20 +151,20 @@ impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
     pub fn store_blob(&mut self, pieces: impl IntoIterator<Item = Bytes>) -> Blob {
         let pieces: Pieces = pieces.into_iter().collect();
         let blob = blobs::handle(self.world.rng.disk.bits(), &pieces);
-        self.body.blobs.insert(blob, pieces);
+        self.node.blobs.insert(blob, pieces);
         blob
     }
 
     /// The bytes of a durable blob of this node.
     #[must_use]
     pub fn blob(&self, blob: Blob) -> Option<&Pieces> {
-        self.body.blobs.get(blob)
+        self.node.blobs.get(blob)
     }
 
     /// Sets the incarnations that this node expects of its peers, replacing the previous list. For
     /// an unlisted peer, the node expects the first incarnation it met.
-    pub fn contacts(&mut self, contacts: impl Iterator<Item = (NodeId, Incarnation)>) {
-        self.world.set_contacts(self.index, contacts);
+    pub fn contacts(&mut self, mut contacts: impl Iterator<Item = (NodeId, Incarnation)>) {
+        self.world.set_contacts(self.node.index, &mut contacts);
     }
 
     /// This node's durable records from `first` to `last`. Record 1 is the first that the running
@@ -161,18 +172,18 @@ impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
     /// them.
     #[must_use]
     pub fn records(&self, first: u64, last: u64) -> Option<&[E::Record]> {
-        self.body.disk.counted(first, last)
+        self.records.get(self.node.disk.counted(first, last)?)
     }
 
     /// Whether this node's disk is nearly full. If so, writes that can be refused must be refused.
     #[must_use]
     pub fn disk_is_full(&self) -> bool {
-        self.body.disk.is_full(self.world.now)
+        self.node.disk.is_full(self.world.now)
     }
 
     /// Adds an action of this node to the narrative, if the run is narrated: "took over".
     pub fn narrate(&mut self, what: std::fmt::Arguments<'_>) {
-        self.world.trace.narrate(self.world.now, Some(self.body.id), what);
+        self.world.trace.narrate(self.world.now, Some(self.node.id), what);
     }
 
     /// Counts a coverage point.

@@ -1,13 +1,28 @@
 //! A node's simulated disk: written records, syncs, and the records that survive a crash.
 
+use std::ops::Range;
+
 use synod_engine::{Blob, Position, Record};
+
+/// The answers of a record's [`Record`] methods. The disk needs nothing else of its contents.
+#[derive(Clone, Copy)]
+pub(crate) struct RecordInfo {
+    checkpoint: Option<u64>,
+    pub(crate) blob: Option<Blob>,
+}
+
+impl RecordInfo {
+    pub(crate) fn of(record: &impl Record) -> Self {
+        Self { checkpoint: record.checkpoint(), blob: record.blob() }
+    }
+}
 
 /// Records in write order, starting with the oldest that the newest safe checkpoint keeps.
 ///
 /// Positions count all records ever written to this disk and not lost. They continue across
 /// restarts.
-pub(crate) struct Disk<R> {
-    records: Vec<R>,
+pub(crate) struct Disk {
+    records: Vec<RecordInfo>,
     /// The position of the first of `records`.
     first: u64,
     /// The position before the record that the running engine numbers 1.
@@ -43,7 +58,7 @@ pub(crate) struct Loss {
     pub(crate) lost: u64,
 }
 
-impl<R: Record> Disk<R> {
+impl Disk {
     pub(crate) fn new(latency: u64, lie_ppm: u32) -> Self {
         Self {
             records: Vec::new(),
@@ -63,7 +78,7 @@ impl<R: Record> Disk<R> {
     }
 
     /// All records, starting with the oldest that the newest safe checkpoint keeps.
-    pub(crate) fn records(&self) -> &[R] {
+    pub(crate) fn records(&self) -> &[RecordInfo] {
         &self.records
     }
 
@@ -72,38 +87,41 @@ impl<R: Record> Disk<R> {
         self.counted_from = self.first;
     }
 
-    /// The durable records from `first` to `last`, in the running engine's numbering. `None` if any
-    /// is missing.
-    pub(crate) fn counted(&self, first: u64, last: u64) -> Option<&[R]> {
+    /// The offsets of the durable records from `first` to `last`, in the running engine's numbering.
+    /// `None` if any is missing.
+    pub(crate) fn counted(&self, first: u64, last: u64) -> Option<Range<usize>> {
         let from = (self.counted_from + first - 1).checked_sub(self.first)?;
         let to = self.counted_from + last;
-        let place = |position: u64| (position - self.first) as usize;
-        if to > self.reported_synced { None } else { self.records.get(from as usize..place(to)) }
+        (to <= self.reported_synced).then(|| from as usize..(to - self.first) as usize)
     }
 
-    pub(crate) fn write(&mut self, record: R) {
-        if record.checkpoint().is_some() {
+    pub(crate) fn write(&mut self, record: RecordInfo) {
+        if record.checkpoint.is_some() {
             self.checkpoints.push(self.written().0);
         }
         self.records.push(record);
     }
 
     /// The position after all written records.
+    #[inline]
     pub(crate) fn written(&self) -> Position {
         Position(self.first + self.records.len() as u64)
     }
 
     /// The position up to which records are reported durable.
+    #[inline]
     pub(crate) fn durable(&self) -> Position {
         Position(self.reported_synced)
     }
 
     /// Whether everything written has been reported durable.
+    #[inline]
     pub(crate) fn is_clean(&self) -> bool {
         self.reported_synced == self.written().0
     }
 
     /// Begins a sync of everything written, unless one is under way or nothing is to do.
+    #[inline]
     pub(crate) fn begin_sync(&mut self) -> bool {
         if self.is_clean() || self.syncing.is_some() {
             return false;
@@ -118,15 +136,15 @@ impl<R: Record> Disk<R> {
         self.syncing.is_some() && self.sync == sync
     }
 
-    /// The records that become durable when the current sync ends, or when `survivors` at-risk
-    /// records survive a crash.
-    pub(crate) fn to_come(&self, survivors: Option<u64>) -> Vec<R> {
+    /// The offsets of the records that become durable when the current sync ends, or when
+    /// `survivors` at-risk records survive a crash.
+    pub(crate) fn to_come(&self, survivors: Option<u64>) -> Range<usize> {
         let upto = match survivors {
             Some(survivors) => (self.safe + survivors).min(self.written().0),
             None => self.syncing.unwrap_or(self.reported_synced),
         };
         let place = |position: u64| (position - self.first) as usize;
-        self.records.get(place(self.reported_synced)..place(upto)).unwrap_or_default().to_vec()
+        place(self.reported_synced)..place(upto)
     }
 
     /// Completes the sync and reports its records durable. With `lie`, a crash can still lose them.
@@ -145,13 +163,13 @@ impl<R: Record> Disk<R> {
         let Some(newest) = self.checkpoints.drain(..safe).next_back() else {
             return Vec::new();
         };
-        let keeps = self.records[(newest - self.first) as usize].checkpoint().unwrap_or(0);
+        let keeps = self.records[(newest - self.first) as usize].checkpoint.unwrap_or(0);
         let oldest = newest.saturating_sub(keeps).max(self.first);
         let dead = (oldest - self.first) as usize;
         self.first = oldest;
         let dropped: Vec<Blob> =
-            self.records.drain(..dead).filter_map(|record| record.blob()).collect();
-        let kept = |blob: &Blob| self.records.iter().any(|record| record.blob() == Some(*blob));
+            self.records.drain(..dead).filter_map(|record| record.blob).collect();
+        let kept = |blob: &Blob| self.records.iter().any(|record| record.blob == Some(*blob));
         dropped.into_iter().filter(|blob| !kept(blob)).collect()
     }
 
@@ -185,6 +203,7 @@ impl<R: Record> Disk<R> {
     }
 
     /// Whether the disk is so full that only records needed for voting may be written.
+    #[inline]
     pub(crate) fn is_full(&self, now: u64) -> bool {
         self.full_until > now
     }

@@ -1,13 +1,12 @@
 //! Handlers for scheduled events: messages, syncs, links and deferred actions.
 
-use synod_engine::{Engine, Input, Invariants, LinkState, Message as _};
+use synod_engine::LinkState;
 
-use crate::app::{App, AppContext, Caller};
-use crate::journal::Entry;
+use crate::driver::{AnyInput, Driver, ToApp, ToWorkload};
+use crate::journal::Note;
 use crate::links::Route;
 use crate::queue::Due;
-use crate::sim::Sim;
-use crate::workload::{ClientId, Outside, Workload};
+use crate::workload::ClientId;
 use crate::world::{Flight, Later};
 
 /// Retry interval for a blob write on a stalled disk.
@@ -16,13 +15,7 @@ const DISK_RETRY_NANOS: u64 = 100_000_000;
 /// Maximum number of inputs queued for a node. Further messages are lost.
 const MAX_INBOX: usize = 10_000;
 
-impl<E, A, I, W> Sim<E, A, I, W>
-where
-    E: Engine,
-    A: App<E>,
-    I: Invariants<E>,
-    W: Workload<E, A>,
-{
+impl Driver<'_> {
     pub(crate) fn see_to(&mut self, due: Due) {
         match due {
             Due::Deliver(slot) => {
@@ -45,34 +38,29 @@ where
             Due::FaultKind(kind) => self.inject(kind),
             Due::Client(client) => {
                 self.world.event(u32::MAX, u64::from(client));
-                let mut outside = Outside { world: &mut self.world };
-                self.workload.woken(&mut outside, ClientId(client));
+                self.subject.call_workload(self.world, ToWorkload::Woken(ClientId(client)));
             }
         }
     }
 
-    fn deliver(&mut self, id: u64, flight: Flight<E>) {
+    fn deliver(&mut self, id: u64, flight: Flight) {
         let Flight { from, to, route, generation, message, attachment } = flight;
         let node = &mut self.nodes[to as usize];
         let arrives = match route {
-            Route::Datagram => node.engine.is_some(),
+            Route::Datagram => node.is_up,
             Route::Ordered { session, .. } => self.world.links.session(to, from) == Some(session),
         };
-        let is_full = node.body.disk.is_full(self.world.now) && message.fills_disk();
+        let is_full = node.disk.is_full(self.world.now) && message.fills_disk;
         let is_refused = self.world.network.refuses(to, from);
-        let is_strange = message.counts() && !self.world.network.knows(to, from);
+        let is_strange = message.counts && !self.world.network.knows(to, from);
         let is_late = self.world.network.generation(from, to) != generation;
         let is_lost = !arrives || is_full || is_refused || is_strange || is_late;
-        let ids = &self.world.ids;
-        self.world.journal.add(|| {
-            let (from, to, message) = (ids[from as usize], ids[to as usize], message.clone());
-            match is_lost || node.body.inbox.len() >= MAX_INBOX {
-                true => Entry::Lost { id, from, to, message },
-                false => Entry::Delivered { id, from, to, message },
-            }
-        });
+
+        let sender = self.world.ids[from as usize];
+        let receiver = node.id;
+        let message = message.slot;
         if is_lost {
-            self.world.counts.lost += 1;
+            self.discard_lost(id, sender, receiver, message);
             if is_refused {
                 self.world.sometimes.reached("emptied founder refused");
             } else if is_strange {
@@ -83,21 +71,21 @@ where
             }
             return;
         }
-        if node.body.inbox.len() >= MAX_INBOX {
+        if node.inbox.len() >= MAX_INBOX {
+            self.discard_lost(id, sender, receiver, message);
             return self.turn_away(from, to, route);
         }
+
         self.world.counts.delivered += 1;
         if let Some((blob, pieces)) = attachment.map(|attachment| *attachment) {
-            node.body.blobs.insert(blob, pieces);
+            node.blobs.insert(blob, pieces);
         }
-        let from = self.world.ids[from as usize];
-        self.give(to, Input::Message { from, message });
+        self.note(message, |message| Note::Delivered { id, from: sender, to: receiver, message });
+        self.give(to, AnyInput::Message { from: sender, message });
     }
 
-    /// Drops a message because the inbox is full. For an ordered message, this also ends the
-    /// session.
+    /// Reports that a full inbox dropped a message. For an ordered message, this ends the session.
     fn turn_away(&mut self, from: u32, to: u32, route: Route) {
-        self.world.counts.lost += 1;
         self.world.sometimes.reached("inbox full");
         match route {
             Route::Datagram => {}
@@ -110,11 +98,13 @@ where
     }
 
     /// Passes an input to a node, if it is up.
-    pub(crate) fn give(&mut self, node: u32, input: Input<E>) {
-        let it = &mut self.nodes[node as usize];
-        if it.engine.is_some() {
-            it.body.inbox.push_back(input);
+    pub(crate) fn give(&mut self, node: u32, input: AnyInput) {
+        let state = &mut self.nodes[node as usize];
+        if state.is_up {
+            state.inbox.push_back(input);
             self.pump(node);
+        } else {
+            self.discard(input.slot());
         }
     }
 
@@ -128,7 +118,7 @@ where
 
     fn reconnect(&mut self, link: u32) {
         let [a, b] = self.world.links.get(link).ends;
-        let up = |node: u32| self.nodes[node as usize].engine.is_some();
+        let up = |node: u32| self.nodes[node as usize].is_up;
         let network = &self.world.network;
         let possible = up(a)
             && up(b)
@@ -145,67 +135,61 @@ where
 
     fn notify_link(&mut self, node: u32, peer: u32, state: LinkState) {
         let peer = self.world.ids[peer as usize];
-        self.give(node, Input::Link { peer, state });
+        self.give(node, AnyInput::Link { peer, state });
     }
 
     /// Performs a deferred action once its node is not busy.
-    pub(crate) fn put_off(&mut self, later: Later<E, A>) {
-        let later = match later {
-            Later::Answer { caller, answer } => return self.answered(caller, answer),
-            later => later,
-        };
-        let node = match &later {
+    pub(crate) fn put_off(&mut self, later: Later) {
+        let (node, is_stale) = match later {
+            Later::Answer { caller, answer } => {
+                self.world.event(u32::MAX, caller.call);
+                return self
+                    .subject
+                    .call_workload(self.world, ToWorkload::Answered(caller, answer));
+            }
             Later::Input { node, start_count, .. }
             | Later::Alarm { node, start_count, .. }
             | Later::Written { node, start_count, .. } => {
-                if self.nodes[*node as usize].body.start_count != *start_count {
-                    return;
-                }
-                *node
+                (node, self.nodes[node as usize].start_count != start_count)
             }
-            Later::Call { node, .. } => *node,
-            Later::Answer { .. } => return,
+            Later::Call { node, .. } => (node, false),
         };
-        let it = &mut self.nodes[node as usize];
-        let Some(app) = &mut it.app else { return };
-        if it.body.busy_until > self.world.now {
+        let state = &mut self.nodes[node as usize];
+        if is_stale || !state.is_up {
+            return self.discard(later.slot());
+        }
+
+        if state.busy_until > self.world.now {
             // Under manual control, the tasks of a paused node wait without a deadline.
             let is_manual = self.world.manual.is_some();
-            let rest = if is_manual { 0 } else { it.body.busy_until - self.world.now };
+            let rest = if is_manual { 0 } else { state.busy_until - self.world.now };
             return self.world.later(rest, later);
         }
-        if matches!(later, Later::Written { .. }) && !it.body.disk.works(self.world.now) {
+        if matches!(later, Later::Written { .. }) && !state.disk.works(self.world.now) {
             return self.world.later(DISK_RETRY_NANOS, later);
         }
         self.world.event(node, 1);
-        let mut context = AppContext { index: node, body: &mut it.body, world: &mut self.world };
         match later {
-            Later::Input { input, .. } => context.submit(input),
-            Later::Alarm { tag, .. } => app.alarm(&mut context, tag),
+            Later::Input { input, .. } => state.inbox.push_back(input),
+            Later::Alarm { tag, .. } => self.call_app(node, ToApp::Alarm(tag)),
             Later::Written { blob, pieces, .. } => {
-                context.body.blobs.insert(blob, pieces);
-                app.written(&mut context, blob);
+                state.blobs.insert(blob, pieces);
+                self.call_app(node, ToApp::Written(blob));
             }
-            Later::Call { caller, call, .. } => app.call(&mut context, caller, call),
+            Later::Call { call, .. } => self.call_app(node, ToApp::Stored(call)),
             Later::Answer { .. } => unreachable!("answers go to clients"),
         }
         self.pump(node);
     }
 
-    fn answered(&mut self, caller: Caller, answer: A::Answer) {
-        self.world.event(u32::MAX, caller.call);
-        let mut outside = Outside { world: &mut self.world };
-        self.workload.answered(&mut outside, caller.client, caller.call, answer);
-    }
-
     /// Makes a node process its timers and its inbox.
     fn wake(&mut self, node: u32) {
-        let body = &mut self.nodes[node as usize].body;
-        if body.armed != self.world.now {
+        let state = &mut self.nodes[node as usize];
+        if state.armed != self.world.now {
             return;
         }
-        body.armed = u64::MAX;
-        if body.busy_until > self.world.now {
+        state.armed = u64::MAX;
+        if state.busy_until > self.world.now {
             return self.arm(node);
         }
         self.release(node);
@@ -214,12 +198,12 @@ where
 
     /// A sync ends.
     fn synced(&mut self, node: u32, sync: u32) {
-        let it = &mut self.nodes[node as usize];
-        if !it.body.disk.is_syncing(sync) || it.body.disk.never_syncs {
+        let state = &mut self.nodes[node as usize];
+        if !state.disk.is_syncing(sync) || state.disk.never_syncs {
             return;
         }
-        if it.body.disk.stalled_until > self.world.now {
-            let at = it.body.disk.stalled_until;
+        if state.disk.stalled_until > self.world.now {
+            let at = state.disk.stalled_until;
             return self.world.queue.push(at, Due::Synced { node, sync });
         }
         if self.world.rng.disk.chance(self.world.faults.failing_sync_ppm) {
@@ -229,24 +213,23 @@ where
             return self.restart_later(node);
         }
         self.made_durable(node, None);
-        let it = &mut self.nodes[node as usize];
-        let lie = self.world.rng.disk.chance(it.body.disk.lie_ppm);
-        for blob in it.body.disk.end_sync(lie) {
-            it.body.blobs.remove(blob);
-        }
-        let durable = it.body.disk.durable();
+        let state = &mut self.nodes[node as usize];
+        let lie = self.world.rng.disk.chance(state.disk.lie_ppm);
+        self.end_sync(node, lie);
+        let state = &self.nodes[node as usize];
+        let durable = state.disk.durable();
         self.world.counts.syncs += 1;
         self.world.event(node, durable.0);
         let lied = if lie { " (a lie)" } else { "" };
         self.world.trace.log(
             self.world.now,
-            Some(it.body.id),
+            Some(state.id),
             format_args!("durable up to {}{lied}", durable.0),
         );
         self.begin_sync(node);
-        let body = &mut self.nodes[node as usize].body;
-        body.durable_news = true;
-        if body.busy_until > self.world.now {
+        let state = &mut self.nodes[node as usize];
+        state.durable_news = true;
+        if state.busy_until > self.world.now {
             self.arm(node);
         } else {
             self.release(node);
@@ -254,22 +237,35 @@ where
         }
     }
 
+    /// Completes a sync, and drops the records and blobs that a checkpoint has replaced.
+    pub(crate) fn end_sync(&mut self, node: u32, lie: bool) {
+        let state = &mut self.nodes[node as usize];
+        let written = state.disk.records().len();
+        for blob in state.disk.end_sync(lie) {
+            state.blobs.remove(blob);
+        }
+        let dropped = written - state.disk.records().len();
+        if dropped > 0 {
+            self.subject.keep_records(node, dropped..written);
+        }
+    }
+
     /// Begins a sync, if there is something to sync.
     pub(crate) fn begin_sync(&mut self, node: u32) {
-        let body = &mut self.nodes[node as usize].body;
-        if body.disk.begin_sync() {
-            let takes = self.world.sync_time(&body.disk);
-            let due = Due::Synced { node, sync: body.disk.sync };
+        let state = &mut self.nodes[node as usize];
+        if state.disk.begin_sync() {
+            let takes = self.world.sync_time(&state.disk);
+            let due = Due::Synced { node, sync: state.disk.sync };
             self.world.queue.push(self.world.now + takes, due);
         }
     }
 
     /// Performs the held effects whose records are now durable.
     pub(crate) fn release(&mut self, node: u32) {
-        self.nodes[node as usize].body.durable_news = false;
+        self.nodes[node as usize].durable_news = false;
         while let Some(held) = {
-            let body = &mut self.nodes[node as usize].body;
-            body.held.release(body.disk.durable())
+            let state = &mut self.nodes[node as usize];
+            state.held.release(state.disk.durable())
         } {
             self.perform_held(node, held);
         }

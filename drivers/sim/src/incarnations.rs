@@ -56,6 +56,7 @@ impl Incarnations {
         }
     }
 
+    #[inline]
     fn times(&self, node: u32) -> u64 {
         self.wiped.get(&node).map_or(0, |wiped| wiped.times)
     }
@@ -90,6 +91,7 @@ impl Incarnations {
 
     /// Whether `observer` refuses all messages from `node`, which was emptied but is not marked as
     /// a newcomer.
+    #[inline]
     pub(crate) fn refuses(&self, observer: u32, node: u32) -> bool {
         let is_emptied =
             self.wiped.get(&node).is_some_and(|wiped| !wiped.incarnation.is_newcomer());
@@ -97,6 +99,7 @@ impl Incarnations {
     }
 
     /// A counter that changes when either node is wiped.
+    #[inline]
     pub(crate) fn generation(&self, a: u32, b: u32) -> u64 {
         self.times(a) + self.times(b)
     }

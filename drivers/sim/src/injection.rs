@@ -5,6 +5,7 @@ use std::time::Duration;
 use synod_engine::{Engine, Invariants, NodeId};
 
 use crate::app::App;
+use crate::driver::Driver;
 use crate::faults::{Mix, Span};
 use crate::queue::{Due, FaultKind};
 use crate::restart::Wipe;
@@ -21,35 +22,35 @@ where
     /// Crashes a node. It loses its records that are not durable, except for a random prefix.
     pub fn crash(&mut self, node: NodeId) {
         if let Some(node) = self.world.index(node) {
-            self.crash_now(node, "crash");
+            self.driver().crash_now(node, "crash");
         }
     }
 
     /// Starts a node that is down.
     pub fn restart(&mut self, node: NodeId) {
         if let Some(node) = self.world.index(node) {
-            self.start(node);
+            self.driver().start(node);
         }
     }
 
     /// Pauses a node for `length`.
     pub fn pause(&mut self, node: NodeId, length: Duration) {
         if let Some(node) = self.world.index(node) {
-            self.pause_now(node, length.as_nanos() as u64);
+            self.driver().pause_now(node, length.as_nanos() as u64);
         }
     }
 
     /// No sync of this node's disk ends for this long.
     pub fn stall_disk(&mut self, node: NodeId, length: Duration) {
         if let Some(node) = self.world.index(node) {
-            self.stall_now(node, length.as_nanos() as u64);
+            self.driver().stall_now(node, length.as_nanos() as u64);
         }
     }
 
     /// No sync of this node's disk ends from here on, until [`calm`](Self::calm).
     pub fn never_sync(&mut self, node: NodeId) {
         if let Some(node) = self.world.index(node) {
-            self.nodes[node as usize].body.disk.never_syncs = true;
+            self.nodes[node as usize].disk.never_syncs = true;
         }
     }
 
@@ -57,7 +58,7 @@ where
     /// [`AppContext::disk_is_full`](crate::AppContext::disk_is_full) returns true.
     pub fn fill_disk(&mut self, node: NodeId, length: Duration) {
         if let Some(node) = self.world.index(node) {
-            self.fill_now(node, length.as_nanos() as u64);
+            self.driver().fill_now(node, length.as_nanos() as u64);
         }
     }
 
@@ -68,7 +69,8 @@ where
     /// [notified](crate::AppContext::contacts) of it.
     pub fn wipe(&mut self, node: NodeId, wipe: Wipe, config: E::Config) {
         if let Some(node) = self.world.index(node) {
-            self.wipe_now(node, wipe, config);
+            self.typed.nodes[node as usize].config = config;
+            self.driver().wipe_now(node, wipe);
         }
     }
 
@@ -83,7 +85,7 @@ where
     /// pause.
     pub fn set_pace(&mut self, node: NodeId, drift_ppm: i32) {
         if let Some(node) = self.world.index(node) {
-            self.set_pace_now(node, drift_ppm);
+            self.driver().set_pace_now(node, drift_ppm);
         }
     }
 
@@ -96,54 +98,64 @@ where
     /// Stops all faults, heals the network and all disks, and restarts stopped nodes. The
     /// protocol's liveness guarantees must hold from now on.
     pub fn calm(&mut self) {
+        self.driver().calm();
+    }
+
+    /// [Stops all faults](Self::calm) among the `core` nodes. The other nodes stay down, or up and partitioned, until the next `calm`.
+    pub fn calm_core(&mut self, core: &[NodeId], others_are_up: bool) {
+        self.driver().calm_core(core, others_are_up);
+    }
+}
+
+impl Driver<'_> {
+    fn calm(&mut self) {
         self.world.faults.stop();
         self.world.trace.narrate(self.world.now, None, format_args!("All faults stopped"));
         self.heal();
         for node in 0..self.nodes.len() as u32 {
-            let body = &mut self.nodes[node as usize].body;
-            body.is_gone = false;
-            body.disk.lie_ppm = 0;
-            body.disk.stalled_until = 0;
-            body.disk.full_until = 0;
-            body.disk.never_syncs = false;
-            let due = Due::Synced { node, sync: body.disk.sync };
-            self.world.queue.push(self.world.now + body.disk.latency, due);
-            body.busy_until = body.busy_until.min(self.world.now);
+            let state = &mut self.nodes[node as usize];
+            state.is_gone = false;
+            state.disk.lie_ppm = 0;
+            state.disk.stalled_until = 0;
+            state.disk.full_until = 0;
+            state.disk.never_syncs = false;
+            let due = Due::Synced { node, sync: state.disk.sync };
+            self.world.queue.push(self.world.now + state.disk.latency, due);
+            state.busy_until = state.busy_until.min(self.world.now);
             self.world.queue.push(self.world.now + 1, Due::Start(node));
             self.arm(node);
         }
     }
 
-    /// [Stops all faults](Self::calm) among the `core` nodes. The other nodes stay down, or up and partitioned, until the next `calm`.
-    pub fn calm_core(&mut self, core: &[NodeId], others_are_up: bool) {
+    fn calm_core(&mut self, core: &[NodeId], others_are_up: bool) {
         self.calm();
         let others = self.world.ids.iter().copied().filter(|node| !core.contains(node));
         let others: Vec<NodeId> = others.collect();
         if others_are_up {
-            return self.isolate(&others);
+            return self.part_sides(&others, false);
         }
         for id in others {
             let node = self.world.index(id).expect("its own id");
             self.crash_now(node, "gone");
-            self.nodes[node as usize].body.is_gone = true;
+            self.nodes[node as usize].is_gone = true;
         }
     }
 
     /// Counts a fault's coverage point, and also `of_the_leader` if the node leads.
     fn reach(&mut self, node: u32, point: &'static str, of_the_leader: &'static str) {
         self.world.sometimes.reached(point);
-        if self.nodes[node as usize].app.as_ref().is_some_and(A::leads) {
+        if self.subject.leads(node) {
             self.world.sometimes.reached(of_the_leader);
         }
     }
 
     fn pause_now(&mut self, node: u32, length: u64) {
-        let it = &mut self.nodes[node as usize];
-        if it.engine.is_none() {
+        let state = &mut self.nodes[node as usize];
+        if !state.is_up {
             return;
         }
-        it.body.busy_until = it.body.busy_until.max(self.world.now + length);
-        let id = it.body.id;
+        state.busy_until = state.busy_until.max(self.world.now + length);
+        let id = state.id;
         self.world.counts.pauses += 1;
         self.reach(node, "pause", "pause of the leader");
         self.world.event(node, length);
@@ -159,32 +171,32 @@ where
 
     fn stall_now(&mut self, node: u32, length: u64) {
         self.reach(node, "disk stall", "disk stall of the leader");
-        let body = &mut self.nodes[node as usize].body;
-        body.disk.stalled_until = body.disk.stalled_until.max(self.world.now + length);
+        let state = &mut self.nodes[node as usize];
+        state.disk.stalled_until = state.disk.stalled_until.max(self.world.now + length);
         self.world.counts.stalls += 1;
         self.world.event(node, length);
         self.world.trace.log(
             self.world.now,
-            Some(body.id),
+            Some(state.id),
             format_args!("disk stalls for {:?}", Duration::from_nanos(length)),
         );
         let what = format_args!("could not write to disk for {:?}", in_millis(length));
-        self.world.trace.narrate(self.world.now, Some(body.id), what);
+        self.world.trace.narrate(self.world.now, Some(state.id), what);
     }
 
     fn fill_now(&mut self, node: u32, length: u64) {
         self.reach(node, "disk full", "disk of the leader full");
-        let body = &mut self.nodes[node as usize].body;
-        body.disk.full_until = body.disk.full_until.max(self.world.now + length);
+        let state = &mut self.nodes[node as usize];
+        state.disk.full_until = state.disk.full_until.max(self.world.now + length);
         self.world.counts.full_disks += 1;
         self.world.event(node, length);
         self.world.trace.log(
             self.world.now,
-            Some(body.id),
+            Some(state.id),
             format_args!("disk is full for {:?}", Duration::from_nanos(length)),
         );
         let what = format_args!("had a full disk for {:?}", in_millis(length));
-        self.world.trace.narrate(self.world.now, Some(body.id), what);
+        self.world.trace.narrate(self.world.now, Some(state.id), what);
     }
 
     /// Draws a clock drift within the bound. Half of the draws are at the bound.
@@ -198,48 +210,48 @@ where
     }
 
     fn set_pace_now(&mut self, node: u32, drift_ppm: i32) {
-        let (now, body) = (self.world.now, &mut self.nodes[node as usize].body);
-        let old = body.clock;
-        body.clock.set_pace(now, drift_ppm);
-        let new = body.clock;
-        body.timers.reset(|at| new.after(now, old.shows(at).since(old.shows(now))));
+        let (now, state) = (self.world.now, &mut self.nodes[node as usize]);
+        let old = state.clock;
+        state.clock.set_pace(now, drift_ppm);
+        let new = state.clock;
+        state.timers.reset(|at| new.after(now, old.shows(at).since(old.shows(now))));
         self.arm(node);
     }
 
     /// Injects a random pause, which may also change the clock's drift or stop the clock.
     fn pause_by_chance(&mut self, node: u32, length: u64) {
-        if self.nodes[node as usize].engine.is_none() {
+        if !self.nodes[node as usize].is_up {
             return;
         }
         let pace = self.draw_pace();
         self.set_pace_now(node, pace);
         if self.world.rng.process.chance(self.world.faults.suspend_ppm) {
             self.world.sometimes.reached("clock stands still");
-            let (now, body) = (self.world.now, &mut self.nodes[node as usize].body);
-            let old = body.clock;
-            body.clock.stand_still(now, length);
-            let new = body.clock;
-            body.timers.reset(|at| new.after(now, old.shows(at).since(old.shows(now))));
+            let (now, state) = (self.world.now, &mut self.nodes[node as usize]);
+            let old = state.clock;
+            state.clock.stand_still(now, length);
+            let new = state.clock;
+            state.timers.reset(|at| new.after(now, old.shows(at).since(old.shows(now))));
         }
         self.pause_now(node, length);
     }
 
     /// The clock of a node jumps ahead.
     fn step_clock(&mut self, node: u32, by: u64) {
-        if self.nodes[node as usize].engine.is_none() {
+        if !self.nodes[node as usize].is_up {
             return;
         }
-        let (now, body) = (self.world.now, &mut self.nodes[node as usize].body);
-        let old = body.clock;
-        body.clock.jump(by);
-        let new = body.clock;
+        let (now, state) = (self.world.now, &mut self.nodes[node as usize]);
+        let old = state.clock;
+        state.clock.jump(by);
+        let new = state.clock;
         let left =
             |at| old.shows(at).since(old.shows(now)).saturating_sub(Duration::from_nanos(by));
-        body.timers.reset(|at| new.after(now, left(at)));
+        state.timers.reset(|at| new.after(now, left(at)));
         self.world.counts.clock_steps += 1;
         self.world.sometimes.reached("clock jumps ahead");
         self.world.event(node, by);
-        let (id, by) = (body.id, Duration::from_nanos(by));
+        let (id, by) = (state.id, Duration::from_nanos(by));
         self.world.trace.log(now, Some(id), format_args!("clock jumps ahead by {by:?}"));
         self.arm(node);
     }

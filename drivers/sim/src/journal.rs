@@ -1,6 +1,10 @@
 //! The journal: typed entries for everything that happens in a manual or recorded run.
 
+use std::fmt::Display;
+
 use synod_engine::{Engine, NodeId, Violation};
+
+use crate::driver::Slot;
 
 /// One occurrence in a run. See [`Sim::take_journal`](crate::Sim::take_journal).
 ///
@@ -31,13 +35,48 @@ pub enum Entry<E: Engine> {
     Violated(Violation),
 }
 
+/// An [`Entry`] without its types. A note owns its slot.
+pub(crate) enum Note {
+    Started {
+        node: NodeId,
+    },
+    Crashed {
+        node: NodeId,
+        lost: u64,
+    },
+    Sent {
+        id: u64,
+        from: NodeId,
+        to: NodeId,
+        message: Slot,
+    },
+    Delivered {
+        id: u64,
+        from: NodeId,
+        to: NodeId,
+        message: Slot,
+    },
+    Lost {
+        id: u64,
+        from: NodeId,
+        to: NodeId,
+        message: Slot,
+    },
+    /// A record, timer, event or task.
+    Local {
+        node: NodeId,
+        slot: Slot,
+    },
+    Violated(Violation),
+}
+
 /// The entries that have not been taken yet. A disabled journal costs one branch per entry.
-pub(crate) struct Journal<E: Engine> {
-    entries: Option<Vec<Entry<E>>>,
+pub(crate) struct Journal {
+    entries: Option<Vec<Note>>,
     last_message_id: u64,
 }
 
-impl<E: Engine> Journal<E> {
+impl Journal {
     pub(crate) fn disabled() -> Self {
         Self { entries: None, last_message_id: 0 }
     }
@@ -47,22 +86,25 @@ impl<E: Engine> Journal<E> {
     }
 
     #[inline]
-    pub(crate) fn add(&mut self, entry: impl FnOnce() -> Entry<E>) {
+    pub(crate) fn add(&mut self, entry: impl FnOnce() -> Note) {
         if let Some(entries) = &mut self.entries {
             entries.push(entry());
         }
     }
 
-    /// Adds a `Sent` entry, and returns the message's id.
-    #[inline]
-    pub(crate) fn sent(&mut self, from: NodeId, to: NodeId, message: &E::Message) -> u64 {
+    pub(crate) fn next_message_id(&mut self) -> u64 {
         self.last_message_id += 1;
-        let id = self.last_message_id;
-        self.add(|| Entry::Sent { id, from, to, message: message.clone() });
-        id
+        self.last_message_id
     }
 
-    pub(crate) fn take(&mut self) -> Vec<Entry<E>> {
+    pub(crate) fn slots_in_use(&self) -> usize {
+        let has_slot = |note: &&Note| {
+            !matches!(note, Note::Started { .. } | Note::Crashed { .. } | Note::Violated(_))
+        };
+        self.entries.iter().flatten().filter(has_slot).count()
+    }
+
+    pub(crate) fn take(&mut self) -> Vec<Note> {
         self.entries.as_mut().map(std::mem::take).unwrap_or_default()
     }
 }
@@ -103,24 +145,20 @@ impl<E: Engine> Entry<E> {
     #[must_use]
     pub fn to_text(&self) -> TextEntry {
         use EntryKind as Kind;
-        let local =
-            |kind, node: &NodeId, text| TextEntry { kind, node: Some(*node), message: None, text };
-        let remote = |kind, node, id: &u64, peer: &NodeId, message: &E::Message| TextEntry {
-            message: Some((*id, *peer)),
-            ..local(kind, node, message.to_string())
-        };
         match self {
-            Self::Started { node } => local(Kind::Started, node, "started".into()),
-            Self::Crashed { node, .. } => local(Kind::Crashed, node, "crashed".into()),
-            Self::Wrote { node, record } => local(Kind::Wrote, node, record.to_string()),
-            Self::Sent { id, from, to, message } => remote(Kind::Sent, from, id, to, message),
+            Self::Started { node } => local(Kind::Started, *node, &"started"),
+            Self::Crashed { node, .. } => local(Kind::Crashed, *node, &"crashed"),
+            Self::Wrote { node, record } => local(Kind::Wrote, *node, record),
+            Self::Sent { id, from, to, message } => remote(Kind::Sent, *from, *id, *to, message),
             Self::Delivered { id, from, to, message } => {
-                remote(Kind::Delivered, to, id, from, message)
+                remote(Kind::Delivered, *to, *id, *from, message)
             }
-            Self::Lost { id, from, to, message } => remote(Kind::Lost, to, id, from, message),
-            Self::Fired { node, timer } => local(Kind::Fired, node, timer_name(timer)),
-            Self::Emitted { node, event } => local(Kind::Emitted, node, event.to_string()),
-            Self::TaskStarted { node, task } => local(Kind::TaskStarted, node, format!("{task:?}")),
+            Self::Lost { id, from, to, message } => remote(Kind::Lost, *to, *id, *from, message),
+            Self::Fired { node, timer } => local(Kind::Fired, *node, &timer_name(timer)),
+            Self::Emitted { node, event } => local(Kind::Emitted, *node, event),
+            Self::TaskStarted { node, task } => {
+                local(Kind::TaskStarted, *node, &format_args!("{task:?}"))
+            }
             Self::Violated(violation) => TextEntry {
                 kind: Kind::Violated,
                 node: None,
@@ -129,6 +167,14 @@ impl<E: Engine> Entry<E> {
             },
         }
     }
+}
+
+fn local(kind: EntryKind, node: NodeId, text: &dyn Display) -> TextEntry {
+    TextEntry { kind, node: Some(node), message: None, text: text.to_string() }
+}
+
+fn remote(kind: EntryKind, node: NodeId, id: u64, peer: NodeId, text: &dyn Display) -> TextEntry {
+    TextEntry { message: Some((id, peer)), ..local(kind, node, text) }
 }
 
 /// The name by which commands select a timer: its debug form in lower case, without spaces. The

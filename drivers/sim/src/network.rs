@@ -34,6 +34,7 @@ pub(crate) enum Cut {
 
 impl Cut {
     /// Whether nothing gets through from `from` to `to`.
+    #[inline]
     pub(crate) fn blocks(&self, from: u32, to: u32) -> bool {
         match self {
             Self::Sides { side, one_way } => {
@@ -96,6 +97,7 @@ impl Network {
     }
 
     /// Whether nothing gets through from `from` to `to`.
+    #[inline]
     pub(crate) fn blocks(&self, from: u32, to: u32) -> bool {
         self.partition.as_ref().is_some_and(|cut| cut.blocks(from, to))
     }
@@ -121,11 +123,13 @@ impl Network {
 
     /// Whether either node refuses the other for falsely claiming to be the expected founding
     /// member.
+    #[inline]
     pub(crate) fn refuses(&self, a: u32, b: u32) -> bool {
         self.incarnations.refuses(a, b) || self.incarnations.refuses(b, a)
     }
 
     /// A counter that changes when either node is wiped. Messages sent before a wipe are dropped.
+    #[inline]
     pub(crate) fn generation(&self, from: u32, to: u32) -> u64 {
         self.incarnations.generation(from, to)
     }

@@ -1,36 +1,30 @@
-//! A simulated node: its engine, its local user, and its volatile and durable state.
+//! A simulated node: its volatile and durable state.
 
 use std::collections::VecDeque;
 
-use synod_engine::{Effect, Engine, HeldQueue, Input, NodeId, Random, TaskId, To, When};
+use synod_engine::{HeldQueue, NodeId, Random, TaskId};
 
-use crate::App;
 use crate::blobs::Blobs;
 use crate::clock::Clock;
 use crate::disk::Disk;
+use crate::driver::{AnyInput, Envelope, Slot};
 use crate::links::Route;
 use crate::timers::Timers;
 
-/// A simulated node. `engine` and `app` are `Some` while it is up.
-pub(crate) struct Node<E: Engine, A: App<E>> {
-    pub(crate) engine: Option<E>,
-    pub(crate) app: Option<A>,
-    pub(crate) body: Body<E>,
-    pub(crate) config: E::Config,
-}
-
 /// A node's state apart from its engine and its local user.
-pub(crate) struct Body<E: Engine> {
+pub(crate) struct Node {
     pub(crate) id: NodeId,
+    pub(crate) index: u32,
+    pub(crate) is_up: bool,
     /// Start count. Deferred actions from earlier starts are dropped.
     pub(crate) start_count: u32,
     pub(crate) clock: Clock,
     pub(crate) random: Random,
-    pub(crate) timers: Timers<E::Timer>,
+    pub(crate) timers: Timers,
     /// Inputs that arrived and wait for a step.
-    pub(crate) inbox: VecDeque<Input<E>>,
-    pub(crate) held: HeldQueue<Held<E>>,
-    pub(crate) disk: Disk<E::Record>,
+    pub(crate) inbox: VecDeque<AnyInput>,
+    pub(crate) held: HeldQueue<Held>,
+    pub(crate) disk: Disk,
     pub(crate) blobs: Blobs,
     /// Whether a sync has completed whose held effects are not yet released.
     pub(crate) durable_news: bool,
@@ -45,36 +39,29 @@ pub(crate) struct Body<E: Engine> {
 }
 
 /// An effect that waits for the disk.
-pub(crate) enum Held<E: Engine> {
-    Send { to: u32, route: Route, message: E::Message },
-    SendSelf(E::Message),
-    StartTask { id: TaskId, task: E::Task },
-    Emit(E::Event),
+#[derive(Clone, Copy)]
+pub(crate) enum Held {
+    Send { to: u32, route: Route, message: Envelope },
+    SendSelf(Slot),
+    StartTask { id: TaskId, task: Slot },
+    Emit(Slot),
 }
 
-impl<E: Engine> Held<E> {
-    /// The effect as the engine `own` asked for it, where nodes are numbered as in `ids`.
-    pub(crate) fn as_asked(&self, own: NodeId, ids: &[NodeId]) -> Effect<E> {
-        let send = |to: NodeId, message: &E::Message| Effect::Send {
-            to: To::Node(to),
-            message: message.clone(),
-            when: When::Held,
-        };
-        match self {
-            Self::Send { to, message, .. } => send(ids[*to as usize], message),
-            Self::SendSelf(message) => send(own, message),
-            Self::StartTask { id, task } => {
-                Effect::StartTask { id: *id, task: task.clone(), when: When::Held }
-            }
-            Self::Emit(event) => Effect::Emit { event: event.clone(), when: When::Held },
+impl Held {
+    pub(crate) fn slot(&self) -> Slot {
+        match *self {
+            Self::Send { message, .. } => message.slot,
+            Self::SendSelf(slot) | Self::StartTask { task: slot, .. } | Self::Emit(slot) => slot,
         }
     }
 }
 
-impl<E: Engine> Body<E> {
-    pub(crate) fn new(id: NodeId, disk: Disk<E::Record>) -> Self {
+impl Node {
+    pub(crate) fn new(id: NodeId, index: u32, disk: Disk) -> Self {
         Self {
             id,
+            index,
+            is_up: false,
             start_count: 0,
             clock: Clock::default(),
             random: Random::new(0),
@@ -91,9 +78,15 @@ impl<E: Engine> Body<E> {
         }
     }
 
-    /// Drops all volatile state.
+    /// The slots of the waiting inputs and held effects.
+    pub(crate) fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.inbox.iter().filter_map(|input| input.slot()).chain(self.held.iter().map(Held::slot))
+    }
+
+    /// Drops all volatile state. The caller discards its slots first.
     pub(crate) fn forget(&mut self) {
-        self.timers.clear();
+        self.is_up = false;
+        self.timers = Timers::default();
         self.inbox.clear();
         self.held = HeldQueue::default();
         self.durable_news = false;
@@ -109,11 +102,13 @@ impl<E: Engine> Body<E> {
     }
 
     /// Whether a held effect must wait.
+    #[inline]
     pub(crate) fn must_hold(&self) -> bool {
         !self.disk.is_clean() || !self.held.is_empty()
     }
 
     /// The earliest virtual time at which the node may have work.
+    #[inline]
     pub(crate) fn wants_wake(&self) -> u64 {
         let idle = self.inbox.is_empty() && !self.durable_news;
         let work = if idle { self.timers.soonest() } else { 0 };

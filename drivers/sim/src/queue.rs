@@ -63,11 +63,13 @@ struct Entry {
 }
 
 impl Queue {
+    #[inline]
     pub(crate) fn push(&mut self, at: u64, due: Due) {
         self.entered += 1;
         self.heap.push(Entry { key: u128::from(at) << 64 | u128::from(self.entered), due });
     }
 
+    #[inline]
     pub(crate) fn pop(&mut self) -> Option<(u64, Due)> {
         self.heap.pop().map(|entry| ((entry.key >> 64) as u64, entry.due))
     }
@@ -91,18 +93,21 @@ impl Queue {
         self.heap.retain(|entry| keeps(entry.due));
     }
 
+    #[inline]
     pub(crate) fn next_at(&self) -> Option<u64> {
         self.heap.peek().map(|entry| (entry.key >> 64) as u64)
     }
 }
 
 impl Ord for Entry {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         other.key.cmp(&self.key)
     }
 }
 
 impl PartialOrd for Entry {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }

@@ -10,9 +10,11 @@ use std::time::Duration;
 use synod_engine::{Engine, Invariants, Narrative, NodeId};
 
 use crate::app::App;
-use crate::journal::{TextEntry, timer_name};
+use crate::driver::Driver;
+use crate::journal::TextEntry;
 use crate::sim::Sim;
 use crate::workload::Workload;
+use crate::world::World;
 
 thread_local! {
     static OBSERVER: RefCell<Option<Observer>> = const { RefCell::new(None) };
@@ -144,24 +146,31 @@ where
     /// Sets the function that describes an engine in a [`Recording`], beyond its view.
     #[must_use]
     pub fn with_details(mut self, details: fn(&E) -> String) -> Self {
-        self.details = Some(details);
+        self.typed.details = Some(details);
         self
     }
+}
 
-    pub(crate) fn attach_observer(&mut self) {
-        let Some(records) = attach(&self.world.ids) else { return };
-        self.narrator = Some(E::narrate_step);
-        self.world.trace.share_narrative();
+impl World {
+    /// Connects the run to this thread's observer. Returns whether there is one.
+    pub(crate) fn attach_observer(&mut self) -> bool {
+        let Some(records) = attach(&self.ids) else { return false };
+        self.trace.share_narrative();
         if records {
-            self.world.journal.enable();
+            self.journal.enable();
             self.changed_nodes = Some(Vec::new());
         }
+        true
     }
+}
 
+impl Driver<'_> {
     /// Marks a node for the next frame, if the run is recorded.
     #[inline]
     pub(crate) fn node_changed(&mut self, node: u32) {
-        if let Some(changed) = self.changed_nodes.as_mut().filter(|nodes| !nodes.contains(&node)) {
+        if let Some(changed) =
+            self.world.changed_nodes.as_mut().filter(|nodes| !nodes.contains(&node))
+        {
             changed.push(node);
         }
     }
@@ -169,23 +178,15 @@ where
     /// Adds a frame if the journal has entries, or if the run has failed.
     #[cold]
     pub(crate) fn record_frame(&mut self) {
-        let entries: Vec<_> = self.take_journal().iter().map(crate::Entry::to_text).collect();
-        if entries.is_empty() && self.verdict.is_sound() {
+        let notes = self.world.journal.take().into_iter();
+        let entries: Vec<_> = notes.map(|note| self.subject.note_text(note)).collect();
+        if entries.is_empty() && self.world.verdict.is_sound() {
             return;
         }
-        let changed = self.changed_nodes.replace(Vec::new()).unwrap_or_default();
-        let nodes = changed.into_iter().map(|node| {
-            let (id, engine) = (self.world.ids[node as usize], &self.nodes[node as usize].engine);
-            let timers = self.timers(id).into_iter();
-            NodeFrame {
-                id,
-                summary: engine.as_ref().map(|engine| engine.view().to_string()),
-                details: engine.as_ref().zip(self.details).map(|(engine, details)| details(engine)),
-                timers: timers.map(|pending| (timer_name(&pending.timer), pending.due)).collect(),
-            }
-        });
+        let changed = self.world.changed_nodes.replace(Vec::new()).unwrap_or_default();
+        let nodes = changed.into_iter().map(|node| self.subject.frame(&self.nodes[node as usize]));
         add_frame(Frame {
-            at: self.now(),
+            at: Duration::from_nanos(self.world.now),
             hash: self.world.trace.hash(),
             entries,
             sentences: Vec::new(),

@@ -14,17 +14,19 @@ use synod_consensus::{
     Event, Index, LogRecord, MemberRole, Membership, Outcome, Output, Refusal, Request, Role,
     StateMachine, Task,
 };
-use synod_engine::{Blob, Engine, Input, Instant, TaskId, Token, Violation};
+use synod_engine::{Blob, Engine, Instant, TaskId, Token, Violation};
 use synod_replica::{Action, Answer as Ended, Asked, Callers, Duties, Leadership, Work};
 
 use crate::{App, AppContext, Caller, Pieces};
 
 mod calls;
 mod front;
+mod host;
 
 use calls::Requester;
 pub use calls::{Answer, Call};
 pub use front::{Front, Fronted, FrontedAnswer, FrontedCall, Port};
+use host::Host;
 
 /// The configuration of a [`Replica`].
 #[derive(Clone, Debug)]
@@ -83,14 +85,6 @@ pub trait Log:
 
 impl<E> Log for E where
     E: Engine<Request = Request, Event = Event, Task = Task, Output = Output, Record: LogRecord>
-{
-}
-
-/// An app that contains a replica of `S` and passes on its answers.
-trait Host<E: Log, S: StateMachine>: App<E, Answer: From<Answer<S::Response, S::Answer>>> {}
-
-impl<E: Log, S: StateMachine, A> Host<E, S> for A where
-    A: App<E, Answer: From<Answer<S::Response, S::Answer>>>
 {
 }
 
@@ -174,7 +168,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn on_event<E: Log>(&mut self, context: &mut AppContext<'_, E, impl Host<E, S>>, event: Event) {
+    fn on_event(&mut self, context: &mut dyn Host<S>, event: Event) {
         match self.callers.handle_event(event) {
             Ok(Action::Work(Work::Install(snapshot))) => match context.blob(snapshot.blob).cloned()
             {
@@ -187,7 +181,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
             Ok(Action::Work(work)) => self.schedule(context, work, None),
             Ok(Action::Answer(requester, answer)) => self.answer(context, requester, answer),
             Ok(Action::Members(members)) => {
-                context.contacts(members.iter().filter_map(|member| {
+                context.contacts(&mut members.iter().filter_map(|member| {
                     Some((member.node, member.contact.as_ref()?.incarnation))
                 }));
                 self.members = members;
@@ -203,31 +197,23 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn on_task<E: Log>(
-        &mut self,
-        context: &mut AppContext<'_, E, impl Host<E, S>>,
-        id: TaskId,
-        task: Task,
-    ) {
+    fn on_task(&mut self, context: &mut dyn Host<S>, id: TaskId, task: Task) {
         match task {
             Task::Snapshot if self.applied() == Index::ZERO || context.disk_is_full() => {
-                context.submit(Input::TaskDone { id, output: Output::SnapshotFailed });
+                context.finish_task(id, Output::SnapshotFailed);
             }
             Task::Snapshot => {
                 let frozen = self.state().freeze();
-                let blob = context.write_blob(S::chunks(&frozen));
+                let blob = context.write_blob(Vec::from_iter(S::chunks(&frozen)));
                 self.writing = Some((id, self.applied(), blob));
             }
             Task::ReadLog { first, last } => {
                 let fails = context.rng().chance(READ_FAILS_PPM);
-                let read = context.records(first, last).filter(|_| !fails);
-                let output = read.map_or(Output::LogFailed, |records| {
-                    Output::Log(records.iter().filter_map(LogRecord::entries).cloned().collect())
-                });
+                let output = if fails { Output::LogFailed } else { context.read_log(first, last) };
                 let failed = output == Output::LogFailed;
                 context.reached(if failed { "old log not read" } else { "old log read" });
                 let after = context.rng().duration(Duration::ZERO, READ_TIME);
-                context.submit_after(after, Input::TaskDone { id, output });
+                context.finish_task_after(after, id, output);
             }
         }
     }
@@ -236,24 +222,19 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         self.writing.take_if(|(writing, ..)| *writing == id);
     }
 
-    fn on_written<E: Log>(&mut self, context: &mut AppContext<'_, E, impl Host<E, S>>, blob: Blob) {
+    fn on_written(&mut self, context: &mut dyn Host<S>, blob: Blob) {
         if let Some((id, index, blob)) = self.writing.take_if(|(.., writing)| *writing == blob) {
             context.reached("snapshot taken");
-            context.submit(Input::TaskDone { id, output: Output::Snapshot { index, blob } });
+            context.finish_task(id, Output::Snapshot { index, blob });
         }
     }
 
-    fn on_call<E: Log>(
-        &mut self,
-        context: &mut AppContext<'_, E, impl Host<E, S>>,
-        caller: Caller,
-        call: Call<S::Query>,
-    ) {
+    fn on_call(&mut self, context: &mut dyn Host<S>, caller: Caller, call: Call<S::Query>) {
         let (asked, transfers) = match call {
             Call::Write(_) if context.disk_is_full() => {
                 context.reached("write refused by a full disk");
                 let refusal = Refusal::DiskFull { node: context.node(), reserve_bytes: 0 };
-                return context.answer(caller, Answer::Written(Outcome::Refused(refusal)).into());
+                return context.answer(caller, Answer::Written(Outcome::Refused(refusal)));
             }
             Call::Write(command) => (Asked::Write(command), false),
             Call::Read(query) => (Asked::Read(query), false),
@@ -262,13 +243,12 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
             Call::Stale(query) => {
                 let (life, applied) = (context.start_count(), self.applied());
                 let answer = self.state().read(&query);
-                return context.answer(caller, Answer::Stale { life, applied, answer }.into());
+                return context.answer(caller, Answer::Stale { life, applied, answer });
             }
             Call::Ask => {
                 let Leadership { role, leader, epoch } = self.leadership;
                 let members = self.members.clone();
-                return context
-                    .answer(caller, Answer::Told { role, leader, epoch, members }.into());
+                return context.answer(caller, Answer::Told { role, leader, epoch, members });
             }
         };
         let (token, request) =
@@ -281,7 +261,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn on_alarm<E: Log>(&mut self, context: &mut AppContext<'_, E, impl Host<E, S>>, tag: u64) {
+    fn on_alarm(&mut self, context: &mut dyn Host<S>, tag: u64) {
         match tag {
             DELAYED => {
                 if let Some((work, pieces)) = self.delayed.pop_front() {
@@ -294,21 +274,21 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
             DUTIES => self.attended = None,
             call => {
                 if let Some(token) = self.cancellations.remove(&call) {
-                    context.submit(Input::Cancel(token));
+                    context.cancel(token);
                 }
             }
         }
     }
 
-    fn schedule_delayed<E: Log>(&mut self, context: &mut AppContext<'_, E, impl Host<E, S>>) {
+    fn schedule_delayed(&mut self, context: &mut dyn Host<S>) {
         let after = context.rng().duration(Duration::ZERO, self.lag);
         context.alarm(after, DELAYED);
     }
 
     /// Performs work now, or queues it behind earlier work if there is an apply delay.
-    fn schedule<E: Log>(
+    fn schedule(
         &mut self,
-        context: &mut AppContext<'_, E, impl Host<E, S>>,
+        context: &mut dyn Host<S>,
         work: Work<S, Requester>,
         pieces: Option<Pieces>,
     ) {
@@ -321,9 +301,9 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn perform<E: Log>(
+    fn perform(
         &mut self,
-        context: &mut AppContext<'_, E, impl Host<E, S>>,
+        context: &mut dyn Host<S>,
         work: Work<S, Requester>,
         pieces: Option<Pieces>,
     ) {
@@ -341,7 +321,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
                     }
                     self.answer(context, requester, answer);
                 }
-                done.map(|()| context.submit(Input::Applied(self.applied().0)))
+                done.map(|()| context.report_applied(self.applied()))
             }
             Work::Read { index, reads } => {
                 let done = self.machine.reaches(index);
@@ -362,7 +342,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
                 let done = restored.and_then(|state| self.machine.install(snapshot, state));
                 done.map(|()| {
                     context.reached("snapshot installed");
-                    context.submit(Input::Applied(self.applied().0));
+                    context.report_applied(self.applied());
                 })
             }
             Work::Lead(epoch) => {
@@ -374,7 +354,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
     }
 
     /// Runs the due work of the leader duties.
-    fn attend<E: Log>(&mut self, context: &mut AppContext<'_, E, impl Host<E, S>>) {
+    fn attend(&mut self, context: &mut dyn Host<S>) {
         let now = Instant::START + context.now();
         let mut commands = Vec::new();
         let next = self.machine.attend(now, |command| commands.push(command));
@@ -383,11 +363,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
     }
 
     /// Passes a proposal of the duties to the log.
-    fn propose<E: Log>(
-        &mut self,
-        context: &mut AppContext<'_, E, impl Host<E, S>>,
-        command: Bytes,
-    ) {
+    fn propose(&mut self, context: &mut dyn Host<S>, command: Bytes) {
         if D::USES_DISK_RESERVE || !context.disk_is_full() {
             let (token, request) = self.callers.propose(command);
             context.request(token, request);
@@ -395,11 +371,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
     }
 
     /// Sets a timer for the duties at `next`, unless an earlier one is set.
-    fn attend_at<E: Log>(
-        &mut self,
-        context: &mut AppContext<'_, E, impl Host<E, S>>,
-        next: Option<Instant>,
-    ) {
+    fn attend_at(&mut self, context: &mut dyn Host<S>, next: Option<Instant>) {
         if let Some(next) = next
             && self.attended.is_none_or(|at| next < at)
         {
@@ -408,23 +380,14 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
         }
     }
 
-    fn answer<E: Log>(
-        &mut self,
-        context: &mut AppContext<'_, E, impl Host<E, S>>,
-        requester: Requester,
-        answer: Ended<S>,
-    ) {
+    fn answer(&mut self, context: &mut dyn Host<S>, requester: Requester, answer: Ended<S>) {
         self.cancellations.remove(&requester.caller.call);
-        context.answer(requester.caller, requester.convert(answer).into());
+        context.answer(requester.caller, requester.convert(answer));
     }
 
     /// Counts coverage points for a read that arrived at `asked`. A leader of several voters that
     /// answers in the same instant must have used a lease.
-    fn reach_reader<E: Log>(
-        &self,
-        context: &mut AppContext<'_, E, impl Host<E, S>>,
-        asked: Duration,
-    ) {
+    fn reach_reader(&self, context: &mut dyn Host<S>, asked: Duration) {
         let seat = self.members.member(context.node()).map(|member| member.seat);
         match (self.role(), seat) {
             (Role::Leader, _) if asked < context.now() => {}
@@ -440,7 +403,7 @@ impl<S: StateMachine + Clone, D: Duties<S>> Replica<S, D> {
 }
 
 /// Ends the run because the log broke a guarantee to its user.
-fn broken<E: Log>(context: &mut AppContext<'_, E, impl App<E>>, violation: Violation) {
+fn broken<S: StateMachine>(context: &mut dyn Host<S>, violation: Violation) {
     let Violation { invariant, detail } = violation;
     let detail = format!("{}: {detail}", context.node());
     context.violated(invariant, detail);

@@ -82,6 +82,7 @@ impl Kind {
 impl Verdict {
     /// Whether all checks passed.
     #[must_use]
+    #[inline]
     pub fn is_sound(&self) -> bool {
         *self == Self::Sound
     }

@@ -1,15 +1,13 @@
 //! Node starts, crashes and wipes.
 
-use synod_engine::{Engine, Input, Invariants, Random, Violation};
+use synod_engine::{Random, Violation};
 
-use crate::app::{App, AppContext};
 use crate::clock::Clock;
-use crate::journal::Entry;
+use crate::driver::{AnyInput, Driver, ToApp};
+use crate::journal::Note;
 use crate::queue::Due;
 use crate::report::Verdict;
 use crate::rng::mix;
-use crate::sim::Sim;
-use crate::workload::Workload;
 
 /// The cause of a node's loss of all its data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,13 +20,7 @@ pub enum Wipe {
     Emptied,
 }
 
-impl<E, A, I, W> Sim<E, A, I, W>
-where
-    E: Engine,
-    A: App<E>,
-    I: Invariants<E>,
-    W: Workload<E, A>,
-{
+impl Driver<'_> {
     /// Starts a node that is down.
     pub(crate) fn start(&mut self, node: u32) {
         self.boot(node);
@@ -37,55 +29,50 @@ where
 
     /// Rebuilds the engine of a node that is down from its disk, and gives it its first input.
     pub(crate) fn boot(&mut self, node: u32) {
-        if self.nodes[node as usize].engine.is_some() || self.nodes[node as usize].body.is_gone {
+        if self.nodes[node as usize].is_up || self.nodes[node as usize].is_gone {
             return;
         }
         let drift_ppm = self.draw_pace();
-        let it = &mut self.nodes[node as usize];
-        let (body, world) = (&mut it.body, &mut self.world);
-        body.start_count += 1;
-        let start_count = u64::from(body.start_count);
-        body.random = Random::new(mix(mix(self.seed, 1 + body.id.0), start_count));
+        let state = &mut self.nodes[node as usize];
+        let world = &mut *self.world;
+        state.start_count += 1;
+        let start_count = u64::from(state.start_count);
+        state.random = Random::new(mix(mix(world.seed, 1 + state.id.0), start_count));
         let offset = world.rng.process.below(1 << 40);
-        body.clock = Clock { born: world.now, offset, drift_ppm };
+        state.clock = Clock { born: world.now, offset, drift_ppm };
         if world.manual.is_some() {
             // The expected output of script files depends on these draws, with the seed 0.
-            body.random = Random::new(mix(self.seed, 0) ^ (body.id.0 << 32 | start_count));
-            body.clock = Clock::default();
+            state.random = Random::new(mix(world.seed, 0) ^ (state.id.0 << 32 | start_count));
+            state.clock = Clock::default();
         }
-        let mut engine = E::new(it.config.clone());
-        body.disk.count();
-        for record in body.disk.records() {
-            if let Err(corrupt) = engine.replay(record.clone()) {
-                let detail = format!("{} cannot start: {corrupt}", body.id);
-                match world.manual {
-                    Some(_) => world.violated(Violation { invariant: "Records Replay", detail }),
-                    None => self.verdict = Verdict::Corrupt(body.id, corrupt),
-                }
-                return;
+
+        state.disk.count();
+        if let Err(corrupt) = self.subject.rebuild(node, state.mark) {
+            let detail = format!("{} cannot start: {corrupt}", state.id);
+            match world.manual {
+                Some(_) => world.violated(Violation { invariant: "Records Replay", detail }),
+                None => world.verdict = Verdict::Corrupt(state.id, corrupt),
             }
+            return;
         }
-        if let (Some(marks), Some(mark)) = (&self.marks, body.mark) {
-            (marks.recall)(&mut engine, mark);
-        }
-        body.blobs.keep(body.disk.records().iter().filter_map(synod_engine::Record::blob));
+        state.blobs.keep(state.disk.records().iter().filter_map(|record| record.blob));
         world.event(node, start_count);
         world.trace.log(
             world.now,
-            Some(body.id),
-            format_args!("life {start_count} begins with {} records", body.disk.records().len()),
+            Some(state.id),
+            format_args!("life {start_count} begins with {} records", state.disk.records().len()),
         );
-        world.journal.add(|| Entry::Started { node: body.id });
-        if let Err(violation) = self.invariants.recovered(body.id, &engine)
-            && self.ends_with(violation)
+        world.journal.add(|| Note::Started { node: state.id });
+        if let Err(violation) = self.subject.check_recovered(node)
+            && world.ends_with(violation)
         {
+            self.subject.stop(node);
             return;
         }
-        let it = &mut self.nodes[node as usize];
-        let (body, world) = (&mut it.body, &mut self.world);
-        it.engine = Some(engine);
-        it.app = Some(A::start(&self.app, &mut AppContext { index: node, body, world }));
-        it.body.inbox.push_front(Input::Start);
+
+        state.is_up = true;
+        self.call_app(node, ToApp::Start);
+        self.nodes[node as usize].inbox.push_front(AnyInput::Start);
         self.pump(node);
     }
 
@@ -96,25 +83,37 @@ where
     /// Crashes a node. Of its records that are not durable, `survivors` or a random number remain.
     pub(crate) fn crash_with(&mut self, node: u32, why: &str, survivors: Option<u64>) {
         self.node_changed(node);
-        let it = &mut self.nodes[node as usize];
-        let Some(engine) = it.engine.take() else { return };
-        let mark = self.marks.as_ref().map(|marks| (marks.of)(&engine));
-        let leads = it.app.take().is_some_and(|app| app.leads());
-        it.body.forget();
-        let at_risk = it.body.disk.at_risk();
+        let state = &mut self.nodes[node as usize];
+        if !state.is_up {
+            return;
+        }
+        let leads = self.subject.leads(node);
+        let mark = self.subject.stop(node);
+        state.slots().for_each(|slot| self.subject.discard(slot));
+        state.forget();
+
+        let at_risk = state.disk.at_risk();
         let survivors = survivors.unwrap_or_else(|| match self.world.rng.disk.chance(500_000) {
             true => self.world.rng.disk.below(at_risk + 1),
             false => 0,
         });
         self.made_durable(node, Some(survivors));
-        let (body, world) = (&mut self.nodes[node as usize].body, &mut self.world);
-        let loss = body.disk.crash(survivors);
+        let state = &mut self.nodes[node as usize];
+        let world = &mut *self.world;
+        let written = state.disk.records().len();
+        let loss = state.disk.crash(survivors);
+
+        // The crash cuts off the end, and a surviving checkpoint may replace the beginning.
+        let kept = state.disk.records().len();
+        let end = written - loss.lost as usize;
+        self.subject.keep_records(node, end - kept..end);
         if loss.lost > 0 {
-            body.mark = None;
+            state.mark = None;
         } else if mark.is_some() && world.rng.disk.chance(750_000) {
             // Otherwise the node keeps an older mark, or none.
-            body.mark = mark;
+            state.mark = mark;
         }
+
         world.counts.crashes += 1;
         world.counts.records_lost += loss.lost;
         for (reached, point) in [
@@ -127,21 +126,21 @@ where
             }
         }
         world.event(node, loss.lost);
-        let kept = body.disk.records().len();
-        world.journal.add(|| Entry::Crashed { node: body.id, lost: loss.lost });
+        world.journal.add(|| Note::Crashed { node: state.id, lost: loss.lost });
         world.trace.with_narrative(world.now, &mut |narrative| match loss.lost {
-            0 => narrative.action(body.id, "crashed"),
-            1 => narrative.action(body.id, "crashed and lost 1 record that was not yet on disk"),
+            0 => narrative.action(state.id, "crashed"),
+            1 => narrative.action(state.id, "crashed and lost 1 record that was not yet on disk"),
             lost => narrative.action(
-                body.id,
+                state.id,
                 format!("crashed and lost {lost} records that were not yet on disk"),
             ),
         });
         world.trace.log(
             world.now,
-            Some(body.id),
+            Some(state.id),
             format_args!("{why}: {} records lost, {kept} left", loss.lost),
         );
+
         if world.links.len() > 0 {
             world.links.close_all_of(node);
             for peer in (0..world.ids.len() as u32).filter(|peer| *peer != node) {
@@ -155,27 +154,26 @@ where
     }
 
     /// Crashes a node and erases its data. The node restarts as a new incarnation.
-    pub(crate) fn wipe_now(&mut self, node: u32, wipe: Wipe, config: E::Config) {
+    pub(crate) fn wipe_now(&mut self, node: u32, wipe: Wipe) {
         self.crash_now(node, "wiped");
-        let it = &mut self.nodes[node as usize];
-        it.config = config;
-        it.body.lose_all();
-        self.invariants.wiped(it.body.id);
-        let world = &mut self.world;
+        let state = &mut self.nodes[node as usize];
+        self.subject.keep_records(node, 0..0);
+        state.lose_all();
+        self.subject.report_wipe(state.id);
+        let world = &mut *self.world;
         world.network.incarnations().wipe(node, wipe);
         world.counts.wipes += 1;
         world.sometimes.reached("node wiped");
         world.event(node, world.counts.wipes);
-        world.trace.log(world.now, Some(it.body.id), format_args!("lost all that it had"));
-        world.trace.narrate(world.now, Some(it.body.id), format_args!("lost all data"));
+        world.trace.log(world.now, Some(state.id), format_args!("lost all that it had"));
+        world.trace.narrate(world.now, Some(state.id), format_args!("lost all data"));
     }
 
     /// Wipes a node at the workload's request, and schedules its restart.
     pub(crate) fn wipe_by_order(&mut self, node: u32, wipe: Wipe) {
-        if let Some(newborn) = self.newborn {
-            let incarnation = self.world.network.incarnations().next(node, wipe);
-            let config = newborn(&self.nodes[node as usize].config, wipe, incarnation);
-            self.wipe_now(node, wipe, config);
+        let incarnation = self.world.network.incarnations().next(node, wipe);
+        if self.subject.renew(node, wipe, incarnation) {
+            self.wipe_now(node, wipe);
             self.restart_later(node);
         }
     }

@@ -89,6 +89,7 @@ impl Rng {
     }
 
     /// Returns true with a probability of `per_million` in a million. Makes no draw for 0.
+    #[inline]
     pub fn chance(&mut self, per_million: u32) -> bool {
         if per_million == 0 {
             return false;

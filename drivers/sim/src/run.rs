@@ -1,7 +1,10 @@
 //! A finished run and its recorded data.
 
+use std::time::Duration;
+
 use synod_engine::{Engine, Invariants};
 
+use crate::world::World;
 use crate::{App, Decisions, Report, Sim, Step, Verdict, Workload, parting};
 
 /// A finished run.
@@ -40,11 +43,30 @@ where
     /// Collects all data recorded about the run so far.
     #[must_use]
     pub fn made(&self) -> Run {
+        self.world.made()
+    }
+}
+
+impl World {
+    pub(crate) fn report(&self) -> Report {
+        Report {
+            seed: self.seed,
+            mix: self.plan.mix.name,
+            verdict: self.verdict.clone(),
+            events: self.events,
+            elapsed: Duration::from_nanos(self.now),
+            trace_hash: self.trace.hash(),
+            sometimes: self.sometimes.clone(),
+            counts: self.counts,
+        }
+    }
+
+    fn made(&self) -> Run {
         Run {
             report: self.report(),
-            trace: self.trace().map(str::to_owned),
-            decisions: self.decisions(),
-            steps: self.steps(),
+            trace: self.trace.text().map(str::to_owned),
+            decisions: self.rng.decisions(self.seed, self.verdict.name()),
+            steps: self.trace.steps(&self.ids),
         }
     }
 }

@@ -12,6 +12,7 @@
 use synod_engine::{Engine, Invariants, NodeId, all};
 
 use crate::app::App;
+use crate::driver::Driver;
 use crate::faults::Span;
 use crate::network::Cut;
 use crate::queue::Due;
@@ -27,19 +28,19 @@ where
 {
     /// Partitions these nodes from all others, until [`heal`](Self::heal).
     pub fn isolate(&mut self, nodes: &[NodeId]) {
-        self.part_sides(nodes, false);
+        self.driver().part_sides(nodes, false);
     }
 
     /// Isolates each of these nodes, also from each other, until [`heal`](Self::heal). Other nodes
     /// stay connected.
     pub fn unplug(&mut self, nodes: &[NodeId]) {
         let cut = self.world.ids.iter().map(|id| nodes.contains(id)).collect();
-        self.part(Cut::Alone { cut });
+        self.driver().part(Cut::Alone { cut });
     }
 
     /// Blocks all messages from these nodes to the others, until [`heal`](Self::heal).
     pub fn silence(&mut self, nodes: &[NodeId]) {
-        self.part_sides(nodes, true);
+        self.driver().part_sides(nodes, true);
     }
 
     /// Lets only neighbours in `row` communicate, until [`heal`](Self::heal). Unlisted nodes share
@@ -47,23 +48,29 @@ where
     pub fn chain(&mut self, row: &[NodeId]) {
         let place = |id: &NodeId| row.iter().position(|node| node == id).unwrap_or(row.len());
         let place = self.world.ids.iter().map(|id| place(id) as u32).collect();
-        self.part(Cut::Chain { place });
+        self.driver().part(Cut::Chain { place });
     }
 
     /// Lets nodes communicate only with `hub`, until [`heal`](Self::heal).
     pub fn star(&mut self, hub: NodeId) {
         if let Some(hub) = self.world.index(hub) {
-            self.part(Cut::Star { hub });
+            self.driver().part(Cut::Star { hub });
         }
     }
 
     /// Ends partitions and clogs.
     pub fn heal(&mut self) {
+        self.driver().heal();
+    }
+}
+
+impl Driver<'_> {
+    pub(crate) fn heal(&mut self) {
         self.world.network.heal_all();
         self.heal_manual_faults();
     }
 
-    fn part_sides(&mut self, nodes: &[NodeId], one_way: bool) {
+    pub(crate) fn part_sides(&mut self, nodes: &[NodeId], one_way: bool) {
         let side = self.world.ids.iter().map(|id| nodes.contains(id)).collect();
         self.part(Cut::Sides { side, one_way });
     }
@@ -139,8 +146,7 @@ where
     }
 
     pub(crate) fn leaders(&self) -> impl Iterator<Item = u32> {
-        let leads = |app: &Option<A>| app.as_ref().is_some_and(A::leads);
-        (0..).zip(&self.nodes).filter(move |(_, node)| leads(&node.app)).map(|(index, _)| index)
+        (0..self.nodes.len() as u32).filter(|node| self.subject.leads(*node))
     }
 
     pub(crate) fn heal_partition(&mut self, number: u32) {

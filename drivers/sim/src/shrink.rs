@@ -26,7 +26,11 @@ pub enum Attempt {
 
 /// Returns a log that fails like `log` and is no larger. The result is small if `attempt` allows
 /// enough runs, and depends only on the answers of `attempt`.
-pub fn shrink(log: Decisions, attempt: impl FnMut(&Decisions) -> Attempt) -> Decisions {
+pub fn shrink(log: Decisions, mut attempt: impl FnMut(&Decisions) -> Attempt) -> Decisions {
+    shrink_with(log, &mut attempt)
+}
+
+fn shrink_with(log: Decisions, attempt: &mut dyn FnMut(&Decisions) -> Attempt) -> Decisions {
     let mut shrinking = Shrinking { best: log, attempt, is_over: false };
     loop {
         let before = (shrinking.best.weight(), shrinking.best.streams.clone());
@@ -40,13 +44,13 @@ pub fn shrink(log: Decisions, attempt: impl FnMut(&Decisions) -> Attempt) -> Dec
     }
 }
 
-struct Shrinking<F> {
+struct Shrinking<'a> {
     best: Decisions,
-    attempt: F,
+    attempt: &'a mut dyn FnMut(&Decisions) -> Attempt,
     is_over: bool,
 }
 
-impl<F: FnMut(&Decisions) -> Attempt> Shrinking<F> {
+impl Shrinking<'_> {
     /// Keeps the change if the run still fails. Returns whether it was kept.
     fn change(&mut self, change: impl FnOnce(&mut Decisions)) -> bool {
         let mut changed = self.best.clone();

@@ -1,23 +1,22 @@
-//! The simulator's main type and its accessors. Read on in `due.rs`, then `step.rs`.
+//! The simulator's main type and its accessors. Read on in `driver.rs`, `due.rs` and `step.rs`.
 
 use std::time::Duration;
 
 use synod_engine::{
-    Effect, Engine, Incarnation, Input, Invariants, Narrate, Narrative, NodeId, Scene, Token,
-    Violation,
+    Engine, Incarnation, Input, Invariants, Narrate, Narrative, NodeId, Scene, Token,
 };
 
 use crate::app::App;
 use crate::decisions::Decisions;
-use crate::disk::Disk;
-use crate::node::{Body, Node};
-use crate::plan::{Plan, Transport};
-use crate::queue::Due;
+use crate::driver::Driver;
+use crate::node::Node;
+use crate::payloads::{Payload, Payloads};
+use crate::plan::Plan;
 use crate::report::{Report, Verdict};
 use crate::restart::Wipe;
-use crate::rng::Streams;
-use crate::trace::{Step, Trace};
-use crate::workload::{ClientId, Outside, Workload};
+use crate::trace::Step;
+use crate::typed::{Typed, TypedNode};
+use crate::workload::{ClientId, Workload};
 use crate::world::{Later, World};
 
 /// Derives the configuration of a wiped node from its old configuration and its new incarnation.
@@ -40,28 +39,9 @@ pub type Narrator<E> = fn(&Scene<'_, E>, &mut Narrative);
 /// [`run`](Self::run) executes a whole run under the faults of its plan. Scripted tests instead
 /// call [`run_for`](Self::run_for) and inject faults explicitly.
 pub struct Sim<E: Engine, A: App<E>, I, W> {
-    pub(crate) plan: Plan,
-    /// The effective seed: that of the replayed log, or else the plan's.
-    pub(crate) seed: u64,
-    pub(crate) nodes: Vec<Node<E, A>>,
-    pub(crate) world: World<E, A>,
-    pub(crate) invariants: I,
-    pub(crate) workload: W,
-    pub(crate) app: A::Config,
-    pub(crate) verdict: Verdict,
-    pub(crate) effects: Vec<Effect<E>>,
-    /// Builds the configuration of a node that restarts after a wipe.
-    pub(crate) newborn: Option<Newborn<E::Config>>,
-    pub(crate) marks: Option<Marks<E>>,
-    /// Describes a step, if the run is narrated.
-    pub(crate) narrator: Option<Narrator<E>>,
-    /// Describes an engine for a recording.
-    pub(crate) details: Option<fn(&E) -> String>,
-    /// The nodes that changed since the last frame, if the run is recorded.
-    pub(crate) changed_nodes: Option<Vec<u32>>,
-    next_checkpoint: u64,
-    /// The number of queue entries processed.
-    turns: u64,
+    pub(crate) world: World,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) typed: Typed<E, A, I, W>,
 }
 
 impl<E, A, I, W> Sim<E, A, I, W>
@@ -82,55 +62,51 @@ where
         invariants: I,
         workload: W,
     ) -> Self {
-        let mut engines: Vec<_> = engines.into_iter().collect();
-        engines.sort_by_key(|(id, _)| *id);
-        assert!(!engines.is_empty(), "a cluster has nodes");
-        assert!(engines.windows(2).all(|pair| pair[0].0 < pair[1].0), "ids are unique");
-        let ids: Vec<NodeId> = engines.iter().map(|(id, _)| *id).collect();
-        let (mut rng, seed) = Streams::of(&plan.chance, plan.seed);
-        let faults = plan.mix.draw(&mut rng.setup);
-        let nodes = engines.into_iter().map(|(id, config)| {
-            let disk = Disk::new(faults.sync.draw(&mut rng.disk), faults.lie_ppm);
-            Node { engine: None, app: None, body: Body::new(id, disk), config }
-        });
-        let nodes = nodes.collect();
-        let world =
-            World::new(ids, plan.transport, faults, rng, Trace::new(plan.trace, plan.keep_steps));
-        let mut sim = Self {
-            seed,
+        // Inserting in order avoids compiling a sort for each type of configuration.
+        let mut ids = Vec::new();
+        let mut nodes = Vec::new();
+        for (id, config) in engines {
+            let position = ids.binary_search(&id).expect_err("ids are unique");
+            ids.insert(position, id);
+            nodes.insert(position, TypedNode::new(id, config));
+        }
+
+        let mut world = World::new(plan, ids);
+        let narrator = world.attach_observer().then_some(E::narrate_step as Narrator<E>);
+        let typed = Typed {
             nodes,
-            world,
+            payloads: Payloads::new(),
             invariants,
             workload,
             app,
-            verdict: Verdict::Sound,
             effects: Vec::new(),
+            in_flight: Vec::new(),
             newborn: None,
             marks: None,
-            narrator: None,
+            narrator,
             details: None,
-            changed_nodes: None,
-            next_checkpoint: plan.checkpoint_every,
-            turns: 0,
-            plan,
         };
-        sim.attach_observer();
-        sim.begin();
+        let mut sim = Self { world, nodes: Vec::new(), typed };
+        sim.driver().begin();
         sim
+    }
+
+    pub(crate) fn driver(&mut self) -> Driver<'_> {
+        Driver { world: &mut self.world, nodes: &mut self.nodes, subject: &mut self.typed }
     }
 
     /// Allows the workload to wipe nodes: see [`Wipe`]. A wiped node restarts with the
     /// configuration that `newborn` returns. Without this, [`Outside::wipe`] does nothing.
     #[must_use]
     pub fn with_wipes(mut self, newborn: Newborn<E::Config>) -> Self {
-        self.newborn = Some(newborn);
+        self.typed.newborn = Some(newborn);
         self
     }
 
     /// Makes nodes save progress marks across restarts. Without this, they save only records.
     #[must_use]
     pub fn with_marks(mut self, marks: Marks<E>) -> Self {
-        self.marks = Some(marks);
+        self.typed.marks = Some(marks);
         self
     }
 
@@ -144,25 +120,13 @@ where
 
     /// Narrates further steps with this function. `None` ends the narrative.
     pub fn narrate_with(&mut self, narrator: Option<Narrator<E>>) {
-        self.narrator = narrator;
+        self.typed.narrator = narrator;
         self.world.trace.keep_narrative(narrator.is_some());
     }
 
     /// The sentences that have not been taken yet, if the run is narrated.
     pub fn narrative_mut(&mut self) -> Option<&mut Narrative> {
         self.world.trace.narrative()
-    }
-
-    fn begin(&mut self) {
-        for node in 0..self.nodes.len() as u32 {
-            let at = self.world.rng.process.below(10_000_000);
-            self.world.queue.push(at, Due::Start(node));
-        }
-        if self.plan.transport == Transport::Sessions {
-            (0..self.world.links.len()).for_each(|link| self.world.reconnect_after(link, 0));
-        }
-        self.schedule_faults();
-        self.workload.begin(&mut Outside { world: &mut self.world });
     }
 
     /// Runs until the plan's end or the first fault of the code under test, and reports.
@@ -174,19 +138,18 @@ where
 
     /// Like [`finish`](Self::finish), but turns a panic into a verdict.
     pub fn check_history(&mut self) {
-        self.guarded(Self::finish);
+        self.guarded(&mut Self::finish);
     }
 
     /// Runs until the plan's end or the first failure of the code under test. The clients'
     /// observations are not checked yet.
     pub fn run_events(&mut self) {
-        let end = self.plan.max_time.as_nanos() as u64;
-        self.guarded(|sim| while sim.world.events < sim.plan.max_events && sim.step_before(end) {});
+        self.guarded(&mut |sim| sim.driver().run_events());
     }
 
     /// [Stops all faults](Self::calm) and checks liveness. Runs until `missing` returns `None`. If that takes longer than `within`, the run is [stuck](Verdict::Stuck).
     pub fn recover(&mut self, within: Duration, missing: impl Fn(&Self) -> Option<String>) {
-        self.guarded(Self::calm);
+        self.guarded(&mut Self::calm);
         if let Some(detail) = self.still_missing(within, missing) {
             self.stuck(detail);
         }
@@ -202,8 +165,8 @@ where
         const LOOK_EVERY: Duration = Duration::from_millis(10);
         let end = self.now() + within;
         let mut still = None;
-        self.guarded(|sim| {
-            while sim.verdict.is_sound() {
+        self.guarded(&mut |sim| {
+            while sim.world.verdict.is_sound() {
                 sim.run_for(LOOK_EVERY);
                 still = missing(sim);
                 if still.is_none() || sim.now() > end {
@@ -211,25 +174,13 @@ where
                 }
             }
         });
-        still.filter(|_| self.verdict.is_sound())
+        still.filter(|_| self.world.verdict.is_sound())
     }
 
     /// Ends the run with a liveness failure.
     pub fn stuck(&mut self, missing: String) {
         self.world.trace.log(self.world.now, None, format_args!("missing: {missing}"));
-        self.verdict = Verdict::Stuck(missing);
-    }
-
-    /// Ends a seeded run with a violation. Returns false under manual control, where the run
-    /// continues.
-    pub(crate) fn ends_with(&mut self, violation: Violation) -> bool {
-        let is_seeded = self.world.manual.is_none();
-        if is_seeded {
-            self.verdict = Verdict::Violated(violation);
-        } else {
-            self.world.violated(violation);
-        }
-        is_seeded
+        self.world.verdict = Verdict::Stuck(missing);
     }
 
     /// Counts a coverage point.
@@ -238,24 +189,22 @@ where
     }
 
     /// Turns a panic of the code under test into a verdict.
-    fn guarded(&mut self, run: impl FnOnce(&mut Self)) {
-        if let Err(panicked) = Verdict::guard(|| run(self)) {
-            self.verdict = panicked;
+    fn guarded(&mut self, run: &mut dyn FnMut(&mut Self)) {
+        if let Err(panicked) = Verdict::guard::<()>(&mut (|| run(self)) as &mut dyn FnMut()) {
+            self.world.verdict = panicked;
         }
     }
 
     /// Runs for this long in virtual time, whatever the plan's end.
     pub fn run_for(&mut self, time: Duration) {
-        let end = self.world.now + time.as_nanos() as u64;
-        while self.step_before(end) {}
-        self.world.now = end;
+        self.driver().run_for(time);
     }
 
     /// Runs until `done` returns true, for at most `time`. Returns whether it did.
     pub fn run_until(&mut self, time: Duration, mut done: impl FnMut(&Self) -> bool) -> bool {
         let end = self.world.now + time.as_nanos() as u64;
         while !done(self) {
-            if !self.step_before(end) {
+            if !self.driver().step_before(end) {
                 return false;
             }
         }
@@ -264,33 +213,26 @@ where
 
     /// Checks all invariants and the clients' observations. The run should not continue afterwards.
     pub fn finish(&mut self) {
-        if self.verdict.is_sound() {
-            self.checkpoint();
+        if self.world.verdict.is_sound() {
+            let stored = self.typed.payloads.len();
+            assert_eq!(self.driver().slots_in_use(), stored, "the simulator leaks no payload");
+            self.driver().checkpoint();
         }
-        if self.verdict.is_sound() {
-            self.verdict = self.workload.finish();
+        if self.world.verdict.is_sound() {
+            self.world.verdict = self.typed.workload.finish();
         }
     }
 
     /// The verdict so far.
     #[must_use]
     pub fn verdict(&self) -> &Verdict {
-        &self.verdict
+        &self.world.verdict
     }
 
     /// The report of the run so far.
     #[must_use]
     pub fn report(&self) -> Report {
-        Report {
-            seed: self.seed,
-            mix: self.plan.mix.name,
-            verdict: self.verdict.clone(),
-            events: self.world.events,
-            elapsed: self.now(),
-            trace_hash: self.world.trace.hash(),
-            sometimes: self.world.sometimes.clone(),
-            counts: self.world.counts,
-        }
+        self.world.report()
     }
 
     /// Virtual time since the run began.
@@ -320,7 +262,7 @@ where
     /// All draws so far, if the plan records or replays them. The `config` field is left empty.
     #[must_use]
     pub fn decisions(&self) -> Option<Decisions> {
-        self.world.rng.decisions(self.seed, self.verdict.name())
+        self.world.rng.decisions(self.world.seed, self.world.verdict.name())
     }
 
     /// All nodes, in the order of their ids.
@@ -332,54 +274,55 @@ where
     /// The engine of a node that is up.
     #[must_use]
     pub fn engine(&self, node: NodeId) -> Option<&E> {
-        self.nodes[self.world.index(node)? as usize].engine.as_ref()
+        self.typed.nodes[self.world.index(node)? as usize].engine.as_ref()
     }
 
     /// The local user of a node that is up.
     #[must_use]
     pub fn app(&self, node: NodeId) -> Option<&A> {
-        self.nodes[self.world.index(node)? as usize].app.as_ref()
+        self.typed.nodes[self.world.index(node)? as usize].app.as_ref()
     }
 
     /// The records on a node's disk from its newest checkpoint on, durable or not.
     #[must_use]
     pub fn records(&self, node: NodeId) -> &[E::Record] {
-        self.world.index(node).map_or(&[], |node| self.nodes[node as usize].body.disk.records())
+        self.world.index(node).map_or(&[], |node| &self.typed.nodes[node as usize].records)
     }
 
     /// The number of blobs on a node's disk.
     #[must_use]
     pub fn blobs(&self, node: NodeId) -> usize {
-        self.world.index(node).map_or(0, |node| self.nodes[node as usize].body.blobs.len())
+        self.world.index(node).map_or(0, |node| self.nodes[node as usize].blobs.len())
     }
 
     /// All engines that are up.
     pub fn engines(&self) -> impl Iterator<Item = (NodeId, &E)> {
-        up(&self.nodes)
+        self.typed.nodes.iter().filter_map(TypedNode::running)
     }
 
     /// The clients.
     #[must_use]
     pub fn workload(&self) -> &W {
-        &self.workload
+        &self.typed.workload
     }
 
     /// Mutable access to the clients.
     pub fn workload_mut(&mut self) -> &mut W {
-        &mut self.workload
+        &mut self.typed.workload
     }
 
     /// The invariant checker, with its recorded history.
     #[must_use]
     pub fn invariants(&self) -> &I {
-        &self.invariants
+        &self.typed.invariants
     }
 
     /// Passes a request directly to the engine of `node`, bypassing its local user. Does nothing if
     /// the node is down.
     pub fn request(&mut self, node: NodeId, token: Token, request: E::Request) {
         if let Some(node) = self.world.index(node) {
-            self.give(node, Input::Request { token, request });
+            let input = self.typed.payloads.store_input(Input::Request { token, request });
+            self.driver().give(node, input);
         }
     }
 
@@ -388,7 +331,8 @@ where
     pub fn call(&mut self, client: ClientId, node: NodeId, call: A::Call) {
         if let Some(node) = self.world.index(node) {
             let caller = self.world.caller(client);
-            self.put_off(Later::Call { node, caller, call });
+            let call = self.typed.payloads.store(Payload::Call(caller, call));
+            self.driver().put_off(Later::Call { node, call });
         }
     }
 
@@ -400,12 +344,13 @@ where
         requests: impl IntoIterator<Item = (Token, E::Request)>,
     ) {
         if let Some(node) = self.world.index(node)
-            && self.nodes[node as usize].engine.is_some()
+            && self.nodes[node as usize].is_up
         {
-            let inputs = requests.into_iter();
-            let inputs = inputs.map(|(token, request)| Input::Request { token, request });
-            self.nodes[node as usize].body.inbox.extend(inputs);
-            self.pump(node);
+            for (token, request) in requests {
+                let input = self.typed.payloads.store_input(Input::Request { token, request });
+                self.nodes[node as usize].inbox.push_back(input);
+            }
+            self.driver().pump(node);
         }
     }
 
@@ -418,61 +363,9 @@ where
         request: E::Request,
     ) {
         if let Some(node) = self.world.index(node) {
-            let start_count = self.nodes[node as usize].body.start_count.max(1);
-            let input = Input::Request { token, request };
+            let start_count = self.nodes[node as usize].start_count.max(1);
+            let input = self.typed.payloads.store_input(Input::Request { token, request });
             self.world.later(after.as_nanos() as u64, Later::Input { node, start_count, input });
         }
     }
-
-    /// Processes the next queue entry if it is due by `end`. Returns false if none is, or if the
-    /// run is over.
-    fn step_before(&mut self, end: u64) -> bool {
-        if self.world.manual.is_some() {
-            return self.step_due(Duration::from_nanos(end));
-        }
-        if self.changed_nodes.is_none() {
-            return self.process_entry(end);
-        }
-        // The first frame holds the faults and requests that the caller made between two steps.
-        if self.verdict.is_sound() {
-            self.record_frame();
-        }
-        let has_processed = self.process_entry(end);
-        if has_processed {
-            self.record_frame();
-        }
-        has_processed
-    }
-
-    fn process_entry(&mut self, end: u64) -> bool {
-        if !self.verdict.is_sound() || self.world.queue.next_at().is_none_or(|at| at > end) {
-            return false;
-        }
-        let Some((at, due)) = self.world.queue.pop() else { return false };
-        self.world.now = at;
-        self.turns += 1;
-        if self.turns > self.plan.give_up_after {
-            self.verdict =
-                Verdict::Undecided(format!("given up after {} events", self.world.events));
-        }
-        self.see_to(due);
-        if let Some(violation) = self.world.violation.take() {
-            self.verdict = Verdict::Violated(violation);
-        }
-        if self.world.events >= self.next_checkpoint {
-            self.next_checkpoint = self.world.events + self.plan.checkpoint_every;
-            self.checkpoint();
-        }
-        true
-    }
-
-    fn checkpoint(&mut self) {
-        if let Err(violation) = self.invariants.checkpoint(&mut up(&self.nodes)) {
-            self.verdict = Verdict::Violated(violation);
-        }
-    }
-}
-
-pub(crate) fn up<E: Engine, A: App<E>>(nodes: &[Node<E, A>]) -> impl Iterator<Item = (NodeId, &E)> {
-    nodes.iter().filter_map(|node| Some((node.body.id, node.engine.as_ref()?)))
 }

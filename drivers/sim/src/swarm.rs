@@ -45,6 +45,14 @@ impl Swarm {
         goes_on: impl Fn() -> bool + Sync,
         run: impl Fn(u64) -> Report + Sync,
     ) -> Summary {
+        self.run_threads(&goes_on, &run)
+    }
+
+    fn run_threads(
+        &self,
+        goes_on: &(dyn Fn() -> bool + Sync),
+        run: &(dyn Fn(u64) -> Report + Sync),
+    ) -> Summary {
         let next = AtomicU64::new(self.seeds.start);
         let whole = Mutex::new(Summary::default());
         let work = || {

@@ -1,67 +1,82 @@
-//! The timers that an engine has set.
+//! The deadlines of the timers that an engine has set.
 
-/// A small set of named deadlines. Setting one is cheap: the driver wakes at the earliest deadline
-/// that was set, even if it has since moved, and then checks again.
-pub(crate) struct Timers<T> {
-    set: Vec<(u64, T)>,
+/// A small list of deadlines, in the order of the timers' names. Setting one is cheap: the driver
+/// wakes at the earliest deadline that was set, even if it has since moved, and then checks again.
+pub(crate) struct Timers {
+    set: Vec<Timer>,
     /// No timer is due before this.
     soonest: u64,
 }
 
-impl<T> Default for Timers<T> {
+/// The virtual times at which a timer was set and at which it fires.
+pub(crate) struct Timer {
+    pub(crate) set: u64,
+    pub(crate) due: u64,
+}
+
+impl Default for Timers {
     fn default() -> Self {
         Self { set: Vec::new(), soonest: u64::MAX }
     }
 }
 
-impl<T: Copy + Ord> Timers<T> {
-    pub(crate) fn set(&mut self, timer: T, deadline: u64) {
-        match self.set.iter_mut().find(|(_, name)| *name == timer) {
-            Some(entry) => entry.0 = deadline,
-            None => self.set.push((deadline, timer)),
+impl Timers {
+    /// Replaces or inserts a timer. `found` is the result of a binary search for its name.
+    pub(crate) fn set(&mut self, found: Result<usize, usize>, now: u64, due: u64) {
+        let timer = Timer { set: now, due };
+        match found {
+            Ok(position) => self.set[position] = timer,
+            Err(position) => self.set.insert(position, timer),
         }
-        self.soonest = self.soonest.min(deadline);
+        self.soonest = self.soonest.min(due);
     }
 
-    pub(crate) fn cancel(&mut self, timer: T) {
-        self.set.retain(|(_, name)| *name != timer);
+    /// Cancels a timer. `position` is `None` if the timer is not set.
+    pub(crate) fn cancel(&mut self, position: Option<usize>) {
+        if let Some(position) = position {
+            self.set.remove(position);
+        }
         if self.set.is_empty() {
             self.soonest = u64::MAX;
         }
     }
 
-    /// The deadline and the name of each timer.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, T)> {
-        self.set.iter().copied()
+    pub(crate) fn all(&self) -> &[Timer] {
+        &self.set
     }
 
-    pub(crate) fn clear(&mut self) {
-        self.set.clear();
-        self.soonest = u64::MAX;
+    /// The deadline and position of the next timer. Among equal deadlines, the name decides.
+    pub(crate) fn first(&self) -> Option<(u64, usize)> {
+        self.set.iter().enumerate().map(|(position, timer)| (timer.due, position)).min()
     }
 
     /// Gives each timer another deadline.
     pub(crate) fn reset(&mut self, deadline: impl Fn(u64) -> u64) {
-        self.set.iter_mut().for_each(|(at, _)| *at = deadline(*at));
-        self.soonest = self.set.iter().map(|(at, _)| *at).min().unwrap_or(u64::MAX);
+        self.set.iter_mut().for_each(|timer| timer.due = deadline(timer.due));
+        self.soonest = self.first().map_or(u64::MAX, |(due, _)| due);
     }
 
     /// No timer is due before this.
+    #[inline]
     pub(crate) fn soonest(&self) -> u64 {
         self.soonest
     }
 
-    /// Takes the timer that has been due longest, if one is due.
-    pub(crate) fn take_due(&mut self, now: u64) -> Option<T> {
+    /// Removes the timer that has been due longest, if one is due. Returns its position.
+    pub(crate) fn take_due(&mut self, now: u64) -> Option<usize> {
         if self.soonest > now {
             return None;
         }
-        let first = (0..self.set.len()).min_by_key(|&at| self.set[at]);
-        let due = first.filter(|&at| self.set[at].0 <= now).map(|at| self.set.swap_remove(at).1);
-        if due.is_none() {
-            self.soonest = self.set.iter().map(|(deadline, _)| *deadline).min().unwrap_or(u64::MAX);
+        match self.first() {
+            Some((due, position)) if due <= now => {
+                self.set.remove(position);
+                Some(position)
+            }
+            first => {
+                self.soonest = first.map_or(u64::MAX, |(due, _)| due);
+                None
+            }
         }
-        due
     }
 }
 
@@ -72,16 +87,16 @@ mod tests {
     #[test]
     fn the_longest_due_comes_first_and_a_cancelled_one_never() {
         let mut timers = Timers::default();
-        timers.set('a', 30);
-        timers.set('b', 20);
-        timers.set('c', 10);
-        timers.set('c', 40);
-        timers.cancel('d');
+        timers.set(Err(0), 0, 30);
+        timers.set(Err(1), 0, 20);
+        timers.set(Err(2), 0, 10);
+        timers.set(Ok(2), 0, 40);
+        timers.cancel(None);
         assert_eq!(timers.soonest(), 10);
         assert_eq!(timers.take_due(10), None);
         assert_eq!(timers.soonest(), 20);
-        assert_eq!((timers.take_due(35), timers.take_due(35)), (Some('b'), Some('a')));
-        timers.cancel('c');
+        assert_eq!((timers.take_due(35), timers.take_due(35)), (Some(1), Some(0)));
+        timers.cancel(Some(0));
         assert_eq!(timers.take_due(99), None);
         assert_eq!(timers.soonest(), u64::MAX);
     }

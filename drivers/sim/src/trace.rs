@@ -56,6 +56,7 @@ impl Trace {
     }
 
     /// Adds an event to the hash.
+    #[inline]
     pub(crate) fn event(&mut self, now: u64, node: u32, what: u64) {
         self.hash = (self.hash.rotate_left(23) ^ now).wrapping_mul(0x9E37_79B9_7F4A_7C15)
             ^ (u64::from(node) << 48 ^ what).wrapping_mul(0xD6E8_FEB8_6659_FD93);
@@ -68,6 +69,7 @@ impl Trace {
         mix(self.hash, 1)
     }
 
+    #[inline]
     pub(crate) fn has_text(&self) -> bool {
         self.text.is_some()
     }
@@ -133,7 +135,6 @@ impl Trace {
     }
 
     /// Adds a line to the text, if there is one.
-    #[inline]
     pub(crate) fn log(&mut self, now: u64, node: Option<NodeId>, what: fmt::Arguments<'_>) {
         if let Some(text) = &mut self.text {
             let (seconds, nanos) = (now / 1_000_000_000, now % 1_000_000_000);

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use synod_engine::{Engine, Incarnation, NodeId, Violation};
 
+use crate::payloads::{Payload, Payloads};
 use crate::queue::Due;
 use crate::restart::Wipe;
-use crate::world::World;
+use crate::world::{Later, World};
 use crate::{App, Rng, Verdict};
 
 /// A client of the cluster. The workload chooses the numbers.
@@ -39,7 +40,8 @@ pub trait Workload<E: Engine, A: App<E>> {
 
 /// A [`Workload`]'s access to the simulation for the duration of one callback.
 pub struct Outside<'a, E: Engine, A: App<E>> {
-    pub(crate) world: &'a mut World<E, A>,
+    pub(crate) world: &'a mut World,
+    pub(crate) payloads: &'a mut Payloads<E, A>,
 }
 
 impl<E: Engine, A: App<E>> Outside<'_, E, A> {
@@ -63,7 +65,14 @@ impl<E: Engine, A: App<E>> Outside<'_, E, A> {
     /// Sends a call to the app of `node`. The call may be delayed or lost. Returns the call's
     /// number, which the answer carries.
     pub fn call(&mut self, client: ClientId, node: NodeId, call: A::Call) -> u64 {
-        self.world.call(client, node, call)
+        let caller = self.world.caller(client);
+        if let Some(node) = self.world.index(node)
+            && let Some(delay) = self.world.client_delay()
+        {
+            let call = self.payloads.store(Payload::Call(caller, call));
+            self.world.later(delay, Later::Call { node, call });
+        }
+        caller.call
     }
 
     /// Calls [`Workload::woken`] after this time.

@@ -1,29 +1,38 @@
 //! The state that all nodes share: time, the event queue, the network, randomness and the trace.
 
-use synod_engine::{
-    Blob, Class, Engine, Incarnation, Input, Message, NodeId, Record, Sometimes, Violation,
-};
+use synod_engine::{Blob, Class, Incarnation, NodeId, Random, Sometimes, Violation};
 
-use crate::app::{App, Caller};
-use crate::blobs::{Blobs, Pieces};
+use crate::app::Caller;
+use crate::blobs::Pieces;
 use crate::disk::Disk;
+use crate::driver::{AnyEffect, AnyInput, Envelope, Slot};
 use crate::faults::Faults;
-use crate::journal::{Entry, Journal};
+use crate::journal::{Journal, Note};
 use crate::links::{Links, Route};
 use crate::manual::Manual;
 use crate::network::Network;
-use crate::plan::Transport;
+use crate::node::Node;
+use crate::plan::{Plan, Transport};
 use crate::queue::{Due, Queue};
-use crate::report::Counts;
+use crate::report::{Counts, Verdict};
 use crate::rng::Streams;
 use crate::slab::Slab;
 use crate::trace::Trace;
 use crate::workload::ClientId;
 
-/// Transfer time per byte of an attachment.
-const NANOS_PER_BYTE: u64 = 10;
-
-pub(crate) struct World<E: Engine, A: App<E>> {
+pub(crate) struct World {
+    pub(crate) plan: Plan,
+    /// The effective seed: that of the replayed log, or else the plan's.
+    pub(crate) seed: u64,
+    pub(crate) verdict: Verdict,
+    /// The number of queue entries processed.
+    pub(crate) turns: u64,
+    /// The number of events at which the whole state is checked next.
+    pub(crate) next_checkpoint: u64,
+    /// The effects of the current step that are not performed yet.
+    pub(crate) effects: Vec<AnyEffect>,
+    /// The nodes that changed since the last frame, if the run is recorded.
+    pub(crate) changed_nodes: Option<Vec<u32>>,
     pub(crate) now: u64,
     /// The number of events so far.
     pub(crate) events: u64,
@@ -35,39 +44,47 @@ pub(crate) struct World<E: Engine, A: App<E>> {
     pub(crate) network: Network,
     pub(crate) links: Links,
     /// The messages in flight of a seeded run, each with its id in the journal.
-    pub(crate) flights: Slab<(u64, Flight<E>)>,
-    pub(crate) laters: Slab<Later<E, A>>,
+    pub(crate) flights: Slab<(u64, Flight)>,
+    pub(crate) laters: Slab<Later>,
     pub(crate) trace: Trace,
     pub(crate) sometimes: Sometimes,
     pub(crate) counts: Counts,
     pub(crate) violation: Option<Violation>,
-    pub(crate) journal: Journal<E>,
+    pub(crate) journal: Journal,
     /// Present under manual control.
-    pub(crate) manual: Option<Box<Manual<E>>>,
+    pub(crate) manual: Option<Box<Manual>>,
     calls: u64,
 }
 
 /// A message in flight.
-pub(crate) struct Flight<E: Engine> {
+pub(crate) struct Flight {
     pub(crate) from: u32,
     pub(crate) to: u32,
     pub(crate) route: Route,
     /// The value of [`Network::generation`] for the two nodes when the message was sent.
     pub(crate) generation: u64,
-    pub(crate) message: E::Message,
+    pub(crate) message: Envelope,
     pub(crate) attachment: Option<Box<(Blob, Pieces)>>,
 }
 
 /// A deferred action.
-pub(crate) enum Later<E: Engine, A: App<E>> {
-    Input { node: u32, start_count: u32, input: Input<E> },
+pub(crate) enum Later {
+    Input { node: u32, start_count: u32, input: AnyInput },
     Alarm { node: u32, start_count: u32, tag: u64 },
     Written { node: u32, start_count: u32, blob: Blob, pieces: Pieces },
-    Call { node: u32, caller: Caller, call: A::Call },
-    Answer { caller: Caller, answer: A::Answer },
+    Call { node: u32, call: Slot },
+    Answer { caller: Caller, answer: Slot },
 }
 
-impl<E: Engine, A: App<E>> Later<E, A> {
+impl Later {
+    pub(crate) fn slot(&self) -> Option<Slot> {
+        match *self {
+            Self::Input { input, .. } => input.slot(),
+            Self::Call { call: slot, .. } | Self::Answer { answer: slot, .. } => Some(slot),
+            Self::Alarm { .. } | Self::Written { .. } => None,
+        }
+    }
+
     /// Whether a crash of the node `crashed` cancels this action.
     pub(crate) fn dies_with(&self, crashed: u32) -> bool {
         match self {
@@ -79,19 +96,25 @@ impl<E: Engine, A: App<E>> Later<E, A> {
     }
 }
 
-impl<E: Engine, A: App<E>> World<E, A> {
-    pub(crate) fn new(
-        ids: Vec<NodeId>,
-        transport: Transport,
-        faults: Faults,
-        rng: Streams,
-        trace: Trace,
-    ) -> Self {
+impl World {
+    pub(crate) fn new(plan: Plan, ids: Vec<NodeId>) -> Self {
+        assert!(!ids.is_empty(), "a cluster has nodes");
+        let (mut rng, seed) = Streams::of(&plan.chance, plan.seed);
+        let faults = plan.mix.draw(&mut rng.setup);
+        let trace = Trace::new(plan.trace, plan.keep_steps);
+        let transport = plan.transport;
         let links = match transport {
             Transport::Sessions => Links::between(ids.len() as u32),
             Transport::Datagrams => Links::default(),
         };
         Self {
+            next_checkpoint: plan.checkpoint_every,
+            plan,
+            seed,
+            verdict: Verdict::Sound,
+            turns: 0,
+            effects: Vec::new(),
+            changed_nodes: None,
             now: 0,
             events: 0,
             queue: Queue::default(),
@@ -114,6 +137,7 @@ impl<E: Engine, A: App<E>> World<E, A> {
     }
 
     /// Counts an event and adds it to the trace hash.
+    #[inline]
     pub(crate) fn event(&mut self, node: u32, what: u64) {
         self.events += 1;
         self.trace.event(self.now, node, what);
@@ -121,20 +145,39 @@ impl<E: Engine, A: App<E>> World<E, A> {
 
     pub(crate) fn violated(&mut self, violation: Violation) {
         if self.manual.is_some() {
-            self.journal.add(|| Entry::Violated(violation));
+            self.journal.add(|| Note::Violated(violation));
         } else {
             self.violation.get_or_insert(violation);
         }
     }
 
+    /// Ends a seeded run with a violation. Returns false under manual control, where the run
+    /// continues.
+    pub(crate) fn ends_with(&mut self, violation: Violation) -> bool {
+        let is_seeded = self.manual.is_none();
+        if is_seeded {
+            self.verdict = Verdict::Violated(violation);
+        } else {
+            self.violated(violation);
+        }
+        is_seeded
+    }
+
+    /// The generator from which a node's engine draws.
+    #[inline]
+    pub(crate) fn random_of<'a>(&'a mut self, node: &'a mut Node) -> &'a mut Random {
+        let shared = self.manual.as_mut().and_then(|manual| manual.shared_random.as_mut());
+        shared.unwrap_or(&mut node.random)
+    }
+
     /// Schedules an action `after` nanoseconds from now.
-    pub(crate) fn later(&mut self, after: u64, later: Later<E, A>) {
+    pub(crate) fn later(&mut self, after: u64, later: Later) {
         let slot = self.laters.insert(later);
         self.queue.push(self.now.saturating_add(after), Due::Later(slot));
     }
 
     /// Draws the duration in nanoseconds of a sync that begins now on a working disk.
-    pub(crate) fn sync_time<R: Record>(&mut self, disk: &Disk<R>) -> u64 {
+    pub(crate) fn sync_time(&mut self, disk: &Disk) -> u64 {
         1 + disk.latency + self.rng.disk.below(disk.latency / 2 + 1)
     }
 
@@ -151,8 +194,9 @@ impl<E: Engine, A: App<E>> World<E, A> {
 
     /// The route of a message that is sent or held now. `None` for an ordered message without an
     /// open session.
-    pub(crate) fn route(&self, from: u32, to: u32, message: &E::Message) -> Option<Route> {
-        match (self.transport, message.class()) {
+    #[inline]
+    pub(crate) fn route(&self, from: u32, to: u32, class: Class) -> Option<Route> {
+        match (self.transport, class) {
             _ if self.manual.is_some() => Some(Route::Datagram),
             (Transport::Sessions, Class::Ordered { lane }) => {
                 self.links.session(from, to).map(|session| Route::Ordered { lane, session })
@@ -163,107 +207,11 @@ impl<E: Engine, A: App<E>> World<E, A> {
         }
     }
 
-    /// Sends a message, or drops it if its route no longer exists.
-    pub(crate) fn send(
-        &mut self,
-        from: u32,
-        to: u32,
-        route: Route,
-        message: E::Message,
-        blobs: &Blobs,
-    ) {
-        if self.manual.is_some() {
-            return self.send_manually(from, to, message, blobs);
-        }
-        let attachment = match message.attachment() {
-            None => None,
-            Some(blob) => match blobs.get(blob) {
-                Some(pieces) => Some(Box::new((blob, pieces.clone()))),
-                None => return self.lose(from, to, route, &message),
-            },
-        };
-        let lost_ppm = match route {
-            Route::Datagram => self.faults.loss_ppm,
-            Route::Ordered { session, .. } => {
-                if self.links.session(from, to) != Some(session) || self.links.is_broken(from, to) {
-                    self.counts.lost += 1;
-                    return;
-                }
-                self.faults.session_loss_ppm
-            }
-        };
-        if self.network.blocks(from, to) || self.rng.network.chance(lost_ppm) {
-            return self.lose(from, to, route, &message);
-        }
-        let late_ppm = match self.faults.late_answers_only && !message.counts() {
-            true => 0,
-            false => self.faults.late_ppm,
-        };
-        let mut at = self.arrival(from, to, late_ppm);
-        if let Some(attachment) = &attachment {
-            at = at.saturating_add(attachment.0.size_bytes.saturating_mul(NANOS_PER_BYTE));
-        }
-        let generation = self.network.generation(from, to);
-        match route {
-            Route::Ordered { lane, .. } => at = self.links.arrival(from, to, lane, at),
-            Route::Datagram => {
-                if self.rng.network.chance(self.faults.duplicate_ppm) {
-                    self.counts.duplicated += 1;
-                    self.sometimes.reached("duplicate delivered");
-                    let twin = self.arrival(from, to, late_ppm);
-                    let (message, attachment) = (message.clone(), attachment.clone());
-                    let twin_flight = Flight { from, to, route, generation, message, attachment };
-                    self.fly(twin, twin_flight);
-                }
-            }
-        }
-        self.fly(at, Flight { from, to, route, generation, message, attachment });
-    }
-
-    fn arrival(&mut self, from: u32, to: u32, late_ppm: u32) -> u64 {
-        let mut at = self.network.arrival(self.now, from, to, &self.faults, &mut self.rng.network);
-        if self.rng.network.chance(late_ppm) {
-            at += self.rng.network.below(self.faults.late_by + 1);
-        }
-        at
-    }
-
-    fn fly(&mut self, at: u64, flight: Flight<E>) {
-        let (from, to) = (self.ids[flight.from as usize], self.ids[flight.to as usize]);
-        let id = self.journal.sent(from, to, &flight.message);
-        let slot = self.flights.insert((id, flight));
-        self.queue.push(at, Due::Deliver(slot));
-    }
-
-    fn lose(&mut self, from: u32, to: u32, route: Route, message: &E::Message) {
-        self.counts.lost += 1;
-        let (sender, receiver) = (self.ids[from as usize], self.ids[to as usize]);
-        let id = self.journal.sent(sender, receiver, message);
-        self.journal.add(|| Entry::Lost {
-            id,
-            from: sender,
-            to: receiver,
-            message: message.clone(),
-        });
-        self.trace.log(
-            self.now,
-            Some(sender),
-            format_args!("lost on its way to {receiver}: {message}"),
-        );
-        match route {
-            Route::Datagram => {}
-            Route::Ordered { .. } => {
-                self.sometimes.reached("link session lost");
-                self.end_session(self.links.number(from, to));
-            }
-        }
-    }
-
     /// Sets the incarnations that `node` expects of its peers.
     pub(crate) fn set_contacts(
         &mut self,
         node: u32,
-        contacts: impl Iterator<Item = (NodeId, Incarnation)>,
+        contacts: &mut dyn Iterator<Item = (NodeId, Incarnation)>,
     ) {
         let contacts: Vec<_> =
             contacts.filter_map(|(id, incarnation)| Some((self.index(id)?, incarnation))).collect();
@@ -297,33 +245,21 @@ impl<E: Engine, A: App<E>> World<E, A> {
         Caller { client, call: self.calls }
     }
 
-    pub(crate) fn call(&mut self, client: ClientId, node: NodeId, call: A::Call) -> u64 {
-        let caller = self.caller(client);
-        if let Some(node) = self.index(node) {
-            self.travel(Later::Call { node, caller, call });
-        }
-        caller.call
-    }
-
-    pub(crate) fn answer(&mut self, caller: Caller, answer: A::Answer) {
-        self.travel(Later::Answer { caller, answer });
-    }
-
     pub(crate) fn wake_client(&mut self, client: ClientId, after: u64) {
         self.queue.push(self.now.saturating_add(after), Due::Client(client.0));
     }
 
-    /// Delays or drops a client's call or answer, like a datagram.
-    fn travel(&mut self, words: Later<E, A>) {
+    /// Draws the delay of a client's call or answer, like that of a datagram. `None` if it is lost.
+    pub(crate) fn client_delay(&mut self) -> Option<u64> {
         if self.rng.clients.chance(self.faults.loss_ppm) {
             self.counts.lost += 1;
-            return;
+            return None;
         }
         let usual = self.faults.delay.draw(&mut self.rng.clients);
         let mut takes = usual + self.rng.clients.below(self.faults.jitter + 1);
         if self.rng.clients.chance(self.faults.late_ppm) {
             takes += self.rng.clients.below(self.faults.late_by + 1);
         }
-        self.later(takes, words);
+        Some(takes)
     }
 }

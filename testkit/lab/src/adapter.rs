@@ -1,5 +1,6 @@
 //! Makes a [`Cluster`] of any [`System`].
 
+mod controls;
 mod faults;
 
 use std::time::Duration;
@@ -8,6 +9,7 @@ use serde_json::Value;
 use synod_engine::{NodeId, Violation};
 use synod_sim::{Entry, PendingTask, timer_name};
 
+use self::controls::Controls;
 use crate::cluster::{Cluster, Event, Flight, NodeStatus, Outcome, Timer};
 use crate::moves::Move;
 use crate::spec::Setup;
@@ -117,10 +119,10 @@ impl<S: System> Cluster for Adapter<S> {
                 let words: Vec<&str> = words.iter().map(String::as_str).collect();
                 Some(self.system.act(&mut self.sim, name, &words)?)
             }
-            _ => self.intervene(next)?,
+            _ => <dyn Controls>::intervene(self, next)?,
         };
         if S::NEEDS_ORDER {
-            self.hold_behind_delays();
+            <dyn Controls>::hold_behind_delays(self);
         }
         Ok(sentence)
     }
@@ -133,18 +135,21 @@ impl<S: System> Cluster for Adapter<S> {
         let mut journal = self.take_journal();
         let notes = self.system.notes(&mut self.sim);
         // A system may answer the move with requests of its own.
-        journal.extend(self.take_journal());
+        journal.append(&mut self.take_journal());
         let mut outcome = Outcome::default();
         if let Some(narrative) = self.sim.narrative_mut() {
             outcome.is_notable = narrative.has_news() || !notes.is_empty();
             outcome.sentences = narrative.take();
             outcome.sentences.extend(notes);
-            outcome.events = journal.iter().map(|entry| self.event(entry)).collect();
+            for entry in &journal {
+                outcome.events.push(self.event(entry));
+            }
         }
-        outcome.violations.extend(journal.into_iter().filter_map(|entry| match entry {
-            Entry::Violated(violation) => Some(violation),
-            _ => None,
-        }));
+        for entry in &journal {
+            if let Entry::Violated(violation) = entry {
+                outcome.violations.push(violation.clone());
+            }
+        }
         outcome
     }
 

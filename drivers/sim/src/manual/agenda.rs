@@ -5,10 +5,12 @@ use std::time::Duration;
 use synod_engine::{Engine, Input, Invariants, NodeId};
 
 use crate::app::App;
+use crate::driver::{AnyInput, Driver};
+use crate::node::Node;
 use crate::queue::Due;
 use crate::sim::Sim;
 use crate::workload::Workload;
-use crate::world::Later;
+use crate::world::{Later, World};
 
 /// A timer that is set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,11 +40,11 @@ pub struct PendingTask {
 
 /// Something that is due. At equal times, the order of the variants decides.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Item<T> {
+enum Item {
     Message { position: usize, id: u64 },
     Resume(NodeId),
     Task(u64),
-    Timer(NodeId, T),
+    Timer { id: NodeId, node: u32, position: usize },
 }
 
 impl<E, A, I, W> Sim<E, A, I, W>
@@ -56,37 +58,37 @@ where
     #[must_use]
     pub fn timers(&self, node: NodeId) -> Vec<PendingTimer<E::Timer>> {
         let Some(index) = self.world.index(node) else { return Vec::new() };
-        let set = |timer| self.world.manual.as_ref()?.timers_set.get(&(node, timer)).copied();
-        let timers = self.nodes[index as usize].body.timers.iter().map(|(due, timer)| {
-            let [set, due] = [set(timer).unwrap_or(0), due].map(Duration::from_nanos);
-            PendingTimer { timer, set, due }
-        });
-        let mut timers: Vec<_> = timers.collect();
-        timers.sort_by_key(|pending| pending.timer);
+        let names = &self.typed.nodes[index as usize].timers;
+        let mut timers = Vec::new();
+        for (position, timer) in self.nodes[index as usize].timers.all().iter().enumerate() {
+            let set = if self.world.manual.is_some() { timer.set } else { 0 };
+            timers.push(PendingTimer {
+                timer: names[position],
+                set: Duration::from_nanos(set),
+                due: Duration::from_nanos(timer.due),
+            });
+        }
         timers
     }
 
     /// Fires a timer now, whatever its deadline.
     pub fn fire(&mut self, node: NodeId, timer: E::Timer) {
         if let Some(node) = self.world.index(node) {
-            self.nodes[node as usize].body.timers.cancel(timer);
-            self.give(node, Input::Timer(timer));
+            self.typed.nodes[node as usize].cancel_timer(&mut self.nodes[node as usize], timer);
+            let input = self.typed.payloads.store_input(Input::Timer(timer));
+            self.driver().give(node, input);
         }
     }
 
     /// The waiting tasks, except those of paused nodes, in the order in which they are due.
     #[must_use]
     pub fn tasks(&self) -> Vec<PendingTask> {
-        let mut tasks: Vec<_> = self.runnable_tasks().collect();
-        tasks.sort_by_key(|task| (task.due, task.id));
-        tasks
+        self.world.tasks(&self.nodes)
     }
 
     /// Does the work of a task now. Does nothing if there is no such task.
     pub fn finish_task(&mut self, id: u64) {
-        if let Some(due) = self.world.queue.remove(id) {
-            self.see_to(due);
-        }
+        self.driver().finish_task(id);
     }
 
     /// The time at which the next message, task or timer is due. It may be in the past.
@@ -95,7 +97,7 @@ where
     /// Unless under manual control.
     #[must_use]
     pub fn next_due(&self) -> Option<Duration> {
-        self.next_item().map(|(at, _)| Duration::from_nanos(at))
+        self.world.next_item(&self.nodes).map(|(at, _)| Duration::from_nanos(at))
     }
 
     /// Processes the next message, task or timer if it is due by `end`. Returns whether one was.
@@ -103,35 +105,63 @@ where
     /// # Panics
     /// Unless under manual control.
     pub fn step_due(&mut self, end: Duration) -> bool {
-        let next = self.next_item().filter(|(at, _)| Duration::from_nanos(*at) <= end);
+        self.driver().step_due(end)
+    }
+}
+
+impl Driver<'_> {
+    fn finish_task(&mut self, id: u64) {
+        if let Some(due) = self.world.queue.remove(id) {
+            self.see_to(due);
+        }
+    }
+
+    pub(crate) fn step_due(&mut self, end: Duration) -> bool {
+        let next =
+            self.world.next_item(self.nodes).filter(|(at, _)| Duration::from_nanos(*at) <= end);
         let Some((at, item)) = next else { return false };
         self.world.now = self.world.now.max(at);
         match item {
             Item::Message { id, .. } => self.deliver_message(id),
             Item::Resume(node) => self.resume(node),
             Item::Task(id) => self.finish_task(id),
-            Item::Timer(node, timer) => self.fire(node, timer),
+            Item::Timer { node, position, .. } => {
+                self.nodes[node as usize].timers.cancel(Some(position));
+                let timer = self.subject.take_timer(node, position);
+                self.give(node, AnyInput::Stored(timer));
+            }
         }
         true
     }
+}
 
-    fn next_item(&self) -> Option<(u64, Item<E::Timer>)> {
-        let messages = self.in_flight().iter().enumerate().map(|(position, flight)| {
+impl World {
+    fn tasks(&self, nodes: &[Node]) -> Vec<PendingTask> {
+        let mut tasks: Vec<_> = self.runnable_tasks(nodes).collect();
+        tasks.sort_by_key(|task| (task.due, task.id));
+        tasks
+    }
+
+    fn next_item(&self, nodes: &[Node]) -> Option<(u64, Item)> {
+        let in_flight = self.manual.iter().flat_map(|manual| &manual.in_flight);
+        let messages = in_flight.enumerate().map(|(position, flight)| {
             (flight.due.as_nanos() as u64, Item::Message { position, id: flight.id })
         });
-        let tasks = self.runnable_tasks();
+        let tasks = self.runnable_tasks(nodes);
         let tasks = tasks.map(|task| (task.due.as_nanos() as u64, Item::Task(task.id)));
-        let nodes = self.nodes.iter().filter_map(|node| match node.body.busy_until {
-            0 => node.body.timers.iter().min().map(|(at, t)| (at, Item::Timer(node.body.id, t))),
-            until => Some((until, Item::Resume(node.body.id))),
+        let nodes = nodes.iter().filter_map(|node| match node.busy_until {
+            0 => node.timers.first().map(|(at, position)| {
+                (at, Item::Timer { id: node.id, node: node.index, position })
+            }),
+            until => Some((until, Item::Resume(node.id))),
         });
         messages.chain(tasks).chain(nodes).min().filter(|(at, _)| *at != u64::MAX)
     }
 
-    fn runnable_tasks(&self) -> impl Iterator<Item = PendingTask> {
-        self.world.queue.iter().filter_map(|(at, id, due)| {
+    fn runnable_tasks(&self, nodes: &[Node]) -> impl Iterator<Item = PendingTask> {
+        self.queue.iter().filter_map(|(at, id, due)| {
             let (node, kind) = match due {
-                Due::Later(slot) => match self.world.laters.get(slot) {
+                Due::Later(slot) => match self.laters.get(slot) {
                     Later::Input { node, .. } => (Some(*node), "the end of a task"),
                     Later::Alarm { node, .. } => (Some(*node), "background work"),
                     Later::Written { node, .. } => (Some(*node), "the end of a disk write"),
@@ -142,9 +172,9 @@ where
                 Due::Start(node) => (Some(node), "a restart"),
                 _ => (None, "a scheduled fault"),
             };
-            let body = node.map(|node| &self.nodes[node as usize].body);
-            let (node, due) = (body.map(|body| body.id), Duration::from_nanos(at));
-            body.is_none_or(|body| body.busy_until == 0).then_some(PendingTask {
+            let state = node.map(|node| &nodes[node as usize]);
+            let (node, due) = (state.map(|state| state.id), Duration::from_nanos(at));
+            state.is_none_or(|state| state.busy_until == 0).then_some(PendingTask {
                 id,
                 node,
                 kind,

@@ -3,12 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synod_engine::{NodeId, all};
-use synod_sim::timer_name;
 
-use super::Adapter;
-use crate::cluster::{Cluster, Flight};
+use super::controls::Controls;
+use crate::cluster::Flight;
 use crate::moves::Move;
-use crate::system::System;
 use crate::words::{Links, spell_time};
 
 /// Limit on the messages in flight beyond which none is duplicated.
@@ -17,7 +15,7 @@ const MAX_IN_FLIGHT: usize = 2_000;
 /// The sentence of a move, or the reason why it is impossible.
 type Performed = Result<Option<String>, String>;
 
-impl<S: System> Adapter<S> {
+impl dyn Controls + '_ {
     pub(super) fn intervene(&mut self, next: &Move) -> Performed {
         match next {
             Move::Deliver(id) | Move::Drop(id) | Move::Duplicate(id) | Move::Delay(id, _) => {
@@ -25,10 +23,10 @@ impl<S: System> Adapter<S> {
                 self.on_message(next, flight.ok_or("no such message is in flight")?)
             }
             Move::Finish(id) => {
-                if !self.sim.tasks().iter().any(|task| task.id == *id) {
+                if !self.tasks().iter().any(|task| task.id == *id) {
                     return Err(format!("there is no task t{id}"));
                 }
-                self.sim.finish_task(*id);
+                self.finish_task(*id);
                 Ok(None)
             }
             Move::Restart(node) | Move::Hold(node) | Move::Release(node) => {
@@ -53,27 +51,29 @@ impl<S: System> Adapter<S> {
         let subject =
             |this: &Self| format!("The {} message from {from} to {to}", this.contents(id).0);
         let is_first = |this: &Self| {
-            let mut flights = this.sim.in_flight().iter();
+            let mut flights = this.flights().into_iter();
             flights.find(|other| (other.from, other.to) == (from, to)).is_some_and(|it| it.id == id)
         };
         Ok(match next {
-            Move::Deliver(_) if S::NEEDS_ORDER && !is_first(self) => return Err(IN_ORDER.into()),
-            Move::Duplicate(_) if S::NEEDS_ORDER => return Err(IN_ORDER.into()),
-            Move::Duplicate(_) if self.sim.in_flight().len() >= MAX_IN_FLIGHT => {
+            Move::Deliver(_) if self.needs_order() && !is_first(self) => {
+                return Err(IN_ORDER.into());
+            }
+            Move::Duplicate(_) if self.needs_order() => return Err(IN_ORDER.into()),
+            Move::Duplicate(_) if self.flights().len() >= MAX_IN_FLIGHT => {
                 return Err(format!("{MAX_IN_FLIGHT} messages are in flight already"));
             }
             Move::Duplicate(_) => {
-                self.sim.duplicate_message(id);
+                self.duplicate_message(id);
                 Some(format!("{} was duplicated.", subject(self)))
             }
             Move::Delay(_, time) => {
-                self.sim.delay_message(id, self.sim.now() + *time);
+                self.delay_message(id, self.now() + *time);
                 Some(format!("{} was delayed by {}.", subject(self), spell_time(*time)))
             }
             Move::Drop(_) => {
                 let subject = subject(self);
-                self.sim.drop_message(id);
-                if !S::NEEDS_ORDER {
+                self.drop_message(id);
+                if !self.needs_order() {
                     return Ok(Some(format!("{subject} was dropped.")));
                 }
                 self.reset_connection(from, to);
@@ -81,20 +81,20 @@ impl<S: System> Adapter<S> {
             }
             _ => {
                 if !flight.is_delayed {
-                    self.sim.advance_to(flight.due);
+                    self.advance_to(flight.due);
                 }
-                self.sim.deliver_message(id);
+                self.deliver_message(id);
                 None
             }
         })
     }
 
     fn reset_connection(&mut self, one: NodeId, other: NodeId) {
-        let parted = BTreeSet::from_iter(self.sim.parted_links());
+        let parted = BTreeSet::from_iter(self.parted_links());
         let is_parted = |from, to| parted.contains(&(from, to));
         let is_reset = |link| link == (one, other) || link == (other, one);
-        self.sim.part_links(&|from, to| is_parted(from, to) || is_reset((from, to)));
-        self.sim.part_links(&is_parted);
+        self.part_links(&|from, to| is_parted(from, to) || is_reset((from, to)));
+        self.part_links(&is_parted);
     }
 
     /// Delays the messages that would overtake a delayed one on their link.
@@ -104,7 +104,7 @@ impl<S: System> Adapter<S> {
             let (due, is_delayed) =
                 *latest.entry((flight.from, flight.to)).or_insert((flight.due, flight.is_delayed));
             if is_delayed || due > flight.due {
-                self.sim.delay_message(flight.id, due.max(flight.due));
+                self.delay_message(flight.id, due.max(flight.due));
             }
             latest.insert(
                 (flight.from, flight.to),
@@ -114,40 +114,39 @@ impl<S: System> Adapter<S> {
     }
 
     fn on_node(&mut self, next: &Move, node: NodeId) -> Performed {
-        let sim = &mut self.sim;
         Ok(match next {
             Move::Fire(_, name) => {
-                let set = sim.timers(node).into_iter().find(|set| timer_name(&set.timer) == *name);
-                sim.fire(node, set.ok_or_else(|| format!("{node} has no timer {name}"))?.timer);
+                let position = self.timers(node).iter().position(|timer| timer.name == *name);
+                self.fire(node, position.ok_or_else(|| format!("{node} has no timer {name}"))?);
                 None
             }
             Move::Crash(_, keeps) => {
-                sim.crash_keeping(node, *keeps);
+                self.crash_keeping(node, *keeps);
                 None
             }
-            Move::Restart(_) if sim.engine(node).is_some() => return Err(format!("{node} is up")),
+            Move::Restart(_) if self.is_up(node) => return Err(format!("{node} is up")),
             Move::Restart(_) => {
-                sim.restart(node);
+                self.restart(node);
                 None
             }
             Move::Pause(_) => {
-                sim.suspend(node);
+                self.suspend(node);
                 Some(format!("{node} was paused; messages to it now queue up."))
             }
             Move::Resume(_) => {
-                sim.resume(node);
+                self.resume(node);
                 Some(format!("{node} resumed."))
             }
             Move::Hold(_) => {
-                sim.hold_disk(node);
+                self.hold_disk(node);
                 Some(format!("The disk of {node} stalled; its writes now wait for a sync."))
             }
             Move::Sync(_) => {
-                sim.sync_disk(node);
+                self.sync_disk(node);
                 Some(format!("The disk of {node} synced once."))
             }
             _ => {
-                sim.release_disk(node);
+                self.release_disk(node);
                 Some(format!("The disk of {node} worked again."))
             }
         })
@@ -158,8 +157,7 @@ impl<S: System> Adapter<S> {
             Move::Partition(sides) => {
                 sides.iter().flatten().try_for_each(|node| self.require(*node))?;
                 let side = |node| sides.iter().position(|side| side.contains(&node));
-                self.sim
-                    .part_links(&|from, to| side(from).zip(side(to)).is_some_and(|(a, b)| a != b));
+                self.part_links(&|from, to| side(from).zip(side(to)).is_some_and(|(a, b)| a != b));
                 let sides: Vec<String> =
                     sides.iter().map(|side| all(side.iter().copied())).collect();
                 format!("A partition separated {}.", sides.join(" from "))
@@ -167,7 +165,7 @@ impl<S: System> Adapter<S> {
             Move::Chain(row) => {
                 row.iter().try_for_each(|node| self.require(*node))?;
                 let at = |node| row.iter().position(|named| *named == node);
-                self.sim.part_links(&|from, to| {
+                self.part_links(&|from, to| {
                     at(from).zip(at(to)).is_some_and(|(a, b)| a.abs_diff(b) > 1)
                 });
                 format!(
@@ -177,13 +175,13 @@ impl<S: System> Adapter<S> {
             }
             Move::Star(hub) => {
                 self.require(*hub)?;
-                self.sim.part_links(&|from, to| from != *hub && to != *hub);
+                self.part_links(&|from, to| from != *hub && to != *hub);
                 format!("Only the links to and from {hub} stayed open.")
             }
             Move::Isolate(node) => {
                 self.require(*node)?;
-                let parted = BTreeSet::from_iter(self.sim.parted_links());
-                self.sim.part_links(&|from, to| {
+                let parted = BTreeSet::from_iter(self.parted_links());
+                self.part_links(&|from, to| {
                     [from, to].contains(node) || parted.contains(&(from, to))
                 });
                 format!("{node} was cut off from all other nodes.")
@@ -194,17 +192,17 @@ impl<S: System> Adapter<S> {
             }
             Move::Reconnect(links) => {
                 self.set_cut(*links, false)?;
-                let mut parted = BTreeSet::from_iter(self.sim.parted_links());
+                let mut parted = BTreeSet::from_iter(self.parted_links());
                 parted.retain(|(from, to)| {
                     !links.contains(*from, *to) && !links.contains(*to, *from)
                 });
-                self.sim.part_links(&|from, to| parted.contains(&(from, to)));
+                self.part_links(&|from, to| parted.contains(&(from, to)));
                 format!("The link {links} was repaired.")
             }
             _ => {
                 // A cluster of one node has no links to repair.
                 self.set_cut(Links::default(), false).ok();
-                self.sim.heal();
+                self.heal();
                 "All links were repaired.".into()
             }
         })
@@ -217,8 +215,8 @@ impl<S: System> Adapter<S> {
             pairs.filter(|(from, to)| from != to && links.contains(*from, *to)).peekable();
         pairs.peek().ok_or("there is no such link")?;
         for (from, to) in pairs {
-            let was_cut = S::NEEDS_ORDER && self.sim.cut_links().contains(&(from, to));
-            self.sim.cut_link(from, to, is_cut);
+            let was_cut = self.needs_order() && self.cut_links().contains(&(from, to));
+            self.cut_link(from, to, is_cut);
             // A connection cannot continue after a gap.
             if was_cut && !is_cut {
                 self.reset_connection(from, to);
