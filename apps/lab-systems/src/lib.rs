@@ -24,6 +24,6 @@ pub fn all() -> Vec<Spec> {
 /// The systems of all protocols, followed by `services`.
 #[must_use]
 pub fn with_services(services: &[&Spec]) -> Vec<Spec> {
-    let protocols = synod_lab_logs::SYSTEMS.iter().chain(synod_lab_classic::SYSTEMS);
+    let protocols = synod_lab_protocols::SYSTEMS.iter();
     protocols.chain(services.iter().copied()).copied().collect()
 }

@@ -247,7 +247,7 @@ impl<S: StateMachine, C> Callers<S, C> {
             match (self.ended(token)?, payload) {
                 (Some(Waiting::Write(caller)), Payload::Command(_))
                 | (Some(Waiting::Change(caller)), Payload::Members(_)) => {
-                    callers.push((index, caller))
+                    callers.push((index, caller));
                 }
                 (Some(Waiting::Duties), Payload::Command(_)) | (None, _) => {}
                 (Some(_), _) => {

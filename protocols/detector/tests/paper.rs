@@ -1,6 +1,6 @@
-//! The predictions of SWIM's analysis, measured by `synod-epidemics`.
+//! The predictions of SWIM's analysis, measured by `synod-trials`.
 
-use synod_epidemics::detection::{Detection, FalseAlarms};
+use synod_trials::epidemics::detection::{Detection, FalseAlarms};
 
 #[test]
 fn a_crash_is_first_detected_after_1_58_periods() {

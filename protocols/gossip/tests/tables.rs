@@ -1,8 +1,8 @@
-//! Tables 1 to 3 of the paper in the simulator. The rows and their tolerances are in `synod-epidemics`.
+//! Tables 1 to 3 of the paper in the simulator. The rows and their tolerances are in `synod-trials`.
 
-use synod_epidemics::rumor::{Epidemic, NEVER, mean};
-use synod_epidemics::tables::{TABLES, Table};
 use synod_gossip::{Direction, Judgement, Stop};
+use synod_trials::epidemics::rumor::{Epidemic, NEVER, mean};
+use synod_trials::epidemics::tables::{TABLES, Table};
 
 /// Simulates and checks the rows that have a tolerance. Those for k = 5 take long and are left to `synod sim gossip`.
 fn check(table: &Table) -> Vec<Epidemic> {

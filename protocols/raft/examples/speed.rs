@@ -11,9 +11,9 @@
 use std::time::Instant;
 
 use synod_engine::NodeId;
-use synod_load::{Load, batch};
 use synod_raft::{Config, Invariants, Raft};
 use synod_sim::{Mix, Plan, Transport};
+use synod_stage::load::{Load, batch};
 
 fn main() {
     let seeds =

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use synod_consensus::beside::{Beside, BesideConfig, OfLog};
 use synod_engine::{Engine, NodeId, Sound};
 use synod_gossip::{Gossip, Request as Ask};
-use synod_load::batch::{
-    assert_reached, cluster, faults, holds, short_logs, short_logs_and_messages, voters,
-};
-use synod_load::{Calm, Load, NODES};
 use synod_raft::{Config, Invariants, Raft, Rules};
 use synod_sim::{Mix, Plan, Report, Transport};
+use synod_stage::load::batch::{
+    assert_reached, cluster, faults, holds, short_logs, short_logs_and_messages, voters,
+};
+use synod_stage::load::{Calm, Load, NODES};
 
 fn run(seed: u64, mix: Mix, transport: Transport) -> Report {
     let ids = voters(seed);

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use synod_engine::{NodeId, Sound};
-use synod_load::batch::{
+use synod_sim::{Mix, Plan, Report, Transport};
+use synod_stage::load::batch::{
     assert_reached, cluster, faults, holds, short_logs, short_logs_and_messages, voters,
 };
-use synod_load::{Calm, Cluster, Load, NODES, leader};
-use synod_sim::{Mix, Plan, Report, Transport};
+use synod_stage::load::{Calm, Cluster, Load, NODES, leader};
 use synod_zab::{Config, Invariants, Rules, Zab};
 
 fn run(seed: u64, mix: Mix, transport: Transport) -> Report {

@@ -8,10 +8,12 @@
 //!
 //! Protocol-specific helpers, such as those for elections and messages, stay in the protocol's
 //! tests as extension traits. If time and randomness should decide the order of events, use
-//! `synod-sim` instead. If a test needs only deliveries, timeouts and faults, write a script.
+//! `synod-sim` with the clients of [`load`] instead. If a test needs only deliveries, timeouts and
+//! faults, write a script.
 
 mod cluster;
 mod frozen;
+pub mod load;
 mod node;
 pub mod words;
 

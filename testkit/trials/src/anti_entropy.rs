@@ -22,9 +22,13 @@ pub const TRIAL: Trial = Trial {
     mixes: &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY],
     transports: &[Transport::Datagrams],
     points: &["an entry was learned", "a certificate expired", "duplicate delivered", "partition"],
-    sound: |plan, _| run(plan, Without::default()),
-    without: run,
+    sound: |plan, _| run_without(plan, Without::default()),
+    without: run_without,
 };
+
+fn run_without(plan: Plan, rules: Without) -> Run {
+    run(plan, rules)
+}
 
 type Group<R> = Sim<Replica<R>, (), Sanity, ()>;
 

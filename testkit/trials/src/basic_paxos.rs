@@ -30,9 +30,13 @@ pub(crate) const TRIAL: Trial = Trial {
         "duplicate delivered",
         "partition",
     ],
-    sound: |plan, _| run(plan, Without::default()),
-    without: run,
+    sound: |plan, _| run_without(plan, Without::default()),
+    without: run_without,
 };
+
+fn run_without(plan: Plan, rules: Without) -> Run {
+    run(plan, rules)
+}
 
 /// Links that lose, repeat and delay so much that proposers duel for long. A decision takes tens of
 /// milliseconds where all goes well, so the faults are as quick.

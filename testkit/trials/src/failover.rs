@@ -36,9 +36,13 @@ pub(crate) const TRIAL: Trial = Trial {
         "duplicate delivered",
         "partition",
     ],
-    sound: |plan, _| run(plan, Without::default()),
-    without: run,
+    sound: |plan, _| run_without(plan, Without::default()),
+    without: run_without,
 };
+
+fn run_without(plan: Plan, rules: Without) -> Run {
+    run(plan, rules)
+}
 
 /// Interval between actions of the local users.
 const GLANCE: Duration = Duration::from_millis(50);

@@ -32,9 +32,13 @@ pub(crate) const TRIAL: Trial = Trial {
         "duplicate delivered",
         "partition",
     ],
-    sound: |plan, _| run(plan, Without::default()),
-    without: run,
+    sound: |plan, _| run_without(plan, Without::default()),
+    without: run_without,
 };
+
+fn run_without(plan: Plan, rules: Without) -> Run {
+    run(plan, rules)
+}
 
 /// Links that lose and delay so much that rounds and votes cross.
 pub const CROSSED: Mix = Mix {

@@ -20,9 +20,13 @@ pub(crate) const TRIAL: Trial = Trial {
     mixes: &[Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY],
     transports: &[Transport::Datagrams],
     points: &["a rumor was heard", "a rumor was forgotten", "duplicate delivered", "partition"],
-    sound: |plan, _| run(plan, Without::default()),
-    without: run,
+    sound: |plan, _| run_without(plan, Without::default()),
+    without: run_without,
 };
+
+fn run_without(plan: Plan, rules: Without) -> Run {
+    run(plan, rules)
+}
 
 const ROUND: Duration = Duration::from_millis(100);
 

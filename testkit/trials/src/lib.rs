@@ -7,16 +7,26 @@
 //!
 //! Each protocol is a module with its fault mixes and a generic `run`. To add one, write such a
 //! module and list it in [`Trial::all`].
+//!
+//! [`models`] has small clusters for the explorer. [`elections`] and [`epidemics`] measure the
+//! figures of the papers. All use the rule type `Without`, so that each engine is compiled once.
+
+// The lab has compiled the same engines. Below opt-level 2, the compiler reuses the generic code of
+// a dependency instead of compiling it again.
+use synod_lab_protocols as _;
 
 pub mod anti_entropy;
 pub mod basic_paxos;
 pub mod bully;
-mod elections;
+pub mod elections;
+pub mod epidemics;
 pub mod failover;
 pub mod fle;
 pub mod gossip;
 pub mod maximum;
+pub mod models;
 pub mod multicast;
+mod one_leader;
 pub mod ring;
 pub mod swim;
 mod trial;

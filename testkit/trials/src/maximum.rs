@@ -6,7 +6,7 @@ use synod_engine::{NodeId, Random, Without};
 use synod_sim::{Mix, Plan, Run, Sim, Transport};
 
 use crate::fle::{CRASHES, CROSSED};
-use crate::{Trial, elections};
+use crate::{Trial, one_leader};
 
 pub(crate) const TRIAL: Trial = Trial {
     name: "maximum",
@@ -24,9 +24,13 @@ pub(crate) const TRIAL: Trial = Trial {
         "duplicate delivered",
         "partition",
     ],
-    sound: |plan, _| run(plan, Without::default()),
-    without: run,
+    sound: |plan, _| run_without(plan, Without::default()),
+    without: run_without,
 };
+
+fn run_without(plan: Plan, rules: Without) -> Run {
+    run(plan, rules)
+}
 
 /// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
@@ -39,5 +43,5 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     config.check().expect("the configuration is valid");
     let engines = (1..=nodes).map(|id| (NodeId(id), Config { node: NodeId(id), ..config.clone() }));
     let sim = Sim::<Maximum<R>, (), _, ()>::new(plan, engines, (), Safety::default(), ());
-    elections::run(sim, &mut random, true)
+    one_leader::run(sim, &mut random, true)
 }

@@ -40,9 +40,13 @@ pub(crate) const TRIAL: Trial = Trial {
         "partition",
         "a member paused in a conversation",
     ],
-    sound: |plan, _| run(plan, Without::default()),
-    without: run,
+    sound: |plan, _| run_without(plan, Without::default()),
+    without: run_without,
 };
+
+fn run_without(plan: Plan, rules: Without) -> Run {
+    run(plan, rules)
+}
 
 /// Number of kinds of runs: one for each order, and one with all.
 pub const KINDS: u64 = Order::ALL.len() as u64 + 1;

@@ -25,9 +25,13 @@ pub const TRIAL: Trial = Trial {
         "a member was forgotten",
         "partition",
     ],
-    sound: |plan, _| run(plan, Without::default()),
-    without: run,
+    sound: |plan, _| run_without(plan, Without::default()),
+    without: run_without,
 };
+
+fn run_without(plan: Plan, rules: Without) -> Run {
+    run(plan, rules)
+}
 
 const SECOND: Duration = Duration::from_secs(1);
 

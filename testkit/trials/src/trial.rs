@@ -27,7 +27,8 @@ pub struct Trial {
     /// Makes a run with all rules. The trials here disable none through [`Without`], so that the
     /// simulator is compiled once per protocol.
     pub sound: fn(Plan, Sound) -> Run,
-    /// Makes a run with some rules disabled.
+    /// Makes a run with some rules disabled. This should not be a generic function, which would be
+    /// compiled again in every crate that names the trial's constant.
     pub without: fn(Plan, Without) -> Run,
 }
 

@@ -6,7 +6,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::Exit;
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
-use synod_elections::Costs;
+use synod_trials::elections::Costs;
 
 #[derive(Args, Debug)]
 pub(crate) struct ElectionsArgs {

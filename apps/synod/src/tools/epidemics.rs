@@ -4,8 +4,8 @@ use serde_json::json;
 use synod_cli::exit::Exit;
 use synod_cli::outln;
 use synod_cli::output::{self, print_json};
-use synod_epidemics::detection::{Detection, EXPECTED_PERIODS, FalseAlarms, MEMBERS};
-use synod_epidemics::tables::TABLES;
+use synod_trials::epidemics::detection::{Detection, EXPECTED_PERIODS, FalseAlarms, MEMBERS};
+use synod_trials::epidemics::tables::TABLES;
 
 pub(super) fn table(number: u8, json: bool) -> Exit {
     let table = &TABLES[usize::from(number) - 1];

@@ -15,7 +15,7 @@ use synod_cli::program::program;
 use synod_cli::{interrupt, outln};
 use synod_engine::Without;
 use synod_explore::{Budget, End, Exploration, Findings, Limits, Network, Trail};
-use synod_models::{MODELS, Model, Outcome, Size};
+use synod_trials::models::{MODELS, Model, Outcome, Size};
 
 use super::sim::this_program;
 use crate::VERSION;

@@ -8,7 +8,7 @@ use synod_cli::{note, outln};
 use synod_harness::sim::{lab_spec, open_in_lab};
 use synod_lab::{Lab, Spec};
 use synod_lab_server::Server;
-use synod_models::MODELS;
+use synod_trials::models::MODELS;
 
 use super::kits::{self, SUBJECTS};
 use crate::commands::ui::open;

@@ -1,7 +1,7 @@
 //! Measures the time to replace a dead leader on lossless links: until a node detects the failure,
 //! until the next leader starts, and until all nodes know it.
 
-use synod_elections::{SUCCESSIONS, Times};
+use synod_trials::elections::{SUCCESSIONS, Times};
 
 #[test]
 fn a_leader_of_five_is_replaced_in_about_the_detection_time() {

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use synod_election::fle::{Notification, State};
-use synod_elections::fle;
 use synod_engine::Random;
 use synod_sim::{Mix, Span};
+use synod_trials::elections::fle;
 
 use crate::fle::harness::Harness;
 

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use synod_consensus::{ReplicatedLog, Role};
 use synod_engine::{NodeId, Without};
-use synod_load::batch::{
-    assert_reached, cluster, faults, holds, short_logs, short_logs_and_messages, voters,
-};
-use synod_load::{Calm, Load, NODES};
 use synod_log::Lease;
 use synod_paxos::multi::{Config, Invariants, MultiPaxos};
 use synod_sim::{Mix, Plan, Report, Span, Transport};
+use synod_stage::load::batch::{
+    assert_reached, cluster, faults, holds, short_logs, short_logs_and_messages, voters,
+};
+use synod_stage::load::{Calm, Load, NODES};
 
 /// All runs use [`Without`], with or without disabled rules, so the simulator is compiled once.
 type Engine = MultiPaxos<Without>;
-type Cluster = synod_load::Cluster<Engine, Invariants>;
+type Cluster = synod_stage::load::Cluster<Engine, Invariants>;
 
 /// Runs a simulation of three or five nodes.
 pub(crate) fn run(seed: u64, mix: Mix, transport: Transport, rules: Without) -> Report {

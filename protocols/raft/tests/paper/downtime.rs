@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use synod_elections::downtime::{Downtimes, Voting};
+use synod_trials::elections::downtime::{Downtimes, Voting};
 
 const CRASHES: u64 = 100;
 

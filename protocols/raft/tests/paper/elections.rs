@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_consensus::{Epoch, Role};
-use synod_elections::logs;
 use synod_engine::{Input, LinkState, NodeId};
 use synod_raft::{Message, Record, Timer};
+use synod_trials::elections::logs;
 
 use crate::cluster::{Cluster, Founded as _};
 use crate::driver::{

@@ -8,7 +8,7 @@ use synod_cli::input::read_text;
 use synod_cli::outln;
 use synod_cli::output::print_json;
 use synod_explore::Followed;
-use synod_models::{History, Model, leaders};
+use synod_trials::models::{History, Model, leaders};
 
 use super::{ExploreArgs, cluster, exit_of_end};
 

@@ -5,7 +5,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_text;
 use synod_cli::output::{print_json, write_raw};
 use synod_lab::{ErrorKind, Lab};
-use synod_models::{History, Model};
+use synod_trials::models::{History, Model};
 
 use super::ScriptArgs;
 

@@ -1,6 +1,6 @@
 //! Counts the messages of an election after the leader has died, on lossless links.
 
-use synod_elections::bully::messages;
+use synod_trials::elections::bully::messages;
 
 #[test]
 fn if_the_lowest_node_starts_every_node_asks_all_higher_ones() {

@@ -1,6 +1,6 @@
 //! Counts the messages needed to replace a primary on lossless links.
 
-use synod_elections::failover::messages;
+use synod_trials::elections::failover::messages;
 
 #[test]
 fn all_primaries_are_asked_and_all_that_live_answer() {

@@ -1,8 +1,8 @@
 //! Counts the rounds until all nodes know the highest id, on lossless links.
 
 use synod_election::maximum::{Direction, Maximum, Timer};
-use synod_elections::maximum::{configs, know, spread};
 use synod_engine::{Input, NodeId};
+use synod_trials::elections::maximum::{configs, know, spread};
 
 use crate::elections::harness::Harness;
 

@@ -1,7 +1,7 @@
 //! Counts token passes on lossless, ordered links.
 
 use synod_election::ring::Variant;
-use synod_elections::ring::{falling, orders, passes, passes_of_all, rising, some_orders};
+use synod_trials::elections::ring::{falling, orders, passes, passes_of_all, rising, some_orders};
 
 #[test]
 fn with_chang_roberts_the_cost_depends_on_the_ring_order() {
