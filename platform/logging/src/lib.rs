@@ -32,6 +32,7 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::prelude::*;
 
+mod former;
 mod writer;
 
 pub use writer::BackgroundWriter;
@@ -81,7 +82,7 @@ pub fn start(format: Format, level: &str) -> io::Result<()> {
     let configured =
         std::env::var("SYNOD_LOG").ok().and_then(|configured| configured.parse::<Targets>().ok());
     let filter = configured.or_else(|| level.parse().ok()).unwrap_or_default();
-    let log = tracing_subscriber::registry().with(filter);
+    let log = tracing_subscriber::registry().with(former::translate(&filter));
     let lines = tracing_subscriber::fmt::layer().with_writer(lines);
     match format {
         Format::Text => log.with(lines.with_ansi(false)).init(),
