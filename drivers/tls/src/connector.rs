@@ -123,6 +123,11 @@ impl Connector {
         SCOPED.scope(self, work)
     }
 
+    /// Like [`scope`](Self::scope), for clients that a function creates on this thread.
+    pub fn sync_scope<T>(self, work: impl FnOnce() -> T) -> T {
+        SCOPED.sync_scope(self, work)
+    }
+
     /// The TLS settings, if any.
     #[must_use]
     pub fn tls(&self) -> Option<&Tls> {

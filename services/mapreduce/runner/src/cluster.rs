@@ -17,8 +17,9 @@ use synod_fs_client::Options;
 use synod_mapreduce_client::{Client, Error as RequestError};
 use synod_mapreduce_core::Tally;
 use synod_mapreduce_core::cluster::{JobId, JobView, Stage, WorkerView};
+use synod_tls::Connector;
 
-use crate::remote::{self, block_on};
+use crate::remote::{self, Scope, block_on};
 use crate::status::{Failed, Phase, Worker};
 use crate::{JobError, Kind, Spec, State, Status};
 use folder::Folder;
@@ -46,18 +47,43 @@ pub struct Cluster {
     jobs: Client,
     files: synod_fs_client::Client,
     addresses: Vec<String>,
+    /// Absent if paths are resolved with the settings of the process.
+    scope: Option<Scope>,
     /// The directory of the file system for the folders of jobs whose output is not there.
     pub staging: String,
 }
 
 impl Cluster {
-    /// A client of the nodes at these addresses. They also serve paths that begin with `synod:///`.
+    /// A client of the nodes at these addresses. They also serve paths that begin with `synod:///`,
+    /// in the whole process.
     #[must_use]
     pub fn new(addresses: Vec<String>, timeout: Duration) -> Self {
+        let cluster = Self::unscoped(addresses, timeout);
+        remote::set_default(cluster.files.clone());
+        cluster
+    }
+
+    /// A client that neither uses nor changes the connector and the clients of the process. In its
+    /// jobs, `synod:///` names this cluster.
+    #[must_use]
+    pub fn with_connector(addresses: Vec<String>, timeout: Duration, connector: Connector) -> Self {
+        let mut cluster = connector.clone().sync_scope(|| Self::unscoped(addresses, timeout));
+        cluster.scope = Some(Scope::new(connector, cluster.files.clone()));
+        cluster
+    }
+
+    fn unscoped(addresses: Vec<String>, timeout: Duration) -> Self {
         let files = synod_fs_client::Client::new(addresses.clone(), Options::default());
-        remote::set_default(files.clone());
         let jobs = Client::new(addresses.clone(), timeout);
-        Self { jobs, files, addresses, staging: "/.jobs".into() }
+        Self { jobs, files, addresses, scope: None, staging: "/.jobs".into() }
+    }
+
+    /// Runs work that resolves paths or creates clients.
+    fn scoped<T>(&self, work: impl FnOnce() -> T) -> T {
+        match &self.scope {
+            Some(scope) => scope.enter(work),
+            None => work(),
+        }
     }
 
     /// Runs a job to its end, and reports its progress to `watch`. The job continues if this
@@ -66,7 +92,8 @@ impl Cluster {
     /// # Errors
     /// If the job is invalid, fails or is cancelled, or the cluster is lost.
     pub fn run(&self, spec: Spec, watch: &mut dyn FnMut(&Status)) -> Result<Status> {
-        self.wait(self.submit(spec)?, watch)
+        let id = self.scoped(|| self.submit(spec))?;
+        self.wait(id, watch)
     }
 
     /// Continues a failed job, or waits for a running one, and fetches a result with a local path.
@@ -81,7 +108,7 @@ impl Cluster {
             return Err(JobError::usage(format!("job {id} {what}")).into());
         }
         if view.stage == Stage::Failed {
-            let seal = self.ship_again(&view)?;
+            let seal = self.scoped(|| self.ship_again(&view))?;
             block_on(self.jobs.resume(view.id, view.run, seal))??;
         }
         self.wait(view.id, watch)
@@ -150,8 +177,8 @@ impl Cluster {
         let members = servers.filter(|(id, _)| !synod_fs_client::disks::is_disk(*id));
         let others = (members.map(|(_, member)| member.address))
             .filter(|other| !self.addresses.contains(other));
-        let jobs =
-            Client::new(self.addresses.iter().cloned().chain(others).collect(), WAIT_TIMEOUT);
+        let addresses = self.addresses.iter().cloned().chain(others).collect();
+        let jobs = self.scoped(|| Client::new(addresses, WAIT_TIMEOUT));
         let mut pause = POLL_INTERVALS[0];
         let view = loop {
             let view = block_on(jobs.status(Some(id)))?.map_err(|mut error| {

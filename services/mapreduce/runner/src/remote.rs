@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::PathBuf;
-use std::sync::{LazyLock, Mutex, OnceLock};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
 use synod_fs_client::{Change, Client, Error, File, Layout, Options, Path, Refusal};
+use synod_tls::Connector;
 use tokio::runtime::{Builder, Runtime};
 
 const SCHEME: &str = "synod://";
@@ -44,6 +45,32 @@ pub(crate) fn set_default(client: Client) {
     synod_io::sync::lock(&CLIENTS).insert(String::new(), client);
 }
 
+tokio::task_local! {
+    static SCOPED: Scope;
+}
+
+/// The connector and the clients of one cluster's jobs, which replace those of the process.
+#[derive(Clone)]
+pub(crate) struct Scope {
+    connector: Connector,
+    /// Clients by the hosts in a path.
+    clients: Arc<Mutex<BTreeMap<String, Client>>>,
+}
+
+impl Scope {
+    /// A scope in which `default` serves the paths that name no host.
+    pub(crate) fn new(connector: Connector, default: Client) -> Self {
+        let mut clients = BTreeMap::new();
+        clients.insert(String::new(), default);
+        Self { connector, clients: Arc::new(Mutex::new(clients)) }
+    }
+
+    /// Applies the scope to `work`. Threads that `work` starts must enter it themselves.
+    pub(crate) fn enter<T>(&self, work: impl FnOnce() -> T) -> T {
+        SCOPED.sync_scope(self.clone(), || self.connector.clone().sync_scope(work))
+    }
+}
+
 /// Runs a future on the runtime of all clients.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> io::Result<T> {
     Ok(RUNTIME.as_ref().map_err(io::Error::other)?.block_on(future))
@@ -75,7 +102,8 @@ impl<'a> Remote<'a> {
         if let Some((client, _)) = MOUNTED.get() {
             return Ok((client.clone(), self.path.parse().map_err(io::Error::other)?));
         }
-        let mut clients = synod_io::sync::lock(&CLIENTS);
+        let scoped = SCOPED.try_with(|scope| scope.clients.clone()).ok();
+        let mut clients = synod_io::sync::lock(scoped.as_deref().unwrap_or(&CLIENTS));
         if !clients.contains_key(self.nodes) {
             let addresses = match FIND_NODES.get() {
                 Some(find) => find(self.nodes).map_err(io::Error::other)?,

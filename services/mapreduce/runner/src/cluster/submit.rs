@@ -60,7 +60,7 @@ impl Cluster {
             max_running,
         };
         submission.check().map_err(JobError::usage)?;
-        let filled = fill(&folder, &bundle).and_then(|()| {
+        let filled = fill(self, &folder, &bundle).and_then(|()| {
             submission.paths.seal = folder.upload_bundle(&bundle, 0)?;
             locate(&folder, plan, &mut submission.splits)
         });
@@ -160,7 +160,7 @@ fn cannot_stage(folder: &Folder, error: &io::Error) -> JobError {
     JobError::new(Kind::Failed, what)
 }
 
-fn fill(folder: &Folder, bundle: &Bundle) -> io::Result<()> {
+fn fill(cluster: &Cluster, folder: &Folder, bundle: &Bundle) -> io::Result<()> {
     let plan = &bundle.plan;
     // Only the submitter creates the draft. Its absence then proves that it was published.
     let draft = folder.draft()?;
@@ -193,7 +193,8 @@ fn fill(folder: &Folder, bundle: &Bundle) -> io::Result<()> {
     thread::scope(|scope| {
         let share =
             |first| plan.staged.iter().skip(first).step_by(UPLOAD_THREADS).try_for_each(copy);
-        let threads = (0..UPLOAD_THREADS).map(|first| scope.spawn(move || share(first)));
+        let threads =
+            (0..UPLOAD_THREADS).map(|first| scope.spawn(move || cluster.scoped(|| share(first))));
         let threads: Vec<_> = threads.collect();
         threads.into_iter().try_for_each(|thread| thread.join().expect("an upload does not panic"))
     })
