@@ -54,6 +54,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("apps/ops", &["apps/host"]),
     ("apps/console", &["apps/ops"]),
     ("apps/synod", &["apps/console", "apps/lab", "apps/lab-systems", "apps/host", "apps/ops"]),
+    ("sdk", LIBRARIES),
+    ("sdk/shapes", &[]),
     ("xtask", &[]),
 ];
 
@@ -111,6 +113,7 @@ const LIBRARIES: &[&str] = &[
     "services/*/*",
     "testkit/*",
     "examples/*",
+    "sdk",
 ];
 
 /// Third-party crates that a pure crate may use. None of them does I/O.

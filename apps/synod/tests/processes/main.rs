@@ -46,6 +46,7 @@ mod paxos;
 mod recover;
 mod reference;
 mod repair;
+mod sdk;
 mod secure;
 mod serving;
 mod store;

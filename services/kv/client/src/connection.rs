@@ -56,6 +56,13 @@ impl OpenError {
         self.is_denial() && self.to_string().starts_with(&format!("{DENIED}:"))
     }
 
+    /// Whether a retry would be denied too. A node that has not loaded its users yet denies
+    /// credentials only for the time being.
+    #[must_use]
+    pub fn is_lasting_denial(&self) -> bool {
+        self.is_rejection() || self.is_denial() && !self.to_string().starts_with(DENIED)
+    }
+
     pub(crate) fn denial(why: String) -> Self {
         io::Error::new(io::ErrorKind::PermissionDenied, why).into()
     }

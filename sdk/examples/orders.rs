@@ -1,11 +1,11 @@
-//! An example of each order, with three members in one program: `cargo run -p synod-cast-server --example
-//! orders`.
+//! An example of each order, with three members in one program:
+//! `cargo run -p synod-sdk -F examples --example orders`.
 //!
 //! Real members are separate programs on separate machines, and use the same API.
 
 use std::error::Error;
 
-use synod_cast_server::{Config, Event, Events, Group, Order};
+use synod_sdk::coordinate::multicast::{Config, Event, Events, Group, Order};
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 

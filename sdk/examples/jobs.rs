@@ -1,16 +1,16 @@
 //! A program that runs jobs, and is its own worker:
 //!
 //! ```sh
-//! cargo run --release -p synod-mapreduce-runner --example jobs -- words 'books/*.txt' counts
+//! cargo run --release -p synod-sdk -F examples --example jobs -- words 'books/*.txt' counts
 //! ```
 //!
 //! `words` are the functions below; `count` and `sort` are built in; `map` runs the program that comes after the output.
-//! `benches/mapreduce/run` measures with it. `MEMORY` bounds the memory for sorting, in bytes.
+//! `MEMORY` bounds the memory for sorting, in bytes.
 
 use std::path::PathBuf;
 
-use synod_mapreduce_runner::{
-    Code, Emit, Failed, Items, JobError, MapReduce, Order, Spec, Values, run,
+use synod_sdk::client::jobs::{
+    Code, Emit, Failed, Items, JobError, MapReduce, Order, Spec, Values, run_local,
 };
 
 /// Counts the occurrences of each word.
@@ -59,7 +59,7 @@ fn main() -> Result<(), JobError> {
     if matches!(&spec.code, Code::Programs { reduce: None, .. }) {
         spec.reduces = Some(0);
     }
-    let done = run(spec, || Box::new(Words))?;
+    let done = run_local(spec, || Box::new(Words))?;
     println!("{} bytes after {} ms", done.output_bytes, done.elapsed_ms);
     Ok(())
 }

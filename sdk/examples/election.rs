@@ -1,4 +1,5 @@
-//! Elects a leader by messages in total order: `cargo run -p synod-cast-server --example election`.
+//! Elects a leader by messages in total order:
+//! `cargo run -p synod-sdk -F examples --example election`.
 //!
 //! A member without a leader announces itself as a candidate. All members receive the candidates in
 //! the same order and take the first as the leader, so no votes are counted. When the leader fails,
@@ -7,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use synod_cast_server::{Config, Event, Events, Group, Order};
+use synod_sdk::coordinate::multicast::{Config, Event, Events, Group, Order};
 
 /// A member of the group and its events.
 type Voter = (Group, Events);

@@ -1,0 +1,128 @@
+//! The settings of a node, and the choice of its log.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use synod_engine::{ConfigError, GroupId, NodeId, Sound};
+use synod_log::{Part, Timing};
+use synod_runtime::{AnySeed, Oneshot, Seed};
+
+use super::machine::Machine;
+use crate::Tls;
+use crate::protocol::paxos::{self, MultiPaxos};
+use crate::protocol::raft::{self, Raft};
+use crate::protocol::zab::{self, Zab};
+
+pub(super) const GROUP: GroupId = GroupId(0);
+
+/// The settings of a [`Node`](super::Node).
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub(super) name: String,
+    pub(super) id: NodeId,
+    pub(super) peers: Vec<(NodeId, String)>,
+    pub(super) dir: PathBuf,
+    /// The address to listen on. Default: this node's address among the peers.
+    pub listen: Option<SocketAddr>,
+    /// Whether a new directory waits to be [added](super::Client::add_member) to a running group,
+    /// instead of founding one with its peers.
+    pub joins: bool,
+    /// The authority, and this node's certificate with the common name `node`. Clients then need a
+    /// certificate of that authority, and only `root` and `node` may change the members. Without
+    /// TLS, anyone who reaches the port may do everything.
+    pub tls: Option<Tls>,
+    /// The log. It is the same on all nodes, and cannot be changed later. Default: Raft.
+    pub log: Log,
+    /// Minimum time for which a node waits for a silent leader. The default of 1 s tolerates short
+    /// pauses of the disk and the network.
+    pub leader_timeout_ms: u64,
+    /// Number of log entries after which a snapshot is due. A log that is large in bytes causes one
+    /// earlier. The default of 100,000 bounds the commands that a restart applies.
+    pub snapshot_every: u64,
+}
+
+impl Config {
+    /// The node `id` of the group `name`, with its data in `dir`. `peers` has the id and `host:port`
+    /// of every node, including this one. Nodes and clients of another name are refused.
+    pub fn new(
+        name: impl Into<String>,
+        id: u64,
+        peers: impl IntoIterator<Item = (u64, impl Into<String>)>,
+        dir: impl Into<PathBuf>,
+    ) -> Self {
+        Self {
+            name: name.into(),
+            id: NodeId(id),
+            peers: peers.into_iter().map(|(id, address)| (NodeId(id), address.into())).collect(),
+            dir: dir.into(),
+            listen: None,
+            joins: false,
+            tls: None,
+            log: Log::RAFT,
+            leader_timeout_ms: 1_000,
+            snapshot_every: 100_000,
+        }
+    }
+
+    /// The addresses by node. `None` if an id is repeated.
+    pub(super) fn addresses(&self) -> Option<BTreeMap<NodeId, String>> {
+        let mut addresses = BTreeMap::new();
+        addresses.extend(self.peers.iter().cloned());
+        (addresses.len() == self.peers.len()).then_some(addresses)
+    }
+
+    fn timing(&self) -> Timing {
+        Timing {
+            election_timeout_min_ms: self.leader_timeout_ms,
+            election_timeout_max_ms: self.leader_timeout_ms.saturating_mul(2),
+            ..Timing::default()
+        }
+    }
+}
+
+/// A protocol for the replicated log.
+#[derive(Clone, Copy, Debug)]
+pub struct Log {
+    /// The name in directories and handshakes. Raft has none, as in the program `synod`.
+    pub(super) name: Option<&'static str>,
+    /// A function instead of an enum, so that a program links only the logs that it names.
+    pub(super) seed: fn(&Config, Part, Machine) -> Result<AnySeed, ConfigError>,
+}
+
+impl Log {
+    /// Raft.
+    pub const RAFT: Self = Self { name: None, seed: raft };
+    /// Multi-Paxos.
+    pub const PAXOS: Self = Self { name: Some("paxos"), seed: paxos };
+    /// ZAB, the protocol of ZooKeeper.
+    pub const ZAB: Self = Self { name: Some("zab"), seed: zab };
+}
+
+fn raft(config: &Config, part: Part, empty: Machine) -> Result<AnySeed, ConfigError> {
+    let mut engine = raft::Config { timing: config.timing(), ..raft::Config::of(part, Sound) };
+    engine.bounds.snapshot_every = config.snapshot_every;
+    engine.check()?;
+    Ok(AnySeed::new::<Raft, _, Oneshot<_>>(Seed { group: GROUP, engine, empty }))
+}
+
+// Inlining defers the compilation of this log to the programs that name it.
+#[inline]
+fn paxos(config: &Config, part: Part, empty: Machine) -> Result<AnySeed, ConfigError> {
+    let mut engine = paxos::Config { timing: config.timing(), ..paxos::Config::of(part, Sound) };
+    engine.bounds.snapshot_every = config.snapshot_every;
+    engine.check()?;
+    Ok(AnySeed::new::<MultiPaxos, _, Oneshot<_>>(Seed { group: GROUP, engine, empty }))
+}
+
+#[inline]
+fn zab(config: &Config, part: Part, empty: Machine) -> Result<AnySeed, ConfigError> {
+    let mut engine = zab::Config::of(part, Sound);
+    engine.sync_limit_ms = config.leader_timeout_ms;
+    engine.init_limit_ms = engine.init_limit_ms.max(config.leader_timeout_ms.saturating_mul(2));
+    // Clients follow redirects, which saves a hop for each later write.
+    engine.forward_proposals = false;
+    engine.bounds.snapshot_every = config.snapshot_every;
+    engine.check()?;
+    Ok(AnySeed::new::<Zab, _, Oneshot<_>>(Seed { group: GROUP, engine, empty }))
+}

@@ -1,0 +1,147 @@
+//! Starts and stops one replica.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use synod_consensus::{Contact, Role};
+use synod_log::Part;
+use synod_net::{Port, SharedPorts};
+use synod_runtime::{AnyNode, Endpoints, NodeConfig, Resolver, StopReason, start_mixed};
+use synod_tls::{Connector, Mode};
+
+use super::config::GROUP;
+use super::machine::Machine;
+use super::server::{CheckCommand, Server};
+use super::wire::{Hello, Welcome, cluster_id};
+use super::{Config, Service};
+
+/// Interval between reads of the certificates and the revocation list.
+const TLS_REFRESH: Duration = Duration::from_secs(1);
+
+/// One replica, which serves peers and clients at one port, on its own threads. Dropping it stops
+/// it as a crash would.
+pub struct Node {
+    node: AnyNode,
+    server: Arc<Server>,
+}
+
+impl Node {
+    /// Starts a replica of `S`. Blocks while the directory is read.
+    ///
+    /// # Errors
+    /// If the settings are invalid, or the address or the directory cannot be used.
+    pub fn start<S: Service>(config: &Config) -> io::Result<Self> {
+        let empty = Machine::new(Box::new(S::default()));
+        Self::start_any(config, empty, |command| {
+            synod_codec::decode::<S::Command>(command).map(drop)
+        })
+    }
+
+    fn start_any(config: &Config, empty: Machine, check_command: CheckCommand) -> io::Result<Self> {
+        // Check everything before the directory is created, which fixes some of the settings.
+        let peers = config.addresses().ok_or_else(|| invalid("two peers have the same id"))?;
+        let address = peers.get(&config.id).cloned();
+        let address = address.ok_or_else(|| invalid("the node's id is not among the peers"))?;
+        let initial_voters = (!config.joins).then(|| peers.keys().copied().collect());
+        let part = Part { node: config.id, initial_voters, incarnation: None };
+        (config.log.seed)(config, Part::founder(config.id, peers.keys().copied()), empty.clone())
+            .map_err(invalid)?;
+        if let Err(error) = empty.service.load(&empty.service.save()) {
+            return Err(invalid(format!(
+                "the state cannot be read from its own snapshot: {error}"
+            )));
+        }
+        let tls = load_tls(config)?;
+        let listen = match config.listen {
+            Some(listen) => listen,
+            None => Resolver::default().find(&address)?[0],
+        };
+
+        let cluster = cluster_id(&config.name);
+        let settings = NodeConfig {
+            engine: config.log.name,
+            joins: config.joins,
+            ..NodeConfig::new(config.id, cluster, &config.dir, listen, BTreeMap::new())
+        };
+        let connector = tls.clone().map(Connector::new).unwrap_or_default();
+        let endpoints =
+            Endpoints::default().peers(peers).advertise(&address, &address).connector(connector);
+        let node = start_mixed(&settings, endpoints, |identity| {
+            let mut part = Part { incarnation: Some(identity.incarnation), ..part };
+            // A repaired node may have lost its promises, and must not vote as a founder.
+            if identity.is_repaired() {
+                part = part.reborn(identity.incarnation);
+            }
+            vec![(config.log.seed)(config, part, empty).expect("the settings were checked")]
+        });
+        let node = node.map_err(io::Error::other)?;
+
+        let incarnation = node.identity().incarnation;
+        let contact = Contact { incarnation, client_address: address.clone(), address };
+        let server = Arc::new(Server {
+            handle: node.group(GROUP).expect("the node was started with this group"),
+            hello: Hello::new(&config.name),
+            welcome: Welcome { node: config.id, contact },
+            check_command,
+        });
+        let ports = Arc::new(SharedPorts::default());
+        node.runtime().spawn(server.clone().run(ports.register(Port::Client, listen.ip())));
+        node.share_peer_port(ports);
+        if let Some(tls) = tls {
+            node.runtime().spawn(refresh(tls));
+        }
+        Ok(Self { node, server })
+    }
+
+    /// Whether this node considers itself the leader. Another may already have replaced it.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.server.handle.status().log.role == Role::Leader
+    }
+
+    /// Waits until the node stops by itself, for example after a disk error, and returns the cause.
+    pub async fn failed(&self) -> io::Error {
+        let stopped = into_result(self.node.stopped().await);
+        stopped.err().unwrap_or_else(|| io::Error::other("the node was shut down"))
+    }
+
+    /// Finishes the writes to the disk, and stops the node.
+    ///
+    /// # Errors
+    /// If the node had failed before.
+    pub async fn shutdown(self) -> io::Result<()> {
+        into_result(self.node.shutdown().await)
+    }
+}
+
+fn into_result(reason: StopReason) -> io::Result<()> {
+    match reason {
+        StopReason::Shutdown => Ok(()),
+        StopReason::Damaged(cause) | StopReason::Fatal(cause) => Err(io::Error::other(cause)),
+    }
+}
+
+fn invalid(reason: impl fmt::Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, format!("{reason}; nothing was changed"))
+}
+
+fn load_tls(config: &Config) -> io::Result<Option<synod_tls::Tls>> {
+    let Some(tls) = &config.tls else { return Ok(None) };
+    if tls.credential.is_some() {
+        return Err(invalid("a node takes a certificate, and no password or token"));
+    }
+    synod_tls::Tls::node(tls.files.clone(), Mode::Require).map(Some)
+}
+
+/// Applies renewed certificates, and ends the connections of revoked ones.
+async fn refresh(tls: synod_tls::Tls) {
+    loop {
+        tokio::time::sleep(TLS_REFRESH).await;
+        let tls = tls.clone();
+        if let Ok(Some(Err(error))) = tokio::task::spawn_blocking(move || tls.refresh()).await {
+            tracing::warn!(%error, "cannot reload the TLS files; the old ones stay in use");
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The protocol between clients and nodes: a hello, and then one request at a time.
+//!
+//! Each message is one frame. Later versions may add variants at the end of an enum.
+
+use std::io;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use synod_codec::frame;
+use synod_consensus::{Change, Contact};
+use synod_engine::{ClusterId, NodeId};
+use synod_net::Framed;
+use synod_tls::Stream;
+
+use super::machine::{Applied, Entry};
+
+/// Maximum size of an encoded command or query.
+pub(super) const MAX_REQUEST_BYTES: usize = 1 << 20;
+/// Room for the fields around a command, query or result.
+const ENVELOPE_BYTES: usize = 64;
+const FRAME_KIND: u8 = 1;
+
+pub(super) type Connection = Framed<Stream>;
+
+/// A client's first message. By its size and kind of frame, [`synod_net::SharedPorts`] distinguishes
+/// it from a peer's, so that a node needs only one port.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Hello {
+    protocol: [u8; 4],
+    group: [u8; 8],
+}
+
+impl Hello {
+    pub(super) fn new(name: &str) -> Self {
+        Self { protocol: *b"Rep1", group: cluster_id(name).0.to_le_bytes() }
+    }
+}
+
+pub(super) fn cluster_id(name: &str) -> ClusterId {
+    ClusterId(synod_codec::hash(format!("replicate {name}").as_bytes()))
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Request {
+    Propose(Entry),
+    Read(Bytes),
+    Change(Change),
+}
+
+/// The response to a hello is `Result<Welcome, Declined>`.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Welcome {
+    pub(super) node: NodeId,
+    pub(super) contact: Contact,
+}
+
+/// The response to a request is `Result<Reply, Declined>`.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Reply {
+    Applied(Applied),
+    /// Absent if the answer is too large.
+    Answer(Option<Bytes>),
+    Changed,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Declined {
+    /// Carries the leader's address, if it is known.
+    NotLeader(Option<String>),
+    Unavailable(String),
+    Refused(String),
+    Unknown,
+}
+
+pub(super) fn framed(message: &impl Serialize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    frame::write(FRAME_KIND, 0, &mut bytes, |out| synod_codec::encode(message, out));
+    bytes
+}
+
+/// Receives a message whose command, query or result has at most `max_bytes`.
+pub(super) async fn receive<T: DeserializeOwned>(
+    connection: &mut Connection,
+    max_bytes: usize,
+) -> io::Result<T> {
+    let frame =
+        connection.receive(|buffer| frame::read(buffer, max_bytes + ENVELOPE_BYTES)).await?;
+    synod_codec::decode(&frame.payload).map_err(io::Error::other)
+}

@@ -1,0 +1,150 @@
+//! Tests in virtual time, with crashes, partitions, lost messages and slow disks.
+//!
+//! [`service`] tests your state machine, and [`engines`] your own protocol. The seed determines the
+//! faults, so a failure can be repeated.
+//!
+//! ```
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use synod_sdk::{replicate::Service, sim};
+//!
+//! #[derive(Clone, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+//! struct Sum(u64);
+//!
+//! impl Service for Sum {
+//!     type Command = u64;
+//!     type Response = ();
+//!     type Query = ();
+//!     type Answer = u64;
+//!
+//!     fn apply(&mut self, amount: u64) {
+//!         self.0 += amount;
+//!     }
+//!
+//!     fn read(&self, (): ()) -> u64 {
+//!         self.0
+//!     }
+//! }
+//!
+//! for seed in 0..10 {
+//!     assert_eq!(sim::service::<Sum>(seed, 1..=100)?.state.0, 5_050);
+//! }
+//! # Ok(())
+//! # }
+//! ```
+
+mod clients;
+
+use std::any::Any;
+use std::convert::Infallible;
+use std::fmt;
+use std::time::Duration;
+
+use synod_engine::{Engine, Invariants, NodeId, Token};
+use synod_sim::{Plan, Sim, Verdict};
+
+use crate::replicate::Service;
+use crate::replicate::service::{AnyService, encode};
+
+/// A run that found a bug.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Failure {
+    seed: u64,
+    reason: String,
+}
+
+/// The result of simulating a service.
+#[non_exhaustive]
+pub struct Run<S: Service> {
+    /// The final state of all replicas.
+    pub state: S,
+    /// The commands with their responses, in the order in which they took effect.
+    pub history: Vec<(S::Command, S::Response)>,
+}
+
+/// Sends `commands` from four concurrent clients to three replicas on Raft, which take frequent
+/// snapshots. The log and the sessions are the code of a real node; the clients are simulated.
+///
+/// # Errors
+/// If the service panics, or a response or a final state differs from that of a single copy which
+/// applies each command once. Usual causes are nondeterminism, and state that is not serialized.
+pub fn service<S: Service + PartialEq>(
+    seed: u64,
+    commands: impl IntoIterator<Item = S::Command>,
+) -> Result<Run<S>, Failure> {
+    let commands: Vec<_> = commands.into_iter().map(|command| encode(&command)).collect();
+    let outcome = clients::run(seed, Box::new(S::default()), &commands)?;
+    let malformed = |error| Failure::new(seed, error);
+
+    let mut run = Run { state: S::default(), history: Vec::new() };
+    for completed in outcome.completed.values() {
+        let command = &commands[completed.position];
+        let response = run.state.apply_encoded(command).map_err(malformed)?;
+        if completed.response.as_deref() != Some(&response[..]) {
+            let position = completed.position;
+            let reason = format!("the response to command {position} differs from a single copy's");
+            return Err(Failure::new(seed, reason));
+        }
+        let command = synod_codec::decode(command).map_err(malformed)?;
+        run.history.push((command, synod_codec::decode(&response).map_err(malformed)?));
+    }
+
+    // The faults of this seed may not have made any replica read a snapshot.
+    let restored = run.state.load(&run.state.save()).map_err(malformed)?;
+    let differs = |other: &dyn Any| other.downcast_ref() != Some(&run.state);
+    if differs(&*restored) {
+        return Err(Failure::new(seed, "the state differs after a snapshot"));
+    }
+    if outcome.replicas.iter().any(|replica| differs(&**replica)) {
+        return Err(Failure::new(seed, "the state of a replica differs from a single copy's"));
+    }
+    Ok(run)
+}
+
+/// Runs a protocol for `duration` under faults, and as long again without. Returns the final
+/// engines, in the order of their ids.
+///
+/// Each request arrives at its node at the given time, unless that node is down. Its token is its
+/// position in `requests`.
+///
+/// # Errors
+/// If an engine panics or cannot replay its records, or a step violates `invariants`.
+pub fn engines<E: Engine<Task = Infallible>>(
+    seed: u64,
+    nodes: impl IntoIterator<Item = (NodeId, E::Config)>,
+    requests: impl IntoIterator<Item = (Duration, NodeId, E::Request)>,
+    invariants: impl Invariants<E>,
+    duration: Duration,
+) -> Result<Vec<E>, Failure> {
+    let mut sim: Sim<E, (), _, ()> =
+        Sim::new(Plan { seed, ..Plan::default() }, nodes, (), invariants, ());
+    for ((after, node, request), token) in requests.into_iter().zip(0..) {
+        sim.request_after(after, node, Token(token), request);
+    }
+
+    let finished = Verdict::guard(|| {
+        sim.run_for(duration);
+        sim.calm();
+        sim.run_for(duration);
+        sim.finish();
+    });
+    check(seed, finished.as_ref().err().unwrap_or(sim.verdict()))?;
+    Ok(sim.engines().map(|(_, engine)| engine.clone()).collect())
+}
+
+fn check(seed: u64, verdict: &Verdict) -> Result<(), Failure> {
+    if verdict.is_sound() { Ok(()) } else { Err(Failure::new(seed, verdict)) }
+}
+
+impl Failure {
+    fn new(seed: u64, reason: impl fmt::Display) -> Self {
+        Self { seed, reason: reason.to_string() }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "seed {}: {}", self.seed, self.reason)
+    }
+}
+
+impl std::error::Error for Failure {}

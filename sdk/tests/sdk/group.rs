@@ -1,0 +1,146 @@
+//! A service for tests, a group of its nodes, and a proxy that loses replies.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synod_sdk::Cluster;
+use synod_sdk::replicate::{Client, Config, Node, Service};
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+/// Timeout of anything that must succeed, on a machine that may stall.
+const TIMEOUT: Duration = Duration::from_secs(240);
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Ledger(pub(crate) Vec<u64>);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Command {
+    /// Responds with the position of the value.
+    Push(u64),
+    /// Responds with the text, this many times.
+    Repeat(String, usize),
+}
+
+impl Service for Ledger {
+    type Command = Command;
+    type Response = String;
+    type Query = ();
+    type Answer = Vec<u64>;
+
+    fn apply(&mut self, command: Command) -> String {
+        match command {
+            Command::Push(value) => {
+                self.0.push(value);
+                (self.0.len() - 1).to_string()
+            }
+            Command::Repeat(text, count) => text.repeat(count),
+        }
+    }
+
+    fn read(&self, (): ()) -> Vec<u64> {
+        self.0.clone()
+    }
+}
+
+pub(crate) struct Group {
+    pub(crate) nodes: BTreeMap<u64, Node>,
+    pub(crate) configs: BTreeMap<u64, Config>,
+    pub(crate) peers: BTreeMap<u64, String>,
+    pub(crate) dir: TempDir,
+}
+
+/// An address on a random loopback IP, so that no other test takes its port during a restart.
+fn free_address() -> String {
+    let [a, b, ..] = synod_io::random::u64().to_le_bytes();
+    let ip = if cfg!(target_os = "linux") { [127, a, b, 2] } else { [127, 0, 0, 1] };
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((ip, 0).into()).unwrap();
+    socket.local_addr().unwrap().to_string()
+}
+
+impl Group {
+    pub(crate) fn start(count: u64, tune: impl Fn(&mut Config, &str)) -> Self {
+        let peers: BTreeMap<_, _> = (1..=count).map(|id| (id, free_address())).collect();
+        let dir = tempfile::tempdir().unwrap();
+        let mut group = Self { nodes: BTreeMap::new(), configs: BTreeMap::new(), peers, dir };
+        for id in 1..=count {
+            let dir = group.dir.path().join(id.to_string());
+            let mut config = Config::new("ledger", id, group.peers.clone(), dir);
+            tune(&mut config, &group.peers[&id]);
+            group.configs.insert(id, config);
+            group.restart(id);
+        }
+        group
+    }
+
+    pub(crate) fn restart(&mut self, id: u64) {
+        self.nodes.remove(&id);
+        self.nodes.insert(id, Node::start::<Ledger>(&self.configs[&id]).unwrap());
+    }
+
+    pub(crate) async fn leader(&self) -> u64 {
+        until(|| self.nodes.iter().find(|(_, node)| node.is_leader()).map(|(id, _)| *id)).await
+    }
+
+    pub(crate) fn cluster(&self) -> Cluster {
+        Cluster::new(self.peers.values()).with_timeout(TIMEOUT)
+    }
+}
+
+pub(crate) fn client(cluster: &Cluster) -> Client<Ledger> {
+    Client::new("ledger", cluster)
+}
+
+pub(crate) async fn until<T>(found: impl Fn() -> Option<T>) -> T {
+    let start = std::time::Instant::now();
+    loop {
+        if let Some(value) = found() {
+            return value;
+        }
+        assert!(start.elapsed() < TIMEOUT, "the condition was not reached");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Forwards connections to a node. While it is cut, it closes each in place of the next reply.
+pub(crate) struct Proxy {
+    pub(crate) cluster: Cluster,
+    pub(crate) is_cut: Arc<AtomicBool>,
+}
+
+impl Proxy {
+    pub(crate) async fn start(target: String) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let cluster =
+            Cluster::new([listener.local_addr().unwrap().to_string()]).with_timeout(TIMEOUT);
+        let proxy = Self { cluster, is_cut: Arc::default() };
+        let is_cut = proxy.is_cut.clone();
+        tokio::spawn(synod_net::serve(listener, 16, move |client| {
+            forward(client, target.clone(), is_cut.clone())
+        }));
+        proxy
+    }
+}
+
+async fn forward(
+    client: TcpStream,
+    target: String,
+    is_cut: Arc<AtomicBool>,
+) -> std::io::Result<()> {
+    let (mut replies, mut to_node) = TcpStream::connect(target).await?.into_split();
+    let (mut requests, mut to_client) = client.into_split();
+    tokio::spawn(async move { tokio::io::copy(&mut requests, &mut to_node).await });
+    let mut buffer = [0; 1024];
+    loop {
+        let length = replies.read(&mut buffer).await?;
+        if length == 0 || is_cut.load(Ordering::SeqCst) {
+            return Ok(());
+        }
+        to_client.write_all(&buffer[..length]).await?;
+    }
+}

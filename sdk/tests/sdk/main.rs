@@ -1,0 +1,9 @@
+//! Tests of replicated services and of the simulator, through the public interface. The clients
+//! need the program `synod`, and are tested in `apps/synod/tests/processes/sdk.rs`.
+
+#![allow(clippy::unwrap_used)]
+
+mod group;
+mod replicate;
+mod secure;
+mod sim;
