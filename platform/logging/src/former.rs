@@ -2,7 +2,8 @@
 
 use tracing_subscriber::filter::Targets;
 
-/// The former and the current name of each package in `compat/`.
+/// The former and the current path of the packages in `compat/`, and of modules that log and
+/// have moved to another crate.
 const RENAMED: &[(&str, &str)] = &[
     ("synod_agent", "synod_tasks_agent"),
     ("synod_auth", "synod_auth_core"),
@@ -25,8 +26,13 @@ const RENAMED: &[(&str, &str)] = &[
     ("synod_node", "synod_http"),
     ("synod_ops_cli", "synod_ops"),
     ("synod_serve", "synod_host"),
+    ("synod_serve::jobs", "synod_mapreduce_server::service"),
+    ("synod_serve::tasks", "synod_tasks_server::service"),
     ("synod_store", "synod_store_core"),
     ("synod_tasks", "synod_tasks_core"),
+    ("synod_torture", "synod_kit::torture"),
+    ("synod_torture::fs", "synod_fs_cli::kit::torture"),
+    ("synod_torture::kv", "synod_kv_kit::torture"),
     ("synod_vm", "synod_vm_core"),
     ("synod_webhdfs", "synod_fs_webhdfs"),
 ];
@@ -69,6 +75,7 @@ mod tests {
             ("debug,synod_node=off", "synod_runtime", true),
             ("synod_fs::master=debug", "synod_fs_server::master", true),
             ("synod_fs::master=debug", "synod_fs_server::heartbeat", false),
+            ("synod_serve=debug", "synod_tasks_server::service", true),
             ("synod_ops_cli=debug", "synod_ops::backup", true),
             ("synod_mesh=off,synod_mes=debug", "synod_tasks_server", true),
             ("synod_mesh=off,synod_mes=debug", "synod_gossip_server", false),
