@@ -4,8 +4,15 @@
 //! when an entry counts as committed. Much of the rest is shared: entries are stored in batches, a
 //! checkpoint keeps the records that are still needed, each user request ends once, one
 //! confirmation round answers many reads, and a lease avoids that round. This crate provides those
-//! parts as small types. They send nothing, persist nothing and set no timer: they return results,
-//! and the engine that owns them acts.
+//! parts as small types that return results, and as handlers that combine them and act through
+//! [`Effects`]. Nothing here persists a record.
+//!
+//! | handler | contents |
+//! |---|---|
+//! | [`Replica`] | members, commit index, snapshots and the lease promise of a node |
+//! | [`StoredLog`] | replay, appends, commits and compaction in Raft and ZAB |
+//! | [`LeaderRequests`], [`Followers`] | proposals, reads, transfers and the quorum check at a leader |
+//! | [`FollowerRequests`] | reads and forwarded proposals at a follower |
 //!
 //! | type | contents | owner |
 //! |---|---|---|
@@ -42,9 +49,13 @@ mod backoff;
 mod bounds;
 mod catch_up;
 mod deprecated;
+mod effects;
 mod follower_reads;
+mod follower_requests;
+mod followers;
 mod forwards;
 mod histories;
+mod leader_requests;
 mod lease;
 mod log;
 mod members;
@@ -53,8 +64,10 @@ mod part;
 mod presence;
 mod proposals;
 mod reads;
+mod replica;
 mod runs;
 mod snapshotting;
+mod stored_log;
 mod succession;
 mod timing;
 mod unapplied;
@@ -66,9 +79,13 @@ pub use bounds::Bounds;
 pub use catch_up::CatchUp;
 #[allow(deprecated, reason = "exports the former names")]
 pub use deprecated::{Heir, Places, Pursuit, Questions, tell};
+pub use effects::{Effects, Numbered, Protocol, SharedMessage, SharedTimer};
 pub use follower_reads::{FollowerReads, ReadId, ReadIds, ReadResult};
+pub use follower_requests::FollowerRequests;
+pub use followers::{FollowerProgress, Followers};
 pub use forwards::{Answer, Forwards, Lanes, Parcel, Receipt};
 pub use histories::{ForwardedIndexes, Histories};
+pub use leader_requests::LeaderRequests;
 pub use lease::{Lease, LeaseRules, Promise, Promises};
 pub use log::{EntryId, Log};
 pub use members::Members;
@@ -77,8 +94,10 @@ pub use part::Part;
 pub use presence::Presence;
 pub use proposals::{Forwarded, Owner, Proposals};
 pub use reads::{ReadAnswer, Reads};
+pub use replica::{Replica, Settings, SharedRules};
 pub use runs::Runs;
 pub use snapshotting::{Behind, Built, Cause, SnapshotBounds, Snapshotting, Wanted};
+pub use stored_log::StoredLog;
 pub use succession::{Standing, Successor, Takeover, TakeoverTarget, Transfer};
 pub use timing::{MAX_TIMEOUT_MS, Timing};
 pub use unapplied::Unapplied;

@@ -39,6 +39,11 @@ impl Written {
         self.count == 0
     }
 
+    /// The number of records.
+    pub(crate) fn count(&self) -> u64 {
+        self.count
+    }
+
     /// Counts a record without entries.
     pub fn other(&mut self) {
         self.count += 1;

@@ -62,17 +62,18 @@ use alloc::vec::Vec;
 use synod_consensus::{Batch, Index};
 use synod_engine::{Context, NodeId};
 
-use crate::role::{Becomes, Campaign, Phase, Role, new_entries};
+use crate::role::{Becomes, Campaign, Phase, Role};
 use crate::state::State;
 use crate::{EntryId, Message, Raft, Rules};
 
 impl<R: Rules> Raft<R> {
     /// Requests missing entries, if the failed campaign found a more up-to-date log.
     pub(crate) fn pull(&self, context: &mut Context<'_, Self>, better: Option<(EntryId, NodeId)>) {
-        let State { log, commit, .. } = &self.state;
+        let log = &self.state.log;
+        let commit = self.state.replica.commit;
         if let Some((_, from)) = better.filter(|(last, _)| *last > log.last()) {
-            let epoch = log.epoch_at(*commit).expect("committed entries are in the log");
-            self.pull_behind(context, from, EntryId { index: *commit, epoch });
+            let epoch = log.epoch_at(commit).expect("committed entries are in the log");
+            self.pull_behind(context, from, EntryId { index: commit, epoch });
         }
     }
 
@@ -122,8 +123,8 @@ impl<R: Rules> Raft<R> {
         let mut end = previous;
         for batch in entries {
             end = EntryId { epoch: batch.epoch(), index: batch.last() };
-            let Some(new_entries) = new_entries(&self.state, &batch) else { continue };
-            if new_entries.first() <= self.state.commit {
+            let Some(new_entries) = self.state.log.lacking(&batch) else { continue };
+            if new_entries.first() <= self.state.replica.commit {
                 return;
             }
             let cuts = new_entries.first() <= self.state.log.last().index;

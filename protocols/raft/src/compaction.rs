@@ -3,9 +3,9 @@
 
 use alloc::sync::Arc;
 
-use synod_consensus::{Event, Index, Membership, Snapshot, Task};
+use synod_consensus::{Index, Membership, Snapshot};
 use synod_engine::{Blob, TaskId};
-use synod_log::{Built, Cause, EntryId, Log, Wanted};
+use synod_log::Cause;
 
 use crate::Rules;
 use crate::record::{Checkpoint, Record};
@@ -20,36 +20,21 @@ impl<R: Rules> State<R> {
 
     /// Persists a checkpoint whose log starts at most `keep_log_bytes` before the snapshot.
     fn write_checkpoint_with(&mut self, context: &mut Context<'_, R>, keep_log_bytes: usize) {
-        let index = self.snapshot_id().index;
-        let (keeps, given_up) = self.written.keep(index, keep_log_bytes);
-        self.fresh_bytes = self.written.bytes_beyond(index);
-        if let Some(given_up) = given_up {
-            self.log.compact(given_up);
-        }
-        let members = self.members.at(index).clone();
-        let checkpoint = Checkpoint { hard: self.hard, members, snapshot: self.snapshot, keeps };
+        let index = self.replica.snapshot_id().index;
+        let keeps = self.log.compact(&mut self.replica, keep_log_bytes);
+        let members = self.replica.members.at(index).clone();
+        let checkpoint =
+            Checkpoint { hard: self.hard, members, snapshot: self.replica.snapshot, keeps };
         self.persist(context, Record::Checkpoint(checkpoint));
     }
 
     /// Starts a snapshot, or drops the entries that the newest snapshot covers, if `cause` requires
     /// it.
     pub(crate) fn snapshot_for(&mut self, context: &mut Context<'_, R>, cause: Cause) {
-        assert!(self.applied <= self.commit, "only committed entries are applied");
-        let is_member = !self.members.at(self.applied).is_empty();
-        match self.snapshots.wanted(cause, self.behind(), is_member) {
-            Wanted::Nothing => {}
-            Wanted::Checkpoint => self.write_checkpoint_with(context, 0),
-            Wanted::Snapshot => {
-                let id = self.new_task();
-                self.snapshots.begin(id);
-                context.start_task(id, Task::Snapshot);
-            }
+        let needs_checkpoint = self.replica.snapshot_for(context, cause);
+        if needs_checkpoint {
+            self.write_checkpoint_with(context, 0);
         }
-    }
-
-    /// Whether the entries not covered by a snapshot exceed `max_log_bytes`.
-    pub(crate) fn is_log_full(&self) -> bool {
-        self.snapshots.is_full(self.behind())
     }
 
     /// Handles the end of a snapshot task. On success, writes a checkpoint and compacts the log.
@@ -59,12 +44,9 @@ impl<R: Rules> State<R> {
         id: TaskId,
         built: Option<(Index, Blob)>,
     ) {
-        let Some(built) = self.snapshots.ended(id, built, self.behind()) else { return };
-        let Built { index, blob, was_asked } = built;
-        let epoch = self.log.epoch_at(index).expect("applied entries are in the log");
-        self.snapshot = Some(Snapshot { index, epoch, blob });
-        self.members.rebase(index, self.members.at(index).clone());
-        let keep_log_bytes = if was_asked { 0 } else { self.config.bounds.keep_log_bytes };
+        let Some(built) = self.replica.snapshot_ended(id, built) else { return };
+        let epoch = self.log.epoch_at(built.index).expect("applied entries are in the log");
+        let keep_log_bytes = self.replica.adopt_snapshot(built, epoch);
         self.write_checkpoint_with(context, keep_log_bytes);
     }
 
@@ -76,18 +58,8 @@ impl<R: Rules> State<R> {
         snapshot: Snapshot,
         members: Arc<Membership>,
     ) {
-        assert!(snapshot.index > self.commit, "an installed snapshot is beyond the commit index");
-        let id = EntryId { index: snapshot.index, epoch: snapshot.epoch };
-        self.members.rebase(id.index, members);
-        if !self.log.holds(id) {
-            self.log = Log::after(id);
-            self.written.clear();
-            self.members.truncate(id.index.next());
-        }
-        self.snapshot = Some(snapshot);
+        self.log.install(&mut self.replica, snapshot, members);
         self.write_checkpoint(context);
-        self.emit_members(context);
-        self.commit = id.index;
-        context.emit_now(Event::Install(snapshot));
+        self.replica.emit_restored(context);
     }
 }

@@ -17,7 +17,7 @@ impl<R: Rules> Raft<R> {
     /// timeout, or that holds its lease promise. Always true on a leader, which steps down when no
     /// majority responds (thesis §6.2).
     pub(crate) fn has_live_leader(&self, now: Instant) -> bool {
-        let is_bound = !self.state.bound_for(now).is_zero();
+        let is_bound = !self.state.replica.bound_for(now).is_zero();
         is_bound
             || match &self.role {
                 Role::Follower(follower) => follower.has_live_leader(&self.state, now),
@@ -66,7 +66,7 @@ impl<R: Rules> Raft<R> {
         let HardState { term, vote } = self.state.hard;
         let rules = self.state.rules();
         let is_free = vote.is_none_or(|vote| vote == from) || !rules.one_vote_per_term();
-        let may_vote = transfer || self.state.bound_for(context.now()).is_zero();
+        let may_vote = transfer || self.state.replica.bound_for(context.now()).is_zero();
         let granted = is_free && may_vote && self.state.is_up_to_date(last);
         if granted {
             let hard = HardState { term, vote: Some(from) };
@@ -126,7 +126,7 @@ impl<R: Rules> Raft<R> {
         if let Role::Candidate(Candidate { better, .. }) = self.role {
             self.pull(context, better);
         }
-        let bound = self.state.bound_for(context.now());
+        let bound = self.state.replica.bound_for(context.now());
         let becomes = match &mut self.role {
             Role::Leader(leader) => leader.check_quorum(&self.state, context),
             Role::Follower(_) | Role::Candidate(_) if !bound.is_zero() => {
@@ -139,7 +139,7 @@ impl<R: Rules> Raft<R> {
                 Becomes::Candidate(Campaign::PreVote)
             }
             Role::Follower(follower) => {
-                if let Some(transfer) = follower.transfer.take() {
+                if let Some(transfer) = follower.requests.transfer.take() {
                     context.emit_all_now(transfer.end(None));
                 }
                 // This node may have been removed, and its last known leader may be out of date.

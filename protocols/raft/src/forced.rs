@@ -30,8 +30,8 @@ impl<R: Rules> Raft<R> {
     /// [`NothingToRecover`] if the node's log shows no group, or no membership of this incarnation.
     /// Nothing was changed.
     pub fn force_alone(&mut self, context: &mut Context<'_, R>) -> Result<(), NothingToRecover> {
-        let State { hard, members, log, config, .. } = &self.state;
-        let known = members.current();
+        let State { hard, replica, log, config, .. } = &self.state;
+        let known = replica.members.current();
         if known.is_empty() {
             return Err(NothingToRecover::NoGroup);
         }

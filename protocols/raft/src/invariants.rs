@@ -88,7 +88,9 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
                 } => {
                     sometimes.reached("leadership handed over");
                     let state = &step.after.state;
-                    if state.members.priority(*target) > state.members.priority(step.node) {
+                    if state.replica.members.priority(*target)
+                        > state.replica.members.priority(step.node)
+                    {
                         sometimes.reached("leadership goes to a higher priority");
                     }
                 }
@@ -127,7 +129,7 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
         let evicted = log.evicted().index;
         let entries: Vec<_> = log.range(evicted.next(), log.last().index).collect();
         self.rewrote(node, evicted, &entries)?;
-        self.histories.delivered_to(node, engine.state.commit);
+        self.histories.delivered_to(node, engine.state.replica.commit);
         let known = self.nodes.entry(node).or_default();
         known.leads = None;
         let (term, last) = known.acknowledged;
@@ -158,13 +160,16 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
             let log = engine.log();
             let known = self.histories.last(id);
             let state = &engine.state;
-            let in_order = log.base().index <= state.commit
-                && state.applied <= state.commit
-                && state.commit <= log.last().index;
+            let in_order = log.base().index <= state.replica.commit
+                && state.replica.applied <= state.replica.commit
+                && state.replica.commit <= log.last().index;
             if known != log.last().index || !in_order {
                 return Err(Violation {
                     invariant: "Log Matching",
-                    detail: format!("{id} has {log}, commit {}, {known} recorded", state.commit),
+                    detail: format!(
+                        "{id} has {log}, commit {}, {known} recorded",
+                        state.replica.commit
+                    ),
                 });
             }
         }
@@ -244,7 +249,7 @@ impl Invariants {
         match self.leaders.last_key_value() {
             Some((later, other))
                 if *later > state.term()
-                    && leader.promises.hold(state.me(), state.quorum(), step.now) =>
+                    && leader.requests.promises.hold(state.me(), state.quorum(), step.now) =>
             {
                 let (id, term) = (step.node, state.term());
                 let detail =
@@ -270,7 +275,7 @@ impl Invariants {
             return Ok(());
         }
         if before == Some(term) {
-            sometimes.reached(if after.state.is_voter() {
+            sometimes.reached(if after.state.replica.is_voter() {
                 "leader steps down without a majority"
             } else {
                 "removed leader steps down"
@@ -278,16 +283,12 @@ impl Invariants {
         }
         let Some(term) = leads else { return Ok(()) };
         sometimes.reached("leader elected");
-        let mut arbiters = after
-            .state
-            .members
-            .current()
-            .iter()
-            .filter(|member| member.seat == MemberRole::Arbiter);
+        let members = after.state.replica.members.current();
+        let mut arbiters = members.iter().filter(|member| member.seat == MemberRole::Arbiter);
         if arbiters.any(|member| self.votes.get(&(term, member.node)) == Some(&id)) {
             sometimes.reached("an arbiter's vote counted");
         }
-        if after.state.log.last().index.0 > after.state.commit.0 + 1 {
+        if after.state.log.last().index.0 > after.state.replica.commit.0 + 1 {
             sometimes.reached("election under load");
         }
         let other = *self.leaders.entry(term).or_insert(id);

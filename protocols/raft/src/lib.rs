@@ -82,7 +82,7 @@
 //! | §6, thesis §4.1-§4.3 membership | `role/leader/membership`; core's `members` and `Membership` |
 //! | thesis §6.2 leaders step down | `role/leader/replication` |
 //! | §7 compaction and InstallSnapshot | `compaction` (when: core's `snapshotting`), `role/leader/replication`, `role/follower` |
-//! | §8, thesis §6.4 reads | `role/leader/reading`; at followers `role/follower/reading`; core's `reads`, `reads`, `lease` |
+//! | §8, thesis §6.4 reads | `role/leader/reading`; core's `leader_requests`, `follower_requests`, `lease` |
 //! | figure 3 | `invariants`; the rules behind them: `rules` |
 //! | none of the papers | `catch_up`, `role/leader/rest`, `forced`, `view`; core's `proposals`, `forwards` (pending user requests) |
 //!
@@ -100,6 +100,7 @@ mod config;
 mod elections;
 mod forced;
 mod invariants;
+mod local;
 mod message;
 mod narrate;
 mod node;
@@ -108,6 +109,7 @@ mod record;
 mod role;
 mod rules;
 mod scripted;
+mod shared;
 mod state;
 mod terms;
 mod view;

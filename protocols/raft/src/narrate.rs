@@ -154,7 +154,7 @@ fn waits_for_own_term<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narr
     let state = &scene.after.state;
     if let Some(index) = reached(scene.after)
         && Some(index) > reached(scene.before)
-        && index > state.commit
+        && index > state.replica.commit
         && state.rules().own_term_commit()
         && let Some(epoch) = state.log.epoch_at(index).filter(|epoch| *epoch < state.term())
     {

@@ -1,20 +1,14 @@
 //! A Raft node: the dispatch table, and the one place where a role changes.
 
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
-use synod_consensus::{
-    Event, Index, Membership, Output, Refusal, ReplicatedLog, Request, Role as OutsideRole, Status,
-    Task,
-};
+use synod_consensus::{Event, Index, Output, Request, Role as OutsideRole, Task};
 use synod_engine::{
     Context, Corrupt, Engine, Input, Instant, LinkState, Narrate, Narrative, NodeId, Scene, Sound,
-    TaskId, Token,
 };
-use synod_log::{Cause, Log, ReadId, Transfer};
+use synod_log::{Cause, Log, Numbered, ReadId, Transfer};
 
-use crate::role::{Becomes, Campaign, Candidate, Follower, Leader, Phase, Role};
+use crate::role::{Becomes, Candidate, Follower, Leader, Phase, Role};
 use crate::state::State;
 use crate::{AppendResult, Config, Message, ReadResult, Record, Rules, Term, View};
 
@@ -85,24 +79,24 @@ impl<R: Rules> Engine for Raft<R> {
             }
             Input::Timer(Timer::Transfer) => {
                 if let Role::Leader(leader) = &mut self.role {
-                    leader.give_up_transfer(context);
+                    leader.requests.give_up_transfer(context);
                 }
             }
             Input::Timer(Timer::Read) => {
                 if let Role::Follower(follower) = &mut self.role {
-                    follower.read_timeout(&self.state, context);
+                    follower.requests.read_timeout(&self.state.replica, context, follower.leader);
                 }
             }
             Input::Timer(Timer::Forward) => {
                 if let Role::Follower(follower) = &mut self.role {
-                    follower.forward_timeout(&self.state, context);
+                    follower.requests.forward_timeout(&self.state.replica, context);
                 }
             }
             Input::Request { token, request } => self.request(context, token, request),
             Input::Cancel(token) => match &mut self.role {
-                Role::Follower(follower) => follower.cancel(context, token),
+                Role::Follower(follower) => follower.requests.cancel(context, token),
                 Role::Candidate(_) => {}
-                Role::Leader(leader) => leader.cancel(context, token),
+                Role::Leader(leader) => leader.requests.cancel(context, token),
             },
             Input::Link { peer, state: LinkState::Opened } => {
                 if let Role::Leader(leader) = &mut self.role {
@@ -116,7 +110,7 @@ impl<R: Rules> Engine for Raft<R> {
             },
             Input::TaskDone { id, output } => self.task_done(context, id, output),
             Input::Applied(position) => {
-                self.state.applied(Index(position));
+                self.state.replica.record_applied(Index(position));
                 self.state.snapshot_for(context, Cause::Applied { installs: self.role.installs() });
             }
             Input::Flush => {
@@ -130,7 +124,7 @@ impl<R: Rules> Engine for Raft<R> {
                 };
                 self.become_(context, becomes);
                 let evictable = self.role.evictable(&self.state);
-                self.state.evict(evictable);
+                self.state.log.evict(&self.state.replica, evictable);
             }
         }
         self.announce(context);
@@ -142,7 +136,7 @@ impl<R: Rules> Engine for Raft<R> {
         match &self.role {
             Role::Follower(follower) => follower.contact_valid_for(&self.state, now).hash(hasher),
             Role::Candidate(_) => {}
-            Role::Leader(leader) => leader.promises.hash_ages(now, hasher),
+            Role::Leader(leader) => leader.requests.promises.hash_ages(now, hasher),
         }
         self.announced.hash(hasher);
     }
@@ -152,57 +146,17 @@ impl<R: Rules> Engine for Raft<R> {
     }
 
     fn view(&self) -> View {
-        let State { hard, log, commit, applied, .. } = &self.state;
+        let State { hard, log, replica, .. } = &self.state;
         let (role, leader, term) = self.leadership();
-        let (base, last) = (log.base(), log.last());
-        View { role, leader, term, vote: hard.vote, base, last, commit: *commit, applied: *applied }
-    }
-}
-
-impl<R: Rules> ReplicatedLog for Raft<R> {
-    fn status(&self) -> Status {
-        let (role, leader, epoch) = self.leadership();
-        Status {
-            node: self.state.me(),
+        View {
             role,
             leader,
-            epoch,
-            last: self.state.log.last().index,
-            commit: self.state.commit,
-            applied: self.state.applied,
-            snapshot: self.state.snapshot_id().index,
-            members: self.state.members.current().clone(),
-            members_settled: self.state.members.since() <= self.state.commit,
-            peers: match &self.role {
-                Role::Leader(leader) => leader.peers(),
-                Role::Follower(_) | Role::Candidate(_) => Vec::new(),
-            },
-        }
-    }
-
-    fn recall(&mut self, committed: Index) {
-        self.state.recall(committed);
-    }
-
-    fn founds_nothing(&mut self) {
-        self.state.config.part.initial_voters = None;
-    }
-
-    /// Continues as after a restart, even if the node has already voted or follows a founding
-    /// member that started earlier.
-    fn found(&mut self, context: &mut Context<'_, Self>, members: Arc<Membership>) {
-        if self.state.members.current().is_empty() {
-            self.state.members.rebase(Index::ZERO, members);
-            self.state.write_checkpoint(context);
-            self.start(context);
-            self.announce(context);
-        }
-    }
-
-    fn lease(&self) -> Option<Instant> {
-        match &self.role {
-            Role::Leader(leader) => leader.promises.end(self.state.me(), self.state.quorum()),
-            Role::Follower(_) | Role::Candidate(_) => None,
+            term,
+            vote: hard.vote,
+            base: log.base(),
+            last: log.last(),
+            commit: replica.commit,
+            applied: replica.applied,
         }
     }
 }
@@ -212,30 +166,6 @@ impl<R: Rules> Raft<R> {
     #[must_use]
     pub fn log(&self) -> &Log {
         &self.state.log
-    }
-
-    /// Handles the first input of a run. In a new cluster, the initial voters become the first
-    /// record.
-    fn start(&mut self, context: &mut Context<'_, Self>) {
-        let is_new = self.state.has_no_record();
-        if let Some(voters) = self.state.config.part.initial_voters.as_ref().filter(|_| is_new) {
-            let founders = Arc::new(Membership::founded_by(voters));
-            self.state.members.rebase(Index::ZERO, founders);
-            self.state.write_checkpoint(context);
-        }
-        self.state.begin(context.now());
-        self.state.emit_members(context);
-        if let Some(snapshot) = self.state.snapshot {
-            context.emit_now(Event::Install(snapshot));
-        }
-        self.state.commit_recalled(context);
-        if let Role::Follower(follower) = &self.role {
-            follower.wait(&self.state, context);
-        }
-        let is_free = self.state.bound_for(context.now()).is_zero();
-        if is_free && self.state.may_lead() && self.state.other_voters().next().is_none() {
-            self.become_(context, Becomes::Candidate(Campaign::PreVote));
-        }
     }
 
     /// Validates a message and applies the term rule (§5.1) before dispatching it.
@@ -307,22 +237,26 @@ impl<R: Rules> Raft<R> {
             }
             Message::HeartbeatReply { round, promise_ms, .. } => {
                 if let Role::Leader(leader) = &mut self.role {
-                    leader.promised(&self.state, context, from, round, promise_ms);
-                    leader.round_confirmed(&self.state, context, from, round);
+                    leader.heartbeat_answered(&self.state, context, from, round, promise_ms);
                 }
             }
             Message::Forward { lane, first, commands, .. } => {
                 self.forwarded(context, from, lane, first, commands);
             }
             Message::Forwarded { lane, first, answers, .. } => {
-                if let Role::Follower(follower) = &mut self.role {
-                    follower.forwards_answered(&self.state, context, from, lane, first, answers);
+                if let Role::Follower(follower) = &mut self.role
+                    && follower.leader == Some(from)
+                {
+                    let answers = Numbered { lane, first, items: answers };
+                    follower.requests.forwards_answered(&self.state.replica, context, answers);
                 }
             }
             Message::ReadIndex { id, .. } => self.read_asked(context, from, id),
             Message::ReadIndexReply { id, result, .. } => {
-                if let Role::Follower(follower) = &mut self.role {
-                    follower.reads_answered(&self.state, context, from, id, result);
+                if let Role::Follower(follower) = &mut self.role
+                    && follower.leader == Some(from)
+                {
+                    follower.requests.reads_answered(&self.state.replica, context, id, result);
                 }
             }
         }
@@ -375,49 +309,6 @@ impl<R: Rules> Raft<R> {
         Some((follower, &mut self.state))
     }
 
-    fn task_done(&mut self, context: &mut Context<'_, Self>, id: TaskId, output: Output) {
-        match (output, &mut self.role) {
-            (Output::Snapshot { index, blob }, _) => {
-                self.state.snapshot_done(context, id, Some((index, blob)));
-                self.state.snapshot_for(context, Cause::Applied { installs: self.role.installs() });
-            }
-            (Output::SnapshotFailed, _) => self.state.snapshot_done(context, id, None),
-            (Output::Log(batches), Role::Leader(leader)) => {
-                leader.log_read(&self.state, context, id, &batches);
-            }
-            (Output::LogFailed, Role::Leader(leader)) => {
-                leader.log_read(&self.state, context, id, &[]);
-            }
-            (Output::Log(_) | Output::LogFailed, Role::Follower(_) | Role::Candidate(_)) => {}
-        }
-    }
-
-    fn request(&mut self, context: &mut Context<'_, Self>, token: Token, request: Request) {
-        match (&mut self.role, request) {
-            (Role::Leader(leader), Request::Propose(command)) => {
-                leader.propose(&self.state, context, token, command);
-            }
-            (Role::Leader(leader), Request::Read) => leader.read(&self.state, context, token),
-            (Role::Leader(leader), Request::Change(changes)) => {
-                leader.change(&mut self.state, context, token, &changes);
-            }
-            (Role::Leader(leader), Request::Transfer(target)) => {
-                leader.transfer(&self.state, context, token, target);
-            }
-            (Role::Follower(follower), Request::Read) => {
-                follower.read(&self.state, context, token);
-            }
-            (_, Request::Compact) => self.state.snapshot_for(context, Cause::Asked),
-            (Role::Follower(follower), Request::Propose(command)) => {
-                follower.forward(&self.state, context, token, command);
-            }
-            (Role::Follower(_) | Role::Candidate(_), _) => {
-                let refusal = Refusal::NotLeader { leader: self.leadership().1 };
-                context.emit_now(Event::Refused { token, refusal });
-            }
-        }
-    }
-
     /// Changes the role; no other code does. A node that was already a follower keeps its election
     /// timer, unless it was hibernating. Only a message from the leader or a granted vote resets
     /// that timer (figure 2).
@@ -440,7 +331,7 @@ impl<R: Rules> Raft<R> {
         };
         let (waited, transfer) = match core::mem::replace(&mut self.role, role) {
             Role::Follower(follower) => {
-                (!follower.asleep, follower.retire(context, self.leadership().1))
+                (!follower.asleep, follower.requests.retire(context, self.leadership().1))
             }
             Role::Candidate(_) => (false, None),
             Role::Leader(leader) => (false, leader.retire(context, self.leadership().1)),
@@ -461,7 +352,7 @@ impl<R: Rules> Raft<R> {
     fn pass_on(&mut self, context: &mut Context<'_, Self>, transfer: Transfer) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader.is_none() => {
-                follower.transfer = Some(transfer);
+                follower.requests.transfer = Some(transfer);
             }
             Role::Follower(_) | Role::Candidate(_) | Role::Leader(_) => {
                 context.emit_all_now(transfer.end(self.leadership().1));
@@ -470,7 +361,7 @@ impl<R: Rules> Raft<R> {
     }
 
     /// Reports a change of role, leader or term to the local user.
-    fn announce(&mut self, context: &mut Context<'_, Self>) {
+    pub(crate) fn announce(&mut self, context: &mut Context<'_, Self>) {
         let now = self.leadership();
         if self.announced != Some(now) {
             self.announced = Some(now);
@@ -479,7 +370,7 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    fn leadership(&self) -> Leadership {
+    pub(crate) fn leadership(&self) -> Leadership {
         let term = self.state.term();
         match &self.role {
             Role::Follower(follower) => (OutsideRole::Follower, follower.leader, term),

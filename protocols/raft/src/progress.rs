@@ -17,7 +17,7 @@
 
 use synod_consensus::Index;
 use synod_engine::TaskId;
-use synod_log::{CatchUp, Presence, Standing, Window};
+use synod_log::{CatchUp, FollowerProgress, Presence, Standing, Window};
 
 /// A follower's progress: `nextIndex` and `matchIndex` of figure 2, and the appends in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -161,12 +161,6 @@ impl Progress {
         }
     }
 
-    /// Summarizes the follower's progress.
-    pub(crate) fn standing(&self) -> Standing {
-        let is_heard = self.presence.is_responsive();
-        Standing { matched: self.matched, caught_up: self.catch_up.has_caught_up(), is_heard }
-    }
-
     /// Counts a heartbeat. Returns whether a removed follower can be dropped: it knows that its
     /// removal is committed, or the grace period is over.
     pub(crate) fn has_left(&mut self, commit: Index) -> bool {
@@ -177,6 +171,25 @@ impl Progress {
     pub(crate) fn installing(&mut self, index: Index) {
         self.mode = Mode::Install { index, age: 0 };
         self.window.clear();
+    }
+}
+
+impl FollowerProgress for Progress {
+    fn presence(&self) -> &Presence {
+        &self.presence
+    }
+
+    fn presence_mut(&mut self) -> &mut Presence {
+        &mut self.presence
+    }
+
+    fn round(&self) -> u64 {
+        self.round
+    }
+
+    fn standing(&self) -> Standing {
+        let is_heard = self.presence.is_responsive();
+        Standing { matched: self.matched, caught_up: self.catch_up.has_caught_up(), is_heard }
     }
 }
 

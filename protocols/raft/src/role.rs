@@ -12,7 +12,7 @@ use crate::state::{Context, State};
 use crate::{Raft, Rules};
 
 pub(crate) use candidate::{Campaign, Candidate, Phase};
-pub(crate) use follower::{Follower, new_entries};
+pub(crate) use follower::Follower;
 pub(crate) use leader::Leader;
 
 /// A node's current role, with that role's state.
@@ -28,7 +28,7 @@ impl Role {
     pub(crate) fn evictable<R: Rules>(&self, state: &State<R>) -> Index {
         match self {
             Self::Leader(leader) => leader.evictable(state),
-            Self::Follower(_) | Self::Candidate(_) => state.applied,
+            Self::Follower(_) | Self::Candidate(_) => state.replica.applied,
         }
     }
 

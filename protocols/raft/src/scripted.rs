@@ -53,7 +53,7 @@ impl<R: Rules> Scripted for Raft<R> {
                 details.votes = candidate.granted(None).collect();
             }
             Role::Leader(leader) => {
-                let members = self.state.members.current().iter().map(|member| member.node);
+                let members = self.state.replica.members.current().iter().map(|member| member.node);
                 let next = members.filter_map(|node| Some((node, leader.next_for(node)?)));
                 details.next = next.collect();
             }

@@ -22,7 +22,7 @@ impl<R: Rules> Zab<R> {
         accepted: Epoch,
     ) -> Becomes {
         let state = &mut self.state;
-        if state.members.current().contains(from) {
+        if state.replica.members.current().contains(from) {
             state.highest_seen = state.highest_seen.max(accepted);
         }
         match &mut self.role {
@@ -181,7 +181,7 @@ impl<R: Rules> Zab<R> {
         if follower.leader != from || epoch != self.state.epoch() || !follower.takes_part() {
             return Becomes::Same;
         }
-        follower.reads_answered(&self.state, context, id, result);
+        follower.requests.reads_answered(&self.state.replica, context, id, result);
         match result {
             ReadResult::Index(_) | ReadResult::Busy => {
                 follower.record_contact(&self.state, context);

@@ -105,7 +105,7 @@ impl<R: Rules> synod_engine::Invariants<Zab<R>> for Invariants {
         let evicted = log.evicted();
         let entries: Vec<_> = log.range(evicted.index.next(), log.last().index).collect();
         self.rewrote(node, evicted.index, &entries)?;
-        let commit = engine.state.commit;
+        let commit = engine.state.replica.commit;
         self.histories.delivered_to(node, commit);
         let known = self.nodes.entry(node).or_default();
         (known.delivered_epoch, known.leads) = (log.epoch_at(commit).unwrap_or_default(), None);
@@ -136,14 +136,17 @@ impl<R: Rules> synod_engine::Invariants<Zab<R>> for Invariants {
             let log = engine.log();
             let known = self.histories.last(id);
             let state = &engine.state;
-            let in_order = log.base().index <= state.commit
-                && state.applied <= state.commit
-                && state.commit <= log.last().index
+            let in_order = log.base().index <= state.replica.commit
+                && state.replica.applied <= state.replica.commit
+                && state.replica.commit <= log.last().index
                 && state.epochs.current <= state.epochs.accepted;
             if known != log.last().index || !in_order {
                 return Err(Violation {
                     invariant: "One History",
-                    detail: format!("{id} has {log}, commit {}, {known} recorded", state.commit),
+                    detail: format!(
+                        "{id} has {log}, commit {}, {known} recorded",
+                        state.replica.commit
+                    ),
                 });
             }
         }
@@ -270,7 +273,7 @@ impl Invariants {
             return Ok(());
         }
         if before == Some(epoch) {
-            sometimes.reached(if after.state.is_voter() {
+            sometimes.reached(if after.state.replica.is_voter() {
                 "leader looks again"
             } else {
                 "removed leader steps down"
@@ -278,7 +281,7 @@ impl Invariants {
         }
         let Some(epoch) = leads else { return Ok(()) };
         sometimes.reached("leader elected");
-        if after.state.log.last().index > after.state.commit {
+        if after.state.log.last().index > after.state.replica.commit {
             sometimes.reached("election under load");
         }
         let other = *self.leaders.entry(epoch).or_insert(id);

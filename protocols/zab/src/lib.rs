@@ -96,7 +96,7 @@
 //! | 1 discovery | `role/discovery` (the leader), `role/follower/synchronisation` |
 //! | 2 synchronisation | `role/leader/synchronisation`, `role/leader/old_log`, `role/follower/synchronisation`: why a crash in between is harmless |
 //! | 3 broadcast | `role/leader/broadcast`, `progress`, `role/follower/broadcast` |
-//! | reads, forwarding | `role/leader/reading`, `role/leader/forwarded`; `role/follower/reading`, `role/follower/forwarding` |
+//! | reads, forwarding | `role/leader/reading`, `role/leader/forwarded`; core's `leader_requests`, `follower_requests` |
 //! | members, transfer | `role/leader/membership`, `role/leader/transfer` |
 //! | snapshots | `compaction` |
 //!
@@ -123,6 +123,7 @@ mod record;
 mod role;
 mod rules;
 mod scripted;
+mod shared;
 mod state;
 mod view;
 

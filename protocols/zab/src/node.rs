@@ -1,19 +1,14 @@
 //! A ZAB node: the dispatch table, and the one place where a role changes.
 
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
-use synod_consensus::{
-    Epoch, Event, Index, Membership, Output, ReplicatedLog, Request, Role as OutsideRole, Status,
-    Task,
-};
+use synod_consensus::{Epoch, Event, Index, Output, Request, Role as OutsideRole, Task};
 use synod_election::fle;
 use synod_engine::{
     Context, Corrupt, Engine, Input, Instant, LinkState, Narrate, Narrative, NodeId, Scene, Sound,
 };
-use synod_log::{Cause, Log};
+use synod_log::{Cause, Log, Numbered};
 
 use crate::role::{Becomes, Discovery, Follower, Leader, Looking, Role};
 use crate::state::State;
@@ -92,7 +87,7 @@ impl<R: Rules> Engine for Zab<R> {
             Input::Link { peer, state } => self.link(context, peer, state),
             Input::TaskDone { id, output } => self.task_done(context, id, output),
             Input::Applied(position) => {
-                self.state.applied(Index(position));
+                self.state.replica.record_applied(Index(position));
                 self.state.snapshot_for(context, Cause::Applied { installs: self.role.installs() });
             }
             Input::Flush => {
@@ -106,14 +101,14 @@ impl<R: Rules> Engine for Zab<R> {
                 };
                 self.become_(context, becomes);
                 let evictable = self.role.evictable(&self.state);
-                self.state.evict(evictable);
+                self.state.log.evict(&self.state.replica, evictable);
             }
         }
         self.announce(context);
     }
 
     fn fingerprint<H: Hasher>(&self, now: Instant, hasher: &mut H) {
-        self.state.fingerprint(hasher);
+        self.state.fingerprint(now, hasher);
         self.role.hash(hasher);
         self.election.fingerprint(now, hasher);
         self.announced.hash(hasher);
@@ -124,7 +119,7 @@ impl<R: Rules> Engine for Zab<R> {
     }
 
     fn view(&self) -> View {
-        let State { epochs, log, commit, applied, .. } = &self.state;
+        let State { epochs, log, replica, .. } = &self.state;
         let (phase, leader) = match &self.role {
             Role::Looking(_) => (Phase::Election, None),
             Role::Discovery(_) => (Phase::Discovery, Some(self.state.me())),
@@ -142,46 +137,8 @@ impl<R: Rules> Engine for Zab<R> {
             zxid: self.state.zxid(log.last()),
             base: log.base().index,
             last: log.last().index,
-            commit: *commit,
-            applied: *applied,
-        }
-    }
-}
-
-impl<R: Rules> ReplicatedLog for Zab<R> {
-    fn status(&self) -> Status {
-        let (role, leader, epoch) = self.leadership();
-        Status {
-            node: self.state.me(),
-            role,
-            leader,
-            epoch,
-            last: self.state.log.last().index,
-            commit: self.state.commit,
-            applied: self.state.applied,
-            snapshot: self.state.snapshot_id().index,
-            members: self.state.members.current().clone(),
-            members_settled: self.state.members.since() <= self.state.commit,
-            peers: match &self.role {
-                Role::Leader(leader) => leader.peers(),
-                Role::Looking(_) | Role::Discovery(_) | Role::Follower(_) => Vec::new(),
-            },
-        }
-    }
-
-    fn recall(&mut self, committed: Index) {
-        self.state.recall(committed);
-    }
-
-    fn founds_nothing(&mut self) {
-        self.state.config.part.initial_voters = None;
-    }
-
-    fn found(&mut self, context: &mut Context<'_, Self>, members: Arc<Membership>) {
-        if self.state.members.current().is_empty() {
-            self.state.found(context, members);
-            self.look_unless_led(context);
-            self.announce(context);
+            commit: replica.commit,
+            applied: replica.applied,
         }
     }
 }
@@ -191,22 +148,6 @@ impl<R: Rules> Zab<R> {
     #[must_use]
     pub fn log(&self) -> &Log {
         &self.state.log
-    }
-
-    /// Handles the first input of a run. A new cluster's initial voters become the first record.
-    fn start(&mut self, context: &mut Context<'_, Self>) {
-        let is_new = self.state.has_no_record();
-        if let Some(voters) = self.state.config.part.initial_voters.as_ref().filter(|_| is_new) {
-            let founders = Arc::new(Membership::founded_by(voters));
-            self.state.members.rebase(Index::ZERO, founders);
-            self.state.write_checkpoint(context);
-        }
-        self.state.emit_members(context);
-        if let Some(snapshot) = self.state.snapshot {
-            context.emit_now(Event::Install(snapshot));
-        }
-        self.state.commit_recalled(context);
-        self.look(context);
     }
 
     /// Dispatches a message to its handler. Messages that no correct node could send are ignored.
@@ -266,7 +207,8 @@ impl<R: Rules> Zab<R> {
             }
             Message::Requested { epoch, lane, first, answers } => {
                 self.led(context, from, epoch, |follower, state, context| {
-                    follower.forwards_answered(state, context, lane, first, answers);
+                    let answers = Numbered { lane, first, items: answers };
+                    follower.requests.forwards_answered(&state.replica, context, answers);
                 })
             }
             Message::SyncReply { epoch, id, result } => {
@@ -349,7 +291,7 @@ impl<R: Rules> Zab<R> {
                 Becomes::Same
             }
             (Timer::Transfer, Role::Leader(leader)) => {
-                leader.give_up_transfer(context);
+                leader.requests.give_up_transfer(context);
                 Becomes::Same
             }
             (Timer::Inform, Role::Follower(follower)) => {
@@ -357,11 +299,11 @@ impl<R: Rules> Zab<R> {
                 Becomes::Same
             }
             (Timer::Read, Role::Follower(follower)) => {
-                follower.read_timeout(state, context);
+                follower.requests.read_timeout(&state.replica, context, follower.known_leader());
                 Becomes::Same
             }
             (Timer::Forward, Role::Follower(follower)) => {
-                follower.forward_timeout(state, context);
+                follower.requests.forward_timeout(&state.replica, context);
                 Becomes::Same
             }
             (
@@ -435,7 +377,9 @@ impl<R: Rules> Zab<R> {
             }
         };
         match (transfer, &mut self.role) {
-            (Some(transfer), Role::Follower(follower)) => follower.transfer = Some(transfer),
+            (Some(transfer), Role::Follower(follower)) => {
+                follower.requests.transfer = Some(transfer)
+            }
             (Some(transfer), _) => context.emit_all_now(transfer.end(None)),
             (None, _) => {}
         }
@@ -445,7 +389,7 @@ impl<R: Rules> Zab<R> {
     }
 
     /// Reports a change of role, leader or epoch to the local user.
-    fn announce(&mut self, context: &mut Context<'_, Self>) {
+    pub(crate) fn announce(&mut self, context: &mut Context<'_, Self>) {
         let now = self.leadership();
         if self.announced == Some(now) {
             return;
@@ -458,7 +402,7 @@ impl<R: Rules> Zab<R> {
         }
         if let Role::Follower(follower) = &mut self.role
             && leader.is_some()
-            && let Some(transfer) = follower.transfer.take()
+            && let Some(transfer) = follower.requests.transfer.take()
         {
             context.emit_all_now(transfer.end(leader));
         }
@@ -473,7 +417,7 @@ impl<R: Rules> Zab<R> {
             }
             Role::Follower(follower) => (OutsideRole::Follower, follower.known_leader(), epoch),
             Role::Looking(_) | Role::Discovery(_) | Role::Leader(_) => {
-                let votes = self.state.is_voter();
+                let votes = self.state.replica.is_voter();
                 let role = if votes { OutsideRole::Candidate } else { OutsideRole::Follower };
                 (role, None, epoch)
             }

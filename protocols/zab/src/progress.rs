@@ -2,7 +2,7 @@
 
 use synod_consensus::Index;
 use synod_engine::TaskId;
-use synod_log::{CatchUp, Presence, Standing, Window};
+use synod_log::{CatchUp, FollowerProgress, Presence, Standing, Window};
 
 use crate::message::Summary;
 
@@ -159,18 +159,31 @@ impl Progress {
         is_due
     }
 
-    /// Summarizes the follower's progress.
-    pub(crate) fn standing(&self) -> Standing {
-        let is_heard = self.presence.is_responsive();
-        let caught_up = self.synced && self.catch_up.has_caught_up();
-        Standing { matched: self.matched, caught_up, is_heard }
-    }
-
     /// Counts a heartbeat. Returns whether a removed follower can be dropped: it knows that its
     /// removal is committed, or the grace period is over.
     pub(crate) fn has_left(&mut self, commit: Index) -> bool {
         let sent_commit = self.sent_commit.unwrap_or_default();
         self.presence.has_left(self.matched.min(sent_commit).min(commit))
+    }
+}
+
+impl FollowerProgress for Progress {
+    fn presence(&self) -> &Presence {
+        &self.presence
+    }
+
+    fn presence_mut(&mut self) -> &mut Presence {
+        &mut self.presence
+    }
+
+    fn round(&self) -> u64 {
+        self.round
+    }
+
+    fn standing(&self) -> Standing {
+        let is_heard = self.presence.is_responsive();
+        let caught_up = self.synced && self.catch_up.has_caught_up();
+        Standing { matched: self.matched, caught_up, is_heard }
     }
 }
 

@@ -31,7 +31,7 @@ impl Role {
     pub(crate) fn evictable<R: Rules>(&self, state: &State<R>) -> Index {
         match self {
             Self::Leader(leader) => leader.evictable(state),
-            Self::Looking(_) | Self::Discovery(_) | Self::Follower(_) => state.applied,
+            Self::Looking(_) | Self::Discovery(_) | Self::Follower(_) => state.replica.applied,
         }
     }
 

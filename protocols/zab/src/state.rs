@@ -5,11 +5,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use synod_consensus::{Batch, Epoch, Event, Index, Membership, Snapshot};
-use synod_engine::{Corrupt, NodeId, TaskId, Token};
-use synod_log::{
-    Backoff, Behind, EntryId, Log, Members, ReadIds, Snapshotting, Unapplied, Written,
-};
+use synod_consensus::{Batch, Epoch, Index, Membership};
+use synod_engine::{Corrupt, Instant, NodeId};
+use synod_log::{Backoff, EntryId, Replica, StoredLog};
 use synod_quorum::{Quorum, Voters};
 
 use crate::message::{MAX_RUNS, Summary};
@@ -23,52 +21,25 @@ pub(crate) type Context<'a, R> = synod_engine::Context<'a, Zab<R>>;
 pub(crate) struct State<R> {
     pub(crate) config: Config<R>,
     pub(crate) epochs: Epochs,
-    pub(crate) members: Members,
-    pub(crate) log: Log,
-    /// The newest snapshot that a checkpoint record names.
-    pub(crate) snapshot: Option<Snapshot>,
+    pub(crate) replica: Replica,
+    pub(crate) log: StoredLog,
     /// The index just before the first entry of the snapshot's last epoch.
     pub(crate) snapshot_began: Index,
     /// The newest accepted epoch that any member has reported during this run.
     pub(crate) highest_seen: Epoch,
     pub(crate) backoff: Backoff,
-    pub(crate) commit: Index,
-    /// The commit index known from before a restart. Used once, at the start.
-    recalled: Index,
-    pub(crate) applied: Index,
-    /// Bytes of entries written since the newest snapshot.
-    pub(crate) fresh_bytes: usize,
-    pub(crate) written: Written,
-    pub(crate) snapshots: Snapshotting,
-    /// Generates the ids of this node's read-index requests.
-    pub(crate) read_ids: ReadIds,
-    unapplied: Unapplied,
-    tasks: u64,
 }
 
 impl<R: Rules> State<R> {
     pub(crate) fn new(config: Config<R>) -> Self {
-        let both = config.rules.both_majorities();
-        let written = Written::new(config.bounds.stretch_bytes());
-        let snapshots = Snapshotting::new(config.bounds.snapshots());
         Self {
-            config,
             epochs: Epochs::default(),
-            members: Members::none(both),
-            log: Log::default(),
-            snapshot: None,
+            replica: Replica::new(&config.shared()),
+            log: StoredLog::new(&config.bounds),
             snapshot_began: Index::ZERO,
             highest_seen: Epoch::default(),
             backoff: Backoff::default(),
-            commit: Index::ZERO,
-            recalled: Index::ZERO,
-            applied: Index::ZERO,
-            fresh_bytes: 0,
-            written,
-            snapshots,
-            read_ids: ReadIds::default(),
-            unapplied: Unapplied::default(),
-            tasks: 0,
+            config,
         }
     }
 
@@ -87,7 +58,7 @@ impl<R: Rules> State<R> {
 
     /// Whether this node has never written a record.
     pub(crate) fn has_no_record(&self) -> bool {
-        self.written.is_empty()
+        self.log.records() == 0
     }
 
     /// The time that a quorum has to accept a new epoch.
@@ -104,12 +75,7 @@ impl<R: Rules> State<R> {
 
     /// The quorum of the current membership.
     pub(crate) fn quorum(&self) -> &Quorum {
-        self.members.quorum()
-    }
-
-    /// Whether this node votes.
-    pub(crate) fn is_voter(&self) -> bool {
-        self.quorum().contains(self.me())
+        self.replica.members.quorum()
     }
 
     /// The voters of an election, as known to this node: those of the newest membership. A removed
@@ -118,7 +84,7 @@ impl<R: Rules> State<R> {
     /// incarnation has no vote.
     pub(crate) fn electorate(&self) -> Quorum {
         let me = self.me();
-        let mut possible = self.members.possible(self.commit);
+        let mut possible = self.replica.members.possible(self.replica.commit);
         let votes = |members: &&Arc<Membership>| {
             members.quorum().contains(me)
                 && members
@@ -137,31 +103,12 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// The last entry that the newest snapshot contains.
-    pub(crate) fn snapshot_id(&self) -> EntryId {
-        self.snapshot.map_or_else(EntryId::default, |snapshot| EntryId {
-            index: snapshot.index,
-            epoch: snapshot.epoch,
-        })
-    }
-
-    /// The log's progress since the newest snapshot.
-    pub(crate) fn behind(&self) -> Behind {
-        let Self { snapshot, applied, fresh_bytes, .. } = *self;
-        Behind { snapshot, applied, fresh_bytes }
-    }
-
-    /// The entry at `index`, if the history reaches it and its epoch is known.
-    pub(crate) fn entry_at(&self, index: Index) -> Option<EntryId> {
-        self.log.epoch_at(index).map(|epoch| EntryId { epoch, index })
-    }
-
     /// The index just before the first entry of `entry`'s epoch. `entry` must be the snapshot's
     /// last entry or a later one. An epoch later than the snapshot's begins after the snapshot.
     pub(crate) fn began(&self, entry: EntryId) -> Index {
         if entry.epoch == self.epochs.current {
             self.epochs.began
-        } else if self.snapshot.is_some_and(|snapshot| snapshot.epoch == entry.epoch) {
+        } else if self.replica.snapshot.is_some_and(|snapshot| snapshot.epoch == entry.epoch) {
             self.snapshot_began
         } else {
             let first = self.log.first_of_epoch_at(entry.index).unwrap_or(entry);
@@ -183,8 +130,7 @@ impl<R: Rules> State<R> {
         while end.index > base.index && runs.len() < MAX_RUNS {
             runs.push(end);
             let first = self.log.first_of_epoch_at(end.index).unwrap_or(end);
-            let before = first.index.previous().and_then(|index| self.entry_at(index));
-            end = before.unwrap_or(base);
+            end = self.log.entry_before(first.index).unwrap_or(base);
         }
         Summary { current: self.epochs.current, runs, base }
     }
@@ -194,18 +140,18 @@ impl<R: Rules> State<R> {
     pub(crate) fn replay(&mut self, record: Record) -> Result<(), Corrupt> {
         match record {
             Record::Epochs(epochs) => {
-                self.written.other();
+                self.log.count_record();
                 self.replay_epochs(epochs)
             }
-            Record::Entries(batch) => self.replay_entries(batch),
+            Record::Entries(batch) => self.log.replay_entries(&mut self.replica, batch),
             Record::Truncated(last) => {
                 if last < self.log.base().index || last > self.log.last().index {
                     return Err(Corrupt(format!(
                         "a truncation after {last} is outside the log {}",
-                        self.log
+                        *self.log
                     )));
                 }
-                self.cut(last);
+                self.log.truncate_after(&mut self.replica, last);
                 Ok(())
             }
             Record::Checkpoint(checkpoint) => self.replay_checkpoint(checkpoint),
@@ -222,50 +168,18 @@ impl<R: Rules> State<R> {
         Ok(())
     }
 
-    /// Replays entries. The log has no gaps, and its epochs never decrease.
-    fn replay_entries(&mut self, batch: Batch) -> Result<(), Corrupt> {
-        let is_first = self.written.is_empty();
-        self.members.replaced_by(&batch);
-        self.written.entries(&batch);
-        self.fresh_bytes += batch.size_bytes();
-        self.log.replay(batch, is_first)
-    }
-
     fn replay_checkpoint(&mut self, checkpoint: Checkpoint) -> Result<(), Corrupt> {
         let Checkpoint { epochs, members, snapshot, began, keeps } = checkpoint;
-        if members.is_empty() {
-            return Err(Corrupt("a checkpoint has no members".into()));
-        }
-        if keeps > 0 && self.written.is_empty() {
-            return Err(Corrupt(format!(
-                "the {keeps} records that a checkpoint keeps are missing"
-            )));
-        }
+        Replica::check_checkpoint(&members, keeps, self.log.records())?;
         self.replay_epochs(epochs)?;
-        self.written.other();
-        (self.snapshot, self.snapshot_began) = (snapshot, began);
-        let id = self.snapshot_id();
-        (self.commit, self.applied) = (id.index, id.index);
-        self.members.rebase(id.index, members);
-        if keeps == 0 {
-            self.written.clear();
-            self.log = Log::after(id);
-            self.members.truncate(id.index.next());
-        } else if self.log.base().index <= id.index {
-            self.log.settle_base(id);
-        }
-        self.fresh_bytes = self.written.bytes_beyond(id.index);
-        self.evict(id.index);
+        self.snapshot_began = began;
+        self.log.replay_checkpoint(&mut self.replica, snapshot, members, keeps);
         Ok(())
     }
 
-    /// Makes a record durable.
+    /// Persists a record that neither adds nor truncates entries.
     pub(crate) fn persist(&mut self, context: &mut Context<'_, R>, record: Record) {
-        match &record {
-            Record::Epochs(_) | Record::Checkpoint(_) => self.written.other(),
-            Record::Entries(batch) => self.written.entries(batch),
-            Record::Truncated(_) => {}
-        }
+        self.log.count_record();
         context.persist(record);
     }
 
@@ -291,110 +205,37 @@ impl<R: Rules> State<R> {
     /// Writes a batch to the log, replacing the entries from its first index on. A membership in
     /// the batch takes effect at once, and a replaced one is reverted.
     pub(crate) fn store(&mut self, context: &mut Context<'_, R>, batch: Batch) {
-        let committed = self.commit.min(self.log.last().index);
-        assert!(batch.first() > committed, "committed entries are never replaced");
-        self.log.truncate(batch.first());
-        let changed = self.members.replaced_by(&batch);
-        self.fresh_bytes += batch.size_bytes();
-        self.log.append(batch.clone());
-        self.persist(context, Record::Entries(batch));
-        if changed {
-            self.emit_members(context);
+        let members_changed = self.log.store(&mut self.replica, &batch);
+        context.persist(Record::Entries(batch));
+        if members_changed {
+            self.replica.emit_members(context);
         }
     }
 
     /// Durably truncates the log after `last`.
     pub(crate) fn truncate(&mut self, context: &mut Context<'_, R>, last: Index) {
-        assert!(last >= self.commit, "committed entries are never truncated");
+        assert!(last >= self.replica.commit, "committed entries are never truncated");
         if last >= self.log.last().index {
             return;
         }
-        if self.cut(last) {
-            self.emit_members(context);
+        let members_changed = self.log.truncate_after(&mut self.replica, last);
+        if members_changed {
+            self.replica.emit_members(context);
         }
-        self.persist(context, Record::Truncated(last));
-    }
-
-    /// Removes the entries after `last`. Returns whether the current membership changed.
-    fn cut(&mut self, last: Index) -> bool {
-        self.log.truncate(last.next());
-        self.written.truncated(last);
-        self.members.truncate(last.next())
+        context.persist(Record::Truncated(last));
     }
 
     /// Founds the group with these members.
     pub(crate) fn found(&mut self, context: &mut Context<'_, R>, members: Arc<Membership>) {
-        self.members.rebase(Index::ZERO, members);
+        self.replica.members.rebase(Index::ZERO, members);
         self.write_checkpoint(context);
-        self.emit_members(context);
+        self.replica.emit_members(context);
     }
 
-    /// Reports the current membership to the driver.
-    pub(crate) fn emit_members(&self, context: &mut Context<'_, R>) {
-        context.emit_now(Event::Members(self.members.current().clone()));
-    }
-
-    /// Advances the commit index to `to` and reports the entries to the state machine. `own`
-    /// returns the tokens of local proposals up to a given index.
-    pub(crate) fn commit_to(
-        &mut self,
-        context: &mut Context<'_, R>,
-        to: Index,
-        mut own: impl FnMut(Index) -> Vec<(Index, Token)>,
-    ) {
-        if to <= self.commit {
-            return;
-        }
-        assert!(to <= self.log.last().index, "only entries of the log are committed");
-        for batch in self.log.range(self.commit.next(), to) {
-            let own = own(batch.last());
-            self.unapplied.committed(&batch);
-            context.emit_now(Event::Committed { batch, own });
-        }
-        self.commit = to;
-    }
-
-    /// Records that entries up to `committed` were known to be committed before the restart.
-    pub(crate) fn recall(&mut self, committed: Index) {
-        self.recalled = committed.min(self.log.last().index);
-    }
-
-    /// Reports the entries known to be committed before the restart to the state machine.
-    pub(crate) fn commit_recalled(&mut self, context: &mut Context<'_, R>) {
-        let recalled = core::mem::take(&mut self.recalled);
-        self.commit_to(context, recalled, |_| Vec::new());
-    }
-
-    /// Whether the state machine is too far behind to be given more.
-    pub(crate) fn applying_lags(&self) -> bool {
-        let entries = self.commit.0.saturating_sub(self.applied.0);
-        self.unapplied.lags(&self.config.bounds, entries)
-    }
-
-    /// Records that the state machine has applied everything up to `index`.
-    pub(crate) fn applied(&mut self, index: Index) {
-        self.applied = self.applied.max(index.min(self.commit));
-        self.unapplied.applied(self.applied);
-    }
-
-    /// Evicts applied entries up to `to` while the cache exceeds its limit.
-    pub(crate) fn evict(&mut self, to: Index) {
-        assert!(to <= self.commit, "only committed entries are evicted from memory");
-        self.log.evict(to, self.config.bounds.max_cached_log_bytes);
-    }
-
-    /// Returns a task id that is unique within this run.
-    pub(crate) fn new_task(&mut self) -> TaskId {
-        self.tasks += 1;
-        TaskId(self.tasks)
-    }
-
-    pub(crate) fn fingerprint<H: core::hash::Hasher>(&self, hasher: &mut H) {
+    pub(crate) fn fingerprint<H: core::hash::Hasher>(&self, now: Instant, hasher: &mut H) {
         use core::hash::Hash;
-        let Self { config: _, epochs, members, log, snapshot, commit, applied, .. } = self;
-        (epochs, members, log, snapshot, commit, applied, self.snapshot_began).hash(hasher);
-        (self.highest_seen, &self.backoff).hash(hasher);
-        let Self { fresh_bytes, written, snapshots, unapplied, tasks, read_ids, .. } = self;
-        (fresh_bytes, written, snapshots, unapplied, tasks, read_ids).hash(hasher);
+        let Self { config: _, epochs, replica, log, snapshot_began, highest_seen, backoff } = self;
+        (epochs, log, snapshot_began, highest_seen, backoff).hash(hasher);
+        replica.fingerprint(now, hasher);
     }
 }

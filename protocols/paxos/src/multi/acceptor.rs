@@ -34,7 +34,7 @@ impl<R: Rules> State<R> {
     /// chosen, as many as fit into one message.
     pub(crate) fn report(&self, context: &mut Context<'_, R>, proposer: NodeId, from: Index) {
         let (mut accepted, mut next, mut size_bytes) = (Vec::new(), None, 0);
-        for run in self.slots.range(from.max(self.commit.next()), self.slots.last()) {
+        for run in self.slots.range(from.max(self.replica.commit.next()), self.slots.last()) {
             if size_bytes >= self.config.bounds.max_append_bytes {
                 next = Some(run.first());
                 break;
@@ -49,7 +49,7 @@ impl<R: Rules> State<R> {
                 break;
             }
         }
-        let (ballot, chosen) = (self.promised, self.commit);
+        let (ballot, chosen) = (self.promised, self.replica.commit);
         let promise = Message::Promise { ballot, from, accepted, next, chosen };
         if self.rules().promise_is_durable() {
             context.send(proposer, promise);
@@ -66,12 +66,12 @@ impl<R: Rules> State<R> {
             self.promised.epoch(),
             "values are accepted in the promised ballot"
         );
-        let mut from = batch.first().max(self.commit.next());
+        let mut from = batch.first().max(self.replica.commit.next());
         while let Some(part) = self.slots.lacking(batch, from) {
             from = part.last().next();
-            self.fresh_bytes += part.size_bytes();
+            self.replica.fresh_bytes += part.size_bytes();
             self.slots.put(part.clone());
-            self.persist(context, Record::Accept { batch: part, chosen: self.commit });
+            self.persist(context, Record::Accept { batch: part, chosen: self.replica.commit });
         }
     }
 
@@ -79,7 +79,7 @@ impl<R: Rules> State<R> {
     /// no proposer of that or a higher ballot can propose other values. Returns the last instance
     /// now known to be chosen.
     pub(crate) fn learn(&mut self, context: &mut Context<'_, R>, values: Vec<Batch>) -> Index {
-        let mut known = self.commit;
+        let mut known = self.replica.commit;
         for batch in values {
             if batch.first() > known.next() {
                 break;

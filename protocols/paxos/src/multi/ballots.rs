@@ -33,7 +33,7 @@ impl<R: Rules> MultiPaxos<R> {
     fn is_free_for(&self, node: NodeId, now: Instant) -> bool {
         let is_leader =
             matches!(&self.role, Role::Follower(follower) if follower.leader == Some(node));
-        let is_unbound = is_leader || self.state.bound_for(now).is_zero();
+        let is_unbound = is_leader || self.state.replica.bound_for(now).is_zero();
         is_unbound && !(self.state.config.sticky_leader && self.follows_other_than(node, now))
     }
 
@@ -143,7 +143,7 @@ impl<R: Rules> MultiPaxos<R> {
             Role::Leader(_)
                 if self.state.promised == ballot
                     && promised > ballot
-                    && self.state.members.current().contains(node) =>
+                    && self.state.replica.members.current().contains(node) =>
             {
                 Becomes::Candidate { handover: None }
             }
@@ -155,7 +155,7 @@ impl<R: Rules> MultiPaxos<R> {
     /// Whether this node has no leader, may not lead, and is free to promise any ballot.
     fn polls_peers(&self, now: Instant) -> bool {
         let is_alone = matches!(&self.role, Role::Follower(follower) if follower.leader.is_none());
-        is_alone && !self.state.may_lead() && self.state.bound_for(now).is_zero()
+        is_alone && !self.state.may_lead() && self.state.replica.bound_for(now).is_zero()
     }
 
     /// Handles `TakeOver`. Starts phase 1 at once if this node has exactly the values that the
@@ -177,7 +177,7 @@ impl<R: Rules> MultiPaxos<R> {
     /// its quorum.
     pub(crate) fn election_timeout(&mut self, context: &mut Context<'_, Self>) {
         self.state.timed_out();
-        let bound = self.state.bound_for(context.now());
+        let bound = self.state.replica.bound_for(context.now());
         let becomes = match &mut self.role {
             Role::Leader(leader) => leader.check_quorum(&self.state, context),
             Role::Follower(_) | Role::Candidate(_) if !bound.is_zero() => {
@@ -190,7 +190,7 @@ impl<R: Rules> MultiPaxos<R> {
                 Becomes::Candidate { handover: None }
             }
             Role::Follower(follower) => {
-                if let Some(transfer) = follower.transfer.take() {
+                if let Some(transfer) = follower.requests.transfer.take() {
                     context.emit_all_now(transfer.end(None));
                 }
                 follower.wait(&self.state, context);

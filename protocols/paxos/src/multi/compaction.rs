@@ -2,9 +2,9 @@
 
 use alloc::sync::Arc;
 
-use synod_consensus::{Event, Index, Membership, Snapshot, Task};
+use synod_consensus::{Index, Membership, Snapshot};
 use synod_engine::{Blob, TaskId};
-use synod_log::{Behind, Built, Cause, Wanted};
+use synod_log::Cause;
 
 use crate::multi::Rules;
 use crate::multi::record::{Checkpoint, Record};
@@ -21,14 +21,14 @@ impl<R: Rules> State<R> {
     fn write_checkpoint_with(&mut self, context: &mut Context<'_, R>, keep_log_bytes: usize) {
         let index = self.snapshot_index();
         let (keeps, given_up) = self.written.keep(index, keep_log_bytes);
-        self.fresh_bytes = self.written.bytes_beyond(index);
+        self.replica.fresh_bytes = self.written.bytes_beyond(index);
         if let Some(given_up) = given_up {
             self.slots.compact(given_up);
         }
         let checkpoint = Checkpoint {
             promised: self.promised,
-            members: self.members.at(index).clone(),
-            snapshot: self.snapshot,
+            members: self.replica.members.at(index).clone(),
+            snapshot: self.replica.snapshot,
             base: self.slots.base(),
             keeps,
         };
@@ -38,27 +38,10 @@ impl<R: Rules> State<R> {
     /// Starts a snapshot, or drops the entries that the newest snapshot covers, if `cause` requires
     /// it.
     pub(crate) fn snapshot_for(&mut self, context: &mut Context<'_, R>, cause: Cause) {
-        assert!(self.applied <= self.commit, "only committed entries are applied");
-        let is_member = !self.members.at(self.applied).is_empty();
-        match self.snapshots.wanted(cause, self.behind(), is_member) {
-            Wanted::Nothing => {}
-            Wanted::Checkpoint => self.write_checkpoint_with(context, 0),
-            Wanted::Snapshot => {
-                let id = self.new_task();
-                self.snapshots.begin(id);
-                context.start_task(id, Task::Snapshot);
-            }
+        let needs_checkpoint = self.replica.snapshot_for(context, cause);
+        if needs_checkpoint {
+            self.write_checkpoint_with(context, 0);
         }
-    }
-
-    /// Whether the entries not covered by a snapshot exceed `max_log_bytes`.
-    pub(crate) fn is_log_full(&self) -> bool {
-        self.snapshots.is_full(self.behind())
-    }
-
-    fn behind(&self) -> Behind {
-        let Self { snapshot, applied, fresh_bytes, .. } = *self;
-        Behind { snapshot, applied, fresh_bytes }
     }
 
     /// Handles the end of a snapshot task. On success, writes a checkpoint and compacts the log.
@@ -68,12 +51,9 @@ impl<R: Rules> State<R> {
         id: TaskId,
         built: Option<(Index, Blob)>,
     ) {
-        let Some(built) = self.snapshots.ended(id, built, self.behind()) else { return };
-        let Built { index, blob, was_asked } = built;
-        let epoch = self.slots.epoch_at(index).expect("applied values are in the log");
-        self.snapshot = Some(Snapshot { index, epoch, blob });
-        self.members.rebase(index, self.members.at(index).clone());
-        let keep_log_bytes = if was_asked { 0 } else { self.config.bounds.keep_log_bytes };
+        let Some(built) = self.replica.snapshot_ended(id, built) else { return };
+        let epoch = self.slots.epoch_at(built.index).expect("applied values are in the log");
+        let keep_log_bytes = self.replica.adopt_snapshot(built, epoch);
         self.write_checkpoint_with(context, keep_log_bytes);
     }
 
@@ -84,13 +64,15 @@ impl<R: Rules> State<R> {
         snapshot: Snapshot,
         members: Arc<Membership>,
     ) {
-        assert!(snapshot.index > self.commit, "an installed snapshot is beyond the commit index");
-        self.members.rebase(snapshot.index, members);
+        assert!(
+            snapshot.index > self.replica.commit,
+            "an installed snapshot is beyond the commit index"
+        );
+        self.replica.members.rebase(snapshot.index, members);
         self.slots.compact(snapshot.index);
-        self.snapshot = Some(snapshot);
+        self.replica.snapshot = Some(snapshot);
         self.write_checkpoint_with(context, 0);
-        self.emit_members(context);
-        self.commit = snapshot.index;
-        context.emit_now(Event::Install(snapshot));
+        self.replica.commit = snapshot.index;
+        self.replica.emit_restored(context);
     }
 }

@@ -93,7 +93,9 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
                 } => {
                     sometimes.reached("leadership handed over");
                     let state = &step.after.state;
-                    if state.members.priority(*target) > state.members.priority(step.node) {
+                    if state.replica.members.priority(*target)
+                        > state.replica.members.priority(step.node)
+                    {
                         sometimes.reached("leadership goes to a higher priority");
                     }
                 }
@@ -134,19 +136,20 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
     fn recovered(&mut self, id: NodeId, engine: &MultiPaxos<R>) -> Result<(), Violation> {
         let state = &engine.state;
         let node = self.nodes.entry(id).or_default();
-        (node.delivered, node.leads) = (state.commit, None);
+        (node.delivered, node.leads) = (state.replica.commit, None);
         if let Some(promised) = node.promised.filter(|promised| state.promised < *promised) {
             let detail = format!("{id} forgot that it promised ballot {promised}");
             return Err(violation("Promises are kept", detail));
         }
-        let last = state.slots.contiguous(state.commit, None);
+        let last = state.slots.contiguous(state.replica.commit, None);
         if last < node.prefix {
             let detail =
                 format!("{id} acknowledged all values up to {}, but has {last}", node.prefix);
             return Err(violation("Acceptance stays", detail));
         }
-        if self.quorums.is_empty() && !state.members.current().is_empty() {
-            self.quorums.push((state.members.since(), state.members.quorum().clone()));
+        if self.quorums.is_empty() && !state.replica.members.current().is_empty() {
+            self.quorums
+                .push((state.replica.members.since(), state.replica.members.quorum().clone()));
         }
         Ok(())
     }
@@ -165,11 +168,11 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
     {
         for (id, engine) in nodes {
             let state = &engine.state;
-            let in_order = state.slots.base() <= state.commit
-                && state.applied <= state.commit
-                && state.commit <= state.slots.contiguous(state.commit, None);
+            let in_order = state.slots.base() <= state.replica.commit
+                && state.replica.applied <= state.replica.commit
+                && state.replica.commit <= state.slots.contiguous(state.replica.commit, None);
             let delivered = self.nodes.get(&id).map_or(Index::ZERO, |node| node.delivered);
-            if !in_order || delivered != state.commit {
+            if !in_order || delivered != state.replica.commit {
                 let detail = format!("{id} has {}, but delivered {delivered}", engine.state.slots);
                 return Err(violation("Agreement", detail));
             }
@@ -304,7 +307,7 @@ impl Invariants {
         match self.proposer {
             Some((higher, other))
                 if higher > state.promised
-                    && leader.promises.hold(state.me(), state.quorum(), step.now) =>
+                    && leader.requests.promises.hold(state.me(), state.quorum(), step.now) =>
             {
                 let (id, own) = (step.node, state.promised);
                 let detail = format!("{id} holds a lease in {own}, and {other} leads {higher}");
@@ -331,7 +334,7 @@ impl Invariants {
         if before == Some(state.promised) {
             sometimes.reached(match after.role {
                 Role::Candidate(_) => "leader takes a higher ballot",
-                Role::Follower(_) | Role::Leader(_) if state.is_voter() => {
+                Role::Follower(_) | Role::Leader(_) if state.replica.is_voter() => {
                     "leader steps down without a majority"
                 }
                 Role::Follower(_) | Role::Leader(_) => "removed leader steps down",
@@ -339,10 +342,10 @@ impl Invariants {
         }
         let Some(ballot) = leads else { return Ok(()) };
         sometimes.reached("leader elected");
-        if state.slots.last() > state.commit {
+        if state.slots.last() > state.replica.commit {
             sometimes.reached("values adopted");
         }
-        let adopted = state.slots.range(state.commit.next(), state.slots.last());
+        let adopted = state.slots.range(state.replica.commit.next(), state.slots.last());
         if adopted.into_iter().any(|run| matches!(run.payloads(), [Payload::Noop, ..])) {
             sometimes.reached("gap filled with no-ops");
         }

@@ -71,7 +71,7 @@ impl<R: Rules> MultiPaxos<R> {
                 follower.install(&mut self.state, context, snapshot, members);
                 Becomes::Same
             }
-            Role::Candidate(candidate) if snapshot.index > self.state.commit => {
+            Role::Candidate(candidate) if snapshot.index > self.state.replica.commit => {
                 self.state.install(context, snapshot, members);
                 candidate.learned(&mut self.state, context)
             }
@@ -87,8 +87,8 @@ impl<R: Rules> State<R> {
     /// may know that the change is chosen. A non-member with no accepted values beyond the chosen
     /// ones does not ask.
     pub(crate) fn poll_peers(&self, context: &mut Context<'_, MultiPaxos<R>>) {
-        let (me, members) = (self.me(), self.members.current());
-        if !members.contains(me) && self.slots.last() <= self.commit {
+        let (me, members) = (self.me(), self.replica.members.current());
+        if !members.contains(me) && self.slots.last() <= self.replica.commit {
             return;
         }
         let others = members.iter().map(|member| member.node).filter(|node| *node != me);
@@ -97,7 +97,7 @@ impl<R: Rules> State<R> {
             return;
         }
         let node = others[context.random().below(others.len() as u64) as usize];
-        let (ballot, from) = (self.promised, self.commit.next());
+        let (ballot, from) = (self.promised, self.replica.commit.next());
         context.send_now(node, Message::Learn { ballot, from });
     }
 }

@@ -1,18 +1,12 @@
 //! A Multi-Paxos node: the dispatch table, and the one place where a role changes.
 
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
-use synod_consensus::{
-    Event, Index, Membership, Output, Refusal, ReplicatedLog, Request, Role as OutsideRole, Status,
-    Task,
-};
+use synod_consensus::{Event, Index, Output, Request, Role as OutsideRole, Task};
 use synod_engine::{
     Context, Corrupt, Engine, Input, Instant, LinkState, Narrate, Narrative, NodeId, Scene, Sound,
-    TaskId, Token,
 };
-use synod_log::{Cause, ReadId, ReadResult, Transfer};
+use synod_log::{Cause, Numbered, ReadId, ReadResult, Transfer};
 
 use crate::Ballot;
 use crate::multi::role::{Becomes, Candidate, CandidateAnswer, Follower, Leader, Role};
@@ -83,7 +77,7 @@ impl<R: Rules> Engine for MultiPaxos<R> {
             Input::Timer(timer) => self.fire(context, timer),
             Input::Request { token, request } => self.request(context, token, request),
             Input::Cancel(token) => match &mut self.role {
-                Role::Follower(follower) => follower.cancel(context, token),
+                Role::Follower(follower) => follower.requests.cancel(context, token),
                 Role::Candidate(_) => {}
                 Role::Leader(leader) => leader.cancel(context, token),
             },
@@ -99,7 +93,7 @@ impl<R: Rules> Engine for MultiPaxos<R> {
             },
             Input::TaskDone { id, output } => self.task_done(context, id, output),
             Input::Applied(position) => {
-                self.state.applied(Index(position));
+                self.state.replica.record_applied(Index(position));
                 self.snapshot_if_due(context);
             }
             Input::Flush => self.flush(context),
@@ -113,7 +107,7 @@ impl<R: Rules> Engine for MultiPaxos<R> {
         match &self.role {
             Role::Follower(follower) => follower.contact_valid_for(&self.state, now).hash(hasher),
             Role::Candidate(_) => {}
-            Role::Leader(leader) => leader.promises.hash_ages(now, hasher),
+            Role::Leader(leader) => leader.requests.promises.hash_ages(now, hasher),
         }
         self.announced.hash(hasher);
     }
@@ -123,60 +117,16 @@ impl<R: Rules> Engine for MultiPaxos<R> {
     }
 
     fn view(&self) -> View {
-        let State { slots, commit, applied, .. } = &self.state;
+        let State { slots, replica, .. } = &self.state;
         let (role, leader, ballot) = self.leadership();
-        let (base, last) = (slots.base(), slots.last());
-        View { role, leader, ballot, base, last, commit: *commit, applied: *applied }
-    }
-}
-
-impl<R: Rules> ReplicatedLog for MultiPaxos<R> {
-    fn status(&self) -> Status {
-        let (role, leader, ballot) = self.leadership();
-        Status {
-            node: self.state.me(),
+        View {
             role,
             leader,
-            epoch: ballot.epoch(),
-            last: self.state.slots.last(),
-            commit: self.state.commit,
-            applied: self.state.applied,
-            snapshot: self.state.snapshot_index(),
-            members: self.state.members.current().clone(),
-            members_settled: match &self.role {
-                Role::Leader(leader) => leader.members_are_known(&self.state),
-                Role::Follower(_) | Role::Candidate(_) => true,
-            },
-            peers: match &self.role {
-                Role::Leader(leader) => leader.peers(&self.state),
-                Role::Follower(_) | Role::Candidate(_) => Vec::new(),
-            },
-        }
-    }
-
-    fn recall(&mut self, committed: Index) {
-        self.state.recall(committed);
-    }
-
-    fn founds_nothing(&mut self) {
-        self.state.config.part.initial_voters = None;
-    }
-
-    /// Continues as after a restart, even if the node has already promised a ballot or follows a
-    /// founding member that started earlier.
-    fn found(&mut self, context: &mut Context<'_, Self>, members: Arc<Membership>) {
-        if self.state.members.current().is_empty() {
-            self.state.members.rebase(Index::ZERO, members);
-            self.state.write_checkpoint(context);
-            self.start(context);
-            self.announce(context);
-        }
-    }
-
-    fn lease(&self) -> Option<Instant> {
-        match &self.role {
-            Role::Leader(leader) => leader.promises.end(self.state.me(), self.state.quorum()),
-            Role::Follower(_) | Role::Candidate(_) => None,
+            ballot,
+            base: slots.base(),
+            last: slots.last(),
+            commit: replica.commit,
+            applied: replica.applied,
         }
     }
 }
@@ -186,31 +136,6 @@ impl<R: Rules> MultiPaxos<R> {
     #[must_use]
     pub fn slots(&self) -> &Slots {
         &self.state.slots
-    }
-
-    /// Handles the first input of a run. In a new cluster, the initial voters become the first
-    /// record.
-    fn start(&mut self, context: &mut Context<'_, Self>) {
-        let is_new = self.state.has_no_record();
-        if let Some(voters) = self.state.config.part.initial_voters.as_ref().filter(|_| is_new) {
-            let founders = Arc::new(Membership::founded_by(voters));
-            self.state.members.rebase(Index::ZERO, founders);
-            self.state.write_checkpoint(context);
-        }
-        self.state.begin(context.now());
-        self.state.emit_members(context);
-        if let Some(snapshot) = self.state.snapshot {
-            context.emit_now(Event::Install(snapshot));
-        }
-        let known = self.state.replayed();
-        self.state.commit_to(context, known, |_| Vec::new());
-        if let Role::Follower(follower) = &self.role {
-            follower.wait(&self.state, context);
-        }
-        let is_free = self.state.bound_for(context.now()).is_zero();
-        if is_free && self.state.may_lead() && self.state.other_voters().next().is_none() {
-            self.become_(context, Becomes::Candidate { handover: None });
-        }
     }
 
     /// Dispatches a message to its handler.
@@ -248,8 +173,7 @@ impl<R: Rules> MultiPaxos<R> {
             }
             Message::HeartbeatReply { ballot, round, promise_ms } => {
                 if let Some((leader, state)) = self.leading(ballot) {
-                    leader.promised_lease(state, context, node, round, promise_ms);
-                    leader.round_confirmed(state, context, node, round);
+                    leader.heartbeat_answered(state, context, node, round, promise_ms);
                 }
             }
             Message::Learn { ballot, from } => self.learn_asked(context, node, ballot, from),
@@ -268,20 +192,17 @@ impl<R: Rules> MultiPaxos<R> {
             }
             Message::ReadIndex { ballot, id } => self.read_asked(context, node, ballot, id),
             Message::ReadIndexReply { ballot, id, result } => {
-                if let Role::Follower(follower) = &mut self.role
-                    && ballot == self.state.promised
-                {
-                    follower.reads_answered(&self.state, context, node, id, result);
+                if let Some((follower, state)) = self.following(node, ballot) {
+                    follower.requests.reads_answered(&state.replica, context, id, result);
                 }
             }
             Message::Forward { ballot, lane, first, commands } => {
                 self.forwarded(context, node, ballot, lane, first, commands);
             }
             Message::Forwarded { ballot, lane, first, answers } => {
-                if let Role::Follower(follower) = &mut self.role
-                    && ballot == self.state.promised
-                {
-                    follower.forwards_answered(&self.state, context, node, lane, first, answers);
+                if let Some((follower, state)) = self.following(node, ballot) {
+                    let answers = Numbered { lane, first, items: answers };
+                    follower.requests.forwards_answered(&state.replica, context, answers);
                 }
             }
         }
@@ -317,6 +238,13 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
+    /// The follower state, if this node already follows `leader` in `ballot`.
+    fn following(&mut self, leader: NodeId, ballot: Ballot) -> Option<(&mut Follower, &State<R>)> {
+        let Role::Follower(follower) = &mut self.role else { return None };
+        let is_current = follower.leader == Some(leader) && ballot == self.state.promised;
+        is_current.then_some((follower, &self.state))
+    }
+
     /// Handles a follower's read-index request.
     fn read_asked(
         &mut self,
@@ -343,10 +271,12 @@ impl<R: Rules> MultiPaxos<R> {
             (Timer::Heartbeat, Role::Candidate(candidate)) => {
                 candidate.ask_again(&mut self.state, context);
             }
-            (Timer::Transfer, Role::Leader(leader)) => leader.give_up_transfer(context),
-            (Timer::Read, Role::Follower(follower)) => follower.read_timeout(&self.state, context),
+            (Timer::Transfer, Role::Leader(leader)) => leader.requests.give_up_transfer(context),
+            (Timer::Read, Role::Follower(follower)) => {
+                follower.requests.read_timeout(&self.state.replica, context, follower.leader);
+            }
             (Timer::Forward, Role::Follower(follower)) => {
-                follower.forward_timeout(&self.state, context);
+                follower.requests.forward_timeout(&self.state.replica, context);
             }
             (Timer::Heartbeat | Timer::Transfer, Role::Follower(_))
             | (Timer::Transfer | Timer::Read | Timer::Forward, Role::Candidate(_))
@@ -366,49 +296,6 @@ impl<R: Rules> MultiPaxos<R> {
         self.become_(context, becomes);
         let evictable = self.role.evictable(&self.state);
         self.state.evict(evictable);
-    }
-
-    fn task_done(&mut self, context: &mut Context<'_, Self>, id: TaskId, output: Output) {
-        match output {
-            Output::Snapshot { index, blob } => {
-                self.state.snapshot_done(context, id, Some((index, blob)));
-                self.snapshot_if_due(context);
-            }
-            Output::SnapshotFailed => self.state.snapshot_done(context, id, None),
-            Output::Log(batches) => self.state.log_read(context, id, &batches),
-            Output::LogFailed => self.state.log_read(context, id, &[]),
-        }
-    }
-
-    fn snapshot_if_due(&mut self, context: &mut Context<'_, Self>) {
-        let installs = self.role.installs(&self.state);
-        self.state.snapshot_for(context, Cause::Applied { installs });
-    }
-
-    fn request(&mut self, context: &mut Context<'_, Self>, token: Token, request: Request) {
-        match (&mut self.role, request) {
-            (Role::Leader(leader), Request::Propose(command)) => {
-                leader.propose(&self.state, context, token, command);
-            }
-            (Role::Leader(leader), Request::Read) => leader.read(&self.state, context, token),
-            (Role::Leader(leader), Request::Change(changes)) => {
-                leader.change(&mut self.state, context, token, &changes);
-            }
-            (Role::Leader(leader), Request::Transfer(target)) => {
-                leader.transfer(&self.state, context, token, target);
-            }
-            (Role::Follower(follower), Request::Read) => {
-                follower.read(&self.state, context, token);
-            }
-            (_, Request::Compact) => self.state.snapshot_for(context, Cause::Asked),
-            (Role::Follower(follower), Request::Propose(command)) => {
-                follower.forward(&self.state, context, token, command);
-            }
-            (Role::Follower(_) | Role::Candidate(_), _) => {
-                let refusal = Refusal::NotLeader { leader: self.leadership().1 };
-                context.emit_now(Event::Refused { token, refusal });
-            }
-        }
     }
 
     /// Changes the role; no other code does. A node that was already a follower keeps its running
@@ -434,7 +321,9 @@ impl<R: Rules> MultiPaxos<R> {
             }
         };
         let (waited, transfer) = match core::mem::replace(&mut self.role, role) {
-            Role::Follower(follower) => (true, follower.retire(context, self.leadership().1)),
+            Role::Follower(follower) => {
+                (true, follower.requests.retire(context, self.leadership().1))
+            }
             Role::Candidate(_) => (false, None),
             Role::Leader(leader) => (false, leader.retire(context, self.leadership().1)),
         };
@@ -454,7 +343,7 @@ impl<R: Rules> MultiPaxos<R> {
     fn pass_on(&mut self, context: &mut Context<'_, Self>, transfer: Transfer) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader.is_none() => {
-                follower.transfer = Some(transfer);
+                follower.requests.transfer = Some(transfer);
             }
             Role::Follower(_) | Role::Candidate(_) | Role::Leader(_) => {
                 context.emit_all_now(transfer.end(self.leadership().1));
@@ -463,7 +352,7 @@ impl<R: Rules> MultiPaxos<R> {
     }
 
     /// Reports a change of role, leader or ballot to the local user.
-    fn announce(&mut self, context: &mut Context<'_, Self>) {
+    pub(crate) fn announce(&mut self, context: &mut Context<'_, Self>) {
         let now = self.leadership();
         if self.announced != Some(now) {
             self.announced = Some(now);
@@ -472,7 +361,7 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
-    fn leadership(&self) -> Leadership {
+    pub(crate) fn leadership(&self) -> Leadership {
         let promised = self.state.promised;
         match &self.role {
             Role::Follower(follower) => (OutsideRole::Follower, follower.leader, promised),

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use synod_consensus::Index;
-use synod_log::{CatchUp, Presence, Standing, Window};
+use synod_log::{CatchUp, FollowerProgress, Presence, Standing, Window};
 
 /// A follower's progress, and the messages in flight to it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -115,16 +115,29 @@ impl Progress {
         self.next = self.next.min(self.prefix.next().max(self.floor));
     }
 
-    /// Summarizes the follower's progress.
-    pub(crate) fn standing(&self) -> Standing {
-        let is_heard = self.presence.is_responsive();
-        Standing { matched: self.prefix, caught_up: self.catch_up.has_caught_up(), is_heard }
-    }
-
     /// Counts a heartbeat. Returns whether a removed follower can be dropped: it knows of its
     /// removal, or the grace period is over.
     pub(crate) fn has_left(&mut self) -> bool {
         self.presence.has_left(self.chosen)
+    }
+}
+
+impl FollowerProgress for Progress {
+    fn presence(&self) -> &Presence {
+        &self.presence
+    }
+
+    fn presence_mut(&mut self) -> &mut Presence {
+        &mut self.presence
+    }
+
+    fn round(&self) -> u64 {
+        self.round
+    }
+
+    fn standing(&self) -> Standing {
+        let is_heard = self.presence.is_responsive();
+        Standing { matched: self.prefix, caught_up: self.catch_up.has_caught_up(), is_heard }
     }
 }
 

@@ -31,7 +31,7 @@ impl Role {
     pub(crate) fn evictable<R: Rules>(&self, state: &State<R>) -> Index {
         match self {
             Self::Leader(leader) => leader.evictable(state),
-            Self::Follower(_) | Self::Candidate(_) => state.applied,
+            Self::Follower(_) | Self::Candidate(_) => state.replica.applied,
         }
     }
 

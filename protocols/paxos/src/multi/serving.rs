@@ -62,7 +62,7 @@ impl<R: Rules> State<R> {
         from: Index,
     ) {
         self.serving.has(node, Index(from.0 - 1));
-        if from > self.commit {
+        if from > self.replica.commit {
             return;
         }
         if from <= self.slots.base() {
@@ -70,9 +70,9 @@ impl<R: Rules> State<R> {
         } else if from <= self.slots.evicted() {
             self.read_for(context, node, ballot, from);
         } else {
-            let values = self.slots.range(from, self.commit);
+            let values = self.slots.range(from, self.replica.commit);
             let values = piece(values, self.config.bounds.max_append_bytes);
-            let chosen = self.commit;
+            let chosen = self.replica.commit;
             context.send_now(node, Message::Learned { ballot, values, chosen });
         }
     }
@@ -91,9 +91,8 @@ impl<R: Rules> State<R> {
         }
         match self.written.holding(from, self.config.bounds.max_append_bytes) {
             Some((first, last)) => {
-                let task = self.new_task();
+                let task = self.replica.start_task(context, Task::ReadLog { first, last });
                 self.serving.reading.insert(node, (task, ballot, from));
-                context.start_task(task, Task::ReadLog { first, last });
             }
             None => self.send_snapshot(context, node, ballot),
         }
@@ -112,7 +111,7 @@ impl<R: Rules> State<R> {
         let mut values = Vec::new();
         for batch in read {
             let is_meant = |index: &Index| self.slots.epoch_at(*index) == Some(batch.epoch());
-            let rest = (next.0..=batch.last().min(self.commit).0).map(Index);
+            let rest = (next.0..=batch.last().min(self.replica.commit).0).map(Index);
             let count = rest.take_while(is_meant).count() as u64;
             if batch.first() <= next
                 && count > 0
@@ -126,13 +125,13 @@ impl<R: Rules> State<R> {
             return self.send_snapshot(context, node, ballot);
         }
         let values = piece(values.into_iter(), self.config.bounds.max_append_bytes);
-        context.send_now(node, Message::Learned { ballot, values, chosen: self.commit });
+        context.send_now(node, Message::Learned { ballot, values, chosen: self.replica.commit });
     }
 
     /// Sends the newest snapshot, unless one is in flight. If it does not cover the requested
     /// instance, a later one will.
     fn send_snapshot(&mut self, context: &mut Context<'_, R>, node: NodeId, ballot: Ballot) {
-        let Some(snapshot) = self.snapshot else { return };
+        let Some(snapshot) = self.replica.snapshot else { return };
         let index = snapshot.index;
         if let Some(install) = self.serving.installs.get_mut(&node)
             && install.asked < INSTALL_PATIENCE_QUESTIONS
@@ -141,7 +140,7 @@ impl<R: Rules> State<R> {
             return;
         }
         self.serving.installs.insert(node, Installing { index, asked: 0 });
-        let members = self.members.at(index).clone();
+        let members = self.replica.members.at(index).clone();
         context.send(node, Message::Install { ballot, snapshot, members });
     }
 }

@@ -4,9 +4,9 @@ use alloc::format;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use synod_consensus::{Batch, Event, Index, Snapshot};
-use synod_engine::{Corrupt, Instant, NodeId, Random, TaskId, Token};
-use synod_log::{Backoff, Members, ReadIds, Snapshotting, Unapplied};
+use synod_consensus::{Batch, Index, Snapshot};
+use synod_engine::{Corrupt, Instant, NodeId, Random, Token};
+use synod_log::{Backoff, Replica};
 use synod_quorum::Quorum;
 
 use crate::Ballot;
@@ -29,60 +29,35 @@ pub(crate) struct State<R> {
     /// The number of campaigns since this node last had a leader.
     campaigns: u32,
     backoff: Backoff,
-    /// As far as they are chosen.
-    pub(crate) members: Members,
+    pub(crate) replica: Replica,
     pub(crate) slots: Slots,
-    /// The newest snapshot that a checkpoint record names.
-    pub(crate) snapshot: Option<Snapshot>,
-    /// The last instance that is known to be chosen and was reported to the user.
-    pub(crate) commit: Index,
-    pub(crate) applied: Index,
     /// The chosen index according to the replayed records.
     known: Index,
     /// The chosen index that has a record of its own.
     marked: Index,
     /// Whether a replayed checkpoint has established where the log begins.
     is_based: bool,
-    /// Bytes of values written since the newest snapshot.
-    pub(crate) fresh_bytes: usize,
     pub(crate) written: Written,
-    pub(crate) snapshots: Snapshotting,
     pub(crate) serving: Serving,
-    /// The end of this node's lease promise to promise no other ballot.
-    bound_until: Option<Instant>,
-    /// Generates the ids of this node's read-index requests.
-    pub(crate) read_ids: ReadIds,
-    unapplied: Unapplied,
-    tasks: u64,
 }
 
 impl<R: Rules> State<R> {
     pub(crate) fn new(config: Config<R>) -> Self {
-        let members = Members::none(config.rules.both_majorities());
+        let replica = Replica::new(&config.shared());
         let written = Written::new(config.bounds.stretch_bytes());
-        let snapshots = Snapshotting::new(config.bounds.snapshots());
         Self {
             config,
             promised: Ballot::LOWEST,
             highest_seen: Ballot::LOWEST,
             campaigns: 0,
             backoff: Backoff::default(),
-            members,
+            replica,
             slots: Slots::default(),
-            snapshot: None,
-            commit: Index::ZERO,
-            applied: Index::ZERO,
             known: Index::ZERO,
             marked: Index::ZERO,
             is_based: false,
-            fresh_bytes: 0,
             written,
-            snapshots,
             serving: Serving::default(),
-            bound_until: None,
-            read_ids: ReadIds::default(),
-            unapplied: Unapplied::default(),
-            tasks: 0,
         }
     }
 
@@ -102,51 +77,25 @@ impl<R: Rules> State<R> {
     /// Renews the lease promise at the start of a run, because earlier promises are unknown.
     pub(crate) fn begin(&mut self, now: Instant) {
         if self.rules().lease_outlives_restart() {
-            self.bind(now);
+            self.replica.promise_lease(now);
         }
-    }
-
-    /// Commits to promising no other ballot from now on, if leases are used. Returns the duration
-    /// in ms.
-    pub(crate) fn bind(&mut self, now: Instant) -> u64 {
-        if self.config.timing.lease.is_none() {
-            return 0;
-        }
-        self.bound_until = Some(now + self.config.timing.election_timeout_min());
-        self.config.timing.election_timeout_min_ms
-    }
-
-    /// The remaining duration of this node's lease promise.
-    pub(crate) fn bound_for(&self, now: Instant) -> Duration {
-        let left = self.bound_until.map_or(Duration::ZERO, |until| until.since(now));
-        if self.rules().lease_is_kept() { left } else { Duration::ZERO }
     }
 
     /// The quorum of the current membership.
     pub(crate) fn quorum(&self) -> &Quorum {
-        self.members.quorum()
-    }
-
-    /// Whether this node votes.
-    pub(crate) fn is_voter(&self) -> bool {
-        self.quorum().contains(self.me())
+        self.replica.members.quorum()
     }
 
     /// Whether this node may lead: a voter of priority 0 never does.
     pub(crate) fn may_lead(&self) -> bool {
-        let me = self.members.current().member(self.me());
-        self.is_voter()
+        let me = self.replica.members.current().member(self.me());
+        self.replica.is_voter()
             && me.is_some_and(|me| me.priority > 0 && self.config.part.is_this_incarnation(me))
-    }
-
-    /// The other voters.
-    pub(crate) fn other_voters(&self) -> impl Iterator<Item = NodeId> {
-        self.quorum().iter().filter(|node| *node != self.me())
     }
 
     /// The last instance that the newest snapshot contains.
     pub(crate) fn snapshot_index(&self) -> Index {
-        snapshot_index(self.snapshot)
+        snapshot_index(self.replica.snapshot)
     }
 
     /// Applies a record persisted before a restart. The first record may be one that a checkpoint
@@ -191,7 +140,7 @@ impl<R: Rules> State<R> {
             )));
         }
         self.written.values(batch);
-        self.fresh_bytes += batch.size_bytes();
+        self.replica.fresh_bytes += batch.size_bytes();
         self.put(batch);
         Ok(())
     }
@@ -212,20 +161,14 @@ impl<R: Rules> State<R> {
 
     fn replay_checkpoint(&mut self, checkpoint: Checkpoint) -> Result<(), Corrupt> {
         let Checkpoint { promised, members, snapshot, base, keeps } = checkpoint;
-        if members.is_empty() {
-            return Err(Corrupt("a checkpoint has no members".into()));
-        }
+        Replica::check_checkpoint(&members, keeps, self.written.count())?;
+
         // An older checkpoint that a newer one keeps may lack its own kept records. The newer one
         // then gives the base.
         let is_whole = self.written.count() >= keeps;
         let base = if is_whole { base } else { snapshot_index(snapshot) };
-        if keeps > 0 && self.written.is_empty() {
-            return Err(Corrupt(format!(
-                "the {keeps} records that a checkpoint keeps are missing"
-            )));
-        }
         self.replay_promise(promised)?;
-        self.snapshot = snapshot;
+        self.replica.snapshot = snapshot;
         let index = self.snapshot_index();
         self.slots.compact(base);
         let last = self.slots.contiguous(base, None);
@@ -237,10 +180,10 @@ impl<R: Rules> State<R> {
         self.written.retain(keeps);
         self.written.other();
         self.is_based = is_whole;
-        (self.commit, self.applied) = (index, index);
+        (self.replica.commit, self.replica.applied) = (index, index);
         (self.known, self.marked) = (self.known.max(index), self.marked.max(index));
-        self.members.rebase(index, members);
-        self.fresh_bytes = self.written.bytes_beyond(index);
+        self.replica.members.rebase(index, members);
+        self.replica.fresh_bytes = self.written.bytes_beyond(index);
         self.evict(index);
         Ok(())
     }
@@ -252,7 +195,7 @@ impl<R: Rules> State<R> {
 
     /// The last instance in the slots that is known to be chosen after the replay.
     pub(crate) fn replayed(&self) -> Index {
-        self.known.min(self.slots.contiguous(self.commit, None))
+        self.known.min(self.slots.contiguous(self.replica.commit, None))
     }
 
     /// Makes a record durable.
@@ -321,24 +264,23 @@ impl<R: Rules> State<R> {
         to: Index,
         mut own: impl FnMut(Index) -> Vec<(Index, Token)>,
     ) {
-        if to <= self.commit {
+        if to <= self.replica.commit {
             return;
         }
         assert!(to <= self.slots.last(), "only accepted values are chosen");
         let mut changed = None;
-        for batch in self.slots.range(self.commit.next(), to) {
+        for batch in self.slots.range(self.replica.commit.next(), to) {
             let own = own(batch.last());
-            self.unapplied.committed(&batch);
             if let Some(members) = batch.members() {
-                self.members.adopt(batch.first(), members.clone());
+                self.replica.members.adopt(batch.first(), members.clone());
                 changed = Some(batch.first());
             }
-            context.emit_now(Event::Committed { batch, own });
+            self.replica.deliver(context, batch, own);
         }
-        self.commit = to;
+        self.replica.commit = to;
         if let Some(index) = changed {
             self.mark_chosen(context, index);
-            self.emit_members(context);
+            self.replica.emit_members(context);
         }
     }
 
@@ -350,44 +292,18 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// Reports the current membership to the driver.
-    pub(crate) fn emit_members(&self, context: &mut Context<'_, R>) {
-        context.emit_now(Event::Members(self.members.current().clone()));
-    }
-
-    /// Whether the state machine is too far behind to be given more.
-    pub(crate) fn applying_lags(&self) -> bool {
-        let entries = self.commit.0.saturating_sub(self.applied.0);
-        self.unapplied.lags(&self.config.bounds, entries)
-    }
-
-    /// Records that the state machine has applied everything up to `index`.
-    pub(crate) fn applied(&mut self, index: Index) {
-        self.applied = self.applied.max(index.min(self.commit));
-        self.unapplied.applied(self.applied);
-    }
-
     /// Evicts applied values up to `to` while the cache exceeds its limit.
     pub(crate) fn evict(&mut self, to: Index) {
-        assert!(to <= self.commit, "only committed entries are evicted from memory");
+        assert!(to <= self.replica.commit, "only committed entries are evicted from memory");
         self.slots.evict(to, self.config.bounds.max_cached_log_bytes);
-    }
-
-    /// Returns a task id that is unique within this run.
-    pub(crate) fn new_task(&mut self) -> TaskId {
-        self.tasks += 1;
-        TaskId(self.tasks)
     }
 
     pub(crate) fn fingerprint<H: core::hash::Hasher>(&self, now: Instant, hasher: &mut H) {
         use core::hash::Hash;
-        let Self { config: _, promised, highest_seen, members, slots, snapshot, commit, .. } = self;
-        (promised, highest_seen, members, slots, snapshot, commit).hash(hasher);
-        let Self { applied, known, marked, is_based, fresh_bytes, written, snapshots, .. } = self;
-        (applied, known, marked, is_based, fresh_bytes, written, snapshots).hash(hasher);
-        self.backoff.hash(hasher);
-        let Self { campaigns, serving, bound_until: _, read_ids, unapplied, tasks, .. } = self;
-        (campaigns, serving, read_ids, unapplied, tasks, self.bound_for(now)).hash(hasher);
+        (self.promised, self.highest_seen, self.campaigns, &self.backoff).hash(hasher);
+        (self.known, self.marked, self.is_based).hash(hasher);
+        (&self.slots, &self.written, &self.serving).hash(hasher);
+        self.replica.fingerprint(now, hasher);
     }
 }
 

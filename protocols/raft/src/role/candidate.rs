@@ -51,14 +51,15 @@ impl Candidate {
         context.set_timer(Timer::Election, timeout);
         match campaign {
             Campaign::PreVote => Self::ask_for_pre_votes(state, context),
-            Campaign::Election => Self::ask_for_votes(state, context, false),
-            Campaign::Transfer => Self::ask_for_votes(state, context, true),
+            Campaign::Election | Campaign::Transfer => {
+                Self::ask_for_votes(state, context, campaign)
+            }
         }
     }
 
     fn ask_for_pre_votes<R: Rules>(state: &State<R>, context: &mut Context<'_, R>) -> Self {
         let (term, last) = (state.term().next(), state.log.last());
-        for peer in state.other_voters() {
+        for peer in state.replica.other_voters() {
             context.send_now(peer, Message::PreVote { term, last });
         }
         let mut tally = Tally::default();
@@ -69,7 +70,7 @@ impl Candidate {
     fn ask_for_votes<R: Rules>(
         state: &mut State<R>,
         context: &mut Context<'_, R>,
-        transfer: bool,
+        campaign: Campaign,
     ) -> Self {
         let hard = HardState { term: state.term().next(), vote: Some(state.me()) };
         if state.rules().vote_is_durable() {
@@ -79,7 +80,8 @@ impl Candidate {
         }
         let (term, last) = (hard.term, state.log.last());
         context.send(state.me(), Message::VoteReply { term, granted: true });
-        for peer in state.other_voters() {
+        let transfer = campaign == Campaign::Transfer;
+        for peer in state.replica.other_voters() {
             context.send(peer, Message::Vote { term, last, transfer });
         }
         Self { phase: Phase::Votes, better: None, tally: Tally::default() }

@@ -1,15 +1,12 @@
 //! Follows a leader, or waits for one (§5.2, §5.3, §7).
 
-mod forwarding;
-mod reading;
-
 use alloc::sync::Arc;
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
-use synod_consensus::{Batch, Event, Index, Membership, Refusal, Snapshot};
-use synod_engine::{Instant, NodeId, Token};
-use synod_log::{FollowerReads, Forwards, Transfer};
+use synod_consensus::{Batch, Index, Membership, Snapshot};
+use synod_engine::{Instant, NodeId};
+use synod_log::FollowerRequests;
 
 use crate::state::{Context, State};
 use crate::{AppendResult, EntryId, Message, Rules, Timer};
@@ -26,11 +23,7 @@ pub(crate) struct Follower {
     shared: Index,
     /// The index that the next flush acknowledges.
     acknowledge: Option<Index>,
-    /// A transfer that this node started as leader, pending until the next leader is known (thesis
-    /// §3.10).
-    pub(crate) transfer: Option<Transfer>,
-    reads: FollowerReads,
-    forwards: Forwards,
+    pub(crate) requests: FollowerRequests,
 }
 
 impl Follower {
@@ -42,9 +35,7 @@ impl Follower {
             asleep: false,
             shared: Index::ZERO,
             acknowledge: None,
-            transfer: None,
-            reads: FollowerReads::default(),
-            forwards: Forwards::default(),
+            requests: FollowerRequests::default(),
         }
     }
 
@@ -56,7 +47,7 @@ impl Follower {
     ) -> Self {
         context.cancel_timer(Timer::Heartbeat);
         context.cancel_timer(Timer::Transfer);
-        Self { leader, shared: state.commit, ..Self::idle() }
+        Self { leader, shared: state.replica.commit, ..Self::idle() }
     }
 
     /// Whether a message from the leader arrived within the shortest election timeout (thesis
@@ -79,7 +70,7 @@ impl Follower {
 
     /// Resets the election timer. On expiry, a node that may not lead only forgets its leader.
     pub(crate) fn wait<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
-        if state.may_lead() || self.leader.is_some() || self.transfer.is_some() {
+        if state.may_lead() || self.leader.is_some() || self.requests.transfer.is_some() {
             let timeout = state.election_timeout(context.random());
             context.set_timer(Timer::Election, timeout);
         }
@@ -103,7 +94,8 @@ impl Follower {
         context: &mut Context<'_, R>,
         last: EntryId,
     ) {
-        if state.log.last() == last && state.commit == last.index && self.forwards.is_empty() {
+        let is_complete = state.log.last() == last && state.replica.commit == last.index;
+        if is_complete && !self.requests.has_proposals() {
             self.asleep = true;
             context.cancel_timer(Timer::Election);
         }
@@ -124,24 +116,16 @@ impl Follower {
         context: &mut Context<'_, R>,
         peer: NodeId,
     ) {
-        if self.leader == Some(peer) {
-            context.emit_all_now(self.reads.refuse(None));
-            context.emit_all_now(self.forwards.lose());
+        if self.leader != Some(peer) {
+            return;
         }
-        if self.leader == Some(peer) && self.last_contact.take().is_some() && state.may_lead() {
+        self.requests.link_closed(context, None);
+        let had_contact = self.last_contact.take().is_some();
+        if had_contact && state.may_lead() {
             self.asleep = false;
             let soon = state.config.timing.election_timeout_min() / 2;
             let timeout = context.random().duration(soon / 8, soon);
             context.set_timer(Timer::Election, timeout);
-        }
-    }
-
-    /// Cancels a request of the local user.
-    pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
-        if let Some(transfer) = self.transfer.take_if(|transfer| transfer.is_for(token)) {
-            context.emit_all_now(transfer.cancel());
-        } else if self.reads.cancel(token) || self.forwards.cancel(token) {
-            context.emit_now(Event::Refused { token, refusal: Refusal::Cancelled });
         }
     }
 
@@ -158,7 +142,7 @@ impl Follower {
         commit: Index,
     ) {
         assert_eq!(self.leader, Some(leader), "a follower answers only its own leader");
-        if state.applying_lags() {
+        if state.replica.applying_lags() {
             return;
         }
         let (base, last) = (state.log.base(), state.log.last());
@@ -176,10 +160,8 @@ impl Follower {
             return;
         }
         let end = entries.as_ref().map_or(previous.index, Batch::last);
-        if let Some(new_entries) = entries.and_then(|entries| new_entries(state, &entries)) {
-            let before = new_entries.first().previous().and_then(|index| state.log.epoch_at(index));
-            let fits = new_entries.first() > state.commit && before <= Some(new_entries.epoch());
-            if !fits {
+        if let Some(new_entries) = entries.and_then(|entries| state.log.lacking(&entries)) {
+            if !state.log.may_store(&state.replica, &new_entries) {
                 return;
             }
             let has_members = new_entries.members().is_some();
@@ -202,7 +184,8 @@ impl Follower {
         round: u64,
     ) {
         assert_eq!(self.leader, Some(leader), "a follower answers only its own leader");
-        let (term, promise_ms) = (state.term(), state.promise(context.now()));
+        let term = state.term();
+        let promise_ms = state.replica.promise_lease(context.now());
         context.send_now(leader, Message::HeartbeatReply { term, round, promise_ms });
     }
 
@@ -229,13 +212,13 @@ impl Follower {
         snapshot: Snapshot,
         members: Arc<Membership>,
     ) {
-        if snapshot.index > state.commit {
-            if Some(snapshot.epoch) < state.log.epoch_at(state.commit) {
+        if snapshot.index > state.replica.commit {
+            if Some(snapshot.epoch) < state.log.epoch_at(state.replica.commit) {
                 return;
             }
             state.install(context, snapshot, members);
-            context.emit_all_now(self.forwards.passed(state.commit));
-            context.emit_all_now(self.reads.ready(state.commit));
+            self.requests.snapshot_installed(&state.replica, context);
+            self.requests.answer_reads(&state.replica, context);
             self.wait(state, context);
         }
         self.shares(snapshot.index);
@@ -244,8 +227,9 @@ impl Follower {
     /// Acknowledges the entries accepted since the last flush, once they are durable. Also sends
     /// read-index requests and forwarded proposals.
     pub(crate) fn flush<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
-        self.ask_for_reads(state, context);
-        self.send_forwards(state, context);
+        if let Some(leader) = self.leader {
+            self.requests.flush(&mut state.replica, context, leader, state.hard.term);
+        }
         if let (Some(leader), Some(index)) = (self.leader, self.acknowledge.take()) {
             let result = AppendResult::Matches(index);
             let reply = Message::AppendReply { term: state.term(), result };
@@ -270,54 +254,17 @@ impl Follower {
         commit: Index,
     ) {
         let last = state.log.last().index;
-        let forwards = &mut self.forwards;
         let to = commit.min(self.shared).min(last);
-        state.commit_to(context, to, |last| forwards.committed(last));
-        context.emit_all_now(self.reads.ready(state.commit));
-    }
-
-    /// Leaves the follower role and ends all pending requests. A pending transfer is returned
-    /// instead, since it may have succeeded.
-    pub(crate) fn retire<R: Rules>(
-        mut self,
-        context: &mut Context<'_, R>,
-        leader: Option<NodeId>,
-    ) -> Option<Transfer> {
-        if self.reads.is_timed() {
-            context.cancel_timer(Timer::Read);
-        }
-        context.emit_all_now(self.reads.refuse(leader));
-        if self.forwards.is_timed() {
-            context.cancel_timer(Timer::Forward);
-        }
-        context.emit_all_now(self.forwards.end(leader));
-        self.transfer
+        let own = &mut |last| self.requests.committed(last);
+        state.log.commit_to(&mut state.replica, context, to, own);
+        self.requests.answer_reads(&state.replica, context);
     }
 }
 
 /// Omits the time of the leader's last message: the node's fingerprint hashes its age instead.
 impl Hash for Follower {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        let Self {
-            leader,
-            last_contact: _,
-            asleep,
-            shared,
-            acknowledge,
-            transfer,
-            reads,
-            forwards,
-        } = self;
-        (leader, asleep, shared, acknowledge, transfer, reads, forwards).hash(hasher);
+        let Self { leader, last_contact: _, asleep, shared, acknowledge, requests } = self;
+        (leader, asleep, shared, acknowledge, requests).hash(hasher);
     }
-}
-
-/// The part of `entries` that the log lacks, from the first difference on (figure 2: "if an existing
-/// entry conflicts with a new one, delete it and all that follow it").
-pub(crate) fn new_entries<R: Rules>(state: &State<R>, entries: &Batch) -> Option<Batch> {
-    let mut first = entries.first().max(state.log.base().index.next());
-    while first <= entries.last() && state.log.epoch_at(first) == Some(entries.epoch()) {
-        first = first.next();
-    }
-    entries.slice(first..=entries.last())
 }

@@ -12,10 +12,9 @@ mod transfer;
 use alloc::collections::BTreeMap;
 use alloc::vec;
 
-use bytes::Bytes;
-use synod_consensus::{Batch, Event, Index, Payload, Refusal};
-use synod_engine::{NodeId, Token};
-use synod_log::{Lanes, Owner, Promises, Proposals, Reads, Takeover, Transfer};
+use synod_consensus::{Batch, Index, Payload};
+use synod_engine::NodeId;
+use synod_log::{LeaderRequests, Transfer};
 
 use crate::progress::Progress;
 use crate::role::Becomes;
@@ -37,15 +36,7 @@ pub(crate) struct Leader {
     last_at_heartbeat: Index,
     /// Whether an acknowledgement arrived since the commit index was last computed.
     acknowledged: bool,
-    /// Bytes of entries that are appended but not committed, or not durable locally.
-    open_bytes: usize,
-    proposals: Proposals,
-    reads: Reads,
-    pub(crate) promises: Promises,
-    /// Deduplication of forwarded proposals, and the answers for the next flush.
-    lanes: Lanes,
-    transfer: Option<Transfer>,
-    takeover: Takeover,
+    pub(crate) requests: LeaderRequests,
     rest: Rest,
     /// Whether this leader was removed and has attempted a transfer.
     has_resigned: bool,
@@ -69,51 +60,13 @@ impl Leader {
             noop,
             last_at_heartbeat: noop,
             acknowledged: false,
-            open_bytes: 0,
-            proposals: Proposals::default(),
-            reads: Reads::default(),
-            promises: Promises::new(&state.config.timing),
-            lanes: Lanes::default(),
-            transfer: None,
-            takeover: Takeover::default(),
+            requests: LeaderRequests::new(&state.replica, state.term()),
             rest: Rest::default(),
             has_resigned: false,
         };
         leader.follow_members(state);
         leader.store(state, context, Batch::new(noop, state.term(), vec![Payload::Noop]));
         leader
-    }
-
-    /// Queues a command to append at the next flush.
-    pub(crate) fn propose<R: Rules>(
-        &mut self,
-        state: &State<R>,
-        context: &mut Context<'_, R>,
-        token: Token,
-        command: Bytes,
-    ) {
-        match self.takes(state, &command) {
-            Ok(()) => self.proposals.gather(Owner::User(token), command),
-            Err(refusal) => context.emit_now(Event::Refused { token, refusal }),
-        }
-    }
-
-    /// Checks whether the command can be accepted now.
-    fn takes<R: Rules>(&self, state: &State<R>, command: &Bytes) -> Result<(), Refusal> {
-        state.config.bounds.admit(command)?;
-        let is_busy = state.applying_lags() || self.is_full(state);
-        if is_busy { Err(Refusal::Busy) } else { Ok(()) }
-    }
-
-    /// Cancels a user's request. A proposal that is not appended yet never takes effect. An
-    /// appended one ends normally.
-    pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
-        if self.cancel_transfer(context, token) {
-            return;
-        }
-        if self.proposals.cancel(token) || self.reads.cancel(token) {
-            context.emit_now(Event::Refused { token, refusal: Refusal::Cancelled });
-        }
     }
 
     /// Appends the queued proposals unless a transfer is in progress, advances the commit index,
@@ -123,20 +76,20 @@ impl Leader {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
     ) -> Becomes {
-        if self.transfer.is_none() && !self.has_resigned {
+        if self.requests.transfer.is_none() && !self.has_resigned {
             self.append_gathered(state, context);
         }
-        self.answer_forwarded(state, context);
+        self.requests.answer_forwarded(context);
         if core::mem::take(&mut self.acknowledged) {
             self.commit(state, context);
         }
         let becomes = self.settle_members(state, context);
-        self.read_by_lease(state, context);
-        let read_round = self.open_round(state, context);
+        let read_round = self.start_reads(state, context);
         for (peer, progress) in &mut self.followers {
             send_entries(state, context, *peer, progress);
-            if read_round.is_some() || progress.waits_for(state.commit) {
-                let (term, commit, matched) = (state.term(), state.commit, progress.matched);
+            if read_round.is_some() || progress.waits_for(state.replica.commit) {
+                let (term, commit, matched) =
+                    (state.term(), state.replica.commit, progress.matched);
                 context.send_now(
                     *peer,
                     Message::Heartbeat { term, commit, matched, round: read_round },
@@ -146,7 +99,7 @@ impl Leader {
         }
         self.call_successor(state, context);
         if read_round.is_some() {
-            self.answer_reads(state, context);
+            self.requests.answer_reads(&state.replica, context, &self.followers);
         }
         becomes
     }
@@ -154,30 +107,20 @@ impl Leader {
     /// Leaves the leader role and ends all pending requests as refused or unknown. A pending
     /// transfer is returned instead, since it may have succeeded.
     pub(crate) fn retire<R: Rules>(
-        mut self,
+        self,
         context: &mut Context<'_, R>,
         leader: Option<NodeId>,
     ) -> Option<Transfer> {
         self.abort_reads(context);
-        let leader = leader.or(self.transfer.as_ref().and_then(Transfer::called));
-        context.emit_all_now(self.proposals.refuse(leader));
-        context.emit_all_now(self.reads.refuse(leader));
-        context.emit_all_now(self.proposals.lose());
-        self.transfer
-    }
-
-    /// Whether a limit on uncommitted, non-durable or unsnapshotted bytes is exceeded.
-    fn is_full<R: Rules>(&self, state: &State<R>) -> bool {
-        self.open_bytes + self.proposals.gathered_bytes()
-            > state.config.bounds.max_uncommitted_bytes
-            || state.is_log_full()
+        let leader = leader.or(self.requests.transfer.as_ref().and_then(Transfer::called));
+        self.requests.retire(context, leader)
     }
 
     /// Turns what was proposed since the last flush into entries.
     fn append_gathered<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         let (term, max_bytes) = (state.term(), state.config.bounds.max_append_bytes);
         while let Some(batch) =
-            self.proposals.append(state.log.last().index.next(), term, max_bytes)
+            self.requests.proposals.append(state.log.last().index.next(), term, max_bytes)
         {
             self.store(state, context, batch);
         }
@@ -194,7 +137,7 @@ impl Leader {
         assert_eq!(batch.first(), state.log.last().index.next(), "a leader only appends");
         assert_eq!(batch.epoch(), state.term(), "a leader appends entries of its own term");
         let last = batch.last();
-        self.open_bytes += batch.size_bytes();
+        self.requests.open_bytes += batch.size_bytes();
         state.store(context, batch);
         if state.rules().entries_are_durable() {
             let result = AppendResult::Matches(last);
@@ -230,11 +173,11 @@ impl Leader {
         let Some(reached) = self.reached(state) else { return };
         let is_own = state.log.epoch_at(reached) == Some(state.term());
         if is_own || !state.rules().own_term_commit() {
-            let proposals = &mut self.proposals;
-            state.commit_to(context, reached, |last| proposals.committed(last));
+            let own = &mut |last| self.requests.proposals.committed(last);
+            state.log.commit_to(&mut state.replica, context, reached, own);
         }
         let inherited = Index(self.noop.0 - 1);
-        let closed = state.commit.min(self.stored.max(inherited));
-        self.open_bytes = state.log.size_behind(closed);
+        let closed = state.replica.commit.min(self.stored.max(inherited));
+        self.requests.open_bytes = state.log.size_behind(closed);
     }
 }

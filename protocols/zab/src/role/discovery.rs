@@ -47,7 +47,7 @@ impl Discovery {
     /// for their election to end.
     pub(crate) fn call<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         context.set_timer(Timer::Ping, state.config.heartbeat());
-        let (epoch, commit) = (state.epoch(), state.commit);
+        let (epoch, commit) = (state.epoch(), state.replica.commit);
         let call = Message::Ping { epoch, established: false, commit, round: 0 };
         for voter in state.quorum().iter().filter(|voter| !self.infos.contains_key(voter)) {
             context.send_now(voter, call.clone());
@@ -62,7 +62,7 @@ impl Discovery {
         from: NodeId,
         accepted: Epoch,
     ) {
-        if !state.members.current().contains(from) {
+        if !state.replica.members.current().contains(from) {
             return;
         }
         self.infos.insert(from, accepted);

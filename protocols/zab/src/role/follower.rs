@@ -2,14 +2,12 @@
 //! acknowledges its proposals (phases 1 to 3).
 
 mod broadcast;
-mod forwarding;
-mod reading;
 mod resync;
 mod synchronisation;
 
-use synod_consensus::{Event, Index, Refusal};
-use synod_engine::{NodeId, Token};
-use synod_log::{FollowerReads, Forwards, Transfer};
+use synod_consensus::Index;
+use synod_engine::NodeId;
+use synod_log::{FollowerRequests, Transfer};
 
 use crate::role::Becomes;
 use crate::role::follower::resync::Resync;
@@ -37,10 +35,7 @@ pub(crate) struct Follower {
     resync: Resync,
     /// The index that the next flush acknowledges.
     acknowledge: Option<Index>,
-    /// A transfer that this node started as leader, pending until the next leader is known.
-    pub(crate) transfer: Option<Transfer>,
-    reads: FollowerReads,
-    forwards: Forwards,
+    pub(crate) requests: FollowerRequests,
 }
 
 impl Follower {
@@ -55,15 +50,13 @@ impl Follower {
             leader,
             phase: Phase::Discovery,
             is_known: false,
-            shared: state.commit,
+            shared: state.replica.commit,
             is_cut: false,
             others_look: false,
             is_synced: false,
             resync: Resync::default(),
             acknowledge: None,
-            transfer: None,
-            reads: FollowerReads::default(),
-            forwards: Forwards::default(),
+            requests: FollowerRequests::default(),
         };
         follower.inform(state, context);
         follower
@@ -83,7 +76,8 @@ impl Follower {
         self.phase
     }
 
-    fn serves(&self) -> bool {
+    /// Whether this node accepts reads and proposals from its user.
+    pub(crate) fn serves(&self) -> bool {
         self.phase == Phase::Broadcast
     }
 
@@ -128,8 +122,7 @@ impl Follower {
         if self.others_look {
             return Becomes::Looking;
         }
-        context.emit_all_now(self.reads.refuse(self.known_leader()));
-        context.emit_all_now(self.forwards.lose());
+        self.requests.link_closed(context, self.known_leader());
         (self.phase, self.is_synced) = (Phase::Discovery, false);
         self.resync.begins();
         self.acknowledge = None;
@@ -152,20 +145,10 @@ impl Follower {
         }
     }
 
-    /// Cancels a request of the local user.
-    pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
-        if let Some(transfer) = self.transfer.take_if(|transfer| transfer.is_for(token)) {
-            context.emit_all_now(transfer.cancel());
-        } else if self.reads.cancel(token) || self.forwards.cancel(token) {
-            context.emit_now(Event::Refused { token, refusal: Refusal::Cancelled });
-        }
-    }
-
     /// Acknowledges the entries accepted since the last flush, once they are durable. Also requests
     /// read indices and missing entries.
     pub(crate) fn flush<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
-        self.ask_for_reads(state, context);
-        self.send_forwards(state, context);
+        self.requests.flush(&mut state.replica, context, self.leader, state.epochs.accepted);
         if let Some(index) = self.acknowledge.take() {
             let ack = Message::Ack { epoch: state.epoch(), index };
             if state.rules().proposals_are_durable() {
@@ -174,7 +157,7 @@ impl Follower {
                 context.send_now(self.leader, ack);
             }
         }
-        if !state.applying_lags() && self.resync.ask() {
+        if !state.replica.applying_lags() && self.resync.ask() {
             self.ack_epoch(state, context);
         }
     }
@@ -182,24 +165,11 @@ impl Follower {
     /// Leaves the follower role and ends all pending requests. A pending transfer is returned
     /// instead, since it may have succeeded.
     pub(crate) fn retire<R: Rules>(
-        mut self,
+        self,
         context: &mut Context<'_, R>,
         leader: Option<NodeId>,
     ) -> Option<Transfer> {
         context.cancel_timer(Timer::Inform);
-        if self.reads.is_timed() {
-            context.cancel_timer(Timer::Read);
-        }
-        self.end_requests(context, leader);
-        self.transfer
-    }
-
-    /// Ends all pending reads and proposals of the local user.
-    fn end_requests<R: Rules>(&mut self, context: &mut Context<'_, R>, leader: Option<NodeId>) {
-        context.emit_all_now(self.reads.refuse(leader));
-        if self.forwards.is_timed() {
-            context.cancel_timer(Timer::Forward);
-        }
-        context.emit_all_now(self.forwards.end(leader));
+        self.requests.retire(context, leader)
     }
 }

@@ -11,10 +11,9 @@ mod transfer;
 
 use alloc::collections::BTreeMap;
 
-use bytes::Bytes;
-use synod_consensus::{Batch, Event, Index, Refusal};
-use synod_engine::{NodeId, Token};
-use synod_log::{Lanes, Owner, Proposals, Reads, Takeover, Transfer};
+use synod_consensus::{Batch, Index};
+use synod_engine::NodeId;
+use synod_log::{LeaderRequests, Transfer};
 
 use crate::message::Summary;
 use crate::progress::{Progress, Stage};
@@ -40,14 +39,7 @@ pub(crate) struct Leader {
     last_at_heartbeat: Index,
     /// Whether an acknowledgement arrived since the commit index was last computed.
     acknowledged: bool,
-    /// Bytes of entries that are appended but not committed, or not durable locally.
-    open_bytes: usize,
-    proposals: Proposals,
-    reads: Reads,
-    /// Deduplication of forwarded proposals, and the answers for the next flush.
-    lanes: Lanes,
-    transfer: Option<Transfer>,
-    takeover: Takeover,
+    pub(crate) requests: LeaderRequests,
     /// Whether this leader was removed and has attempted a transfer.
     has_resigned: bool,
     /// Whether this node is a voter of priority 0, which should never lead.
@@ -80,12 +72,7 @@ impl Leader {
             established: false,
             last_at_heartbeat: began,
             acknowledged: false,
-            open_bytes: 0,
-            proposals: Proposals::default(),
-            reads: Reads::default(),
-            lanes: Lanes::default(),
-            transfer: None,
-            takeover: Takeover::default(),
+            requests: LeaderRequests::new(&state.replica, state.epoch()),
             has_resigned: false,
             is_caretaker: false,
         };
@@ -111,41 +98,6 @@ impl Leader {
         self.established && !self.is_caretaker
     }
 
-    /// Queues a command to append at the next flush.
-    pub(crate) fn propose<R: Rules>(
-        &mut self,
-        state: &State<R>,
-        context: &mut Context<'_, R>,
-        token: Token,
-        command: Bytes,
-    ) {
-        match self.takes(state, &command) {
-            Ok(()) => self.proposals.gather(Owner::User(token), command),
-            Err(refusal) => context.emit_now(Event::Refused { token, refusal }),
-        }
-    }
-
-    /// Checks whether the command can be accepted now.
-    fn takes<R: Rules>(&self, state: &State<R>, command: &Bytes) -> Result<(), Refusal> {
-        if !self.serves() {
-            return Err(Refusal::NotLeader { leader: None });
-        }
-        state.config.bounds.admit(command)?;
-        let is_busy = state.applying_lags() || self.is_full(state);
-        if is_busy { Err(Refusal::Busy) } else { Ok(()) }
-    }
-
-    /// Cancels a user's request. A proposal that is not appended yet never takes effect. An
-    /// appended one ends normally.
-    pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
-        if self.cancel_transfer(context, token) {
-            return;
-        }
-        if self.proposals.cancel(token) || self.reads.cancel(token) {
-            context.emit_now(Event::Refused { token, refusal: Refusal::Cancelled });
-        }
-    }
-
     /// Appends the queued proposals unless a transfer is in progress or the epoch is full, advances
     /// the commit index, and sends followers their missing entries.
     pub(crate) fn flush<R: Rules>(
@@ -153,16 +105,16 @@ impl Leader {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
     ) -> Becomes {
-        let waits = self.transfer.is_some() || self.has_resigned || self.is_caretaker;
+        let waits = self.requests.transfer.is_some() || self.has_resigned || self.is_caretaker;
         if !waits && !self.is_over(state) {
             self.append_gathered(state, context);
         }
-        self.answer_forwarded(state, context);
+        self.requests.answer_forwarded(context);
         if core::mem::take(&mut self.acknowledged) {
             self.commit(state, context);
         }
         let becomes = self.settle_members(state, context);
-        let round = self.open_round(state);
+        let round = self.start_reads(state, context);
         for (peer, progress) in &mut self.followers {
             let votes = state.quorum().contains(*peer);
             if let Stage::Waits(_) = &progress.stage
@@ -179,10 +131,12 @@ impl Leader {
             }
         }
         if round.is_some() {
-            self.answer_reads(state, context);
+            self.requests.answer_reads(&state.replica, context, &self.followers);
         }
         match becomes {
-            Becomes::Same if self.is_over(state) && state.commit == state.log.last().index => {
+            Becomes::Same
+                if self.is_over(state) && state.replica.commit == state.log.last().index =>
+            {
                 Becomes::Looking
             }
             Becomes::Same => self.hand_over(state, context),
@@ -196,7 +150,7 @@ impl Leader {
     /// transfer is returned instead, since it may have succeeded. Followers are sent `Look`, unless
     /// they already have a successor.
     pub(crate) fn retire<R: Rules>(
-        mut self,
+        self,
         state: &State<R>,
         context: &mut Context<'_, R>,
         leader: Option<NodeId>,
@@ -211,17 +165,7 @@ impl Leader {
                 context.send_now(*peer, Message::Look { epoch: state.epochs.current });
             });
         }
-        context.emit_all_now(self.proposals.refuse(leader));
-        context.emit_all_now(self.reads.refuse(leader));
-        context.emit_all_now(self.proposals.lose());
-        self.transfer
-    }
-
-    /// Whether a limit on uncommitted, non-durable or unsnapshotted bytes is exceeded.
-    fn is_full<R: Rules>(&self, state: &State<R>) -> bool {
-        self.open_bytes + self.proposals.gathered_bytes()
-            > state.config.bounds.max_uncommitted_bytes
-            || state.is_log_full()
+        self.requests.retire(context, leader)
     }
 
     /// Whether the epoch has reached `max_epoch_entries`.
@@ -233,7 +177,7 @@ impl Leader {
     fn append_gathered<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         let (epoch, max_bytes) = (state.epoch(), state.config.bounds.max_append_bytes);
         while let Some(batch) =
-            self.proposals.append(state.log.last().index.next(), epoch, max_bytes)
+            self.requests.proposals.append(state.log.last().index.next(), epoch, max_bytes)
         {
             self.store(state, context, batch);
         }
@@ -250,7 +194,7 @@ impl Leader {
         assert_eq!(batch.first(), state.log.last().index.next(), "a leader only appends");
         assert_eq!(batch.epoch(), state.epoch(), "a leader appends entries of its own epoch");
         let last = batch.last();
-        self.open_bytes += batch.size_bytes();
+        self.requests.open_bytes += batch.size_bytes();
         state.store(context, batch);
         if state.rules().proposals_are_durable() {
             context.send(state.me(), Message::Ack { epoch: state.epoch(), index: last });
@@ -263,5 +207,5 @@ impl Leader {
 
 /// Builds the leader's heartbeat.
 fn ping<R: Rules>(state: &State<R>, established: bool, round: u64) -> Message {
-    Message::Ping { epoch: state.epoch(), established, commit: state.commit, round }
+    Message::Ping { epoch: state.epoch(), established, commit: state.replica.commit, round }
 }

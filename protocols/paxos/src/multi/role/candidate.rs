@@ -64,7 +64,7 @@ impl Candidate {
         let timeout = state.election_timeout(context.random());
         context.set_timer(Timer::Election, timeout);
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
-        let (ballot, from) = (state.next_ballot(), state.commit.next());
+        let (ballot, from) = (state.next_ballot(), state.replica.commit.next());
         let candidate = Self {
             ballot,
             handover,
@@ -89,7 +89,7 @@ impl Candidate {
     /// Sends `Prepare` to every voter whose report is incomplete.
     fn ask<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         let (ballot, handover) = (self.ballot, self.handover);
-        for peer in state.other_voters() {
+        for peer in state.replica.other_voters() {
             let next = self.reports.get(&peer).map_or(Some(self.from), |report| report.next);
             if let Some(from) = next {
                 context.send_now(peer, Message::Prepare { ballot, from, handover });
@@ -137,7 +137,7 @@ impl Candidate {
         }
         *report = Report { next, chosen: report.chosen.max(chosen) };
         for batch in accepted {
-            gather(&mut self.gathered, &batch, state.rules().highest_accepted_is_adopted());
+            gather(&mut self.gathered, &batch, Keep::under(state.rules()));
         }
         if let Some(from) = next
             && node != state.me()
@@ -179,24 +179,24 @@ impl Candidate {
     /// it is durable.
     fn promise_itself<R: Rules>(&self, state: &mut State<R>, context: &mut Context<'_, R>) {
         state.promise(context, self.ballot);
-        let (accepted, next, chosen) = (Vec::new(), None, state.commit);
+        let (accepted, next, chosen) = (Vec::new(), None, state.replica.commit);
         let (ballot, from) = (self.ballot, self.from);
         context.send(state.me(), Message::Promise { ballot, from, accepted, next, chosen });
     }
 
     /// The acceptor with the highest chosen index, if that exceeds this node's.
     fn known<R: Rules>(&self, state: &State<R>) -> Option<NodeId> {
-        let more = self.reports.iter().filter(|(_, report)| report.chosen > state.commit);
+        let more = self.reports.iter().filter(|(_, report)| report.chosen > state.replica.commit);
         more.max_by_key(|(_, report)| report.chosen).map(|(node, _)| *node)
     }
 
     /// Requests missing chosen values. Waits until this node has promised its own ballot, because
     /// learned values are accepted in that ballot.
     fn learn<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
-        let from = state.commit.next();
+        let from = state.replica.commit.next();
         if state.promised == self.ballot
             && self.learning != Some(from)
-            && !state.applying_lags()
+            && !state.replica.applying_lags()
             && let Some(node) = self.known(state)
         {
             self.learning = Some(from);
@@ -211,27 +211,40 @@ impl Candidate {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
     ) -> Becomes {
-        if state.members.since() >= self.from {
+        if state.replica.members.since() >= self.from {
             self.ask(state, context);
         }
         self.advance(state, context)
     }
 }
 
-/// Merges `batch` into `gathered`, keeping the value of the highest ballot for each instance. If
-/// the rule `highest` is off, keeps the first value instead.
-pub(crate) fn gather(gathered: &mut Slots, batch: &Batch, highest: bool) {
+/// The value that phase 1 keeps when several are reported for an instance.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Keep {
+    /// The value of the highest ballot (§2.2, P2c).
+    Highest,
+    /// The first reported value: an injected bug.
+    First,
+}
+
+impl Keep {
+    pub(crate) fn under(rules: impl Rules) -> Self {
+        if rules.highest_accepted_is_adopted() { Self::Highest } else { Self::First }
+    }
+}
+
+/// Merges `batch` into `gathered`, which keeps one value for each instance.
+pub(crate) fn gather(gathered: &mut Slots, batch: &Batch, keep: Keep) {
     let mut from = batch.first();
     while let Some(part) = gathered.lacking(batch, from) {
         from = part.last().next();
-        if highest {
+        if keep == Keep::Highest {
             gathered.put(part);
         } else {
-            let missing = (part.first().0..=part.last().0).map(Index);
-            for index in
-                missing.filter(|index| gathered.epoch_at(*index).is_none()).collect::<Vec<_>>()
-            {
-                gathered.put(part.slice(index..=index).expect("the index is in the batch"));
+            for index in (part.first().0..=part.last().0).map(Index) {
+                if gathered.epoch_at(index).is_none() {
+                    gathered.put(part.slice(index..=index).expect("the index is in the batch"));
+                }
             }
         }
     }

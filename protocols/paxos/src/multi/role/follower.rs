@@ -1,17 +1,14 @@
 //! Follows a leader, or waits for one. Accepts the leader's values in any order, and learns which
 //! are chosen (*Paxos Made Simple* §2.2, §2.3, §3).
 
-mod forwarding;
-mod reading;
-
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
-use synod_consensus::{Batch, Event, Index, Membership, Refusal, Snapshot};
-use synod_engine::{Instant, NodeId, Token};
-use synod_log::{FollowerReads, Forwards, Transfer};
+use synod_consensus::{Batch, Index, Membership, Snapshot};
+use synod_engine::{Instant, NodeId};
+use synod_log::FollowerRequests;
 
 use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules, Timer};
@@ -31,10 +28,7 @@ pub(crate) struct Follower {
     /// Runs after the prefix that the next flush also acknowledges, as first and last instance.
     beyond: Vec<(Index, Index)>,
     learning: Learning,
-    /// A transfer that this node started as leader, pending until the next leader is known.
-    pub(crate) transfer: Option<Transfer>,
-    reads: FollowerReads,
-    forwards: Forwards,
+    pub(crate) requests: FollowerRequests,
 }
 
 /// The leader's reported progress, used to detect missing values.
@@ -64,9 +58,7 @@ impl Follower {
             acknowledges: false,
             beyond: Vec::new(),
             learning: Learning::default(),
-            transfer: None,
-            reads: FollowerReads::default(),
-            forwards: Forwards::default(),
+            requests: FollowerRequests::default(),
         }
     }
 
@@ -78,7 +70,7 @@ impl Follower {
     ) -> Self {
         context.cancel_timer(Timer::Heartbeat);
         context.cancel_timer(Timer::Transfer);
-        let mut follower = Self { leader, prefix: state.commit, ..Self::idle() };
+        let mut follower = Self { leader, prefix: state.replica.commit, ..Self::idle() };
         follower.advance_prefix(state);
         follower
     }
@@ -130,23 +122,15 @@ impl Follower {
         context: &mut Context<'_, R>,
         peer: NodeId,
     ) {
-        if self.leader == Some(peer) {
-            context.emit_all_now(self.reads.refuse(None));
-            context.emit_all_now(self.forwards.lose());
+        if self.leader != Some(peer) {
+            return;
         }
-        if self.leader == Some(peer) && self.last_contact.take().is_some() && state.may_lead() {
+        self.requests.link_closed(context, None);
+        let had_contact = self.last_contact.take().is_some();
+        if had_contact && state.may_lead() {
             let soon = state.config.timing.election_timeout_min() / 2;
             let timeout = context.random().duration(soon / 8, soon);
             context.set_timer(Timer::Election, timeout);
-        }
-    }
-
-    /// Cancels a request of the local user.
-    pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
-        if let Some(transfer) = self.transfer.take_if(|transfer| transfer.is_for(token)) {
-            context.emit_all_now(transfer.cancel());
-        } else if self.reads.cancel(token) || self.forwards.cancel(token) {
-            context.emit_now(Event::Refused { token, refusal: Refusal::Cancelled });
         }
     }
 
@@ -162,7 +146,7 @@ impl Follower {
         let (first, last) = (batch.first(), batch.last());
         let follows = first <= self.prefix.next();
         let is_full = !follows && self.gapped_bytes > state.config.bounds.max_in_flight_bytes;
-        if state.applying_lags() || is_full {
+        if state.replica.applying_lags() || is_full {
             return;
         }
         state.accept(context, batch);
@@ -196,7 +180,10 @@ impl Follower {
         let is_stuck = learning.prefix.is_none_or(|before| before == self.prefix);
         (learning.due, learning.last) = (learning.last, last);
         learning.prefix = Some(self.prefix);
-        if is_stuck && self.prefix < learning.chosen.max(learning.due) && !state.applying_lags() {
+        if is_stuck
+            && self.prefix < learning.chosen.max(learning.due)
+            && !state.replica.applying_lags()
+        {
             self.ask(state, context);
         }
     }
@@ -211,7 +198,8 @@ impl Follower {
         round: u64,
     ) {
         assert_eq!(self.leader, Some(leader), "a follower answers only its own leader");
-        let (ballot, promise_ms) = (state.promised, state.bind(context.now()));
+        let ballot = state.promised;
+        let promise_ms = state.replica.promise_lease(context.now());
         context.send_now(leader, Message::HeartbeatReply { ballot, round, promise_ms });
     }
 
@@ -223,7 +211,7 @@ impl Follower {
         values: Vec<Batch>,
         chosen: Index,
     ) {
-        if state.applying_lags() {
+        if state.replica.applying_lags() {
             return;
         }
         let known = state.learn(context, values);
@@ -241,9 +229,9 @@ impl Follower {
         snapshot: Snapshot,
         members: Arc<Membership>,
     ) {
-        if snapshot.index > state.commit {
+        if snapshot.index > state.replica.commit {
             state.install(context, snapshot, members);
-            context.emit_all_now(self.forwards.passed(state.commit));
+            self.requests.snapshot_installed(&state.replica, context);
             self.advance_prefix(state);
             self.learn_chosen(state, context, self.learning.chosen);
             self.wait(state, context);
@@ -254,12 +242,15 @@ impl Follower {
     /// Acknowledges the values accepted since the last flush, once they are durable. Also requests
     /// read indices and missing values.
     pub(crate) fn flush<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
-        self.ask_for_reads(state, context);
-        self.send_forwards(state, context);
+        if let Some(leader) = self.leader {
+            self.requests.flush(&mut state.replica, context, leader, state.promised.epoch());
+        }
         let learning = &self.learning;
         if learning.asked.is_some_and(|asked| asked <= self.prefix) {
             self.learning.asked = None;
-            if self.prefix < self.learning.chosen.max(self.learning.due) && !state.applying_lags() {
+            if self.prefix < self.learning.chosen.max(self.learning.due)
+                && !state.replica.applying_lags()
+            {
                 self.ask(state, context);
             }
         }
@@ -272,7 +263,7 @@ impl Follower {
         let prefix = self.prefix;
         self.beyond.retain(|(_, last)| *last > prefix);
         let Some(leader) = self.leader else { return };
-        let (ballot, chosen) = (state.promised, state.commit);
+        let (ballot, chosen) = (state.promised, state.replica.commit);
         let mut send = |beyond| {
             let accepted = Message::Accepted { ballot, prefix, beyond, chosen };
             if state.rules().accept_is_durable() {
@@ -299,7 +290,7 @@ impl Follower {
     /// Advances `prefix` as far as the stored values allow.
     fn advance_prefix<R: Rules>(&mut self, state: &State<R>) {
         let within = state.rules().chosen_in_own_ballot_only().then(|| state.promised.epoch());
-        self.prefix = state.slots.contiguous(self.prefix.max(state.commit), within);
+        self.prefix = state.slots.contiguous(self.prefix.max(state.replica.commit), within);
         if self.prefix == state.slots.last() {
             self.gapped_bytes = 0;
         }
@@ -318,32 +309,13 @@ impl Follower {
     }
 
     fn commit<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>, to: Index) {
-        let members = state.members.since();
-        let forwards = &mut self.forwards;
-        state.commit_to(context, to, |last| forwards.committed(last));
-        context.emit_all_now(self.reads.ready(state.commit));
-        if state.members.since() > members {
+        let members = state.replica.members.since();
+        state.commit_to(context, to, |last| self.requests.committed(last));
+        self.requests.answer_reads(&state.replica, context);
+        if state.replica.members.since() > members {
             self.acknowledges = true;
             self.wait(state, context);
         }
-    }
-
-    /// Leaves the follower role and ends all pending requests. A pending transfer is returned
-    /// instead, since it may have succeeded.
-    pub(crate) fn retire<R: Rules>(
-        mut self,
-        context: &mut Context<'_, R>,
-        leader: Option<NodeId>,
-    ) -> Option<Transfer> {
-        if self.reads.is_timed() {
-            context.cancel_timer(Timer::Read);
-        }
-        context.emit_all_now(self.reads.refuse(leader));
-        if self.forwards.is_timed() {
-            context.cancel_timer(Timer::Forward);
-        }
-        context.emit_all_now(self.forwards.end(leader));
-        self.transfer
     }
 }
 
@@ -358,10 +330,9 @@ impl Hash for Follower {
             acknowledges,
             beyond,
             learning,
-            ..
+            requests,
         } = self;
         (leader, prefix, gapped_bytes, acknowledges, beyond, learning).hash(hasher);
-        let Self { transfer, reads, forwards, .. } = self;
-        (transfer, reads, forwards).hash(hasher);
+        requests.hash(hasher);
     }
 }

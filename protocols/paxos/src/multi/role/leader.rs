@@ -11,10 +11,9 @@ mod transfer;
 
 use alloc::collections::BTreeMap;
 
-use bytes::Bytes;
 use synod_consensus::{Batch, Event, Index, Membership, Refusal};
 use synod_engine::{NodeId, Token};
-use synod_log::{Lanes, Owner, Promises, Proposals, Reads, Takeover, Transfer};
+use synod_log::{LeaderRequests, Transfer};
 
 use crate::multi::progress::Progress;
 use crate::multi::role::Becomes;
@@ -52,15 +51,7 @@ pub(crate) struct Leader {
     last_at_heartbeat: Index,
     /// Whether an acknowledgement arrived since the chosen index was last computed.
     acknowledged: bool,
-    /// Bytes of values that are proposed but not chosen, or not durable locally.
-    open_bytes: usize,
-    proposals: Proposals,
-    reads: Reads,
-    pub(crate) promises: Promises,
-    /// Deduplication of forwarded proposals, and the answers for the next flush.
-    lanes: Lanes,
-    transfer: Option<Transfer>,
-    takeover: Takeover,
+    pub(crate) requests: LeaderRequests,
     /// Whether this leader was removed and has attempted a transfer.
     has_resigned: bool,
 }
@@ -82,25 +73,19 @@ impl Leader {
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
         let mut leader = Self {
             followers: BTreeMap::new(),
-            last: state.commit,
-            stored: state.commit,
-            adopted: state.commit,
+            last: state.replica.commit,
+            stored: state.replica.commit,
+            adopted: state.replica.commit,
             next: None,
             closed: None,
             is_closed_chosen: false,
             is_noted: false,
             is_cut: false,
             noted: Index::ZERO,
-            since: state.members.since(),
-            last_at_heartbeat: state.commit,
+            since: state.replica.members.since(),
+            last_at_heartbeat: state.replica.commit,
             acknowledged: true,
-            open_bytes: 0,
-            proposals: Proposals::default(),
-            reads: Reads::default(),
-            promises: Promises::new(&state.config.timing),
-            lanes: Lanes::default(),
-            transfer: None,
-            takeover: Takeover::default(),
+            requests: LeaderRequests::new(&state.replica, state.promised.epoch()),
             has_resigned: false,
         };
         leader.follow_members(state);
@@ -109,36 +94,14 @@ impl Leader {
         leader
     }
 
-    /// Queues a command to propose at the next flush.
-    pub(crate) fn propose<R: Rules>(
-        &mut self,
-        state: &State<R>,
-        context: &mut Context<'_, R>,
-        token: Token,
-        command: Bytes,
-    ) {
-        match self.takes(state, &command) {
-            Ok(()) => self.proposals.gather(Owner::User(token), command),
-            Err(refusal) => context.emit_now(Event::Refused { token, refusal }),
-        }
-    }
-
-    /// Checks whether the command can be accepted now.
-    fn takes<R: Rules>(&self, state: &State<R>, command: &Bytes) -> Result<(), Refusal> {
-        state.config.bounds.admit(command)?;
-        let is_busy = state.applying_lags() || self.is_full(state);
-        if is_busy { Err(Refusal::Busy) } else { Ok(()) }
-    }
-
     /// Cancels a user's request. A proposal that is not appended yet never takes effect. An
     /// appended one ends normally.
     pub(crate) fn cancel<R: Rules>(&mut self, context: &mut Context<'_, R>, token: Token) {
-        if self.cancel_transfer(context, token) {
-            return;
-        }
-        let is_change = self.next.take_if(|(_, owner)| *owner == Some(token)).is_some();
-        if is_change || self.proposals.cancel(token) || self.reads.cancel(token) {
+        let change = self.next.take_if(|(_, owner)| *owner == Some(token));
+        if change.is_some() {
             context.emit_now(Event::Refused { token, refusal: Refusal::Cancelled });
+        } else {
+            self.requests.cancel(context, token);
         }
     }
 
@@ -152,13 +115,12 @@ impl Leader {
         if self.may_propose() {
             self.propose_gathered(state, context);
         }
-        self.answer_forwarded(state, context);
+        self.requests.answer_forwarded(context);
         if core::mem::take(&mut self.acknowledged) {
             self.commit(state, context);
         }
         let becomes = self.settle_members(state, context);
-        self.read_by_lease(state, context);
-        let read_round = self.open_round(state, context);
+        let read_round = self.start_reads(state, context);
         let (ballot, chosen) = (state.promised, self.announced_chosen(state));
         for (peer, progress) in &mut self.followers {
             replication::send_values(state, context, *peer, progress, chosen, self.last);
@@ -171,7 +133,7 @@ impl Leader {
         }
         self.call_successor(state, context);
         if read_round.is_some() {
-            self.answer_reads(state, context);
+            self.requests.answer_reads(&state.replica, context, &self.followers);
         }
         becomes
     }
@@ -179,18 +141,15 @@ impl Leader {
     /// Leaves the leader role and ends all pending requests as refused or unknown. A pending
     /// transfer is returned instead, since it may have succeeded.
     pub(crate) fn retire<R: Rules>(
-        mut self,
+        self,
         context: &mut Context<'_, R>,
         leader: Option<NodeId>,
     ) -> Option<Transfer> {
-        let leader = leader.or(self.transfer.as_ref().and_then(Transfer::called));
+        let leader = leader.or(self.requests.transfer.as_ref().and_then(Transfer::called));
         if let Some((_, Some(token))) = self.next {
             context.emit_now(Event::Refused { token, refusal: Refusal::NotLeader { leader } });
         }
-        context.emit_all_now(self.proposals.refuse(leader));
-        context.emit_all_now(self.reads.refuse(leader));
-        context.emit_all_now(self.proposals.lose());
-        self.transfer
+        self.requests.retire(context, leader)
     }
 
     /// Whether the window is open: no proposed membership change is pending.
@@ -201,20 +160,13 @@ impl Leader {
     /// Whether new values may be proposed: not during a transfer or a membership change.
     fn may_propose(&self) -> bool {
         let changes = self.closed.is_some() || self.next.is_some();
-        !changes && self.transfer.is_none() && !self.has_resigned
-    }
-
-    /// Whether a limit on unchosen, non-durable or unsnapshotted bytes is exceeded.
-    fn is_full<R: Rules>(&self, state: &State<R>) -> bool {
-        self.open_bytes + self.proposals.gathered_bytes()
-            > state.config.bounds.max_uncommitted_bytes
-            || state.is_log_full()
+        !changes && self.requests.transfer.is_none() && !self.has_resigned
     }
 
     /// Turns what was proposed since the last flush into values of the next instances.
     fn propose_gathered<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         let (epoch, max_bytes) = (state.promised.epoch(), state.config.bounds.max_append_bytes);
-        while let Some(batch) = self.proposals.append(self.last.next(), epoch, max_bytes) {
+        while let Some(batch) = self.requests.proposals.append(self.last.next(), epoch, max_bytes) {
             self.store(state, context, &batch);
         }
     }
@@ -230,7 +182,7 @@ impl Leader {
         assert_eq!(batch.first(), self.last.next(), "a leader proposes instances in order");
         let prefix = batch.last();
         self.last = prefix;
-        self.open_bytes += batch.size_bytes();
+        self.requests.open_bytes += batch.size_bytes();
         state.accept(context, batch);
         if state.rules().accept_is_durable() {
             let (ballot, chosen) = (state.promised, Index::ZERO);
@@ -249,16 +201,16 @@ impl Leader {
         let withheld =
             self.closed.filter(|_| self.is_closed_chosen && !self.is_change_known(state));
         let to = withheld.map_or(chosen, |closed| Index(closed.0 - 1));
-        let proposals = &mut self.proposals;
-        let members = state.members.since();
+        let proposals = &mut self.requests.proposals;
+        let members = state.replica.members.since();
         state.commit_to(context, to, |last| proposals.committed(last));
-        if state.members.since() > members {
-            self.since = state.members.since();
+        if state.replica.members.since() > members {
+            self.since = state.replica.members.since();
             self.follow_members(state);
-            self.promises.members_changed();
+            self.requests.promises.members_changed();
         }
-        let done = state.commit.min(self.stored.max(self.adopted));
-        self.open_bytes = state.slots.size_behind(done);
+        let done = state.replica.commit.min(self.stored.max(self.adopted));
+        self.requests.open_bytes = state.slots.size_behind(done);
     }
 
     /// The last instance up to which all values are accepted by a majority in this ballot, or were
@@ -273,7 +225,7 @@ impl Leader {
             None if node == me => self.stored,
             None => Index::ZERO,
         };
-        let mut chosen = state.commit.max(quorum.reached(prefix).unwrap_or_default());
+        let mut chosen = state.replica.commit.max(quorum.reached(prefix).unwrap_or_default());
         if self.followers.values().any(Progress::has_gap) {
             for run in state.slots.range(chosen.next(), self.last) {
                 let has = |node: NodeId| match self.followers.get(&node) {
@@ -293,12 +245,12 @@ impl Leader {
     /// has not committed yet.
     fn announced_chosen<R: Rules>(&self, state: &State<R>) -> Index {
         let closed = self.closed.filter(|_| self.is_closed_chosen);
-        closed.unwrap_or_default().max(state.commit)
+        closed.unwrap_or_default().max(state.replica.commit)
     }
 
     /// The last instance that may be evicted, given the progress of the local disk and the state
     /// machine.
     pub(crate) fn evictable<R: Rules>(&self, state: &State<R>) -> Index {
-        state.applied.min(self.stored.max(self.adopted))
+        state.replica.applied.min(self.stored.max(self.adopted))
     }
 }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use synod_consensus::{Batch, Change, Event, MemberRole, Membership, Payload, Peer, Refusal};
 use synod_engine::{NodeId, Token};
-use synod_log::{Presence, Successor};
+use synod_log::{Followers, Presence, Successor};
 
 use crate::Rules;
 use crate::progress::{Mode, Progress};
@@ -27,7 +27,7 @@ impl Leader {
         match self.next_members(state, changes) {
             Ok(members) => {
                 self.append_gathered(state, context);
-                self.proposals.appended(state.log.last().index.next(), token);
+                self.requests.proposals.appended(state.log.last().index.next(), token);
                 self.store_members(state, context, members);
             }
             Err(refusal) => context.emit_now(Event::Refused { token, refusal }),
@@ -41,14 +41,15 @@ impl Leader {
         state: &State<R>,
         changes: &[Change],
     ) -> Result<Membership, Refusal> {
-        let (members, rules) = (&state.members, state.rules());
-        let is_current = state.commit >= self.noop || !rules.noop_before_change();
-        let is_settled = members.since() <= state.commit && !members.current().is_joint();
+        let (members, rules) = (&state.replica.members, state.rules());
+        let is_current = state.replica.commit >= self.noop || !rules.noop_before_change();
+        let is_settled = members.since() <= state.replica.commit && !members.current().is_joint();
         let is_due = is_current && (is_settled || !rules.one_change_at_a_time());
-        if !is_due || self.transfer.is_some() {
+        if !is_due || self.requests.transfer.is_some() {
             return Err(Refusal::ChangePending);
         }
-        members.changed(changes, (state.me(), state.log.last().index), |node| self.standing(node))
+        let standing = |node| self.followers.standing(node);
+        members.changed(changes, (state.me(), state.log.last().index), standing)
     }
 
     /// Appends a membership entry and starts replicating to its members.
@@ -62,13 +63,13 @@ impl Leader {
         let index = state.log.last().index.next();
         self.store(state, context, Batch::new(index, state.term(), vec![payload]));
         self.follow_members(state);
-        self.promises.members_changed();
+        self.requests.promises.members_changed();
     }
 
     /// Updates the set of followers from the membership. A member that lost its data starts from
     /// scratch. A removed member is kept until it learns of its removal.
     pub(super) fn follow_members<R: Rules>(&mut self, state: &State<R>) {
-        let (members, next) = (state.members.current(), state.log.last().index.next());
+        let (members, next) = (state.replica.members.current(), state.log.last().index.next());
         for member in members.iter().filter(|member| member.node != state.me()) {
             if !self.followers.get(&member.node).is_some_and(|known| known.presence.is(member)) {
                 let presence = Presence::of(member);
@@ -79,8 +80,7 @@ impl Leader {
                 self.followers.insert(member.node, progress);
             }
         }
-        let removed = self.followers.iter_mut().filter(|(node, _)| !members.contains(**node));
-        removed.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
+        self.followers.mark_removed(&state.replica);
     }
 
     /// Leaves a joint membership once it is committed (§6). Once this node's own removal is
@@ -91,22 +91,24 @@ impl Leader {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
     ) -> Becomes {
-        if state.members.since() > state.commit || self.noop > state.commit {
+        if state.replica.members.since() > state.replica.commit || self.noop > state.replica.commit
+        {
             return Becomes::Same;
         }
-        if state.members.current().is_joint() {
-            let next = state.members.current().after_joint();
+        if state.replica.members.current().is_joint() {
+            let next = state.replica.members.current().after_joint();
             self.store_members(state, context, next);
             return Becomes::Same;
         }
-        if state.is_voter() || self.transfer.is_some() {
+        if state.replica.is_voter() || self.requests.transfer.is_some() {
             return Becomes::Same;
         }
-        let best = Successor::best(self.successors(state), state.log.last().index);
+        let eligible = state.replica.successors(&self.followers);
+        let best = Successor::best(eligible, state.log.last().index);
         let successor = best.filter(|_| !self.has_resigned);
         let Some(successor) = successor else { return Becomes::Follower { leader: None } };
         self.has_resigned = true;
-        self.begin_transfer(state, context, successor, None);
+        self.requests.begin_transfer(&state.replica, context, successor, None);
         Becomes::Same
     }
 

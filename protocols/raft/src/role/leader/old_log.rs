@@ -1,15 +1,13 @@
 //! Serves a follower that needs evicted entries: they are read from disk, sent, and dropped
 //! (decision 0007).
 
-use alloc::vec::Vec;
-
-use synod_consensus::{Batch, Index, Task};
+use synod_consensus::{Batch, Index};
 use synod_engine::{NodeId, TaskId};
 
 use crate::Rules;
 use crate::progress::{Mode, Progress};
 use crate::role::Leader;
-use crate::role::leader::replication::{entry_before, has_room, send_append, send_snapshot};
+use crate::role::leader::replication::{has_room, send_append, send_snapshot};
 use crate::state::{Context, State};
 
 impl Leader {
@@ -32,7 +30,7 @@ impl Leader {
         let asked = progress.reading.take().map(|(_, next)| next);
         for batch in batches {
             while can_take(state, progress)
-                && let Some(run) = shared_run(state, batch, progress.next)
+                && let Some(run) = state.log.still_held(batch, progress.next)
             {
                 send_append(state, context, *peer, progress, Some(run));
             }
@@ -45,14 +43,14 @@ impl Leader {
     /// The last index that may be evicted: applied, and durable locally. Entries from earlier terms
     /// may not be durable yet, but will be before they are read back.
     pub(crate) fn evictable<R: Rules>(&self, state: &State<R>) -> Index {
-        state.applied.min(self.stored.max(Index(self.noop.0 - 1)))
+        state.replica.applied.min(self.stored.max(Index(self.noop.0 - 1)))
     }
 
     /// Aborts all disk reads in progress.
     pub(super) fn abort_reads<R: Rules>(&self, context: &mut Context<'_, R>) {
-        let reading: Vec<_> =
-            self.followers.values().filter_map(|progress| progress.reading).collect();
-        reading.into_iter().for_each(|(task, _)| context.abort_task(task));
+        for (task, _) in self.followers.values().filter_map(|progress| progress.reading) {
+            context.abort_task(task);
+        }
     }
 }
 
@@ -67,14 +65,10 @@ pub(super) fn read_for<R: Rules>(
     if progress.reading.is_some() || progress.is_unread {
         return;
     }
-    let Some((first, last)) =
-        state.written.holding(progress.next, state.config.bounds.max_append_bytes)
-    else {
-        return unread(state, context, peer, progress);
-    };
-    let task = state.new_task();
-    progress.reading = Some((task, progress.next));
-    context.start_task(task, Task::ReadLog { first, last });
+    match state.log.read_back(&mut state.replica, context, progress.next) {
+        Some(task) => progress.reading = Some((task, progress.next)),
+        None => unread(state, context, peer, progress),
+    }
 }
 
 /// Handles a failure to read a follower's next entries. Sends the snapshot if it covers the next
@@ -85,7 +79,7 @@ fn unread<R: Rules>(
     peer: NodeId,
     progress: &mut Progress,
 ) {
-    if state.snapshot_id().index >= progress.next {
+    if state.replica.snapshot_id().index >= progress.next {
         send_snapshot(state, context, peer, progress);
     } else {
         progress.is_unread = true;
@@ -96,12 +90,5 @@ fn unread<R: Rules>(
 fn can_take<R: Rules>(state: &State<R>, progress: &Progress) -> bool {
     matches!(progress.mode, Mode::Replicate)
         && has_room(state, progress)
-        && entry_before(state, progress.next).is_some()
-}
-
-/// The entries of `batch` from `next` on that are still in the log.
-fn shared_run<R: Rules>(state: &State<R>, batch: &Batch, next: Index) -> Option<Batch> {
-    let is_shared = batch.first() <= next && state.log.epoch_at(next) == Some(batch.epoch());
-    let end = state.log.last_of_epoch(batch.epoch()).filter(|_| is_shared)?;
-    batch.slice(next..=end.index)
+        && state.log.entry_before(progress.next).is_some()
 }

@@ -3,6 +3,7 @@
 
 use synod_consensus::{Batch, Index};
 use synod_engine::NodeId;
+use synod_log::Followers;
 
 use crate::progress::{Mode, Progress};
 use crate::role::leader::old_log::read_for;
@@ -68,8 +69,8 @@ impl Leader {
     /// Sends a heartbeat to all followers, and retries messages that seem lost.
     pub(crate) fn heartbeat<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
-        let (term, commit) = (state.term(), state.commit);
-        let round = Some(self.heartbeat_round(context));
+        let (term, commit) = (state.term(), state.replica.commit);
+        let round = Some(self.requests.heartbeat_round(context.now()));
         self.followers.retain(|_, progress| !progress.has_left(commit));
         let last = state.log.last().index;
         let last_before = core::mem::replace(&mut self.last_at_heartbeat, last);
@@ -90,8 +91,7 @@ impl Leader {
             }
             progress.matched_at_heartbeat = progress.matched;
         }
-        self.call_again();
-        self.yield_to_priority(state, context);
+        self.requests.heartbeat(&state.replica, context, &self.followers);
         self.rest_if_idle(state, context, last_before);
     }
 
@@ -109,18 +109,11 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) -> Becomes {
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
-        let responded = |node| {
-            node == state.me()
-                || self
-                    .followers
-                    .get(&node)
-                    .is_some_and(|progress| progress.presence.responded_since_check())
-        };
-        if !state.quorum().is_quorum(responded) {
-            return Becomes::Follower { leader: None };
+        if self.followers.check_quorum(&state.replica) {
+            Becomes::Same
+        } else {
+            Becomes::Follower { leader: None }
         }
-        self.followers.values_mut().for_each(|progress| progress.presence.checked());
-        Becomes::Same
     }
 }
 
@@ -150,7 +143,7 @@ pub(super) fn send_entries<R: Rules>(
         if !is_probe && progress.next > state.log.last().index {
             return;
         }
-        if entry_before(state, progress.next).is_none() {
+        if state.log.entry_before(progress.next).is_none() {
             return send_snapshot(state, context, peer, progress);
         }
         let entries = state.log.run_from(progress.next, state.config.bounds.max_append_bytes);
@@ -175,12 +168,12 @@ pub(super) fn send_append<R: Rules>(
     progress: &mut Progress,
     entries: Option<Batch>,
 ) {
-    let previous = entry_before(state, progress.next).expect("the log holds the previous entry");
+    let previous = state.log.entry_before(progress.next).expect("the log holds the previous entry");
     let entries = entries.map(|run| run.head(state.config.bounds.max_append_bytes));
     let (end, size_bytes) = entries
         .as_ref()
         .map_or((previous.index, 0), |entries| (entries.last(), entries.size_bytes()));
-    let (term, commit) = (state.term(), state.commit);
+    let (term, commit) = (state.term(), state.replica.commit);
     context.send_now(peer, Message::Append { term, previous, entries, commit });
     progress.sent_commit = commit;
     progress.sent(end, size_bytes);
@@ -192,8 +185,8 @@ pub(super) fn send_snapshot<R: Rules>(
     peer: NodeId,
     progress: &mut Progress,
 ) {
-    let snapshot = state.snapshot.expect("a compacted log has a snapshot");
-    let (term, members) = (state.term(), state.members.at(snapshot.index).clone());
+    let snapshot = state.replica.snapshot.expect("a compacted log has a snapshot");
+    let (term, members) = (state.term(), state.replica.members.at(snapshot.index).clone());
     context.send(peer, Message::Install { term, snapshot, members });
     progress.installing(snapshot.index);
 }
@@ -211,18 +204,12 @@ fn ask_again<R: Rules>(
     if !waits || progress.matched != progress.matched_at_heartbeat {
         return;
     }
-    match entry_before(state, progress.next) {
+    match state.log.entry_before(progress.next) {
         Some(previous) => {
-            let (term, commit) = (state.term(), state.commit);
+            let (term, commit) = (state.term(), state.replica.commit);
             context.send_now(peer, Message::Append { term, previous, entries: None, commit });
             progress.asked = Some(previous.index);
         }
         None => progress.probe(progress.matched.next()),
     }
-}
-
-/// The entry before `next`; `None` if it is compacted.
-pub(super) fn entry_before<R: Rules>(state: &State<R>, next: Index) -> Option<EntryId> {
-    let index = next.previous()?;
-    state.log.epoch_at(index).map(|epoch| EntryId { epoch, index })
 }

@@ -43,7 +43,7 @@ impl Leader {
         last_before: Index,
     ) {
         let Some(idle_limit) = state.config.hibernate_after_heartbeats else { return };
-        let was_read = core::mem::replace(&mut self.rest.round, self.reads.newest_round());
+        let was_read = core::mem::replace(&mut self.rest.round, self.requests.reads.newest_round());
         let is_idle = last_before == state.log.last().index
             && was_read == self.rest.round
             && self.has_nothing_to_do(state);
@@ -70,11 +70,11 @@ impl Leader {
 
     fn has_nothing_to_do<R: Rules>(&self, state: &State<R>) -> bool {
         let last = state.log.last().index;
-        let waits = self.reads.count() > 0 || self.proposals.gathered_bytes() > 0;
-        let has_takeover_target =
-            state.config.priority_takeover_ms.is_some() && self.takeover_target(state).is_some();
-        let moves = self.transfer.is_some() || !state.is_voter() || has_takeover_target;
-        let is_done = state.commit == last && self.stored >= last;
+        let waits = self.requests.reads.count() > 0 || self.requests.proposals.gathered_bytes() > 0;
+        let has_takeover_target = state.replica.takeover_target(&self.followers).is_some();
+        let moves =
+            self.requests.transfer.is_some() || !state.replica.is_voter() || has_takeover_target;
+        let is_done = state.replica.commit == last && self.stored >= last;
         let mut followers = self.followers.values();
         is_done
             && !waits

@@ -22,13 +22,12 @@ impl Follower {
         let fits = state.log.holds(previous)
             || previous.index < state.log.base().index
             || !state.rules().sync_never_skips();
-        if state.applying_lags() || !fits || previous.index > state.log.last().index {
+        if state.replica.applying_lags() || !fits || previous.index > state.log.last().index {
             return self.resync.lacks();
         }
         let end = entries.last();
         if let Some(new_entries) = new_entries(state, entries) {
-            let before = new_entries.first().previous().and_then(|index| state.log.epoch_at(index));
-            if new_entries.first() <= state.commit || before > Some(new_entries.epoch()) {
+            if !state.log.may_store(&state.replica, &new_entries) {
                 return;
             }
             state.store(context, new_entries);
@@ -48,7 +47,7 @@ impl Follower {
         commit: Index,
         round: u64,
     ) {
-        self.resync.pinged(self.phase == Phase::Synchronisation);
+        self.resync.pinged(self.phase);
         context.send_now(self.leader, Message::Pong { epoch: state.epoch(), round });
         if established && self.phase == Phase::Synchronisation {
             self.established(state, context, commit);
@@ -67,20 +66,20 @@ impl Follower {
     ) {
         let last = state.log.last().index;
         let known = if state.rules().commit_in_order() { self.shared } else { last };
-        let forwards = &mut self.forwards;
-        state.commit_to(context, commit.min(known).min(last), |last| forwards.committed(last));
-        context.emit_all_now(self.reads.ready(state.commit));
+        let to = commit.min(known).min(last);
+        let own = &mut |last| self.requests.committed(last);
+        state.log.commit_to(&mut state.replica, context, to, own);
+        self.requests.answer_reads(&state.replica, context);
     }
 }
 
 /// The part of `entries` that the history lacks, from the first difference on.
 fn new_entries<R: Rules>(state: &State<R>, entries: &Batch) -> Option<Batch> {
-    let mut first = entries.first().max(state.log.base().index.next());
-    if !state.rules().trunc_before_diff() {
-        first = first.max(state.log.last().index.next());
+    if state.rules().trunc_before_diff() {
+        return state.log.lacking(entries);
     }
-    while first <= entries.last() && state.log.epoch_at(first) == Some(entries.epoch()) {
-        first = first.next();
-    }
+
+    // The injected bug keeps diverging entries, and only appends.
+    let first = entries.first().max(state.log.last().index.next());
     entries.slice(first..=entries.last())
 }

@@ -1,6 +1,8 @@
 //! Decides when a follower requests missing entries. After each fruitless request it waits twice as
 //! many pings, because its disk may be full and its driver may be dropping the entries.
 
+use crate::Phase;
+
 /// Maximum number of times that the wait doubles.
 const MAX_DOUBLINGS: u32 = 6;
 /// Number of pings without progress after which a running synchronisation is assumed to have lost a
@@ -42,11 +44,11 @@ impl Resync {
         (self.vain, self.pings, self.quiet) = (0, 0, 0);
     }
 
-    /// Counts a ping. While the leader `synchronises` this node, pings alone suggest that a request
-    /// or its answer was lost.
-    pub(super) fn pinged(&mut self, synchronises: bool) {
+    /// Counts a ping. During a synchronisation, pings alone suggest that a request or its answer
+    /// was lost.
+    pub(super) fn pinged(&mut self, phase: Phase) {
         self.pings = self.pings.saturating_sub(1);
-        self.quiet = if synchronises { self.quiet + 1 } else { 0 };
+        self.quiet = if phase == Phase::Synchronisation { self.quiet + 1 } else { 0 };
         if self.quiet >= QUIET_PINGS {
             (self.is_due, self.has_asked, self.quiet) = (true, false, 0);
         }
@@ -83,7 +85,7 @@ mod tests {
                 assert!(!resync.ask(), "not before the leader begins again");
                 resync.begins();
             }
-            resync.pinged(false);
+            resync.pinged(Phase::Broadcast);
         }
         assert_eq!(asked_at, [0, 1, 3, 7, 15, 31, 63, 127, 191]);
         resync.took_in();
@@ -97,7 +99,7 @@ mod tests {
         resync.asked();
         let asked_at: Vec<_> = (1..=60)
             .filter(|ping| {
-                resync.pinged(true);
+                resync.pinged(Phase::Synchronisation);
                 if *ping == 30 {
                     resync.begins();
                 }

@@ -48,10 +48,10 @@ impl Follower {
             state.accept(context, epoch, from);
             (self.phase, self.is_known) = (Phase::Discovery, false);
             (self.is_synced, self.acknowledge) = (false, None);
-            self.end_requests(context, None);
+            self.requests.end(context, None);
         }
         if self.phase == Phase::Discovery {
-            (self.phase, self.shared) = (Phase::Synchronisation, state.commit);
+            (self.phase, self.shared) = (Phase::Synchronisation, state.replica.commit);
             context.cancel_timer(Timer::Inform);
         }
         self.resync.begins();
@@ -87,7 +87,8 @@ impl Follower {
         last: EntryId,
         to: EntryId,
     ) {
-        let is_meant = state.log.last() == last && state.log.holds(to) && to.index >= state.commit;
+        let is_meant =
+            state.log.last() == last && state.log.holds(to) && to.index >= state.replica.commit;
         if is_meant && state.rules().trunc_before_diff() {
             state.truncate(context, to.index);
         }
@@ -123,13 +124,13 @@ impl Follower {
         began: Index,
         members: Arc<Membership>,
     ) {
-        if snapshot.index > state.commit {
-            if Some(snapshot.epoch) < state.log.epoch_at(state.commit) {
+        if snapshot.index > state.replica.commit {
+            if Some(snapshot.epoch) < state.log.epoch_at(state.replica.commit) {
                 return;
             }
             state.install(context, snapshot, began, members);
-            context.emit_all_now(self.forwards.passed(state.commit));
-            context.emit_all_now(self.reads.ready(state.commit));
+            self.requests.snapshot_installed(&state.replica, context);
+            self.requests.answer_reads(&state.replica, context);
         }
         self.resync.asked();
         self.ack_epoch(state, context);
@@ -146,7 +147,7 @@ impl Follower {
         began: Index,
     ) {
         let is_whole = state.log.holds(last) || !state.rules().sync_never_skips();
-        if !is_whole || last.index < state.commit {
+        if !is_whole || last.index < state.replica.commit {
             return self.resync.lacks();
         }
         let behind = state.log.epoch_at(last.index.next());

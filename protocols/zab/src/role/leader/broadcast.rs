@@ -8,6 +8,7 @@
 
 use synod_consensus::{Batch, Index};
 use synod_engine::NodeId;
+use synod_log::Followers;
 
 use crate::progress::{Progress, Stage};
 use crate::role::leader::old_log::read_for;
@@ -46,20 +47,20 @@ impl Leader {
             if state.rules().commit_after_quorum() { reached } else { matched(state.me()) };
         let Some(reached) = reached else { return };
         self.established |= reached >= self.began;
-        let proposals = &mut self.proposals;
-        state.commit_to(context, reached, |last| proposals.committed(last));
-        let closed = state.commit.min(self.stored.max(self.began));
-        self.open_bytes = state.log.size_behind(closed);
+        let own = &mut |last| self.requests.proposals.committed(last);
+        state.log.commit_to(&mut state.replica, context, reached, own);
+        let closed = state.replica.commit.min(self.stored.max(self.began));
+        self.requests.open_bytes = state.log.size_behind(closed);
     }
 
     /// Sends a heartbeat to all followers, and asks those with overdue answers for their position.
     pub(crate) fn heartbeat<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         context.set_timer(Timer::Ping, state.config.heartbeat());
-        let (epoch, commit) = (state.epoch(), state.commit);
+        let (epoch, commit) = (state.epoch(), state.replica.commit);
         self.followers.retain(|_, progress| !progress.has_left(commit));
         let last = state.log.last().index;
         let last_before = core::mem::replace(&mut self.last_at_heartbeat, last);
-        let ping = super::ping(state, self.established, self.reads.newest_round());
+        let ping = super::ping(state, self.established, self.requests.reads.newest_round());
         for (peer, progress) in &mut self.followers {
             let votes = state.quorum().contains(*peer);
             let end = if votes { last } else { last.min(commit) };
@@ -70,7 +71,7 @@ impl Leader {
                 context.send_now(*peer, Message::NewEpoch { epoch });
             }
         }
-        self.yield_to_priority(state, context);
+        self.requests.heartbeat(&state.replica, context, &self.followers);
     }
 
     /// Starts a new election unless a quorum responded since the last check.
@@ -80,18 +81,7 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) -> Becomes {
         context.set_timer(Timer::Limit, state.config.sync_limit());
-        let responded = |node| {
-            node == state.me()
-                || self
-                    .followers
-                    .get(&node)
-                    .is_some_and(|progress| progress.presence.responded_since_check())
-        };
-        if !state.quorum().is_quorum(responded) {
-            return Becomes::Looking;
-        }
-        self.followers.values_mut().for_each(|progress| progress.presence.checked());
-        Becomes::Same
+        if self.followers.check_quorum(&state.replica) { Becomes::Same } else { Becomes::Looking }
     }
 }
 
@@ -106,9 +96,9 @@ pub(super) fn send_entries<R: Rules>(
     began: Index,
 ) {
     let votes = state.quorum().contains(peer);
-    let end = if votes { state.log.last().index } else { state.commit };
+    let end = if votes { state.log.last().index } else { state.replica.commit };
     while progress.is_sent_entries() && has_room(state, progress) {
-        let before = progress.next.previous().and_then(|index| state.entry_at(index));
+        let before = state.log.entry_before(progress.next);
         let Some(last) = before else {
             return send_snapshot(state, context, peer, progress);
         };
@@ -145,10 +135,10 @@ pub(super) fn send_run<R: Rules>(
     progress: &mut Progress,
     run: &Batch,
 ) {
-    let previous = progress.next.previous().and_then(|index| state.entry_at(index));
+    let previous = state.log.entry_before(progress.next);
     let previous = previous.expect("the log holds the previous entry");
     let entries = run.head(state.config.bounds.max_append_bytes);
-    let (epoch, commit) = (state.epoch(), state.commit);
+    let (epoch, commit) = (state.epoch(), state.replica.commit);
     progress.sent(entries.last(), entries.size_bytes());
     if let Some(sent_commit) = &mut progress.sent_commit {
         *sent_commit = commit;
@@ -168,10 +158,10 @@ pub(super) fn send_commit<R: Rules>(
     peer: NodeId,
     progress: &mut Progress,
 ) {
-    if progress.stage != Stage::Follows || progress.sent_commit == Some(state.commit) {
+    if progress.stage != Stage::Follows || progress.sent_commit == Some(state.replica.commit) {
         return;
     }
-    let (epoch, commit) = (state.epoch(), state.commit);
+    let (epoch, commit) = (state.epoch(), state.replica.commit);
     context.send_now(
         peer,
         match progress.sent_commit.replace(commit) {

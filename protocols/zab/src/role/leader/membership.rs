@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 use synod_consensus::{BadChange, Batch, Change, Event, Membership, Payload, Peer, Refusal};
 use synod_engine::{NodeId, Token};
-use synod_log::{Presence, Successor};
+use synod_log::{Followers, Presence, Successor};
 
 use crate::Rules;
 use crate::progress::Progress;
@@ -32,7 +32,7 @@ impl Leader {
         match self.next_members(state, changes) {
             Ok(members) => {
                 self.append_gathered(state, context);
-                self.proposals.appended(state.log.last().index.next(), token);
+                self.requests.proposals.appended(state.log.last().index.next(), token);
                 self.store_members(state, context, members);
             }
             Err(refusal) => context.emit_now(Event::Refused { token, refusal }),
@@ -51,18 +51,17 @@ impl Leader {
         if changes.iter().any(Change::adds_arbiter) {
             return Err(Refusal::BadChange(BadChange::NoArbiters));
         }
-        let (members, rules) = (&state.members, state.rules());
+        let (members, rules) = (&state.replica.members, state.rules());
         let is_current = self.established || !rules.established_before_change();
-        let is_settled = members.since() <= state.commit && !members.current().is_joint();
+        let is_settled = members.since() <= state.replica.commit && !members.current().is_joint();
         let is_due = is_current && (is_settled || !rules.one_change_at_a_time());
-        let moves = self
-            .transfer
-            .as_ref()
-            .is_some_and(|transfer| !self.is_caretaker || transfer.is_asked());
-        if !is_due || moves {
+        let transfer = self.requests.transfer.as_ref();
+        let is_leaving = transfer.is_some_and(|transfer| !self.is_caretaker || transfer.is_asked());
+        if !is_due || is_leaving {
             return Err(Refusal::ChangePending);
         }
-        members.changed(changes, (state.me(), state.log.last().index), |node| self.standing(node))
+        let standing = |node| self.followers.standing(node);
+        members.changed(changes, (state.me(), state.log.last().index), standing)
     }
 
     /// Appends a membership entry and starts replicating to its members.
@@ -81,16 +80,16 @@ impl Leader {
     /// Updates the set of followers from the membership. A member that lost its data starts from
     /// scratch. A removed member is kept until it learns of its removal.
     pub(super) fn follow_members<R: Rules>(&mut self, state: &State<R>) {
-        let members = state.members.current();
+        let members = state.replica.members.current();
         for member in members.iter().filter(|member| member.node != state.me()) {
             if !self.followers.get(&member.node).is_some_and(|known| known.presence.is(member)) {
                 let presence = Presence::of(member);
                 self.followers.insert(member.node, Progress::new(presence));
             }
         }
-        self.is_caretaker = state.is_voter() && state.members.priority(state.me()) == 0;
-        let removed = self.followers.iter_mut().filter(|(node, _)| !members.contains(**node));
-        removed.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
+        self.is_caretaker =
+            state.replica.is_voter() && state.replica.members.priority(state.me()) == 0;
+        self.followers.mark_removed(&state.replica);
     }
 
     /// Leaves a joint membership once it is committed. Once this node's own removal is committed,
@@ -101,25 +100,26 @@ impl Leader {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
     ) -> Becomes {
-        if state.members.since() > state.commit || !self.established {
+        if state.replica.members.since() > state.replica.commit || !self.established {
             return Becomes::Same;
         }
-        if state.members.current().is_joint() {
-            let next = state.members.current().after_joint();
+        if state.replica.members.current().is_joint() {
+            let next = state.replica.members.current().after_joint();
             self.store_members(state, context, next);
             return Becomes::Same;
         }
         let is_caretaker = self.is_caretaker;
-        if state.is_voter() && !is_caretaker || self.transfer.is_some() {
+        if state.replica.is_voter() && !is_caretaker || self.requests.transfer.is_some() {
             return Becomes::Same;
         }
-        let best = Successor::best(self.successors(state), state.log.last().index);
+        let eligible = state.replica.successors(&self.followers);
+        let best = Successor::best(eligible, state.log.last().index);
         let successor = best.filter(|_| is_caretaker || !self.has_resigned);
         let Some(successor) = successor else {
             return if is_caretaker { Becomes::Same } else { Becomes::Looking };
         };
         self.has_resigned = !is_caretaker;
-        self.begin_transfer(state, context, successor, None);
+        self.requests.begin_transfer(&state.replica, context, successor, None);
         Becomes::Same
     }
 

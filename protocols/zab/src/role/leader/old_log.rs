@@ -1,9 +1,7 @@
 //! Serves a follower that needs evicted entries: they are read from disk, sent, and dropped
 //! (decision 0007).
 
-use alloc::vec::Vec;
-
-use synod_consensus::{Batch, Index, Task};
+use synod_consensus::{Batch, Index};
 use synod_engine::{NodeId, TaskId};
 
 use crate::Rules;
@@ -46,14 +44,14 @@ impl Leader {
     /// The last index that may be evicted: applied, and durable locally. Entries from earlier
     /// epochs may not be durable yet, but will be before they are read back.
     pub(crate) fn evictable<R: Rules>(&self, state: &State<R>) -> Index {
-        state.applied.min(self.stored.max(self.began))
+        state.replica.applied.min(self.stored.max(self.began))
     }
 
     /// Aborts all disk reads in progress.
     pub(super) fn abort_reads<R: Rules>(&self, context: &mut Context<'_, R>) {
-        let reading: Vec<_> =
-            self.followers.values().filter_map(|progress| progress.reading).collect();
-        reading.into_iter().for_each(|(task, _)| context.abort_task(task));
+        for (task, _) in self.followers.values().filter_map(|progress| progress.reading) {
+            context.abort_task(task);
+        }
     }
 }
 
@@ -68,14 +66,10 @@ pub(super) fn read_for<R: Rules>(
     if progress.reading.is_some() || progress.is_unread {
         return;
     }
-    let Some((first, last)) =
-        state.written.holding(progress.next, state.config.bounds.max_append_bytes)
-    else {
-        return unread(state, context, peer, progress);
-    };
-    let task = state.new_task();
-    progress.reading = Some((task, progress.next));
-    context.start_task(task, Task::ReadLog { first, last });
+    match state.log.read_back(&mut state.replica, context, progress.next) {
+        Some(task) => progress.reading = Some((task, progress.next)),
+        None => unread(state, context, peer, progress),
+    }
 }
 
 /// Handles a failure to read a follower's next entries. Sends the snapshot if it covers the next
@@ -86,7 +80,7 @@ fn unread<R: Rules>(
     peer: NodeId,
     progress: &mut Progress,
 ) {
-    if state.snapshot_id().index >= progress.next {
+    if state.replica.snapshot_id().index >= progress.next {
         send_snapshot(state, context, peer, progress);
     } else {
         progress.is_unread = true;
@@ -97,13 +91,11 @@ fn unread<R: Rules>(
 fn can_take<R: Rules>(state: &State<R>, progress: &Progress) -> bool {
     progress.is_sent_entries()
         && has_room(state, progress)
-        && progress.next.previous().and_then(|index| state.entry_at(index)).is_some()
+        && state.log.entry_before(progress.next).is_some()
 }
 
 /// The entries of `batch` from `next` on that are still in the log and committed. Uncommitted
 /// entries are in memory.
 fn shared_run<R: Rules>(state: &State<R>, batch: &Batch, next: Index) -> Option<Batch> {
-    let is_shared = batch.first() <= next && state.log.epoch_at(next) == Some(batch.epoch());
-    let end = state.log.last_of_epoch(batch.epoch()).filter(|_| is_shared)?;
-    batch.slice(next..=end.index.min(state.commit))
+    state.log.still_held(batch, next)?.slice(next..=state.replica.commit)
 }

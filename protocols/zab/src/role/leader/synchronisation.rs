@@ -82,7 +82,10 @@ impl Leader {
         peer: NodeId,
     ) {
         if self.followers.contains_key(&peer) {
-            context.send_now(peer, super::ping(state, self.established, self.reads.newest_round()));
+            context.send_now(
+                peer,
+                super::ping(state, self.established, self.requests.reads.newest_round()),
+            );
         }
     }
 
@@ -116,7 +119,7 @@ pub(super) fn begin<R: Rules>(
         context.send_now(peer, Message::Diff { epoch, after });
     }
     let votes = state.quorum().contains(peer);
-    let whole = if votes { state.log.last().index } else { state.commit };
+    let whole = if votes { state.log.last().index } else { state.replica.commit };
     progress.enter(Stage::Syncs(whole));
     progress.next = after.index.next();
 }
@@ -154,8 +157,8 @@ pub(super) fn send_snapshot<R: Rules>(
     peer: NodeId,
     progress: &mut Progress,
 ) {
-    let Some(snapshot) = state.snapshot else { return progress.enter(Stage::Away) };
-    let (epoch, members) = (state.epoch(), state.members.at(snapshot.index).clone());
+    let Some(snapshot) = state.replica.snapshot else { return progress.enter(Stage::Away) };
+    let (epoch, members) = (state.epoch(), state.replica.members.at(snapshot.index).clone());
     context.send(peer, Message::Snap { epoch, snapshot, began: state.snapshot_began, members });
     progress.enter(Stage::Installs { index: snapshot.index, age: 0 });
 }

@@ -11,7 +11,7 @@ use alloc::vec;
 use synod_consensus::{Batch, Index, Payload};
 
 use crate::multi::role::Leader;
-use crate::multi::role::candidate::gather;
+use crate::multi::role::candidate::{Keep, gather};
 use crate::multi::slots::Slots;
 use crate::multi::state::{Context, State};
 use crate::multi::{Config, Rules};
@@ -32,11 +32,11 @@ impl Leader {
         mut gathered: Slots,
     ) {
         let (rules, epoch) = (state.rules(), state.promised.epoch());
-        for batch in state.slots.range(state.commit.next(), state.slots.last()) {
-            gather(&mut gathered, &batch, rules.highest_accepted_is_adopted());
+        for batch in state.slots.range(state.replica.commit.next(), state.slots.last()) {
+            gather(&mut gathered, &batch, Keep::under(rules));
         }
-        let mut next = state.commit.next();
-        let end = gathered.last().min(Index(state.commit.0 + MAX_OPEN));
+        let mut next = state.replica.commit.next();
+        let end = gathered.last().min(Index(state.replica.commit.0 + MAX_OPEN));
         let noops: Arc<[Payload]> = vec![Payload::Noop; MAX_NOOPS as usize].into();
         while self.closed.is_none() && next <= end {
             let Some(run) = gathered.range(next, end).next() else { break };

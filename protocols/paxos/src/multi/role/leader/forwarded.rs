@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use synod_consensus::{Refusal, ReplicatedLog as _};
 use synod_engine::NodeId;
-use synod_log::{Forwarded, Owner};
+use synod_log::Numbered;
 
 use crate::Ballot;
-use crate::multi::role::{Leader, Role};
-use crate::multi::state::{Context, State};
+use crate::multi::role::Role;
+use crate::multi::state::Context;
 use crate::multi::{Message, MultiPaxos, Rules};
 
 impl<R: Rules> MultiPaxos<R> {
@@ -31,50 +31,14 @@ impl<R: Rules> MultiPaxos<R> {
         if let Role::Leader(leader) = &mut self.role
             && is_current
         {
-            leader.forwarded(&self.state, from, lane, first, commands);
+            if leader.followers.contains_key(&from) {
+                let commands = Numbered { lane, first, items: commands };
+                leader.requests.forwarded(&self.state.replica, from, commands, None);
+            }
         } else if ballot.proposer != self.state.me() {
             let refusal = Refusal::NotLeader { leader: self.status().leader };
             let answers = vec![Err(refusal); commands.len()];
             context.send(from, Message::Forwarded { ballot, lane, first, answers });
-        }
-    }
-}
-
-impl Leader {
-    /// Queues or refuses the proposals that a member forwarded.
-    pub(crate) fn forwarded<R: Rules>(
-        &mut self,
-        state: &State<R>,
-        from: NodeId,
-        lane: u64,
-        first: u64,
-        commands: Vec<Bytes>,
-    ) {
-        if !self.followers.contains_key(&from) {
-            return;
-        }
-        let is_new = self.lanes.take(from, lane, first, commands.len() as u64);
-        if !is_new && state.rules().forwarded_once() {
-            return;
-        }
-        for (number, command) in (first..).zip(commands) {
-            let forwarded = Forwarded { from, lane, number };
-            match self.takes(state, &command) {
-                Ok(()) => self.proposals.gather(Owner::Peer(forwarded), command),
-                Err(refusal) => self.lanes.refuse(forwarded, refusal),
-            }
-        }
-    }
-
-    /// Answers the forwarded proposals that were proposed or refused.
-    pub(super) fn answer_forwarded<R: Rules>(
-        &mut self,
-        state: &State<R>,
-        context: &mut Context<'_, R>,
-    ) {
-        let ballot = state.promised;
-        for (from, lane, first, answers) in self.lanes.receipts(self.proposals.placed()) {
-            context.send_now(from, Message::Forwarded { ballot, lane, first, answers });
         }
     }
 }

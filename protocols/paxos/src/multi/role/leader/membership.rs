@@ -30,7 +30,7 @@ use alloc::vec::Vec;
 
 use synod_consensus::{BadChange, Batch, Change, Event, Index, Membership, Payload, Peer, Refusal};
 use synod_engine::{NodeId, Token};
-use synod_log::{Presence, Successor};
+use synod_log::{Followers, Presence, Successor};
 use synod_quorum::Quorum;
 
 use crate::multi::progress::Progress;
@@ -67,25 +67,27 @@ impl Leader {
         if changes.iter().any(Change::adds_arbiter) {
             return Err(Refusal::BadChange(BadChange::NoArbiters));
         }
-        let (members, rules) = (&state.members, state.rules());
+        let (members, rules) = (&state.replica.members, state.rules());
         let is_none = self.closed.is_none() && self.next.is_none();
         let is_over = is_none && !members.current().is_joint();
-        let is_due = state.commit >= self.adopted && (is_over || !rules.one_change_at_a_time());
-        if !is_due || self.transfer.is_some() || self.has_resigned {
+        let is_due =
+            state.replica.commit >= self.adopted && (is_over || !rules.one_change_at_a_time());
+        if !is_due || self.requests.transfer.is_some() || self.has_resigned {
             return Err(Refusal::ChangePending);
         }
-        members.changed(changes, (state.me(), self.last), |node| self.standing(node))
+        let standing = |node| self.followers.standing(node);
+        members.changed(changes, (state.me(), self.last), standing)
     }
 
     /// Proposes the next membership, once everything before it is chosen.
     fn propose_members<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
-        let is_chosen = state.commit == self.last || !state.rules().change_follows_chosen();
-        let is_due = is_chosen && self.transfer.is_none();
+        let is_chosen = state.replica.commit == self.last || !state.rules().change_follows_chosen();
+        let is_due = is_chosen && self.requests.transfer.is_none();
         let Some((members, token)) = self.next.take_if(|_| is_due) else { return };
         let payload = Payload::Members(Arc::new(members));
         let index = self.last.next();
         if let Some(token) = token {
-            self.proposals.appended(index, token);
+            self.requests.proposals.appended(index, token);
         }
         self.store(state, context, &Batch::new(index, state.promised.epoch(), vec![payload]));
         self.close(state, index);
@@ -102,7 +104,8 @@ impl Leader {
     fn new_quorum<R: Rules>(&self, state: &State<R>) -> Option<(Index, Quorum)> {
         let closed = self.closed?;
         let entry = state.slots.run_from(closed, 0);
-        let members = entry.as_ref().and_then(Batch::members).unwrap_or(state.members.current());
+        let members =
+            entry.as_ref().and_then(Batch::members).unwrap_or(state.replica.members.current());
         let quorum = members.quorum();
         let both = state.rules().both_majorities();
         Some((closed, if both { quorum } else { Quorum::of(quorum.incoming().clone()) }))
@@ -128,7 +131,7 @@ impl Leader {
     ) {
         state.mark_chosen(context, closed);
         if !core::mem::replace(&mut self.is_noted, true) {
-            let (ballot, prefix) = (state.promised, state.commit);
+            let (ballot, prefix) = (state.promised, state.replica.commit);
             let accepted = Message::Accepted { ballot, prefix, beyond: None, chosen: closed };
             context.send(state.me(), accepted);
         }
@@ -146,7 +149,7 @@ impl Leader {
             if self.is_closed_chosen {
                 self.note_chosen(state, context, closed);
             }
-            if state.commit < closed {
+            if state.replica.commit < closed {
                 return Becomes::Same;
             }
             (self.closed, self.is_closed_chosen) = (None, false);
@@ -154,31 +157,33 @@ impl Leader {
                 return Becomes::Candidate { handover: None };
             }
         }
-        if state.commit < self.adopted {
+        if state.replica.commit < self.adopted {
             return Becomes::Same;
         }
-        if state.members.current().is_joint() && self.next.is_none() {
-            self.next = Some((state.members.current().after_joint(), None));
+        if state.replica.members.current().is_joint() && self.next.is_none() {
+            self.next = Some((state.replica.members.current().after_joint(), None));
         }
         if self.next.is_some() {
             self.propose_members(state, context);
             return Becomes::Same;
         }
-        if state.is_voter() || self.transfer.is_some() {
+        if state.replica.is_voter() || self.requests.transfer.is_some() {
             return Becomes::Same;
         }
-        let best = Successor::best(self.successors(state), self.last);
+        let eligible = state.replica.successors(&self.followers);
+        let best = Successor::best(eligible, self.last);
         let successor = best.filter(|_| !self.has_resigned);
         let Some(successor) = successor else { return Becomes::Follower { leader: None } };
         self.has_resigned = true;
-        self.begin_transfer(state, context, successor, None);
+        self.requests.begin_transfer(&state.replica, context, successor, None);
         Becomes::Same
     }
 
     /// Updates the set of followers from the membership. A member that lost its data starts from
     /// scratch. A removed member is kept until it learns of its removal.
     pub(super) fn follow_members<R: Rules>(&mut self, state: &mut State<R>) {
-        let (members, next) = (state.members.current().clone(), state.commit.next());
+        let (members, next) =
+            (state.replica.members.current().clone(), state.replica.commit.next());
         let me = state.me();
         for member in members.iter().filter(|member| member.node != me) {
             if !self.followers.get(&member.node).is_some_and(|known| known.presence.is(member)) {
@@ -187,8 +192,7 @@ impl Leader {
                 state.serving.forget(member.node);
             }
         }
-        let removed = self.followers.iter_mut().filter(|(node, _)| !members.contains(**node));
-        removed.for_each(|(_, progress)| progress.presence.leave(state.members.since()));
+        self.followers.mark_removed(&state.replica);
     }
 
     /// Whether a majority of the members durably knows the current membership.

@@ -7,6 +7,7 @@
 
 use synod_consensus::{Batch, Index};
 use synod_engine::NodeId;
+use synod_log::Followers;
 
 use crate::Ballot;
 use crate::multi::progress::Progress;
@@ -54,7 +55,7 @@ impl Leader {
     ) {
         let Some(progress) = self.followers.get_mut(&node) else { return };
         progress.record_response();
-        if from > state.commit {
+        if from > state.replica.commit {
             progress.lacks(from);
         }
         state.serve(context, node, ballot, from);
@@ -81,7 +82,7 @@ impl Leader {
     ) {
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
         let (ballot, chosen) = (state.promised, self.announced_chosen(state));
-        let round = Some(self.heartbeat_round(context));
+        let round = Some(self.requests.heartbeat_round(context.now()));
         let serving = &mut state.serving;
         self.followers.retain(|node, progress| {
             let stays = !progress.has_left();
@@ -101,8 +102,7 @@ impl Leader {
             context.send_now(*peer, Message::Heartbeat { ballot, chosen, prefix, last, round });
             progress.announced_chosen = chosen;
         }
-        self.call_again();
-        self.yield_to_priority(state, context);
+        self.requests.heartbeat(&state.replica, context, &self.followers);
     }
 
     /// Whether a responsive follower is installing a snapshot.
@@ -119,18 +119,11 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) -> Becomes {
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
-        let responded = |node| {
-            node == state.me()
-                || self
-                    .followers
-                    .get(&node)
-                    .is_some_and(|progress| progress.presence.responded_since_check())
-        };
-        if !state.quorum().is_quorum(responded) {
-            return Becomes::Follower { leader: None };
+        if self.followers.check_quorum(&state.replica) {
+            Becomes::Same
+        } else {
+            Becomes::Follower { leader: None }
         }
-        self.followers.values_mut().for_each(|progress| progress.presence.checked());
-        Becomes::Same
     }
 }
 

@@ -1,0 +1,64 @@
+//! A leader's followers, as far as all protocols treat them alike.
+
+use alloc::collections::BTreeMap;
+
+use synod_engine::NodeId;
+
+use crate::{Presence, Replica, Standing};
+
+/// A protocol's replication state for one follower.
+pub trait FollowerProgress {
+    /// Whether the follower responds, and is still a member.
+    fn presence(&self) -> &Presence;
+    /// The presence, for updates.
+    fn presence_mut(&mut self) -> &mut Presence;
+    /// Summarizes the follower's progress.
+    fn standing(&self) -> Standing;
+    /// The last read round that the follower confirmed.
+    fn round(&self) -> u64;
+}
+
+/// All followers of a leader.
+pub trait Followers {
+    /// The progress of `node`, if it is a follower.
+    fn standing(&self, node: NodeId) -> Option<Standing>;
+    /// The last read round that `node` confirmed, or 0.
+    fn round(&self, node: NodeId) -> u64;
+    /// Returns whether a quorum responded since the last check. If so, starts a new interval.
+    fn check_quorum(&mut self, replica: &Replica) -> bool;
+    /// Marks the followers that the current membership does not list.
+    fn mark_removed(&mut self, replica: &Replica);
+}
+
+impl<P: FollowerProgress> Followers for BTreeMap<NodeId, P> {
+    fn standing(&self, node: NodeId) -> Option<Standing> {
+        self.get(&node).map(P::standing)
+    }
+
+    fn round(&self, node: NodeId) -> u64 {
+        self.get(&node).map_or(0, P::round)
+    }
+
+    fn check_quorum(&mut self, replica: &Replica) -> bool {
+        let responded = |node| {
+            let presence = self.get(&node).map(P::presence);
+            node == replica.settings.node || presence.is_some_and(Presence::responded_since_check)
+        };
+        if !replica.members.quorum().is_quorum(responded) {
+            return false;
+        }
+
+        self.values_mut().for_each(|progress| progress.presence_mut().checked());
+        true
+    }
+
+    fn mark_removed(&mut self, replica: &Replica) {
+        // A removed member still receives entries for a while. If it never learned of its removal,
+        // it would keep campaigning (Raft's thesis §4.2.3).
+        for (node, progress) in self {
+            if !replica.members.current().contains(*node) {
+                progress.presence_mut().leave(replica.members.since());
+            }
+        }
+    }
+}
