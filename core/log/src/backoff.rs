@@ -29,6 +29,8 @@ impl Backoff {
 
     /// An answer in the election for `epoch` arrived while `newest` was the newest epoch.
     pub fn answered(&mut self, epoch: Epoch, newest: Epoch) {
+        // An answer is late if its election has already timed out. Only the first late answer
+        // counts, so that one slow election adds at most one doubling.
         if self.counted < epoch && epoch <= self.timed_out {
             self.counted = newest;
             self.slow_elections = (self.slow_elections + 1).min(MAX_DOUBLINGS + 1);
@@ -37,7 +39,8 @@ impl Backoff {
 
     /// `epoch` has a leader.
     pub fn reset(&mut self, epoch: Epoch) {
-        (self.counted, self.slow_elections) = (epoch, 0);
+        self.counted = epoch;
+        self.slow_elections = 0;
     }
 
     /// The multiplier of the timeout. One slow election does not raise it: a single stall explains that.

@@ -32,11 +32,18 @@ impl CatchUp {
     /// at `before` at the previous heartbeat and ends at `last` now.
     pub fn heartbeat(&mut self, matched: Index, before: Index, last: Index) {
         let was_swift = self.age <= SWIFT_HEARTBEATS;
+
+        // The round is complete. The next one covers the entries that were appended meanwhile.
         if matched >= self.goal {
             self.has_caught_up = was_swift;
-            (self.goal, self.age) = (last, 0);
+            self.goal = last;
+            self.age = 0;
         }
-        self.has_caught_up = matched >= before || self.has_caught_up && was_swift;
+
+        // A follower that lags by at most one heartbeat is up to date. Any other keeps the result
+        // of its last round only until the current round takes too long.
+        let is_close = matched >= before;
+        self.has_caught_up = is_close || (self.has_caught_up && was_swift);
         self.age = (self.age + 1).min(SWIFT_HEARTBEATS + 1);
     }
 

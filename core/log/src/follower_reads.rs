@@ -45,6 +45,8 @@ pub struct ReadIds {
 impl ReadIds {
     /// Returns an id that was never used, in this run or another.
     fn next(&mut self, random: &mut Random) -> ReadId {
+        // The counter is not durable. Without the random part, an answer to a previous run could
+        // give a new read an outdated index.
         let newest = self.newest.get_or_insert_with(|| ReadId { life: random.bits(), number: 0 });
         newest.number += 1;
         *newest
@@ -86,6 +88,7 @@ impl FollowerReads {
         if self.len >= max_pending {
             return Err(Refusal::Busy);
         }
+
         self.waiting.push(token);
         self.len += 1;
         Ok(())
@@ -95,10 +98,16 @@ impl FollowerReads {
     /// answer also covers earlier requests, so it serves as their retry.
     pub fn next(&mut self, ids: &mut ReadIds, random: &mut Random) -> Option<ReadId> {
         let asks_again = core::mem::take(&mut self.asks_again);
+
+        // A retry keeps its id, so a slow answer to the first copy still counts.
         if self.waiting.is_empty() {
             return self.asked.back().filter(|_| asks_again).map(|question| question.id);
         }
-        let (id, tokens) = (ids.next(random), core::mem::take(&mut self.waiting));
+
+        // New reads need a new id: the leader may have answered an earlier request before they
+        // arrived.
+        let id = ids.next(random);
+        let tokens = core::mem::take(&mut self.waiting);
         self.asked.push_back(Question { id, tokens, is_old: false });
         Some(id)
     }
@@ -109,12 +118,18 @@ impl FollowerReads {
     pub fn answered(&mut self, id: ReadId, result: ReadResult, fresh: bool) -> Vec<Event> {
         let refusal = match result {
             ReadResult::Index(index) => {
-                self.may_be_answered(id, index, fresh);
+                // The leader chose the index after this request was sent, and so after all earlier
+                // ones. A later request may follow a write that the index does not cover.
+                self.assign_index(index, |asked| {
+                    !fresh || asked.life == id.life && asked.number <= id.number
+                });
                 return Vec::new();
             }
             ReadResult::Busy => Refusal::Busy,
             ReadResult::NotLeader => Refusal::NotLeader { leader: None },
         };
+
+        // A refusal concerns only this request. The leader may still answer the others.
         self.silence = 0;
         let position = self.asked.iter().position(|question| question.id == id);
         let question = position.and_then(|position| self.asked.remove(position));
@@ -123,12 +138,10 @@ impl FollowerReads {
         tokens.into_iter().map(|token| Event::Refused { token, refusal }).collect()
     }
 
-    fn may_be_answered(&mut self, id: ReadId, index: Index, fresh: bool) {
-        let covers = |question: &Question| {
-            !fresh || question.id.life == id.life && question.id.number <= id.number
-        };
+    /// Gives the read index `index` to the oldest requests, as long as it `covers` them.
+    fn assign_index(&mut self, index: Index, covers: impl Fn(ReadId) -> bool) {
         let mut tokens = Vec::new();
-        while let Some(question) = self.asked.pop_front_if(|question| covers(question)) {
+        while let Some(question) = self.asked.pop_front_if(|question| covers(question.id)) {
             self.silence = 0;
             if tokens.is_empty() {
                 tokens = question.tokens;
@@ -136,6 +149,7 @@ impl FollowerReads {
                 tokens.extend(question.tokens);
             }
         }
+
         if !tokens.is_empty() {
             self.answered.push_back((index, tokens));
         }
@@ -173,8 +187,12 @@ impl FollowerReads {
     ) -> impl Iterator<Item = Event> + use<> {
         self.is_timed = false;
         self.silence = if self.asked.is_empty() { 0 } else { self.silence + 1 };
+
+        // A request sent just before the timer fired is not overdue. Only one that has seen the
+        // timer fire twice is resent.
         self.asks_again = self.asked.front().is_some_and(|question| question.is_old);
         self.asked.iter_mut().for_each(|question| question.is_old = true);
+
         let gives_up = self.silence >= timeout_heartbeats;
         gives_up.then(|| self.refuse(leader)).into_iter().flatten()
     }
@@ -197,6 +215,7 @@ impl FollowerReads {
 
     /// Refuses all reads, because the leader is lost.
     pub fn refuse(&mut self, leader: Option<NodeId>) -> impl Iterator<Item = Event> + use<> {
+        // The engine's timer keeps running, so its flag must survive the reset.
         let Self { waiting, asked, answered, .. } =
             core::mem::replace(self, Self { is_timed: self.is_timed, ..Self::default() });
         let answered = answered.into_iter().flat_map(|(_, tokens)| tokens);

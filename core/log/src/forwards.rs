@@ -70,6 +70,7 @@ impl Forwards {
         if self.size_bytes > bounds.max_forwarded_bytes {
             return Err(Refusal::Busy);
         }
+
         self.size_bytes += command.len() + OVERHEAD_BYTES;
         self.gathered.push_back((token, command));
         Ok(())
@@ -91,17 +92,25 @@ impl Forwards {
         if self.gathered.is_empty() {
             return None;
         }
+
+        // Numbers start again after a restart. A random lane keeps the leader from taking them for
+        // duplicates.
         let lane = *self.lane.get_or_insert_with(|| random.bits());
         let first = self.next;
-        let (mut commands, mut size_bytes) = (Vec::new(), 0);
+        let mut commands = Vec::new();
+        let mut size_bytes = 0;
+
+        // The first command is always taken, or one above `max_bytes` would never be sent.
         while let Some((_, command)) = self.gathered.front()
             && (commands.is_empty() || size_bytes + command.len() + OVERHEAD_BYTES <= max_bytes)
             && let Some((token, command)) = self.gathered.pop_front()
         {
             let cost = command.len() + OVERHEAD_BYTES;
+
             let number = self.next;
             self.unanswered.push_back(Unanswered { number, token, size_bytes: cost, age: 0 });
-            (self.next, size_bytes) = (number + 1, size_bytes + cost);
+            self.next = number + 1;
+            size_bytes += cost;
             commands.push(command);
         }
         Some((lane, first, commands))
@@ -117,11 +126,15 @@ impl Forwards {
         answers: Vec<Answer>,
         commit: Index,
     ) -> impl Iterator<Item = Event> + use<> {
-        let (mut refused, mut late) = (Vec::new(), Vec::new());
+        let mut refused = Vec::new();
+        let mut late = Vec::new();
+
+        // The numbers of another lane belong to other proposals.
         let answers = if self.lane == Some(lane) { answers } else { Vec::new() };
         for (number, answer) in (first..).zip(answers) {
             let position =
                 self.unanswered.binary_search_by_key(&number, |proposal| proposal.number);
+            // A proposal that is missing was answered before, or has timed out.
             let Some(proposal) =
                 position.ok().and_then(|position| self.unanswered.remove(position))
             else {
@@ -132,6 +145,7 @@ impl Forwards {
                 Ok(index) if index > commit => {
                     late.extend(self.placed.insert(index, proposal.token));
                 }
+                // The entry was reported without its token, so the user cannot get the result.
                 Ok(_) => late.push(proposal.token),
                 Err(refusal) => refused.push(Event::Refused { token: proposal.token, refusal }),
             }
@@ -227,14 +241,19 @@ impl Lanes {
     pub fn take(&mut self, peer: NodeId, lane: u64, first: u64, count: u64) -> bool {
         let used = self.used.entry(peer).or_default();
         let position = used.iter().rposition(|used_lane| used_lane.name == lane);
+
+        // One number per lane is enough to reject all duplicates. The price is that a message that
+        // was overtaken is rejected too, and its proposals time out.
         if position.is_some_and(|position| first < used[position].next) {
             return false;
         }
+
         match position {
             Some(position) => drop(used.remove(position)),
             None if used.len() >= MAX_LANES => drop(used.pop_front()),
             None => {}
         }
+
         used.push_back(Lane { name: lane, next: first.saturating_add(count) });
         true
     }
@@ -251,6 +270,8 @@ impl Lanes {
     ) -> impl Iterator<Item = Receipt> {
         let mut answers = core::mem::take(&mut self.answers);
         answers.extend(placed.map(|(forwarded, index)| (forwarded, Ok(index))));
+
+        // Sorting makes consecutive numbers of a lane adjacent, so that they share one message.
         answers.sort_by_key(|(forwarded, _)| *forwarded);
         let mut answers = answers.into_iter().peekable();
         core::iter::from_fn(move || {

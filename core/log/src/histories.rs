@@ -43,6 +43,7 @@ impl History {
         if index == self.base {
             return Some(self.base_chain);
         }
+
         let offset = index.0.checked_sub(self.base.0 + 1)?;
         self.chain.get(offset as usize).copied()
     }
@@ -95,7 +96,8 @@ impl Histories {
     /// # Errors
     /// A log held a different entry with the same index and epoch, or different entries before it.
     pub fn extend(&mut self, id: NodeId, batch: &Batch) -> Result<(), String> {
-        let (node, epoch) = (self.nodes.entry(id).or_default(), batch.epoch());
+        let node = self.nodes.entry(id).or_default();
+        let epoch = batch.epoch();
         node.last_epoch = epoch;
         let mut previous = *node.chain.last().unwrap_or(&node.base_chain);
         for (index, payload) in batch.iter() {
@@ -105,6 +107,9 @@ impl Histories {
             if self.entries.len() <= offset {
                 self.entries.resize_with(offset + 1, Vec::new);
             }
+
+            // The hash covers all earlier entries. One comparison therefore checks the whole prefix
+            // (Raft's Log Matching, figure 3).
             let known = &mut self.entries[offset];
             match known.iter().find(|(known, _)| *known == epoch) {
                 None => known.push((epoch, previous)),
@@ -124,6 +129,7 @@ impl Histories {
     /// # Errors
     /// The snapshot's last entry is not committed.
     pub fn rebase(&mut self, id: NodeId, base: Index) -> Result<(), String> {
+        // A snapshot holds only committed entries, so the log continues the committed chain.
         let chain = base.previous().map(|offset| self.committed.get(offset.0 as usize));
         let base_chain = match chain {
             None => 0,
@@ -133,7 +139,8 @@ impl Histories {
             }
         };
         let node = self.nodes.entry(id).or_default();
-        (node.base, node.base_chain) = (base, base_chain);
+        node.base = base;
+        node.base_chain = base_chain;
         node.chain.clear();
         Ok(())
     }
@@ -149,11 +156,14 @@ impl Histories {
         if batch.first() != node.delivered.next() {
             return Err(format!("{id} delivered {batch} after {}", node.delivered));
         }
+
         node.delivered = batch.last();
         for index in (batch.first().0..=batch.last().0).map(Index) {
             let Some(chain) = node.at(index) else {
                 return Err(format!("{id} delivered {index}, which its log lacks"));
             };
+
+            // The first report of an index defines the committed entry. All later ones must agree.
             match self.committed.get(index.0 as usize - 1) {
                 None => self.committed.push((chain, epoch)),
                 Some((committed, _)) if *committed == chain => {}
@@ -178,8 +188,10 @@ impl Histories {
     /// The last entry that was committed before `epoch`, if a node's log lacks it.
     #[must_use]
     pub fn lacks(&self, id: NodeId, epoch: Epoch) -> Option<Index> {
+        // Checking the last such entry is enough, because its hash covers the earlier ones.
         let offset = self.committed.iter().rposition(|(_, committed_in)| *committed_in < epoch)?;
-        let (last, expected) = (Index(offset as u64 + 1), self.committed[offset].0);
+        let last = Index(offset as u64 + 1);
+        let expected = self.committed[offset].0;
         let node = self.nodes.get(&id);
         let has = node.is_some_and(|node| last <= node.base || node.at(last) == Some(expected));
         (!has).then_some(last)

@@ -34,6 +34,8 @@ impl Lease {
     /// The guaranteed duration of a promise on a possibly slow clock, if it was made for `promised`
     /// on a possibly fast clock.
     fn certain(self, promised: Duration) -> Duration {
+        // In the worst case the promising clock runs at 100 + drift percent, and the leader's at
+        // 100 - drift percent.
         let drift = u32::from(self.max_drift_percent);
         promised * 100u32.saturating_sub(drift) / (100 + drift)
     }
@@ -77,7 +79,8 @@ pub struct Promises {
 impl Promises {
     /// Creates an empty set. `timing` gives the clock drift and the maximum duration of a promise.
     pub fn new(timing: &Timing) -> Self {
-        let (lease, lasting) = (timing.lease, timing.election_timeout_max());
+        let lease = timing.lease;
+        let lasting = timing.election_timeout_max();
         Self { lease, lasting, sent: VecDeque::new(), until: BTreeMap::new(), given_up: false }
     }
 
@@ -89,6 +92,7 @@ impl Promises {
     /// Records that a round was sent.
     pub fn asked(&mut self, round: u64, now: Instant) {
         if self.are_used() {
+            // A promise for an older round would already have expired.
             while self.sent.pop_front_if(|(_, sent)| now.since(*sent) > self.lasting).is_some() {}
             self.sent.push_back((round, now));
         }
@@ -102,8 +106,12 @@ impl Promises {
         let Ok(position) = self.sent.binary_search_by_key(&round, |(sent, _)| *sent) else {
             return;
         };
+
+        // The promise began at an unknown time between the round and its answer. Only the earliest
+        // such time is safe (Raft's thesis §6.4.1).
         let since = if rules.counts_from_send { self.sent[position].1 } else { now };
         let lasting = if rules.allows_for_drift { lease.certain(lasting) } else { lasting };
+
         let until = self.until.entry(node).or_insert(Instant::START);
         *until = (*until).max(since + lasting);
     }
@@ -115,6 +123,7 @@ impl Promises {
 
     /// The end of the lease, if a quorum has promised. The time may be in the past.
     pub fn end(&self, me: NodeId, quorum: &Quorum) -> Option<Instant> {
+        // The leader needs no promise from itself: it steps down before it votes for another node.
         let until = |node| {
             if node == me {
                 Some(Instant::from_nanos(u64::MAX))
@@ -122,8 +131,13 @@ impl Promises {
                 self.until.get(&node).copied()
             }
         };
-        let are_kept = self.are_used() && !self.given_up;
-        are_kept.then(|| quorum.reached(until).flatten()).flatten()
+        if !self.are_used() || self.given_up {
+            return None;
+        }
+
+        // Every election needs a vote from this quorum, so none succeeds before the first of its
+        // promises ends.
+        quorum.reached(until).flatten()
     }
 
     /// Discards all promises after a membership change.

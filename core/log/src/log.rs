@@ -61,14 +61,18 @@ impl Log {
     /// [`Corrupt`], if they leave a gap or their epoch is lower than the one before.
     pub fn replay(&mut self, batch: Batch, is_first: bool) -> Result<(), Corrupt> {
         let before = Index(batch.first().0 - 1);
+
+        // Compaction deleted the earlier records, so the log starts wherever the first one does.
         if is_first {
             *self = Self::after(EntryId { index: before, epoch: Epoch::default() });
         }
+
         self.truncate(batch.first());
         let last = self.last();
         if last.index != before || batch.epoch() < last.epoch {
             return Err(Corrupt(format!("entries {batch} do not follow the last entry {last}")));
         }
+
         self.append(batch);
         Ok(())
     }
@@ -83,6 +87,8 @@ impl Log {
             }
             self.base = snapshot;
         } else if self.base.epoch == Epoch::default() && self.base.index > Index::ZERO {
+            // No record gives the base's epoch, which consistency checks need. The first entry has
+            // a known epoch, and can be dropped because the snapshot covers it.
             self.compact(self.base.index.next());
         }
     }
@@ -114,9 +120,12 @@ impl Log {
         if index == self.base.index {
             return Some(self.base.epoch);
         }
+
         if index < self.base.index || index > self.evicted.index {
             return self.runs.at(index).map(Batch::epoch);
         }
+
+        // The entry is evicted. It belongs to the last epoch that began at or before it.
         let after = self.epochs.partition_point(|begin| begin.index <= index);
         Some(self.epochs[after - 1].epoch)
     }
@@ -139,6 +148,8 @@ impl Log {
     /// Removes the entries from `from` on.
     pub fn truncate(&mut self, from: Index) {
         self.runs.truncate(from);
+
+        // A truncation among the evicted entries must also shorten the list of their epochs.
         if let Some(index) = from.previous()
             && (self.base.index..self.evicted.index).contains(&index)
         {
@@ -152,12 +163,15 @@ impl Log {
     pub fn compact(&mut self, to: Index) {
         let Some(epoch) = self.epoch_at(to) else { return };
         self.base = EntryId { epoch, index: to };
+
+        // Some evicted entries remain, and with them the epoch that contains the new base.
         if to < self.evicted.index {
             while self.epochs.get(1).is_some_and(|begin| begin.index <= to) {
                 self.epochs.pop_front();
             }
             return;
         }
+
         self.evicted = self.base;
         self.epochs.clear();
         self.runs.compact(to);
@@ -199,6 +213,8 @@ impl Log {
         let epoch = self.epoch_at(index)?;
         let begins =
             |position: usize| self.epochs.get(position).filter(|begin| begin.epoch == epoch);
+        // Epochs never decrease along the log, so binary searches work: first among the evicted
+        // entries, then in memory.
         let position = self.epochs.partition_point(|begin| begin.epoch < epoch);
         let first = match begins(position) {
             Some(begin) => Some(begin.index.max(self.base.index.next())),

@@ -39,6 +39,7 @@ impl Members {
     /// The memberships that may be in force: the newest, and while its entry is not committed, the one
     /// before it.
     pub fn possible(&self, commit: Index) -> impl Iterator<Item = &Arc<Membership>> {
+        // Members change one step at a time, so only the newest entry can still be replaced.
         let is_settled = self.since() <= commit;
         self.known.iter().rev().take(if is_settled { 1 } else { 2 }).map(|(_, members)| members)
     }
@@ -95,6 +96,9 @@ impl Members {
     ) -> Result<Membership, Refusal> {
         let next = self.current().changed(changes).map_err(Refusal::BadChange)?;
         let holds_log = |node: &NodeId| !next.is_arbiter(*node);
+
+        // A lagging new voter is counted in the majority but cannot acknowledge new entries, so
+        // commits could stall until it catches up.
         let comes = |node: &NodeId| !self.quorum.contains(*node) && holds_log(node);
         for node in next.quorum().incoming().iter().filter(comes) {
             let standing = standing(node);
@@ -103,6 +107,8 @@ impl Members {
                 return Err(Refusal::NotCaughtUp { node, behind: last.0.saturating_sub(matched) });
             }
         }
+
+        // A change whose quorum does not respond would stop the group, and could not be undone.
         let answers =
             |node| node == leader || standing(node).is_some_and(|standing| standing.is_heard);
         if !next.quorum().is_quorum(|node| holds_log(&node) && answers(node)) {
@@ -121,9 +127,12 @@ impl Members {
     /// changed.
     pub fn truncate(&mut self, from: Index) -> bool {
         let before = self.known.len();
+
+        // The first membership comes from a snapshot or the founders, and is never replaced.
         while self.known.len() > 1 && self.since() >= from {
             self.known.pop_back();
         }
+
         let fell_back = self.known.len() < before;
         if fell_back {
             self.decide();
@@ -148,6 +157,8 @@ impl Members {
     }
 
     fn decide(&mut self) {
+        // With both majorities required, neither the old nor the new members can decide alone (Raft
+        // §6).
         let quorum = self.current().quorum();
         self.quorum = if self.both { quorum } else { Quorum::of(quorum.incoming().clone()) };
     }

@@ -43,7 +43,8 @@ pub fn narrate<E: Scripted>(
     words: &Words,
     stored: Index,
 ) {
-    let (node, status) = (scene.node, scene.after.status());
+    let node = scene.node;
+    let status = scene.after.status();
     let leads = status.role == Role::Leader;
     for effect in scene.effects {
         match effect {
@@ -55,6 +56,8 @@ pub fn narrate<E: Scripted>(
                 }
             }
             Effect::Emit { event: Event::Committed { batch, .. }, .. } if leads => {
+                // The status shows only each follower's prefix. Multi-Paxos also counts values
+                // after a gap, so the majority cannot always be named.
                 let holders = holders(&status, stored, status.commit);
                 let is_known = status.members.quorum().is_quorum(|node| holders.contains(&node));
                 let why = if is_known {
@@ -73,6 +76,7 @@ pub fn narrate<E: Scripted>(
             _ => {}
         }
     }
+
     if let Input::TaskDone { output: Output::Snapshot { index, .. }, .. } = scene.input {
         narrative.action(node, format!("replaced the entries up to {index} with a snapshot"));
     }
@@ -115,17 +119,19 @@ pub fn cut<'a, E: Scripted>(
     if scene.before.status().last < first {
         return;
     }
+
     let mut gone = Vec::new();
     for old in scene.before.entries() {
-        let is_gone = |(index, payload): &(Index, &Payload)| {
-            *index >= first
-                && new(*index).map_or(!words.stands_alone, |(epoch, new)| {
-                    new != *payload || !words.stands_alone && epoch != old.epoch()
-                })
+        let is_gone = |(index, payload): &(Index, &Payload)| match new(*index) {
+            _ if *index < first => false,
+            Some((_, new)) if words.stands_alone => new != *payload,
+            Some((epoch, new)) => new != *payload || epoch != old.epoch(),
+            None => !words.stands_alone,
         };
         let spell = |(index, payload)| one::<E>(index, old.epoch(), payload);
         gone.extend(old.iter().filter(is_gone).map(spell));
     }
+
     if let (Some(first), Some(last)) = (gone.first(), gone.last()) {
         narrative.repeated(scene.node, "discarded", (first.clone(), last.clone()), words.never);
     }

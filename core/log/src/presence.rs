@@ -51,6 +51,8 @@ impl Presence {
 
     /// Whether the follower responded in the current or the previous quorum check interval.
     pub fn is_responsive(&self) -> bool {
+        // A check clears `responded`. Without the previous interval, every follower would seem
+        // silent right after it.
         self.responded || self.responded_before
     }
 

@@ -68,6 +68,7 @@ impl Proposals {
         if self.gathered.is_empty() {
             return None;
         }
+
         let mut count = self.gathered.len();
         if self.gathered_bytes > max_bytes {
             let mut size_bytes = 0;
@@ -75,10 +76,15 @@ impl Proposals {
                 size_bytes += payload.size_bytes();
                 size_bytes <= max_bytes
             });
+
+            // A command above `max_bytes` gets a batch of its own, or it would block the queue.
             count = fitting.count().max(1);
         }
-        let (appended, placed) = (&mut self.appended, &mut self.placed);
+
+        let appended = &mut self.appended;
+        let placed = &mut self.placed;
         let entries = self.gathered.drain(..count).zip(first.0..);
+
         // An iterator of known length: the entries are moved once, to where they stay.
         let payloads: Arc<[Payload]> = entries
             .map(|((owner, payload), index)| {
@@ -89,6 +95,7 @@ impl Proposals {
                 payload
             })
             .collect();
+
         let batch = Batch::new(first, epoch, payloads);
         self.gathered_bytes -= batch.size_bytes();
         Some(batch)

@@ -85,6 +85,7 @@ impl Reads {
         if self.len >= max_pending {
             return Err(Refusal::Busy);
         }
+
         self.waiting.tokens.push(token);
         self.len += 1;
         Ok(())
@@ -103,6 +104,8 @@ impl Reads {
         if self.len >= max_pending {
             return Err(ReadResult::Busy);
         }
+
+        // An answer covers the earlier requests of the same run, so only the newest is kept.
         let same = |(asker, asked): &&mut (NodeId, ReadId)| *asker == node && asked.life == id.life;
         if let Some((_, asked)) = self.waiting.nodes.iter_mut().find(same) {
             asked.number = asked.number.max(id.number);
@@ -133,6 +136,8 @@ impl Reads {
         if self.waiting.is_empty() {
             return None;
         }
+
+        // Reads never join a round in progress, whose confirmations may be older than they are.
         self.newest += 1;
         let readers = core::mem::take(&mut self.waiting);
         self.rounds.push_back(Round { number: self.newest, index, readers });
@@ -165,6 +170,8 @@ impl Reads {
     /// Answers the reads of round `confirmed`, which a majority has confirmed, and of earlier
     /// rounds.
     pub fn confirmed(&mut self, confirmed: u64) -> impl Iterator<Item = ReadAnswer> {
+        // A later round also started after the reads of earlier rounds arrived, so it confirms
+        // them.
         let count = self.rounds.partition_point(|round| round.number <= confirmed);
         self.len -= self.rounds.range(..count).map(|round| round.readers.len()).sum::<usize>();
         self.rounds.drain(..count).flat_map(|round| round.readers.at(round.index))

@@ -48,11 +48,15 @@ impl Runs {
     pub fn run_from(&self, from: Index, max_bytes: usize) -> Option<Batch> {
         let batch = self.at(from)?;
         let run = batch.slice(from..=batch.last())?.head(max_bytes);
-        let (mut last, mut size_bytes) = (run.last(), run.size_bytes());
+        let mut last = run.last();
+        let mut size_bytes = run.size_bytes();
+
+        // A membership entry is recognised only in a batch of its own.
         let is_alone = |batch: &Batch| batch.members().is_some();
         if last < batch.last() || is_alone(&run) {
             return Some(run);
         }
+
         let more = self.reaching(last.next()).take_while(|batch| {
             size_bytes += batch.size_bytes();
             let follows = batch.first() == last.next() && batch.epoch() == run.epoch();
@@ -63,6 +67,7 @@ impl Runs {
         if more.is_empty() {
             return Some(run);
         }
+
         let payloads = core::iter::once(&run).chain(more).flat_map(Batch::payloads);
         Some(Batch::new(from, run.epoch(), payloads.cloned().collect::<Vec<_>>()))
     }
@@ -86,9 +91,14 @@ impl Runs {
     /// Inserts a batch, replacing any entries at the same indices.
     pub fn put(&mut self, batch: Batch) {
         self.size_bytes += batch.size_bytes();
+
+        // Nearly every batch is appended at the end.
         if self.last().is_none_or(|last| last.last() < batch.first()) {
             return self.batches.push_back(batch);
         }
+
+        // Only the first overlapping batch can reach out in front, and only the last one behind.
+        // These parts are kept.
         let mut position = self.position(batch.first());
         let mut before = None;
         while let Some(old) = self.batches.get(position).filter(|old| old.first() <= batch.last()) {
@@ -105,6 +115,7 @@ impl Runs {
                 break;
             }
         }
+
         if let Some(front) = before {
             self.batches.insert(position, front);
             position += 1;
@@ -147,7 +158,11 @@ impl Runs {
     /// where nearly all lookups are. A full binary search would cause cache misses.
     fn position(&self, index: Index) -> usize {
         let count = self.batches.len();
-        let (mut low, mut high, mut step) = (0, count, 1);
+        let mut low = 0;
+        let mut high = count;
+        let mut step = 1;
+
+        // Doubling steps from the end find a short range, which the binary search then narrows.
         while step <= count {
             if self.batches[count - step].last() < index {
                 low = count - step + 1;
@@ -156,6 +171,7 @@ impl Runs {
             high = count - step;
             step *= 2;
         }
+
         while low < high {
             let middle = low.midpoint(high);
             if self.batches[middle].last() < index {

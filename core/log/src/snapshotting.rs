@@ -123,6 +123,7 @@ impl Snapshotting {
                 self.ask();
                 true
             }
+            // A new snapshot would equal the last one. Only dropping the kept entries frees space.
             Cause::Asked if behind.applied > Index::ZERO && self.running.is_none() => {
                 return Wanted::Checkpoint;
             }
@@ -145,7 +146,10 @@ impl Snapshotting {
             max_entries = max_entries.saturating_mul(2);
             max_bytes = max_bytes.midpoint(self.bounds.max_log_bytes);
         }
+
         let entries = behind.entries();
+
+        // Without newly applied entries, a snapshot would cover no more than the last one.
         entries >= max_entries || entries > 0 && behind.fresh_bytes >= max_bytes
     }
 
@@ -188,10 +192,15 @@ impl Snapshotting {
     ) -> Option<Built> {
         self.running.take_if(|running| *running == task)?;
         let was_asked = core::mem::take(&mut self.is_asked);
+
+        // An immediate retry would probably fail too, and each attempt writes the whole state.
         if built.is_none() {
             self.not_before = Index(behind.applied.0 + behind.entries() / 2 + 1);
         }
+
         let (index, blob) = built?;
+
+        // A newer snapshot may have been installed while this one was built.
         (index > behind.covered()).then_some(Built { index, blob, was_asked })
     }
 }

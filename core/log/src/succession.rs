@@ -45,6 +45,8 @@ impl Successor {
     /// an up-to-date member, then a higher priority, then a longer log.
     pub fn best(successors: impl Iterator<Item = Self>, last: Index) -> Option<NodeId> {
         let responsive = successors.filter(|successor| successor.standing.is_heard);
+
+        // Proposals wait until the successor has caught up, so progress ranks above priority.
         let best = responsive.max_by_key(|Self { priority, standing, .. }| {
             let is_up_to_date = standing.caught_up || standing.matched == last;
             (is_up_to_date, *priority, standing.matched)
@@ -81,6 +83,7 @@ impl Transfer {
         if under_way.is_some_and(Self::is_asked) {
             return Err(Refusal::Busy);
         }
+
         let chosen = match named {
             Some(named) => successors.any(|successor| successor.node == named).then_some(named),
             None => Successor::best(successors, last),
@@ -202,18 +205,29 @@ impl Takeover {
         transfer: Option<&Transfer>,
     ) -> Option<NodeId> {
         let Some(TakeoverTarget { node, above }) = target else {
-            (self.target, self.heartbeats) = (None, 0);
+            self.target = None;
+            self.heartbeats = 0;
             return None;
         };
+
+        // The wait must be uninterrupted, so that an unstable voter does not take over.
         if self.target != Some(node) {
-            (self.target, self.heartbeats) = (Some(node), 0);
+            self.target = Some(node);
+            self.heartbeats = 0;
         }
+
         self.heartbeats += 1;
+
+        // Voters of even higher priority get time to catch up, so that leadership moves only once.
         let wait = (wait * (1 + above)) << self.failures.min(MAX_DOUBLINGS);
         if self.heartbeats < wait || transfer.is_some() {
             return None;
         }
+
         self.heartbeats = 0;
+
+        // The attempt counts as failed in advance. If it succeeds, this state ends with the
+        // leadership.
         self.failures += 1;
         Some(node)
     }

@@ -52,21 +52,28 @@ impl Written {
     /// Counts a record with these entries, which replace the log from their first index on.
     pub fn entries(&mut self, batch: &Batch) {
         self.count += 1;
-        let (before, last, size_bytes) =
-            (Index(batch.first().0 - 1), batch.last(), batch.size_bytes());
+        let before = Index(batch.first().0 - 1);
+        let last = batch.last();
+        let size_bytes = batch.size_bytes();
+
+        // Replaced entries stay on disk, but no longer count as held by their records.
         for stretch in self.stretches.iter_mut().rev().take_while(|stretch| stretch.last > before) {
             stretch.last = before;
         }
+
+        // Joining records keeps the map small when batches are small.
         let max_bytes = self.max_stretch_bytes;
         match self.stretches.back_mut() {
             Some(stretch)
                 if (stretch.first..=stretch.last).contains(&before)
                     && stretch.size_bytes + size_bytes <= max_bytes =>
             {
-                (stretch.last, stretch.size_bytes) = (last, stretch.size_bytes + size_bytes);
+                stretch.last = last;
+                stretch.size_bytes += size_bytes;
             }
             Some(_) | None => {
-                let (number, first) = (self.count, batch.first());
+                let number = self.count;
+                let first = batch.first();
                 self.stretches.push_back(Stretch { number, first, last, size_bytes });
             }
         }
@@ -84,6 +91,8 @@ impl Written {
     /// entries that it covers. Returns how many of the newest records a checkpoint must keep, and
     /// the last dropped entry, if any.
     pub fn keep(&mut self, index: Index, keep_bytes: usize) -> (u64, Option<Index>) {
+        // A checkpoint keeps a suffix of the records, so only stretches at the front can be
+        // dropped.
         let covered = self.stretches.iter().take_while(|stretch| stretch.last <= index);
         let mut size_bytes: usize = covered.map(|stretch| stretch.size_bytes).sum();
         let mut given_up = None;
@@ -93,10 +102,13 @@ impl Written {
             size_bytes -= stretch.size_bytes;
             given_up = Some(stretch.last);
         }
+
         // A replay cannot start at a stretch that was replaced entirely, because that stretch
         // precedes its replacement.
         while self.stretches.pop_front_if(|stretch| stretch.last < stretch.first).is_some() {}
-        (self.stretches.front().map_or(0, |stretch| self.count + 1 - stretch.number), given_up)
+
+        let keeps = self.stretches.front().map_or(0, |stretch| self.count + 1 - stretch.number);
+        (keeps, given_up)
     }
 
     /// Bytes of entries in records that reach beyond `index`.
@@ -108,13 +120,17 @@ impl Written {
     /// The first and last of the records that hold the entries from `from` on, about `max_bytes` of them.
     pub fn holding(&self, from: Index, max_bytes: usize) -> Option<(u64, u64)> {
         let position = self.stretches.partition_point(|stretch| stretch.last < from);
-        let (mut size_bytes, mut end) = (0, position);
+        let mut size_bytes = 0;
+        let mut end = position;
+
+        // The first stretch is read even if it exceeds the limit, or the reader could not advance.
         while let Some(stretch) = self.stretches.get(end)
             && (end == position || size_bytes + stretch.size_bytes <= max_bytes)
         {
             size_bytes += stretch.size_bytes;
             end += 1;
         }
+
         let last = self.stretches.get(end).map_or(self.count, |next| next.number - 1);
         self.stretches.get(position).map(|stretch| (stretch.number, last))
     }

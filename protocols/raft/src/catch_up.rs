@@ -72,13 +72,15 @@ impl<R: Rules> Raft<R> {
         let log = &self.state.log;
         let commit = self.state.replica.commit;
         if let Some((_, from)) = better.filter(|(last, _)| *last > log.last()) {
+            // The logs may diverge anywhere after the commit index, so that is the fallback.
             let epoch = log.epoch_at(commit).expect("committed entries are in the log");
             self.pull_behind(context, from, EntryId { index: commit, epoch });
         }
     }
 
     fn pull_behind(&self, context: &mut Context<'_, Self>, from: NodeId, shared: EntryId) {
-        let (term, last) = (self.state.term(), self.state.log.last());
+        let term = self.state.term();
+        let last = self.state.log.last();
         context.send(from, Message::Pull { term, last, shared });
     }
 
@@ -91,11 +93,14 @@ impl<R: Rules> Raft<R> {
         shared: EntryId,
     ) {
         let log = &self.state.log;
+
+        // A shared entry implies a shared prefix (Log Matching). The later of the two saves more.
         let held = [last, shared].into_iter().find(|entry| log.holds(*entry));
         let Some(previous) = held.filter(|_| !self.has_live_leader(context.now())) else { return };
         let entries = piece(&self.state, previous.index.next());
         if !entries.is_empty() {
-            let (term, last) = (self.state.term(), log.last());
+            let term = self.state.term();
+            let last = log.last();
             context.send(from, Message::Pulled { term, previous, entries, last });
         }
     }
@@ -110,29 +115,41 @@ impl<R: Rules> Raft<R> {
         entries: Vec<Batch>,
         last: EntryId,
     ) {
+        // A follower's log belongs to its leader. A candidate must keep the log that its voters
+        // compared (§5.4.1).
         let is_waiting = match &self.role {
             Role::Follower(follower) => follower.leader.is_none(),
             Role::Candidate(candidate) => candidate.phase == Phase::PreVotes,
             Role::Leader(_) => false,
         };
+
+        // The comparison is repeated for each piece, because a leader may have extended this log
+        // since the request.
         let is_better =
             last > self.state.log.last() || !self.state.rules().catch_up_on_better_log_only();
         if !is_waiting || !is_better || !self.state.log.holds(previous) {
             return;
         }
+
         let mut end = previous;
         for batch in entries {
             end = EntryId { epoch: batch.epoch(), index: batch.last() };
             let Some(new_entries) = self.state.log.lacking(&batch) else { continue };
+
+            // No correct node's log conflicts with a committed entry.
             if new_entries.first() <= self.state.replica.commit {
                 return;
             }
+
+            // This term's leader may believe that this node holds the entries about to be removed.
+            // In a later term, its heartbeats are rejected.
             let cuts = new_entries.first() <= self.state.log.last().index;
             if cuts && self.state.rules().new_term_before_cut() {
                 self.enter(context, self.state.term().next());
             }
             self.state.store(context, new_entries);
         }
+
         if end < last {
             self.pull_behind(context, from, end);
         } else if self.state.may_lead() {
@@ -149,10 +166,12 @@ fn piece<R: Rules>(state: &State<R>, first: Index) -> Vec<Batch> {
     if first <= state.log.evicted().index {
         return entries;
     }
+
     for batch in state.log.range(first, state.log.last().index) {
         if !entries.is_empty() && batch.size_bytes() > room {
             break;
         }
+
         let head = batch.head(room);
         let is_whole = head.last() == batch.last();
         room = room.saturating_sub(head.size_bytes());

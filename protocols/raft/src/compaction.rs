@@ -22,6 +22,9 @@ impl<R: Rules> State<R> {
     fn write_checkpoint_with(&mut self, context: &mut Context<'_, R>, keep_log_bytes: usize) {
         let index = self.replica.snapshot_id().index;
         let keeps = self.log.compact(&mut self.replica, keep_log_bytes);
+
+        // The checkpoint names the members as of the snapshot. Later changes may still be replaced,
+        // and are replayed from their entries (§7).
         let members = self.replica.members.at(index).clone();
         let checkpoint =
             Checkpoint { hard: self.hard, members, snapshot: self.replica.snapshot, keeps };

@@ -17,6 +17,7 @@ impl<R: Rules> Raft<R> {
     /// timeout, or that holds its lease promise. Always true on a leader, which steps down when no
     /// majority responds (thesis §6.2).
     pub(crate) fn has_live_leader(&self, now: Instant) -> bool {
+        // A lease promise binds the node in every role, even after its link broke (thesis §6.4.1).
         let is_bound = !self.state.replica.bound_for(now).is_zero();
         is_bound
             || match &self.role {
@@ -45,11 +46,17 @@ impl<R: Rules> Raft<R> {
     ) {
         let is_up_to_date = self.state.is_up_to_date(last);
         let has_live_leader = self.has_live_leader(context.now());
+
+        // A node that lost only its own link gets no majority here, so it never raises its term and
+        // cannot depose the leader when it returns (thesis §9.6).
         if term > self.state.term() && is_up_to_date && !has_live_leader {
             context.send_now(from, Message::PreVoteReply { term, granted: true, better: None });
         } else {
+            // Without a leader, no other node would bring the candidate up to date. The last entry
+            // invites it to pull from here (`catch_up.rs`).
             let is_better = !is_up_to_date && !has_live_leader;
-            let (term, better) = (self.state.term(), is_better.then(|| self.state.log.last()));
+            let term = self.state.term();
+            let better = is_better.then(|| self.state.log.last());
             context.send(from, Message::PreVoteReply { term, granted: false, better });
         }
     }
@@ -65,8 +72,15 @@ impl<R: Rules> Raft<R> {
     ) {
         let HardState { term, vote } = self.state.hard;
         let rules = self.state.rules();
+
+        // One vote per term allows only one majority (§5.2). The same candidate may ask again.
         let is_free = vote.is_none_or(|vote| vote == from) || !rules.one_vote_per_term();
+
+        // A leader gives up its lease before it asks a successor to campaign.
         let may_vote = transfer || self.state.replica.bound_for(context.now()).is_zero();
+
+        // Every majority includes a holder of each committed entry. That voter refuses a log
+        // without the entry, so the winner has them all (§5.4.1).
         let granted = is_free && may_vote && self.state.is_up_to_date(last);
         if granted {
             let hard = HardState { term, vote: Some(from) };
@@ -75,10 +89,15 @@ impl<R: Rules> Raft<R> {
             } else if vote != Some(from) {
                 self.state.set_hard(context, hard);
             }
+
+            // Only a granted vote restarts the timer (figure 2). Otherwise a candidate that cannot
+            // win could keep a better one from campaigning.
             if let Role::Follower(follower) = &self.role {
                 follower.wait(&self.state, context);
             }
         }
+
+        // The reply is held until the vote is durable, or a restarted node could vote twice.
         context.send(from, Message::VoteReply { term, granted });
     }
 
@@ -92,6 +111,7 @@ impl<R: Rules> Raft<R> {
         granted: bool,
         better: Option<EntryId>,
     ) {
+        // A pre-vote promises nothing, so a late one must not count as a vote.
         if let Role::Candidate(candidate) = &mut self.role
             && candidate.phase == phase
         {
@@ -126,9 +146,12 @@ impl<R: Rules> Raft<R> {
         if let Role::Candidate(Candidate { better, .. }) = self.role {
             self.pull(context, better);
         }
+
         let bound = self.state.replica.bound_for(context.now());
         let becomes = match &mut self.role {
             Role::Leader(leader) => leader.check_quorum(&self.state, context),
+            // A campaign includes a vote for itself, which the lease promise forbids. The random
+            // delay separates followers whose promises end together (§5.2).
             Role::Follower(_) | Role::Candidate(_) if !bound.is_zero() => {
                 let later = self.state.config.timing.election_timeout_min() / 2;
                 let timeout = context.random().duration(bound, bound + later);
@@ -142,6 +165,7 @@ impl<R: Rules> Raft<R> {
                 if let Some(transfer) = follower.requests.transfer.take() {
                     context.emit_all_now(transfer.end(None));
                 }
+
                 // This node may have been removed, and its last known leader may be out of date.
                 Becomes::Follower { leader: None }
             }

@@ -35,21 +35,26 @@ impl<R: Rules> Raft<R> {
         if known.is_empty() {
             return Err(NothingToRecover::NoGroup);
         }
+
         let me =
             known.member(config.part.node).cloned().unwrap_or(Member::founder(config.part.node));
         if !config.part.is_this_incarnation(&me) {
             return Err(NothingToRecover::NoMember);
         }
+
+        // The survivor must be able to elect itself, even if it was a learner or had priority 0.
         let alone = Membership::new([Member {
             seat: MemberRole::Voter,
             priority: me.priority.max(1),
             ..me
         }])
         .expect("a single voter is a valid membership");
+
         let term = Epoch(hard.term.0 + TERM_LEAP);
         let hard = HardState { term, vote: None };
         let payload = Payload::Members(Arc::new(alone));
         let batch = Batch::new(log.last().index.next(), hard.term, vec![payload]);
+
         self.state.set_hard(context, hard);
         self.state.store(context, batch);
         Ok(())

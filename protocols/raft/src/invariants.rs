@@ -105,6 +105,7 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
                 _ => {}
             }
         }
+
         self.leads(step.node, step.after, sometimes)?;
         self.leads_alone(step)
     }
@@ -132,6 +133,8 @@ impl<R: Rules> synod_engine::Invariants<Raft<R>> for Invariants {
         self.histories.delivered_to(node, engine.state.replica.commit);
         let known = self.nodes.entry(node).or_default();
         known.leads = None;
+
+        // Only a later term's leader, or a pull in a later term, may shorten an acknowledged log.
         let (term, last) = known.acknowledged;
         if (engine.state.term(), log.last().index) < (term, last) {
             let detail =
@@ -184,6 +187,7 @@ impl Invariants {
         if other == candidate {
             return Ok(());
         }
+
         let detail = format!("{node} votes for {candidate} and {other} in term {term}");
         Err(violation("One Vote Per Term")(detail))
     }
@@ -205,17 +209,22 @@ impl Invariants {
                 sometimes.reached("a pull cut entries");
             }
         }
+
         let term = after.state.term();
         if replaces && matches!(after.role, Role::Leader(_)) && node.leads == Some(term) {
             let detail = format!("{id} leads term {term} and replaces {batch}");
             return Err(violation("Leader Append-Only")(detail));
         }
+
         if let Some(members) = batch.members()
             && core::mem::replace(&mut node.joint, members.is_joint())
             && !members.is_joint()
         {
             sometimes.reached("joint change left");
         }
+
+        // A log that ends before the committing term was not counted for that commit, and may still
+        // lose the entry (`catch_up.rs`).
         let newest = self.histories.last_epoch(id);
         let is_older = |(_, committed_in): &(Index, Term)| *committed_in <= newest;
         let (acknowledged_in, acknowledged) = node.acknowledged;
@@ -224,11 +233,13 @@ impl Invariants {
                 format!("{id} replaces {acknowledged}, which it acknowledged in term {term}");
             return Err(violation("Acknowledged Entries Stay")(detail));
         }
+
         let lost = self.histories.committed_from(id, batch.first()).find(is_older);
         if let Some((index, _)) = lost {
             let detail = format!("{id} replaces the committed entry {index}");
             return Err(violation("Committed Entries Stay")(detail));
         }
+
         self.histories.cut(id, batch.first());
         self.histories.extend(id, batch).map_err(violation("Log Matching"))
     }
@@ -251,7 +262,8 @@ impl Invariants {
                 if *later > state.term()
                     && leader.requests.promises.hold(state.me(), state.quorum(), step.now) =>
             {
-                let (id, term) = (step.node, state.term());
+                let id = step.node;
+                let term = state.term();
                 let detail =
                     format!("{id} holds a lease in term {term}, and {other} leads {later}");
                 Err(violation("Lease Safety")(detail))
@@ -274,6 +286,7 @@ impl Invariants {
         if before == leads {
             return Ok(());
         }
+
         if before == Some(term) {
             sometimes.reached(if after.state.replica.is_voter() {
                 "leader steps down without a majority"
@@ -281,6 +294,7 @@ impl Invariants {
                 "removed leader steps down"
             });
         }
+
         let Some(term) = leads else { return Ok(()) };
         sometimes.reached("leader elected");
         let members = after.state.replica.members.current();
@@ -288,14 +302,17 @@ impl Invariants {
         if arbiters.any(|member| self.votes.get(&(term, member.node)) == Some(&id)) {
             sometimes.reached("an arbiter's vote counted");
         }
+
         if after.state.log.last().index.0 > after.state.replica.commit.0 + 1 {
             sometimes.reached("election under load");
         }
+
         let other = *self.leaders.entry(term).or_insert(id);
         if other != id {
             let detail = format!("{id} and {other} both lead term {term}");
             return Err(violation("Election Safety")(detail));
         }
+
         match self.histories.lacks(id, term) {
             None => Ok(()),
             Some(last) => {

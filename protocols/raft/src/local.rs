@@ -53,18 +53,22 @@ impl<R: Rules> Raft<R> {
     /// Handles the first input of a run. In a new cluster, the initial voters become the first
     /// record.
     pub(crate) fn start(&mut self, context: &mut Context<'_, Self>) {
+        // After the first run, the log decides the membership, whatever the configuration says.
         let is_new = self.state.has_no_record();
         if let Some(voters) = self.state.config.part.initial_voters.as_ref().filter(|_| is_new) {
             let founders = Arc::new(Membership::founded_by(voters));
             self.state.replica.members.rebase(Index::ZERO, founders);
             self.state.write_checkpoint(context);
         }
+
         self.state.begin(context.now());
         self.state.replica.emit_restored(context);
         self.state.log.commit_recalled(&mut self.state.replica, context);
         if let Role::Follower(follower) = &self.role {
             follower.wait(&self.state, context);
         }
+
+        // A single voter has no leader to wait for, and no competitor.
         let is_free = self.state.replica.bound_for(context.now()).is_zero();
         if is_free && self.state.may_lead() && self.state.replica.other_voters().next().is_none() {
             self.become_(context, Becomes::Candidate(Campaign::PreVote));
@@ -106,7 +110,7 @@ impl<R: Rules> Raft<R> {
                 leader.requests.propose(&self.state.replica, context, token, command);
             }
             (Role::Leader(leader), Request::Read) => {
-                leader.requests.read(&self.state.replica, context, token)
+                leader.requests.read(&self.state.replica, context, token);
             }
             (Role::Leader(leader), Request::Change(changes)) => {
                 leader.change(&mut self.state, context, token, &changes);

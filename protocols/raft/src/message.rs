@@ -279,6 +279,8 @@ impl Message {
     pub(crate) fn is_well_formed(&self) -> bool {
         match self {
             Self::Append { term, previous, entries: Some(entries), .. } => {
+                // Terms never decrease along a log, and no entry is newer than the leader that
+                // sends it.
                 entries.first().previous() == Some(previous.index)
                     && (previous.epoch..=*term).contains(&entries.epoch())
             }
@@ -296,6 +298,7 @@ impl Message {
             Self::TimeoutNow { term, last }
             | Self::Rest { term, last }
             | Self::Vote { term, last, .. } => last.epoch <= *term,
+            // A pre-vote names the next term, which has no entries yet.
             Self::PreVote { term, last } => last.epoch < *term,
             Self::ReadIndexReply { result: ReadResult::Index(index), .. } => *index < LAST_INDEX,
             Self::Pull { term, last, shared } => {
@@ -319,6 +322,8 @@ impl Message {
 
 impl synod_engine::Message for Message {
     fn class(&self) -> Class {
+        // Entries and snapshots have their own lanes, so that heartbeats and votes never wait
+        // behind them. `Forwarded` shares the lane of the entries, which must not overtake it.
         match self {
             Self::Append { .. }
             | Self::AppendReply { .. }

@@ -32,6 +32,7 @@ impl<R: Rules> Narrate for Raft<R> {
             Input::Timer(Timer::Heartbeat) => narrative.heartbeat(),
             _ => {}
         }
+
         role_changed(scene, narrative);
         campaigned(scene, narrative);
         synod_log::narrate(scene, narrative, &WORDS, stored(scene.after));
@@ -50,7 +51,8 @@ fn stored<R: Rules>(raft: &Raft<R>) -> Index {
 fn started<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative) {
     let state = &scene.before.state;
     if !state.has_no_record() {
-        let (hard, last) = (state.hard, state.log.last());
+        let hard = state.hard;
+        let last = state.log.last();
         let vote = hard.vote.map_or_else(String::new, |vote| format!(", a vote for {vote}"));
         let what = format!(
             "restarted from disk with term {}{vote} and a log that ends with {last}",
@@ -76,7 +78,8 @@ fn received<R: Rules>(
         Message::PreVote { term, last } => {
             let is_granted =
                 matches!(answers.next(), Some(Message::PreVoteReply { granted: true, .. }));
-            let why = refusal(after, from, *term, after.state.term() >= *term, *last);
+            let is_late = after.state.term() >= *term;
+            let why = refusal(after, from, *term, is_late, *last);
             let yes = format!("agreed to vote for {from} if asked");
             let no = format!("refused {from} a pre-vote because {why}");
             narrative.action(*node, if is_granted { yes } else { no });
@@ -84,7 +87,8 @@ fn received<R: Rules>(
         Message::Vote { term, last, .. } => {
             let is_granted =
                 matches!(answers.next(), Some(Message::VoteReply { granted: true, .. }));
-            let why = refusal(after, from, *term, after.state.term() > *term, *last);
+            let is_late = after.state.term() > *term;
+            let why = refusal(after, from, *term, is_late, *last);
             let yes = format!("voted for {from} in term {term}");
             let no = format!("refused {from} a vote in term {term} because {why}");
             narrative.action(*node, if is_granted { yes } else { no });
@@ -128,7 +132,8 @@ fn refusal<R: Rules>(
     is_late: bool,
     last: EntryId,
 ) -> String {
-    let (hard, own) = (voter.state.hard, voter.state.log.last());
+    let hard = voter.state.hard;
+    let own = voter.state.log.last();
     match (&voter.role, hard.vote) {
         _ if is_late => format!("term {} has already begun", hard.term),
         (Role::Leader(_), _) => "it is the leader itself".into(),
@@ -169,7 +174,8 @@ fn waits_for_own_term<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narr
 
 fn role_changed<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative) {
     let Scene { node, before, input, after, .. } = scene;
-    let (was, is) = (before.state.term(), after.state.term());
+    let was = before.state.term();
+    let is = after.state.term();
     let from = if let Input::Message { from, .. } = input { Some(*from) } else { None };
     match (&before.role, &after.role) {
         (Role::Leader(_), Role::Follower(_) | Role::Candidate(_)) => {
@@ -215,6 +221,7 @@ fn campaigned<R: Rules>(scene: &Scene<'_, Raft<R>>, narrative: &mut Narrative) {
             }
         }
     }
+
     let asked = all(asked);
     let again = matches!(scene.before.role, Role::Candidate(_));
     let what = match what {

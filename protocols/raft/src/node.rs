@@ -66,6 +66,7 @@ impl<R: Rules> Engine for Raft<R> {
     }
 
     fn step(&mut self, context: &mut Context<'_, Self>, input: Input<Self>) {
+        // A hibernating node has no timers. They must run again before the input is handled.
         self.role.wake_for(&self.state, context, &input);
         match input {
             Input::Start => self.start(context),
@@ -123,6 +124,7 @@ impl<R: Rules> Engine for Raft<R> {
                     Role::Leader(leader) => leader.flush(&mut self.state, context),
                 };
                 self.become_(context, becomes);
+
                 let evictable = self.role.evictable(&self.state);
                 self.state.log.evict(&self.state.replica, evictable);
             }
@@ -173,15 +175,23 @@ impl<R: Rules> Raft<R> {
         if !self.is_plausible(from, &message) {
             return;
         }
+
+        // A pre-vote names a term that has not begun, so the term rule does not apply (thesis
+        // §9.6).
         if let Message::PreVote { term, last } = message {
             return self.pre_vote_asked(context, from, term, last);
         }
+
+        // The term rule would drop a late vote. It still shows that the timeout is too short.
         if let Message::VoteReply { term, .. } = message {
             self.state.backoff.answered(term, self.state.term());
         }
+
+        // This check precedes the term rule, because the higher term alone would depose the leader.
         if self.would_depose_a_leader(context.now(), &message) {
             return;
         }
+
         if self.observe_term(context, &message) {
             self.dispatch(context, from, message);
         } else {
@@ -194,6 +204,8 @@ impl<R: Rules> Raft<R> {
         match message {
             Message::PreVote { .. } => {}
             Message::PreVoteReply { term, granted, better } => {
+                // A grant names the proposed term. One for another term is from an earlier
+                // campaign.
                 if term == self.state.term().next() || !granted {
                     self.vote_answered(context, Phase::PreVotes, from, granted, better);
                 }
@@ -273,6 +285,7 @@ impl<R: Rules> Raft<R> {
                 Message::VoteReply { granted: true, .. }
                     | Message::AppendReply { result: AppendResult::Matches(_), .. }
             );
+
         let furthest = self.state.term().0.saturating_add(MAX_TERM_LEAP);
         may_speak
             && message.term().0 <= furthest.min(u64::MAX - MAX_TERM_LEAP)
@@ -284,7 +297,8 @@ impl<R: Rules> Raft<R> {
         if let Role::Leader(leader) = &mut self.role {
             leader.read_asked(&self.state, context, from, id);
         } else {
-            let (term, result) = (self.state.term(), ReadResult::NotLeader);
+            let term = self.state.term();
+            let result = ReadResult::NotLeader;
             context.send(from, Message::ReadIndexReply { term, id, result });
         }
     }
@@ -298,12 +312,15 @@ impl<R: Rules> Raft<R> {
     ) -> Option<(&mut Follower, &mut State<R>)> {
         self.state.backoff.reset(self.state.term());
         match &self.role {
+            // A term has one leader (§5.2), so no correct node sends this message.
             Role::Leader(_) => return None,
             Role::Follower(follower) if follower.leader == Some(leader) => {}
+            // A candidate gives way to the winner of its term (§5.2).
             Role::Follower(_) | Role::Candidate(_) => {
                 self.become_(context, Becomes::Follower { leader: Some(leader) });
             }
         }
+
         let Role::Follower(follower) = &mut self.role else { return None };
         follower.record_contact(&self.state, context);
         Some((follower, &mut self.state))
@@ -321,6 +338,8 @@ impl<R: Rules> Raft<R> {
             }
             Becomes::Candidate(campaign) => {
                 let mut candidate = Candidate::new(state, context, campaign);
+
+                // A single voter wins its pre-vote without any reply.
                 let next = candidate.count(state, None);
                 (Role::Candidate(candidate), next)
             }
@@ -329,6 +348,8 @@ impl<R: Rules> Raft<R> {
                 (Role::Leader(Leader::new(state, context)), Becomes::Same)
             }
         };
+
+        // The old role ends after the new one is set, so that refusals can name the new leader.
         let (waited, transfer) = match core::mem::replace(&mut self.role, role) {
             Role::Follower(follower) => {
                 (!follower.asleep, follower.requests.retire(context, self.leadership().1))
@@ -339,6 +360,7 @@ impl<R: Rules> Raft<R> {
         if let Some(transfer) = transfer {
             self.pass_on(context, transfer);
         }
+
         if let Role::Follower(follower) = &self.role
             && !waited
         {
@@ -366,6 +388,8 @@ impl<R: Rules> Raft<R> {
         if self.announced != Some(now) {
             self.announced = Some(now);
             let (role, leader, epoch) = now;
+
+            // The event is held, so that the user never sees a term that a crash could undo.
             context.emit(Event::Leadership { role, leader, epoch });
         }
     }

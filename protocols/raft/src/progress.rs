@@ -115,7 +115,9 @@ impl Progress {
     /// Records a sent append that ends with `last`.
     pub(crate) fn sent(&mut self, last: Index, size_bytes: usize) {
         match &mut self.mode {
+            // A probe may be rejected, so `next` stays until the answer.
             Mode::Probe { asked } => *asked = true,
+            // Appends are pipelined: `next` advances without waiting for the acknowledgement.
             Mode::Replicate => {
                 self.next = last.next();
                 self.window.sent(last, size_bytes);
@@ -127,14 +129,18 @@ impl Progress {
     /// Records that the follower has everything up to `index`. Returns whether `matched` advanced.
     pub(crate) fn matches(&mut self, index: Index) -> bool {
         self.window.acknowledged(index);
+
+        // Replies may be reordered, and `matchIndex` never decreases (figure 2).
         let is_new = index > self.matched;
         self.matched = self.matched.max(index);
         self.next = self.next.max(self.matched.next());
         match self.mode {
+            // The point of agreement is found, and replaces the guess.
             Mode::Probe { .. } => {
                 self.mode = Mode::Replicate;
                 self.next = self.matched.max(index).next();
             }
+            // A lower index answers an earlier append, not the snapshot.
             Mode::Install { index: awaited, .. } if self.matched >= awaited => {
                 self.mode = Mode::Replicate;
             }
@@ -146,6 +152,8 @@ impl Progress {
     /// Looks for the point of agreement again, from `next` on.
     pub(crate) fn probe(&mut self, next: Index) {
         self.mode = Mode::Probe { asked: false };
+
+        // A follower keeps acknowledged entries for the whole term, so the search stops above them.
         self.next = next.max(self.matched.next());
         self.asked = None;
         self.window.clear();
@@ -164,6 +172,7 @@ impl Progress {
     /// Counts a heartbeat. Returns whether a removed follower can be dropped: it knows that its
     /// removal is committed, or the grace period is over.
     pub(crate) fn has_left(&mut self, commit: Index) -> bool {
+        // A follower commits only entries that it holds, and only up to an index that it was sent.
         self.presence.has_left(self.matched.min(self.sent_commit).min(commit))
     }
 

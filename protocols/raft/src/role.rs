@@ -42,6 +42,8 @@ impl Role {
         let wakes = match input {
             Input::Request { request, .. } => *request != Request::Compact,
             Input::Link { .. } => true,
+            // Replies to the last heartbeat arrive after hibernation has begun, and must not end
+            // it.
             Input::Message { message, .. } => !message.is_reply(),
             Input::Start
             | Input::Timer(_)

@@ -29,6 +29,7 @@ impl<R: Rules> Scripted for Raft<R> {
                 return Err(format!("there is no option {name:?}"));
             }
         }
+
         config.check().map_err(|error| error.to_string())?;
         Ok(config)
     }

@@ -62,6 +62,9 @@ impl<R: Rules> State<R> {
     /// Draws the time to wait for a leader or for votes.
     pub(crate) fn election_timeout(&self, random: &mut Random) -> Duration {
         let timing = &self.config.timing;
+
+        // Random timeouts let one node campaign before the others (§5.2). The backoff widens the
+        // range, and leaves the minimum unchanged.
         let max = timing.election_timeout_max() * self.backoff.factor();
         random.duration(timing.election_timeout_min(), max)
     }
@@ -103,6 +106,7 @@ impl<R: Rules> State<R> {
         if hard.term < term || votes_again && self.rules().one_vote_per_term() {
             return Err(Corrupt(format!("{hard} after {}", self.hard)));
         }
+
         self.hard = hard;
         Ok(())
     }
@@ -141,6 +145,7 @@ impl<R: Rules> State<R> {
     /// Whether the log of a candidate that ends with `last` is at least as up to date as this one
     /// (§5.4.1).
     pub(crate) fn is_up_to_date(&self, last: EntryId) -> bool {
+        // Entry ids compare by term first. The length of the log only breaks a tie.
         last >= self.log.last() || !self.rules().vote_for_up_to_date_log()
     }
 

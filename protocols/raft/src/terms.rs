@@ -19,14 +19,19 @@ impl<R: Rules> Raft<R> {
         context: &mut Context<'_, Self>,
         message: &Message,
     ) -> bool {
+        // These messages carry a proposed term. Entering it would cause the disruption that the
+        // pre-vote exists to prevent (thesis §9.6).
         if matches!(message, Message::PreVote { .. } | Message::PreVoteReply { granted: true, .. })
         {
             return true;
         }
+
         let term = message.term();
         if term > self.state.term() {
             self.enter(context, term);
         }
+
+        // A reply of an earlier term describes a vote or a log that may have changed since.
         let is_refusal = matches!(message, Message::PreVoteReply { granted: false, .. });
         term == self.state.term()
             || is_refusal
@@ -42,6 +47,8 @@ impl<R: Rules> Raft<R> {
         } else {
             self.state.hard = hard;
         }
+
+        // The sender of a later term need not be its leader, so none is known yet (§5.1).
         self.become_(context, Becomes::Follower { leader: None });
     }
 
@@ -53,6 +60,9 @@ impl<R: Rules> Raft<R> {
         message: &Message,
     ) {
         let term = self.state.term();
+
+        // The sender may lead this very term by the time the answer arrives. Index 0 and round 0
+        // ensure that it then confirms nothing.
         let answer = match message {
             Message::Vote { .. } => Message::VoteReply { term, granted: false },
             Message::Append { .. } | Message::Install { .. } => {

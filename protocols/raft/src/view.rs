@@ -35,6 +35,7 @@ impl fmt::Display for View {
         if let Some(leader) = leader {
             write!(f, " of {leader}")?;
         }
+
         if let Some(vote) = vote {
             write!(f, " vote {vote}")?;
         }

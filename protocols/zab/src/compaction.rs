@@ -22,8 +22,13 @@ impl<R: Rules> State<R> {
     fn write_checkpoint_with(&mut self, context: &mut Context<'_, R>, keep_log_bytes: usize) {
         let index = self.replica.snapshot_id().index;
         let keeps = self.log.compact(&mut self.replica, keep_log_bytes);
+
+        // The checkpoint names the members as of the snapshot. Later changes may still be
+        // truncated, and are replayed from their entries.
         let members = self.replica.members.at(index).clone();
-        let (epochs, snapshot, began) = (self.epochs, self.replica.snapshot, self.snapshot_began);
+        let epochs = self.epochs;
+        let snapshot = self.replica.snapshot;
+        let began = self.snapshot_began;
         let checkpoint = Checkpoint { epochs, members, snapshot, began, keeps };
         self.persist(context, Record::Checkpoint(checkpoint));
     }
@@ -47,6 +52,8 @@ impl<R: Rules> State<R> {
         let Some(built) = self.replica.snapshot_ended(id, built) else { return };
         let index = built.index;
         let epoch = self.log.epoch_at(index).expect("applied entries are in the log");
+
+        // Compaction may drop the epoch's first entry, from which zxids are counted.
         self.snapshot_began = self.began(EntryId { epoch, index });
         let keep_log_bytes = self.replica.adopt_snapshot(built, epoch);
         self.write_checkpoint_with(context, keep_log_bytes);

@@ -20,7 +20,11 @@ impl<R: Rules> Zab<R> {
         if voters.is_empty() {
             return;
         }
+
         context.set_timer(Timer::Limit, self.state.config.init_limit());
+
+        // Votes compare the current epoch and the last zxid, as discovery does (step l.1.2). The
+        // winner therefore has no history to fetch from its quorum.
         let zxid = self.state.zxid(self.state.log.last());
         let epoch = half(self.state.epochs.current);
         self.ask_election(context, fle::Request::Look { epoch, zxid, voters });
@@ -54,8 +58,12 @@ impl<R: Rules> Zab<R> {
         self.elect(context, Input::Message { from, message });
         if self.is_surpassed_by(from, message) {
             self.become_(context, Becomes::Looking);
+
+            // The new election has not seen this vote yet.
             self.elect(context, Input::Message { from, message });
         }
+
+        // Another voter's election is a second sign that the leader has failed.
         let looks = message.state == fle::State::Looking && self.state.quorum().contains(from);
         if let Role::Follower(follower) = &mut self.role
             && looks
@@ -122,6 +130,7 @@ impl<R: Rules> Zab<R> {
         if self.votes_for(self.state.me()) {
             return Becomes::Discovery;
         }
+
         context.set_timer(Timer::Limit, self.state.config.init_limit());
         Becomes::Same
     }
@@ -130,6 +139,7 @@ impl<R: Rules> Zab<R> {
     fn elected(&mut self, context: &mut Context<'_, Self>, leader: NodeId) {
         let seeks = match &self.role {
             Role::Looking(_) => true,
+            // Discovery is abandoned only while it has proposed no epoch.
             Role::Discovery(discovery) => discovery.epoch().is_none() && leader != self.state.me(),
             // This node followed an elected node's ping, and the election then chose another.
             Role::Follower(follower) => !follower.takes_part() && follower.leader != leader,
@@ -137,10 +147,8 @@ impl<R: Rules> Zab<R> {
         };
         if seeks {
             let is_me = leader == self.state.me();
-            self.become_(
-                context,
-                if is_me { Becomes::Discovery } else { Becomes::Follower { leader } },
-            );
+            let becomes = if is_me { Becomes::Discovery } else { Becomes::Follower { leader } };
+            self.become_(context, becomes);
         }
     }
 }

@@ -22,10 +22,14 @@ impl<R: Rules> Zab<R> {
         accepted: Epoch,
     ) -> Becomes {
         let state = &mut self.state;
+
+        // The epoch outlives the current role, so that the next one chosen here suits this member.
         if state.replica.members.current().contains(from) {
             state.highest_seen = state.highest_seen.max(accepted);
         }
+
         match &mut self.role {
+            // The sender's election ended first. Its message is kept in case this node wins.
             Role::Looking(looking) => looking.elected_by(from, accepted),
             Role::Discovery(discovery) => discovery.follower_info(state, context, from, accepted),
             Role::Leader(leader) => return leader.follower_info(state, context, from, accepted),
@@ -98,26 +102,28 @@ impl<R: Rules> Zab<R> {
         let is_elected = self.heeds(from);
         match &mut self.role {
             Role::Follower(follower) if follower.leader == from => {
+                // A pong confirms reads, so it is sent only for the epoch that this node has
+                // accepted.
                 if epoch == accepted && follower.takes_part() {
                     follower.record_contact(&self.state, context);
                     follower.ping(&mut self.state, context, established, commit, round);
                 }
                 Becomes::Same
             }
+            // This node promised to reject the sender's epoch (step f.1.1). Its own epoch makes the
+            // sender step down, so that a newer one can start.
             Role::Looking(_) if established && epoch < accepted => {
                 context.send_now(from, Message::FollowerInfo { accepted });
                 Becomes::Same
             }
             Role::Looking(_) if established || is_elected => follow,
+            // An established leader is a better choice than an elected node that has not answered.
             Role::Follower(follower) if established && !follower.takes_part() => {
                 if epoch >= accepted { follow } else { Becomes::Same }
             }
             Role::Discovery(_) | Role::Leader(_) | Role::Follower(_) | Role::Looking(_) => {
-                if established && epoch > accepted {
-                    follow
-                } else {
-                    Becomes::Same
-                }
+                // A quorum has adopted a later epoch, so this node's own can make no more progress.
+                if established && epoch > accepted { follow } else { Becomes::Same }
             }
         }
     }
@@ -161,6 +167,8 @@ impl<R: Rules> Zab<R> {
         } else if successor != self.state.me() {
             Becomes::Follower { leader: successor }
         } else if last == self.state.log.last() && self.state.electorate().contains(successor) {
+            // A transfer skips only the election. The successor still needs a quorum for a new
+            // epoch.
             Becomes::Discovery
         } else {
             Becomes::Looking
@@ -181,6 +189,7 @@ impl<R: Rules> Zab<R> {
         if follower.leader != from || epoch != self.state.epoch() || !follower.takes_part() {
             return Becomes::Same;
         }
+
         follower.requests.reads_answered(&self.state.replica, context, id, result);
         match result {
             ReadResult::Index(_) | ReadResult::Busy => {
@@ -194,6 +203,7 @@ impl<R: Rules> Zab<R> {
     /// Handles `Look`: the leader or the elected node has given up.
     pub(crate) fn look_received(&self, from: NodeId, epoch: Epoch) -> Becomes {
         match &self.role {
+            // A delayed `Look` from an earlier epoch must not end the current one.
             Role::Follower(follower)
                 if follower.leader == from
                     && (epoch >= self.state.epoch() || !follower.takes_part()) =>

@@ -108,7 +108,10 @@ impl<R: Rules> synod_engine::Invariants<Zab<R>> for Invariants {
         let commit = engine.state.replica.commit;
         self.histories.delivered_to(node, commit);
         let known = self.nodes.entry(node).or_default();
-        (known.delivered_epoch, known.leads) = (log.epoch_at(commit).unwrap_or_default(), None);
+        known.delivered_epoch = log.epoch_at(commit).unwrap_or_default();
+        known.leads = None;
+
+        // Only the leader of a later epoch may truncate an acknowledged history.
         let (epoch, last) = known.acknowledged;
         if (engine.state.epochs.accepted, log.last().index) < (epoch, last) {
             let detail =
@@ -161,6 +164,7 @@ impl Invariants {
         if other == leader {
             return Ok(());
         }
+
         let detail = format!("{node} accepts epoch {epoch} of {leader} and {other}");
         Err(violation("One Acceptance")(detail))
     }
@@ -196,11 +200,13 @@ impl Invariants {
         if last < self.histories.last(id) {
             sometimes.reached("uncommitted entries replaced");
         }
+
         let lost = self.histories.committed_from(id, last.next()).next();
         if let Some((index, _)) = lost {
             let detail = format!("{id} cuts the committed entry {index}");
             return Err(violation("Committed Entries Stay")(detail));
         }
+
         self.histories.cut(id, last.next());
         Ok(())
     }
@@ -220,10 +226,12 @@ impl Invariants {
             let detail = format!("{id} leads epoch {epoch}, proposes {batch}");
             return Err(violation("Local Primary Order")(detail));
         }
+
         if !is_leader && !self.histories.knows(batch.last(), batch.epoch()) {
             let detail = format!("{id} has {batch}, which no leader proposed");
             return Err(violation("Integrity")(detail));
         }
+
         let node = self.nodes.entry(id).or_default();
         if let Some(members) = batch.members()
             && core::mem::replace(&mut node.joint, members.is_joint())
@@ -231,6 +239,7 @@ impl Invariants {
         {
             sometimes.reached("joint change left");
         }
+
         self.cut(id, before, sometimes)?;
         self.histories.extend(id, batch).map_err(violation("One History"))
     }
@@ -272,6 +281,7 @@ impl Invariants {
         if before == leads {
             return Ok(());
         }
+
         if before == Some(epoch) {
             sometimes.reached(if after.state.replica.is_voter() {
                 "leader looks again"
@@ -279,16 +289,19 @@ impl Invariants {
                 "removed leader steps down"
             });
         }
+
         let Some(epoch) = leads else { return Ok(()) };
         sometimes.reached("leader elected");
         if after.state.log.last().index > after.state.replica.commit {
             sometimes.reached("election under load");
         }
+
         let other = *self.leaders.entry(epoch).or_insert(id);
         if other != id {
             let detail = format!("{id} and {other} both lead epoch {epoch}");
             return Err(violation("Leadership")(detail));
         }
+
         match self.histories.lacks(id, epoch) {
             None => Ok(()),
             Some(last) => {

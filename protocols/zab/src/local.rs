@@ -41,14 +41,19 @@ impl<R: Rules> ReplicatedLog for Zab<R> {
 impl<R: Rules> Zab<R> {
     /// Handles the first input of a run. A new cluster's initial voters become the first record.
     pub(crate) fn start(&mut self, context: &mut Context<'_, Self>) {
+        // After the first run, the history decides the membership, whatever the configuration says.
         let is_new = self.state.has_no_record();
         if let Some(voters) = self.state.config.part.initial_voters.as_ref().filter(|_| is_new) {
             let founders = Arc::new(Membership::founded_by(voters));
             self.state.replica.members.rebase(Index::ZERO, founders);
             self.state.write_checkpoint(context);
         }
+
         self.state.replica.emit_restored(context);
         self.state.log.commit_recalled(&mut self.state.replica, context);
+
+        // A restarted leader never resumes its epoch. It may have sent proposals that its own disk
+        // lost, and would use their zxids again.
         self.look(context);
     }
 
@@ -81,13 +86,14 @@ impl<R: Rules> Zab<R> {
         token: Token,
         request: Request,
     ) {
+        // Requests are served only in phase 3. Before it, the history is not known to be committed.
         match (&mut self.role, request) {
             (_, Request::Compact) => self.state.snapshot_for(context, Cause::Asked),
             (Role::Leader(leader), Request::Propose(command)) if leader.serves() => {
                 leader.requests.propose(&self.state.replica, context, token, command);
             }
             (Role::Leader(leader), Request::Read) if leader.serves() => {
-                leader.requests.read(&self.state.replica, context, token)
+                leader.requests.read(&self.state.replica, context, token);
             }
             (Role::Leader(leader), Request::Change(changes)) => {
                 leader.change(&mut self.state, context, token, &changes);

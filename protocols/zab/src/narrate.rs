@@ -32,6 +32,7 @@ impl<R: Rules> Narrate for Zab<R> {
             Input::Timer(Timer::Ping) if leads(scene.before).is_some() => narrative.heartbeat(),
             _ => {}
         }
+
         role_changed(scene, narrative);
         voted(scene, narrative);
         discovered(scene, narrative);
@@ -40,6 +41,7 @@ impl<R: Rules> Narrate for Zab<R> {
                 cut(scene, narrative, &WORDS, last.next(), |_| None);
             }
         }
+
         let stored = leads(scene.after).map_or(Index::ZERO, |leader| leader.stored);
         synod_log::narrate(scene, narrative, &WORDS, stored);
         synchronised(scene, narrative);
@@ -53,7 +55,8 @@ fn leads<R: Rules>(zab: &Zab<R>) -> Option<&Leader> {
 fn started<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) {
     let state = &scene.before.state;
     if !state.has_no_record() {
-        let (epochs, last) = (state.epochs, state.log.last());
+        let epochs = state.epochs;
+        let last = state.log.last();
         let what = format!(
             "restarted from disk with accepted epoch {}, current epoch {} and a history that ends with {last}",
             epochs.accepted, epochs.current
@@ -106,7 +109,8 @@ fn role_changed<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) 
 
 /// Describes phase 0: the votes of a looking node.
 fn voted<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) {
-    let (before, after) = (&scene.before.election, &scene.after.election);
+    let before = &scene.before.election;
+    let after = &scene.after.election;
     let Some(vote) = after.vote().filter(|_| after.state() == fle::State::Looking) else { return };
     let looked = before.state() == fle::State::Looking;
     match before.vote().filter(|_| looked) {
@@ -134,6 +138,7 @@ fn discovered<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) {
     if epoch <= before.state.epoch() {
         return;
     }
+
     match &after.role {
         Role::Discovery(_) | Role::Leader(_) => {
             let what = format!(
@@ -198,6 +203,7 @@ fn synchronised<R: Rules>(scene: &Scene<'_, Zab<R>>, narrative: &mut Narrative) 
             _ => {}
         }
     }
+
     let is_established = |zab| leads(zab).is_some_and(Leader::is_established);
     if let Some(leader) = leads(after)
         && is_established(after)

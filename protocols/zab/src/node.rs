@@ -100,6 +100,7 @@ impl<R: Rules> Engine for Zab<R> {
                     Role::Leader(leader) => leader.flush(&mut self.state, context),
                 };
                 self.become_(context, becomes);
+
                 let evictable = self.role.evictable(&self.state);
                 self.state.log.evict(&self.state.replica, evictable);
             }
@@ -155,6 +156,7 @@ impl<R: Rules> Zab<R> {
         if !self.is_plausible(from, &message) {
             return;
         }
+
         let becomes = match message {
             Message::Election(message) => return self.election_message(context, from, message),
             Message::FollowerInfo { accepted } => self.follower_info(context, from, accepted),
@@ -253,6 +255,9 @@ impl<R: Rules> Zab<R> {
         handle: impl FnOnce(&mut Follower, &mut State<R>, &mut Context<'_, Self>),
     ) -> Becomes {
         let Role::Follower(follower) = &mut self.role else { return Becomes::Same };
+
+        // Accepting an epoch is a promise to ignore earlier leaders (§IV.A, step f.1.1). The new
+        // leader relies on the history that this node reported.
         let is_own_leader = follower.leader == from && epoch == self.state.epoch();
         let is_accepted = is_own_leader || !self.state.rules().earlier_leaders_are_left();
         if is_accepted && follower.takes_part() {
@@ -346,6 +351,8 @@ impl<R: Rules> Zab<R> {
         };
         let mut infos = Default::default();
         let mut found = None;
+
+        // The old role ends first, because it cancels timers that the new one may set again.
         let transfer = match core::mem::replace(&mut self.role, Role::Looking(Looking::default())) {
             Role::Looking(looking) => {
                 infos = looking.infos;
@@ -362,6 +369,7 @@ impl<R: Rules> Zab<R> {
             Role::Leader(old) => old.retire(&self.state, context, leader),
             Role::Follower(old) => old.retire(context, leader),
         };
+
         let state = &mut self.state;
         context.cancel_timer(Timer::Limit);
         self.role = match (becomes, found) {
@@ -376,13 +384,17 @@ impl<R: Rules> Zab<R> {
                 Role::Looking(Looking::default())
             }
         };
+
+        // A transfer has succeeded only once the successor is established, so the follower keeps
+        // it.
         match (transfer, &mut self.role) {
             (Some(transfer), Role::Follower(follower)) => {
-                follower.requests.transfer = Some(transfer)
+                follower.requests.transfer = Some(transfer);
             }
             (Some(transfer), _) => context.emit_all_now(transfer.end(None)),
             (None, _) => {}
         }
+
         if matches!(self.role, Role::Looking(_)) {
             self.look(context);
         }
@@ -394,12 +406,16 @@ impl<R: Rules> Zab<R> {
         if self.announced == Some(now) {
             return;
         }
+
         self.announced = Some(now);
         let (role, leader, epoch) = now;
+
+        // The event is held, so that the user never sees an epoch that a crash could undo.
         context.emit(Event::Leadership { role, leader, epoch });
         if let Some(leader) = leader {
             self.set_election_leader(context, leader);
         }
+
         if let Role::Follower(follower) = &mut self.role
             && leader.is_some()
             && let Some(transfer) = follower.requests.transfer.take()

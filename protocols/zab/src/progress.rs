@@ -97,6 +97,8 @@ impl Progress {
     pub(crate) fn enter(&mut self, stage: Stage) {
         self.stage = stage;
         self.window.clear();
+
+        // A follower that synchronises again needs UPTODATE again.
         self.sent_commit = None;
     }
 
@@ -128,6 +130,8 @@ impl Progress {
     /// whether that is new.
     pub(crate) fn syncs(&mut self, index: Index) -> bool {
         let is_new = !core::mem::replace(&mut self.synced, true) || self.stage == Stage::Announced;
+
+        // In any other stage, the answer belongs to an earlier synchronisation.
         if self.stage == Stage::Announced {
             self.stage = Stage::Follows;
         }
@@ -146,15 +150,20 @@ impl Progress {
                 return *age % SNAP_PATIENCE_HEARTBEATS == 0;
             }
         };
+
+        // A follower that advances is only slow. Asking it would resend all entries in flight.
         let moved = core::mem::replace(&mut self.matched_at_heartbeat, self.matched);
         if !waits || moved != self.matched {
-            (self.silence, self.asked) = (0, 0);
+            self.silence = 0;
+            self.asked = 0;
             return false;
         }
+
         self.silence += 1;
         let is_due = self.silence >= PATIENCE_HEARTBEATS << self.asked.min(MAX_DOUBLINGS);
         if is_due {
-            (self.silence, self.asked) = (0, self.asked + 1);
+            self.silence = 0;
+            self.asked += 1;
         }
         is_due
     }
@@ -162,6 +171,7 @@ impl Progress {
     /// Counts a heartbeat. Returns whether a removed follower can be dropped: it knows that its
     /// removal is committed, or the grace period is over.
     pub(crate) fn has_left(&mut self, commit: Index) -> bool {
+        // A follower commits only entries that it holds, and only up to an index that it was sent.
         let sent_commit = self.sent_commit.unwrap_or_default();
         self.presence.has_left(self.matched.min(sent_commit).min(commit))
     }

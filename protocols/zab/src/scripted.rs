@@ -31,6 +31,7 @@ impl<R: Rules> Scripted for Zab<R> {
                 _ => return Err(format!("there is no option {name:?}")),
             }
         }
+
         config.check().map_err(|error| error.to_string())?;
         Ok(config)
     }

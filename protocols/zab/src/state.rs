@@ -94,8 +94,10 @@ impl<R: Rules> State<R> {
         if let Some(members) = possible.find(votes) {
             return members.quorum();
         }
+
         let others = |voters: &Voters| voters.iter().filter(|node| *node != me).collect();
-        let (incoming, outgoing) = (self.quorum().incoming(), self.quorum().outgoing());
+        let incoming = self.quorum().incoming();
+        let outgoing = self.quorum().outgoing();
         if self.quorum().is_joint() {
             Quorum::joint(others(incoming), others(outgoing))
         } else {
@@ -106,6 +108,8 @@ impl<R: Rules> State<R> {
     /// The index just before the first entry of `entry`'s epoch. `entry` must be the snapshot's
     /// last entry or a later one. An epoch later than the snapshot's begins after the snapshot.
     pub(crate) fn began(&self, entry: EntryId) -> Index {
+        // The log may no longer reach back to the epoch's first entry, so recorded values come
+        // first.
         if entry.epoch == self.epochs.current {
             self.epochs.began
         } else if self.replica.snapshot.is_some_and(|snapshot| snapshot.epoch == entry.epoch) {
@@ -125,8 +129,11 @@ impl<R: Rules> State<R> {
 
     /// Summarizes the history for a leader.
     pub(crate) fn summary(&self) -> Summary {
-        let (mut runs, base) = (Vec::new(), self.log.base());
+        let mut runs = Vec::new();
+        let base = self.log.base();
         let mut end = self.log.last();
+
+        // Each epoch has one leader, so its last entry identifies all entries of that epoch.
         while end.index > base.index && runs.len() < MAX_RUNS {
             runs.push(end);
             let first = self.log.first_of_epoch_at(end.index).unwrap_or(end);
@@ -160,10 +167,12 @@ impl<R: Rules> State<R> {
 
     /// Replays the accepted and current epochs, which never decrease.
     fn replay_epochs(&mut self, epochs: Epochs) -> Result<(), Corrupt> {
+        // An epoch is accepted (phase 1) before it becomes current (phase 2).
         let falls = epochs.accepted < self.epochs.accepted || epochs.current < self.epochs.current;
         if falls || epochs.current > epochs.accepted {
             return Err(Corrupt(format!("{epochs} after {}", self.epochs)));
         }
+
         self.epochs = epochs;
         Ok(())
     }
@@ -186,7 +195,11 @@ impl<R: Rules> State<R> {
     /// Accepts `epoch` from `leader`.
     pub(crate) fn accept(&mut self, context: &mut Context<'_, R>, epoch: Epoch, leader: NodeId) {
         assert!(epoch > self.epochs.accepted, "a node accepts only a later epoch");
-        (self.epochs.accepted, self.epochs.leader) = (epoch, Some(leader));
+        self.epochs.accepted = epoch;
+        self.epochs.leader = Some(leader);
+
+        // A node that forgot this promise could acknowledge an earlier leader's proposals, which
+        // the new leader never saw (§IV.A, step f.1.1).
         if self.rules().accepted_epoch_is_durable() {
             self.persist(context, Record::Epochs(self.epochs));
         }
@@ -196,6 +209,8 @@ impl<R: Rules> State<R> {
     /// leader's own entries follow `began`.
     pub(crate) fn enter(&mut self, context: &mut Context<'_, R>, began: Index) {
         let epochs = Epochs { current: self.epochs.accepted, began, ..self.epochs };
+
+        // NEWLEADER is repeated at every resynchronisation, and then needs no record.
         if self.epochs != epochs {
             self.epochs = epochs;
             self.persist(context, Record::Epochs(epochs));
@@ -218,6 +233,7 @@ impl<R: Rules> State<R> {
         if last >= self.log.last().index {
             return;
         }
+
         let members_changed = self.log.truncate_after(&mut self.replica, last);
         if members_changed {
             self.replica.emit_members(context);

@@ -62,6 +62,7 @@ impl fmt::Display for View {
         if let Some(leader) = leader {
             write!(f, " of {leader}")?;
         }
+
         write!(f, " accepted {accepted} current {current} zxid {zxid}")?;
         write!(f, " log {}..{last} commit {commit} applied {applied}", base.next())
     }

@@ -85,6 +85,9 @@ impl Safety {
     fn accepted_sent(&mut self, node: NodeId, proposal: &Proposal) -> Result<(), Violation> {
         let ballot = proposal.ballot;
         let revealed = self.revealed.entry(node).or_default();
+
+        // An acceptor may repeat an old acceptance to a learner after it has promised a higher
+        // ballot.
         let again = revealed.accepted == Some(ballot);
         let kept = ensure(again || revealed.promised <= Some(ballot), "Promises are kept", || {
             format!("{node} accepted {proposal} after it promised {}", shown(revealed.promised))
@@ -92,10 +95,14 @@ impl Safety {
         let rises = ensure(revealed.accepted <= Some(ballot), "Acceptance does not fall", || {
             format!("{node} accepted {proposal} after one in {}", shown(revealed.accepted))
         });
+
         // The lab plays on after a violation, so even a forbidden acceptance is recorded.
         revealed.promised = revealed.promised.max(Some(ballot));
         revealed.accepted = Some(ballot);
         self.accepted.insert((ballot, node));
+
+        // Acceptances arrive in any order, so a lower ballot may complete its majority later. P2b
+        // applies from the lowest one (§2.2).
         let lowest = self.chosen.as_ref().is_none_or(|chosen| ballot < chosen.ballot);
         if lowest && self.acceptors.is_quorum(|node| self.accepted.contains(&(ballot, node))) {
             self.chosen = Some(proposal.clone());
@@ -121,13 +128,15 @@ impl Safety {
         let acceptor = engine.acceptor.as_ref();
         let promised = acceptor.and_then(|acceptor| acceptor.promised);
         ensure(revealed.promised <= promised, "Promises are kept", || {
-            let (revealed, known) = (shown(revealed.promised), shown(promised));
+            let revealed = shown(revealed.promised);
+            let known = shown(promised);
             format!("{node} had promised {revealed}, but remembers {known}")
         })?;
         let accepted = acceptor.and_then(|acceptor| acceptor.accepted.as_ref());
         let accepted = accepted.map(|proposal| proposal.ballot);
         ensure(revealed.accepted <= accepted, "Acceptance does not fall", || {
-            let (revealed, known) = (shown(revealed.accepted), shown(accepted));
+            let revealed = shown(revealed.accepted);
+            let known = shown(accepted);
             format!("{node} had accepted in {revealed}, but remembers {known}")
         })?;
         ensure(

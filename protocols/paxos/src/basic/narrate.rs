@@ -46,12 +46,14 @@ fn received<R: Rules>(
     from: NodeId,
     message: &Message,
 ) -> Option<String> {
-    let (before, after) = (scene.before.view(), scene.after.view());
+    let before = scene.before.view();
+    let after = scene.after.view();
     let answer = scene.sent().next().map(|(_, answer)| answer);
     if let Some(value) = &before.chosen {
         let is_question = !matches!(message, Message::Accepted { .. }) && answer.is_some();
         return is_question.then(|| format!("told {from} that {value} is already chosen"));
     }
+
     Some(match (message, answer) {
         (Message::Request { value }, _) => {
             let ballot = prepared(scene)?;

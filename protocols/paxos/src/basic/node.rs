@@ -57,10 +57,13 @@ impl<R: Rules> Engine for Paxos<R> {
 
     fn replay(&mut self, record: Record) -> Result<(), Corrupt> {
         match (&record, &mut self.proposer, &mut self.acceptor) {
+            // The next ballot must be above all used ones, or one ballot could get two values
+            // (§2.5).
             (Record::Propose(ballot), Some(proposer), _) => {
                 proposer.round = proposer.round.max(ballot.round);
             }
             (Record::Promise(ballot), _, Some(acceptor)) => acceptor.promised = Some(*ballot),
+            // An acceptance implies the promise, which may have no record of its own.
             (Record::Accept(proposal), _, Some(acceptor)) => {
                 acceptor.promised = Some(proposal.ballot);
                 acceptor.accepted = Some(proposal.clone());
@@ -123,6 +126,7 @@ impl<R: Rules> Paxos<R> {
             (Some(value), _) => {
                 context.emit(Event::Chosen { value: value.clone(), own: Vec::new() });
             }
+            // A learner may have missed all acceptances while it was down (§2.3).
             (None, Some(_)) => Learner::ask_later(&self.config, context),
             (None, None) => {}
         }
@@ -141,6 +145,7 @@ impl<R: Rules> Paxos<R> {
         if self.outcome.is_some() {
             return;
         }
+
         match (timer, &mut self.proposer, &mut self.learner) {
             (Timer::Retry, Some(proposer), _) => proposer.retry(&self.config, context),
             (Timer::Ask, _, Some(learner)) => learner.ask(&self.config, context),
@@ -151,9 +156,11 @@ impl<R: Rules> Paxos<R> {
 
     /// The dispatch table. Messages for a role that this node does not have are ignored.
     fn receive(&mut self, context: &mut Context<'_, Self>, from: NodeId, message: Message) {
+        // A chosen value never changes (§2.2), so further ballots could only find it again.
         if let Some(value) = &self.outcome {
             return Self::answer(&self.config, context, from, &message, value);
         }
+
         let config = &*self.config;
         match message {
             Message::Request { value } => {
@@ -202,12 +209,17 @@ impl<R: Rules> Paxos<R> {
     /// Handles a majority of acceptances counted by this node, and notifies the nodes that depend
     /// on it.
     fn acknowledged(&mut self, context: &mut Context<'_, Self>, proposal: Proposal) {
+        // The acceptors may move on to different ballots, so this majority may never be visible
+        // again.
         if self.config.rules.acknowledgement_is_durable() {
             context.persist(Record::Acknowledge(proposal.clone()));
         }
+
         let Proposal { ballot, value } = proposal;
         self.conclude(context, value.clone());
         let config = &*self.config;
+
+        // A distinguished learner passes the outcome on to the others (§2.3).
         if config.is_notified(config.node) {
             for learner in config.not_notified() {
                 context.send(learner, Message::Chosen { value: value.clone() });
@@ -226,6 +238,8 @@ impl<R: Rules> Paxos<R> {
 
     /// Records the outcome. All waiting clients are notified once it is durable.
     fn conclude(&mut self, context: &mut Context<'_, Self>, value: Value) {
+        assert!(self.outcome.is_none(), "a node learns the outcome once");
+
         context.cancel_timer(Timer::Resend);
         context.cancel_timer(Timer::Ask);
         context.cancel_timer(Timer::Retry);
@@ -233,7 +247,10 @@ impl<R: Rules> Paxos<R> {
         for client in clients.into_iter().filter(|client| *client != self.config.node) {
             context.send(client, Message::Chosen { value: value.clone() });
         }
+
         context.emit(Event::Chosen { value: value.clone(), own: self.client.answer() });
+
+        // The counted acceptances are no longer needed.
         self.learner = self.learner.take().map(|_| Learner::default());
         self.outcome = Some(value);
     }

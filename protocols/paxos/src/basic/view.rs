@@ -79,18 +79,22 @@ impl fmt::Display for View {
             Some(value) => write!(f, "chosen {value}")?,
             None => write!(f, "open")?,
         }
+
         match &self.attempt {
             Some(Attempt::Preparing(ballot)) => write!(f, ", preparing {ballot}")?,
             Some(Attempt::Accepting(proposal)) => write!(f, ", proposing {proposal}")?,
             Some(Attempt::Delayed) => write!(f, ", giving way")?,
             None => {}
         }
+
         if let Some(promised) = self.promised {
             write!(f, ", promised {promised}")?;
         }
+
         if let Some(accepted) = &self.accepted {
             write!(f, ", accepted {accepted}")?;
         }
+
         if self.waiting > 0 {
             write!(f, ", {} waiting", self.waiting)?;
         }

@@ -22,10 +22,15 @@ impl<R: Rules> State<R> {
             "the promised ballot never decreases"
         );
         self.promised = ballot;
-        let is_own = ballot.proposer == self.me();
-        let (unique, durable) =
-            (self.rules().ballot_is_unique_across_restarts(), self.rules().promise_is_durable());
-        if is_own && unique || !is_own && durable {
+
+        // One record serves two purposes (§2.5): an acceptor remembers its promise, and a proposer
+        // never reuses its ballot.
+        let is_durable = if ballot.proposer == self.me() {
+            self.rules().ballot_is_unique_across_restarts()
+        } else {
+            self.rules().promise_is_durable()
+        };
+        if is_durable {
             self.persist(context, Record::Promise(ballot));
         }
     }
@@ -33,7 +38,12 @@ impl<R: Rules> State<R> {
     /// Sends a proposer the accepted values from instance `from` on that are not known to be
     /// chosen, as many as fit into one message.
     pub(crate) fn report(&self, context: &mut Context<'_, R>, proposer: NodeId, from: Index) {
-        let (mut accepted, mut next, mut size_bytes) = (Vec::new(), None, 0);
+        let mut accepted = Vec::new();
+        let mut next = None;
+        let mut size_bytes = 0;
+
+        // Chosen values are left out, since they may be compacted. The candidate sees the chosen
+        // index, and learns them separately.
         for run in self.slots.range(from.max(self.replica.commit.next()), self.slots.last()) {
             if size_bytes >= self.config.bounds.max_append_bytes {
                 next = Some(run.first());
@@ -49,8 +59,13 @@ impl<R: Rules> State<R> {
                 break;
             }
         }
-        let (ballot, chosen) = (self.promised, self.replica.commit);
+
+        let ballot = self.promised;
+        let chosen = self.replica.commit;
         let promise = Message::Promise { ballot, from, accepted, next, chosen };
+
+        // An acceptor that forgot this promise could accept a lower ballot's value, which the
+        // report does not show (§2.5).
         if self.rules().promise_is_durable() {
             context.send(proposer, promise);
         } else {
@@ -66,6 +81,8 @@ impl<R: Rules> State<R> {
             self.promised.epoch(),
             "values are accepted in the promised ballot"
         );
+
+        // A ballot has one value per instance, so a duplicate needs no second record.
         let mut from = batch.first().max(self.replica.commit.next());
         while let Some(part) = self.slots.lacking(batch, from) {
             from = part.last().next();
@@ -81,6 +98,7 @@ impl<R: Rules> State<R> {
     pub(crate) fn learn(&mut self, context: &mut Context<'_, R>, values: Vec<Batch>) -> Index {
         let mut known = self.replica.commit;
         for batch in values {
+            // The chosen index describes a prefix, so values after a gap cannot advance it.
             if batch.first() > known.next() {
                 break;
             }

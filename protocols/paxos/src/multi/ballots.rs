@@ -31,6 +31,8 @@ impl<R: Rules> MultiPaxos<R> {
 
     /// Whether this node may promise `node` a ballot that is not part of a leadership transfer.
     fn is_free_for(&self, node: NodeId, now: Instant) -> bool {
+        // Leases and stickiness protect the current leader, so they do not stop its own next
+        // ballot.
         let is_leader =
             matches!(&self.role, Role::Follower(follower) if follower.leader == Some(node));
         let is_unbound = is_leader || self.state.replica.bound_for(now).is_zero();
@@ -49,17 +51,26 @@ impl<R: Rules> MultiPaxos<R> {
         handover: Option<Ballot>,
     ) {
         self.state.observe_ballot(ballot);
+
+        // A candidate has not promised its own ballot yet, but must not give way to a lower one.
         let highest = match &self.role {
             Role::Candidate(candidate) => candidate.ballot.max(self.state.promised),
             Role::Follower(_) | Role::Leader(_) => self.state.promised,
         };
+
+        // Only the leader that received a lease promise can release it. A transfer from an older
+        // ballot therefore does not count.
         let is_handover = handover.is_some_and(|handover| self.state.promised <= handover);
+
         let is_free = is_handover || self.is_free_for(node, context.now());
         let is_kept = ballot >= highest || !self.state.rules().promises_are_kept();
+
+        // A request for the promised ballot is a retry, or asks for the next piece of the report.
         if ballot != self.state.promised && !(is_free && is_kept) {
             context.send(node, Message::Refused { ballot, promised: highest });
             return;
         }
+
         if ballot != self.state.promised {
             self.enter(context, ballot);
         }
@@ -81,13 +92,18 @@ impl<R: Rules> MultiPaxos<R> {
     ) -> Option<(&mut Follower, &mut State<R>)> {
         self.state.observe_ballot(ballot);
         let promised = self.state.promised;
+
+        // The promise forbids lower ballots (§2.2, P1a). The refusal notifies the outdated leader.
         if ballot < promised && self.state.rules().promises_are_kept() {
             context.send(leader, Message::Refused { ballot, promised });
             return None;
         }
+
+        // An acceptor may accept a ballot whose `Prepare` it missed. That implies the promise.
         if ballot != promised {
             self.enter(context, ballot);
         }
+
         match &self.role {
             Role::Leader(_) => return None,
             Role::Follower(follower) if follower.leader == Some(leader) => {}
@@ -95,6 +111,7 @@ impl<R: Rules> MultiPaxos<R> {
                 self.become_(context, Becomes::Follower { leader: Some(leader) });
             }
         }
+
         let Role::Follower(follower) = &mut self.role else { return None };
         self.state.led();
         follower.record_contact(&self.state, context);
@@ -110,6 +127,9 @@ impl<R: Rules> MultiPaxos<R> {
         answer: CandidateAnswer,
     ) {
         self.state.answered(ballot);
+
+        // A report for an earlier ballot may lack values that the acceptor has accepted since
+        // (§2.2).
         let any = !self.state.rules().own_ballot_only();
         let becomes = match &mut self.role {
             Role::Candidate(candidate) if candidate.ballot == ballot || any => {
@@ -136,6 +156,7 @@ impl<R: Rules> MultiPaxos<R> {
         if self.polls_peers(context.now()) && self.state.promised == ballot && promised > ballot {
             return self.enter(context, promised);
         }
+
         let becomes = match &mut self.role {
             Role::Candidate(candidate) if candidate.ballot == ballot => {
                 candidate.refused(&self.state, node)
@@ -180,6 +201,8 @@ impl<R: Rules> MultiPaxos<R> {
         let bound = self.state.replica.bound_for(context.now());
         let becomes = match &mut self.role {
             Role::Leader(leader) => leader.check_quorum(&self.state, context),
+            // A candidate promises its own ballot, which the lease promise forbids. The random
+            // delay separates followers whose promises end together (§2.4).
             Role::Follower(_) | Role::Candidate(_) if !bound.is_zero() => {
                 let later = self.state.config.timing.election_timeout_min() / 2;
                 let timeout = context.random().duration(bound, bound + later);
@@ -195,6 +218,7 @@ impl<R: Rules> MultiPaxos<R> {
                 }
                 follower.wait(&self.state, context);
                 self.state.poll_peers(context);
+
                 // This node may have been removed, and its last known leader may be out of date.
                 Becomes::Follower { leader: None }
             }

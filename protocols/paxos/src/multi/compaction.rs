@@ -25,6 +25,7 @@ impl<R: Rules> State<R> {
         if let Some(given_up) = given_up {
             self.slots.compact(given_up);
         }
+
         let checkpoint = Checkpoint {
             promised: self.promised,
             members: self.replica.members.at(index).clone(),
@@ -69,8 +70,14 @@ impl<R: Rules> State<R> {
             "an installed snapshot is beyond the commit index"
         );
         self.replica.members.rebase(snapshot.index, members);
+
+        // Instances are independent, and a later acceptance may be part of a majority. Unlike in
+        // Raft, a snapshot never invalidates the rest of the log.
         self.slots.compact(snapshot.index);
         self.replica.snapshot = Some(snapshot);
+
+        // The log may have had gaps before the snapshot, so those records are of no use to other
+        // nodes.
         self.write_checkpoint_with(context, 0);
         self.replica.commit = snapshot.index;
         self.replica.emit_restored(context);

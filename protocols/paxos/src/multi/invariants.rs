@@ -111,6 +111,7 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
                 _ => {}
             }
         }
+
         self.leads(step.node, step.after, sometimes)?;
         self.leads_alone(step)
     }
@@ -136,17 +137,20 @@ impl<R: Rules> synod_engine::Invariants<MultiPaxos<R>> for Invariants {
     fn recovered(&mut self, id: NodeId, engine: &MultiPaxos<R>) -> Result<(), Violation> {
         let state = &engine.state;
         let node = self.nodes.entry(id).or_default();
-        (node.delivered, node.leads) = (state.replica.commit, None);
+        node.delivered = state.replica.commit;
+        node.leads = None;
         if let Some(promised) = node.promised.filter(|promised| state.promised < *promised) {
             let detail = format!("{id} forgot that it promised ballot {promised}");
             return Err(violation("Promises are kept", detail));
         }
+
         let last = state.slots.contiguous(state.replica.commit, None);
         if last < node.prefix {
             let detail =
                 format!("{id} acknowledged all values up to {}, but has {last}", node.prefix);
             return Err(violation("Acceptance stays", detail));
         }
+
         if self.quorums.is_empty() && !state.replica.members.current().is_empty() {
             self.quorums
                 .push((state.replica.members.since(), state.replica.members.quorum().clone()));
@@ -190,8 +194,10 @@ impl Invariants {
             let detail = format!("{id} promised {promised:?} and accepts {batch}");
             return Err(violation("Promises are kept", detail));
         }
+
         for (index, payload) in batch.iter() {
-            let (instance, value) = (self.instance(index), value(payload));
+            let instance = self.instance(index);
+            let value = value(payload);
             let known = instance.accepted.iter().find(|accepted| accepted.ballot == ballot);
             match known {
                 Some(known) if known.value != value => {
@@ -201,6 +207,8 @@ impl Invariants {
                 Some(_) => {}
                 None => instance.accepted.push(Accepted { ballot, value, by: Vec::new() }),
             }
+
+            // P2b constrains only higher ballots. A lower one may still be accepted by a minority.
             if instance.chosen.is_some_and(|(in_, chosen)| in_ < ballot && chosen != value) {
                 let detail = format!("{id} accepts another value at {index} in {ballot}");
                 return Err(violation("Chosen once", detail));
@@ -213,6 +221,7 @@ impl Invariants {
     fn accepted(&mut self, id: NodeId, batch: &Batch) -> Result<(), Violation> {
         let ballot = Ballot::of(batch.epoch());
         for index in (batch.first().0..=batch.last().0).map(Index) {
+            // A membership decides from the instance after its own.
             let quorum = self.quorums.iter().rev().find(|(since, _)| *since < index);
             let Some((_, quorum)) = quorum.cloned() else { continue };
             let instance = self.instance(index);
@@ -225,6 +234,9 @@ impl Invariants {
                 continue;
             }
             let value = known.value;
+
+            // A majority may be completed after a higher ballot has begun, so P2b is checked here
+            // too.
             if instance.accepted.iter().any(|other| other.ballot > ballot && other.value != value) {
                 let detail = format!("{index} is chosen in {ballot}, and not proposed in a higher");
                 return Err(violation("Chosen once", detail));
@@ -250,6 +262,7 @@ impl Invariants {
             let detail = format!("{id} delivered {batch} after {}", node.delivered);
             return Err(violation("Agreement", detail));
         }
+
         node.delivered = batch.last();
         for (index, payload) in batch.iter() {
             match self.instance(index).chosen {
@@ -265,12 +278,14 @@ impl Invariants {
                 }
             }
         }
+
         let next = batch.last().0 as usize;
         if self.instances[next..].iter().skip(1).any(|later| later.chosen.is_some())
             && self.instances.get(next).is_some_and(|next| next.chosen.is_none())
         {
             sometimes.reached("chosen out of order");
         }
+
         if let Some(members) = batch.members()
             && self.quorums.last().is_none_or(|(since, _)| *since < batch.first())
         {
@@ -304,12 +319,14 @@ impl Invariants {
         if leader.is_open() {
             self.proposer = self.proposer.max(Some((state.promised, step.node)));
         }
+
         match self.proposer {
             Some((higher, other))
                 if higher > state.promised
                     && leader.requests.promises.hold(state.me(), state.quorum(), step.now) =>
             {
-                let (id, own) = (step.node, state.promised);
+                let id = step.node;
+                let own = state.promised;
                 let detail = format!("{id} holds a lease in {own}, and {other} leads {higher}");
                 Err(violation("Lease Safety", detail))
             }
@@ -331,6 +348,7 @@ impl Invariants {
         if before == leads {
             return Ok(());
         }
+
         if before == Some(state.promised) {
             sometimes.reached(match after.role {
                 Role::Candidate(_) => "leader takes a higher ballot",
@@ -340,15 +358,18 @@ impl Invariants {
                 Role::Follower(_) | Role::Leader(_) => "removed leader steps down",
             });
         }
+
         let Some(ballot) = leads else { return Ok(()) };
         sometimes.reached("leader elected");
         if state.slots.last() > state.replica.commit {
             sometimes.reached("values adopted");
         }
+
         let adopted = state.slots.range(state.replica.commit.next(), state.slots.last());
         if adopted.into_iter().any(|run| matches!(run.payloads(), [Payload::Noop, ..])) {
             sometimes.reached("gap filled with no-ops");
         }
+
         match self.leaders.insert(ballot, id) {
             None => Ok(()),
             Some(other) => {

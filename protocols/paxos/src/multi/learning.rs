@@ -26,6 +26,9 @@ impl<R: Rules> MultiPaxos<R> {
         from: Index,
     ) {
         let promised = self.state.promised;
+
+        // The requester stores learned values in its own ballot. If that were below the ballot that
+        // chose them, it could get two values for one instance.
         if ballot < promised {
             context.send(node, Message::Refused { ballot, promised });
         } else if let Role::Leader(leader) = &mut self.role
@@ -54,6 +57,7 @@ impl<R: Rules> MultiPaxos<R> {
                 self.state.commit_to(context, known, |_| Vec::new());
                 candidate.learned(&mut self.state, context)
             }
+            // A leader learned all it needs in phase 1, so the answer is late.
             Role::Leader(_) => Becomes::Same,
         };
         self.become_(context, becomes);
@@ -87,17 +91,22 @@ impl<R: Rules> State<R> {
     /// may know that the change is chosen. A non-member with no accepted values beyond the chosen
     /// ones does not ask.
     pub(crate) fn poll_peers(&self, context: &mut Context<'_, MultiPaxos<R>>) {
-        let (me, members) = (self.me(), self.replica.members.current());
+        let me = self.me();
+        let members = self.replica.members.current();
         if !members.contains(me) && self.slots.last() <= self.replica.commit {
             return;
         }
+
         let others = members.iter().map(|member| member.node).filter(|node| *node != me);
         let others: Vec<_> = others.collect();
         if others.is_empty() {
             return;
         }
+
+        // Any one peer may be down or equally uninformed, so each attempt draws another.
         let node = others[context.random().below(others.len() as u64) as usize];
-        let (ballot, from) = (self.promised, self.replica.commit.next());
+        let ballot = self.promised;
+        let from = self.replica.commit.next();
         context.send_now(node, Message::Learn { ballot, from });
     }
 }

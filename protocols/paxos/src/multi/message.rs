@@ -291,6 +291,8 @@ impl Message {
 
 impl synod_engine::Message for Message {
     fn class(&self) -> Class {
+        // Values and snapshots have their own lanes, so that heartbeats never wait behind them.
+        // `Forwarded` shares the lane of the values, which must not overtake it.
         match self {
             Self::Promise { .. }
             | Self::Accept { .. }

@@ -33,6 +33,7 @@ impl<R: Rules> Narrate for MultiPaxos<R> {
             Input::Timer(Timer::Heartbeat) if leads(scene.before) => narrative.heartbeat(),
             _ => {}
         }
+
         role_changed(scene, narrative);
         prepared(scene, narrative);
         let stored = match &scene.after.role {
@@ -53,7 +54,8 @@ fn leads<R: Rules>(paxos: &MultiPaxos<R>) -> bool {
 fn started<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, narrative: &mut Narrative) {
     let state = &scene.before.state;
     if !state.has_no_record() {
-        let (promised, last) = (state.promised, state.slots.last());
+        let promised = state.promised;
+        let last = state.slots.last();
         let what = format!(
             "restarted from disk with a promise for ballot {promised} and values up to slot {last}"
         );
@@ -74,6 +76,7 @@ fn received<R: Rules>(
         if *to != from {
             continue;
         }
+
         match answer {
             Message::Promise { accepted, .. }
                 if matches!(message, Message::Prepare { .. })
@@ -111,7 +114,8 @@ fn span<R: Rules>(first: &Batch, last: &Batch) -> String {
 
 fn role_changed<R: Rules>(scene: &Scene<'_, MultiPaxos<R>>, narrative: &mut Narrative) {
     let Scene { node, before, input, after, .. } = scene;
-    let (was, is) = (before.state.promised, after.state.promised);
+    let was = before.state.promised;
+    let is = after.state.promised;
     match (&before.role, &after.role) {
         (Role::Leader(_), Role::Follower(_) | Role::Candidate(_)) => {
             let why = match input {

@@ -143,6 +143,7 @@ impl<R: Rules> MultiPaxos<R> {
         if !self.is_plausible(node, &message) {
             return;
         }
+
         match message {
             Message::Prepare { ballot, from, handover } => {
                 self.prepare_asked(context, node, ballot, from, handover);
@@ -178,6 +179,7 @@ impl<R: Rules> MultiPaxos<R> {
             }
             Message::Learn { ballot, from } => self.learn_asked(context, node, ballot, from),
             Message::Learned { ballot, values, chosen } => {
+                // The values are stored in the promised ballot, which a crash may have taken back.
                 if ballot <= self.state.promised {
                     self.learned(context, values, chosen);
                 }
@@ -216,12 +218,14 @@ impl<R: Rules> MultiPaxos<R> {
         let ballot = message.ballot();
         let may_speak = from != self.state.me()
             || matches!(message, Message::Promise { .. } | Message::Accepted { .. });
+        // Ballots are unique only because each proposer uses its own (§2.5).
         let is_own = !message.is_of_proposer() || ballot.proposer == from;
         let seen = match message {
             Message::Refused { promised, .. } => ballot.max(*promised),
             _ => ballot,
         };
         let furthest = self.state.promised.round.saturating_add(MAX_ROUND_LEAP).min(LAST_ROUND);
+
         may_speak
             && is_own
             && seen.round <= furthest
@@ -294,6 +298,7 @@ impl<R: Rules> MultiPaxos<R> {
             Role::Leader(leader) => leader.flush(&mut self.state, context),
         };
         self.become_(context, becomes);
+
         let evictable = self.role.evictable(&self.state);
         self.state.evict(evictable);
     }
@@ -309,6 +314,8 @@ impl<R: Rules> MultiPaxos<R> {
             }
             Becomes::Candidate { handover } => {
                 let mut candidate = Candidate::new(state, context, handover);
+
+                // A single voter has its majority without any reply.
                 let next = candidate.advance(state, context);
                 (Role::Candidate(candidate), next)
             }
@@ -320,6 +327,8 @@ impl<R: Rules> MultiPaxos<R> {
                 (Role::Leader(Leader::new(state, context, gathered)), Becomes::Same)
             }
         };
+
+        // The old role ends after the new one is set, so that refusals can name the new leader.
         let (waited, transfer) = match core::mem::replace(&mut self.role, role) {
             Role::Follower(follower) => {
                 (true, follower.requests.retire(context, self.leadership().1))
@@ -330,6 +339,7 @@ impl<R: Rules> MultiPaxos<R> {
         if let Some(transfer) = transfer {
             self.pass_on(context, transfer);
         }
+
         if let Role::Follower(follower) = &self.role
             && !waited
         {
@@ -357,6 +367,8 @@ impl<R: Rules> MultiPaxos<R> {
         if self.announced != Some(now) {
             self.announced = Some(now);
             let (role, leader, ballot) = now;
+
+            // The event is held, so that the user never sees a ballot that a crash could undo.
             context.emit(Event::Leadership { role, leader, epoch: ballot.epoch() });
         }
     }

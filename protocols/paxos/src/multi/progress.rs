@@ -73,6 +73,8 @@ impl Progress {
     pub(crate) fn accepted(&mut self, prefix: Index, beyond: Option<(Index, Index)>) -> bool {
         let mut is_news = prefix > self.prefix;
         self.prefix = self.prefix.max(prefix);
+
+        // Each instance is chosen on its own (§3), so acceptances after a gap count too.
         if let Some((first, last)) = beyond.filter(|(_, last)| *last > self.prefix) {
             match self.beyond.last_mut() {
                 Some((_, end)) if end.next() == first => *end = last,
@@ -80,10 +82,13 @@ impl Progress {
             }
             is_news = true;
         }
+
         if !self.beyond.is_empty() {
             let prefix = self.prefix;
             self.beyond.retain(|(_, last)| *last > prefix);
         }
+
+        // Only the prefix frees the window, which bounds what is sent after a gap.
         self.window.acknowledged(self.prefix);
         self.next = self.next.max(self.prefix.next());
         is_news
@@ -103,6 +108,8 @@ impl Progress {
     /// Records that the follower lacks the values from `from` on.
     pub(crate) fn lacks(&mut self, from: Index) {
         if from < self.next {
+            // Values before `floor` were chosen before this follower was tracked, and are learned
+            // instead.
             self.next = from.max(self.floor);
             self.window.clear();
         }

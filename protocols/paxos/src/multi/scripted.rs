@@ -32,6 +32,7 @@ impl<R: Rules> Scripted for MultiPaxos<R> {
                 _ => return Err(format!("there is no option {name:?}")),
             }
         }
+
         config.check().map_err(|error| error.to_string())?;
         Ok(config)
     }
@@ -50,7 +51,8 @@ impl<R: Rules> Scripted for MultiPaxos<R> {
     }
 
     fn details(&self) -> Details {
-        let (mut details, promised) = (Details::default(), self.state.promised);
+        let mut details = Details::default();
+        let promised = self.state.promised;
         details.vote = (promised != Ballot::LOWEST).then_some(promised.proposer);
         match &self.role {
             Role::Follower(_) => {}

@@ -61,10 +61,12 @@ impl<R: Rules> State<R> {
         ballot: Ballot,
         from: Index,
     ) {
+        // A request also acknowledges everything before it, which may include a snapshot.
         self.serving.has(node, Index(from.0 - 1));
         if from > self.replica.commit {
             return;
         }
+
         if from <= self.slots.base() {
             self.send_snapshot(context, node, ballot);
         } else if from <= self.slots.evicted() {
@@ -89,6 +91,7 @@ impl<R: Rules> State<R> {
         if self.serving.reading.contains_key(&node) {
             return;
         }
+
         match self.written.holding(from, self.config.bounds.max_append_bytes) {
             Some((first, last)) => {
                 let task = self.replica.start_task(context, Task::ReadLog { first, last });
@@ -105,11 +108,15 @@ impl<R: Rules> State<R> {
         let Some((node, (_, ballot, from))) = asked.find(|(_, (id, ..))| *id == task) else {
             return;
         };
-        let (node, ballot, from) = (*node, *ballot, *from);
+        let node = *node;
+        let ballot = *ballot;
+        let from = *from;
         self.serving.reading.remove(&node);
+
         let mut next = from;
         let mut values = Vec::new();
         for batch in read {
+            // A ballot has one value per instance, so the ballot identifies the chosen value.
             let is_meant = |index: &Index| self.slots.epoch_at(*index) == Some(batch.epoch());
             let rest = (next.0..=batch.last().min(self.replica.commit).0).map(Index);
             let count = rest.take_while(is_meant).count() as u64;
@@ -121,9 +128,12 @@ impl<R: Rules> State<R> {
                 values.push(run);
             }
         }
+
+        // The read failed, or the values were compacted while it ran.
         if values.is_empty() {
             return self.send_snapshot(context, node, ballot);
         }
+
         let values = piece(values.into_iter(), self.config.bounds.max_append_bytes);
         context.send_now(node, Message::Learned { ballot, values, chosen: self.replica.commit });
     }
@@ -133,12 +143,15 @@ impl<R: Rules> State<R> {
     fn send_snapshot(&mut self, context: &mut Context<'_, R>, node: NodeId, ballot: Ballot) {
         let Some(snapshot) = self.replica.snapshot else { return };
         let index = snapshot.index;
+
+        // The node repeats its request while the snapshot is still on its way.
         if let Some(install) = self.serving.installs.get_mut(&node)
             && install.asked < INSTALL_PATIENCE_QUESTIONS
         {
             install.asked += 1;
             return;
         }
+
         self.serving.installs.insert(node, Installing { index, asked: 0 });
         let members = self.replica.members.at(index).clone();
         context.send(node, Message::Install { ballot, snapshot, members });
@@ -147,11 +160,13 @@ impl<R: Rules> State<R> {
 
 /// Takes about `max_bytes` from the start of `values`.
 fn piece(values: impl Iterator<Item = Batch>, max_bytes: usize) -> Vec<Batch> {
-    let (mut taken, mut size_bytes) = (Vec::new(), 0);
+    let mut taken = Vec::new();
+    let mut size_bytes = 0;
     for batch in values {
         if size_bytes >= max_bytes {
             break;
         }
+
         let head = batch.head(max_bytes - size_bytes);
         size_bytes += head.size_bytes();
         let is_whole = head.last() == batch.last();

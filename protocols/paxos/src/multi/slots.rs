@@ -54,6 +54,8 @@ impl Slots {
         if index > self.evicted {
             return self.runs.at(index).map(Batch::epoch);
         }
+
+        // The value is evicted. It belongs to the last run that began at or before it.
         let after = self.ballots.partition_point(|(begin, _)| *begin <= index);
         self.ballots
             .get(after.checked_sub(1)?)
@@ -66,11 +68,15 @@ impl Slots {
     pub fn lacking(&self, batch: &Batch, from: Index) -> Option<Batch> {
         let mut first = from.max(batch.first()).max(self.evicted.next());
         let mut runs = self.runs.reaching(first).peekable();
+
+        // A value never replaces one of a higher ballot, which phase 1 must report (§2.2).
         while let Some(run) =
             runs.next_if(|run| run.first() <= first && run.epoch() >= batch.epoch())
         {
             first = run.last().next();
         }
+
+        // The lacking part ends before the next such value.
         let is_held = |run: &&Batch| run.first() > first && run.epoch() >= batch.epoch();
         let held = runs.take_while(|run| run.first() <= batch.last()).find(is_held);
         let last = held.map_or(batch.last(), |run| Index(run.first().0 - 1));
@@ -122,13 +128,16 @@ impl Slots {
         if to <= self.base {
             return;
         }
+
         self.base = to;
         while self.ballots.get(1).is_some_and(|(begin, _)| *begin <= to.next()) {
             self.ballots.pop_front();
         }
+
         if to < self.evicted {
             return;
         }
+
         self.evicted = to;
         self.ballots.clear();
         self.runs.compact(to);

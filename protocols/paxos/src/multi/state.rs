@@ -124,6 +124,7 @@ impl<R: Rules> State<R> {
         if ballot < self.promised && self.rules().promises_are_kept() {
             return Err(Corrupt(format!("{ballot} after {} was promised", self.promised)));
         }
+
         self.promised = self.promised.max(ballot);
         Ok(())
     }
@@ -131,6 +132,7 @@ impl<R: Rules> State<R> {
     /// Replays an acceptance. A value is accepted once per ballot, and never after one of a higher
     /// ballot.
     fn replay_accept(&mut self, batch: &Batch) -> Result<(), Corrupt> {
+        // An acceptance implies the promise, which may have no record of its own.
         self.replay_promise(Ballot::of(batch.epoch()))?;
         if self.slots.lacking(batch, batch.first()).as_ref() != Some(batch)
             && self.rules().promises_are_kept()
@@ -139,6 +141,7 @@ impl<R: Rules> State<R> {
                 "{batch} overlaps values that were accepted in its ballot or compacted"
             )));
         }
+
         self.written.values(batch);
         self.replica.fresh_bytes += batch.size_bytes();
         self.put(batch);
@@ -147,6 +150,7 @@ impl<R: Rules> State<R> {
 
     /// Replays a chosen index. There must be no gap up to it.
     fn replay_chosen(&mut self, index: Index) -> Result<(), Corrupt> {
+        // Before a checkpoint has given the base, a gap may only be the compacted part of the log.
         if index > self.known && self.is_based {
             let last = self.slots.contiguous(self.known, None);
             if last < index {
@@ -155,6 +159,7 @@ impl<R: Rules> State<R> {
                 )));
             }
         }
+
         self.known = self.known.max(index);
         Ok(())
     }
@@ -168,6 +173,7 @@ impl<R: Rules> State<R> {
         let is_whole = self.written.count() >= keeps;
         let base = if is_whole { base } else { snapshot_index(snapshot) };
         self.replay_promise(promised)?;
+
         self.replica.snapshot = snapshot;
         let index = self.snapshot_index();
         self.slots.compact(base);
@@ -177,11 +183,16 @@ impl<R: Rules> State<R> {
                 "the snapshot ends at {index}, but the log has a gap after {last}"
             )));
         }
+
         self.written.retain(keeps);
         self.written.other();
         self.is_based = is_whole;
-        (self.replica.commit, self.replica.applied) = (index, index);
-        (self.known, self.marked) = (self.known.max(index), self.marked.max(index));
+
+        // A snapshot holds only applied values, so everything up to its end is chosen.
+        self.replica.commit = index;
+        self.replica.applied = index;
+        self.known = self.known.max(index);
+        self.marked = self.marked.max(index);
         self.replica.members.rebase(index, members);
         self.replica.fresh_bytes = self.written.bytes_beyond(index);
         self.evict(index);
@@ -267,17 +278,24 @@ impl<R: Rules> State<R> {
         if to <= self.replica.commit {
             return;
         }
+
         assert!(to <= self.slots.last(), "only accepted values are chosen");
+
         let mut changed = None;
         for batch in self.slots.range(self.replica.commit.next(), to) {
             let own = own(batch.last());
+
+            // Unlike in Raft, a membership takes effect only once it is chosen (§3).
             if let Some(members) = batch.members() {
                 self.replica.members.adopt(batch.first(), members.clone());
                 changed = Some(batch.first());
             }
             self.replica.deliver(context, batch, own);
         }
+
         self.replica.commit = to;
+
+        // After a restart, this node must not count majorities of the old members again.
         if let Some(index) = changed {
             self.mark_chosen(context, index);
             self.replica.emit_members(context);

@@ -54,13 +54,18 @@ impl Written {
     /// Counts a record with these values.
     pub(crate) fn values(&mut self, batch: &Batch) {
         self.count += 1;
-        let (first, last, size_bytes) = (batch.first(), batch.last(), batch.size_bytes());
+        let first = batch.first();
+        let last = batch.last();
+        let size_bytes = batch.size_bytes();
+
+        // Joining records keeps the map small when batches are small.
         match self.stretches.back_mut() {
             Some(stretch)
                 if stretch.last.next() == first
                     && stretch.size_bytes + size_bytes <= self.max_stretch_bytes =>
             {
-                (stretch.last, stretch.size_bytes) = (last, stretch.size_bytes + size_bytes);
+                stretch.last = last;
+                stretch.size_bytes += size_bytes;
             }
             Some(_) | None => {
                 self.stretches.push_back(Stretch { number: self.count, first, last, size_bytes });
@@ -80,6 +85,9 @@ impl Written {
             && let Some(stretch) = self.stretches.pop_front_if(|stretch| is_covered(stretch))
         {
             size_bytes -= stretch.size_bytes;
+
+            // Records are not in the order of their instances, so the last one need not reach
+            // furthest.
             given_up = given_up.max(Some(stretch.last));
         }
         (self.stretches.front().map_or(0, |stretch| self.count + 1 - stretch.number), given_up)
@@ -95,14 +103,18 @@ impl Written {
     /// Some of what they hold may have been replaced.
     pub(crate) fn holding(&self, from: Index, max_bytes: usize) -> Option<(u64, u64)> {
         let holds = |stretch: &Stretch| (stretch.first..=stretch.last).contains(&from);
+
+        // An instance may be accepted in several ballots. The newest record has the current value.
         let position = self.stretches.iter().rposition(holds)?;
-        let (mut size_bytes, mut end) = (0, position);
+        let mut size_bytes = 0;
+        let mut end = position;
         while let Some(stretch) = self.stretches.get(end)
             && (end == position || size_bytes + stretch.size_bytes <= max_bytes)
         {
             size_bytes += stretch.size_bytes;
             end += 1;
         }
+
         let last = self.stretches.get(end).map_or(self.count, |next| next.number - 1);
         Some((self.stretches[position].number, last))
     }

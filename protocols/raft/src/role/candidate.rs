@@ -47,6 +47,7 @@ impl Candidate {
         context: &mut Context<'_, R>,
         campaign: Campaign,
     ) -> Self {
+        // Each campaign draws a new timeout, so that a split vote is unlikely to repeat (§5.2).
         let timeout = state.election_timeout(context.random());
         context.set_timer(Timer::Election, timeout);
         match campaign {
@@ -58,10 +59,13 @@ impl Candidate {
     }
 
     fn ask_for_pre_votes<R: Rules>(state: &State<R>, context: &mut Context<'_, R>) -> Self {
-        let (term, last) = (state.term().next(), state.log.last());
+        // The next term is only proposed. Nothing is persisted, so nothing waits for the disk.
+        let term = state.term().next();
+        let last = state.log.last();
         for peer in state.replica.other_voters() {
             context.send_now(peer, Message::PreVote { term, last });
         }
+
         let mut tally = Tally::default();
         tally.record(state.me(), true);
         Self { phase: Phase::PreVotes, better: None, tally }
@@ -72,13 +76,20 @@ impl Candidate {
         context: &mut Context<'_, R>,
         campaign: Campaign,
     ) -> Self {
+        assert_ne!(campaign, Campaign::PreVote, "a pre-vote changes no term");
+
         let hard = HardState { term: state.term().next(), vote: Some(state.me()) };
         if state.rules().vote_is_durable() {
             state.set_hard(context, hard);
         } else {
             state.hard = hard;
         }
-        let (term, last) = (hard.term, state.log.last());
+
+        let term = hard.term;
+        let last = state.log.last();
+
+        // The candidate's own vote counts only once it is durable, like any other. Otherwise it
+        // could lead, crash, and vote for another node in the same term (figure 2).
         context.send(state.me(), Message::VoteReply { term, granted: true });
         let transfer = campaign == Campaign::Transfer;
         for peer in state.replica.other_voters() {
@@ -103,9 +114,11 @@ impl Candidate {
         if let Some((node, granted)) = answer {
             self.tally.record(node, granted);
         }
+
         match (state.quorum().outcome(&self.tally), self.phase) {
             (Outcome::Won, Phase::PreVotes) => Becomes::Candidate(Campaign::Election),
             (Outcome::Won, Phase::Votes) => Becomes::Leader,
+            // An immediate retry would collide with the other candidates again (§5.2).
             (Outcome::Lost, _) => Becomes::Follower { leader: None },
             (Outcome::Open, _) => Becomes::Same,
         }

@@ -47,6 +47,8 @@ impl Follower {
     ) -> Self {
         context.cancel_timer(Timer::Heartbeat);
         context.cancel_timer(Timer::Transfer);
+
+        // Only committed entries are known to match the new leader's log (Leader Completeness).
         Self { leader, shared: state.replica.commit, ..Self::idle() }
     }
 
@@ -63,8 +65,10 @@ impl Follower {
         state: &State<R>,
         now: Instant,
     ) -> Option<Duration> {
-        let (last_contact, timeout) =
-            (self.last_contact?, state.config.timing.election_timeout_min());
+        let last_contact = self.last_contact?;
+        let timeout = state.config.timing.election_timeout_min();
+
+        // A hibernating leader is silent by design, so the contact does not age.
         Some(if self.asleep { timeout } else { timeout.saturating_sub(now.since(last_contact)) })
     }
 
@@ -82,7 +86,8 @@ impl Follower {
         state: &State<R>,
         context: &mut Context<'_, R>,
     ) {
-        (self.last_contact, self.asleep) = (Some(context.now()), false);
+        self.last_contact = Some(context.now());
+        self.asleep = false;
         self.wait(state, context);
     }
 
@@ -94,6 +99,7 @@ impl Follower {
         context: &mut Context<'_, R>,
         last: EntryId,
     ) {
+        // A node that stays awake times out, and its pre-vote wakes the leader.
         let is_complete = state.log.last() == last && state.replica.commit == last.index;
         if is_complete && !self.requests.has_proposals() {
             self.asleep = true;
@@ -119,10 +125,13 @@ impl Follower {
         if self.leader != Some(peer) {
             return;
         }
+
         self.requests.link_closed(context, None);
         let had_contact = self.last_contact.take().is_some();
         if had_contact && state.may_lead() {
             self.asleep = false;
+
+            // All followers see a crash at the same time, so the delay is still random (§5.2).
             let soon = state.config.timing.election_timeout_min() / 2;
             let timeout = context.random().duration(soon / 8, soon);
             context.set_timer(Timer::Election, timeout);
@@ -142,13 +151,21 @@ impl Follower {
         commit: Index,
     ) {
         assert_eq!(self.leader, Some(leader), "a follower answers only its own leader");
+
+        // Dropping the append bounds the memory. The leader treats it as lost, and sends it again.
         if state.replica.applying_lags() {
             return;
         }
-        let (base, last) = (state.log.base(), state.log.last());
+
+        let base = state.log.base();
+        let last = state.log.last();
+
+        // The consistency check: if the previous entry matches, so does the whole log before it
+        // (§5.3). A compacted entry is committed, so it matches without a check.
         let is_compacted = previous.index < base.index;
         let disagrees = !state.log.holds(previous) && state.rules().consistency_check();
-        if previous.index > last.index || disagrees && !is_compacted {
+        if previous.index > last.index || (disagrees && !is_compacted) {
+            // The hint lets the leader skip a whole term per round trip (end of §5.3).
             let hint_index = previous.index.min(last.index);
             let hint = state
                 .log
@@ -159,6 +176,7 @@ impl Follower {
             context.send(leader, Message::AppendReply { term: state.term(), result });
             return;
         }
+
         let end = entries.as_ref().map_or(previous.index, Batch::last);
         if let Some(new_entries) = entries.and_then(|entries| state.log.lacking(&entries)) {
             if !state.log.may_store(&state.replica, &new_entries) {
@@ -166,10 +184,15 @@ impl Follower {
             }
             let has_members = new_entries.members().is_some();
             state.store(context, new_entries);
+
+            // The entry may have made this node a voter, which needs an election timer.
             if has_members {
                 self.wait(state, context);
             }
         }
+
+        // The append proves agreement only up to its own end. Later entries in this log may be left
+        // over from another leader (figure 2).
         self.shares(end);
         self.commit(state, context, commit);
     }
@@ -186,6 +209,9 @@ impl Follower {
         assert_eq!(self.leader, Some(leader), "a follower answers only its own leader");
         let term = state.term();
         let promise_ms = state.replica.promise_lease(context.now());
+
+        // The reply does not wait for the disk, so a slow sync delays neither reads nor the
+        // leader's quorum check. `message.rs` explains why that is safe.
         context.send_now(leader, Message::HeartbeatReply { term, round, promise_ms });
     }
 
@@ -212,6 +238,7 @@ impl Follower {
         snapshot: Snapshot,
         members: Arc<Membership>,
     ) {
+        // An older snapshot would take the state machine back.
         if snapshot.index > state.replica.commit {
             if Some(snapshot.epoch) < state.log.epoch_at(state.replica.commit) {
                 return;
@@ -221,6 +248,8 @@ impl Follower {
             self.requests.answer_reads(&state.replica, context);
             self.wait(state, context);
         }
+
+        // A duplicate is acknowledged too, because the first reply may have been lost.
         self.shares(snapshot.index);
     }
 
@@ -230,9 +259,13 @@ impl Follower {
         if let Some(leader) = self.leader {
             self.requests.flush(&mut state.replica, context, leader, state.hard.term);
         }
+
         if let (Some(leader), Some(index)) = (self.leader, self.acknowledge.take()) {
             let result = AppendResult::Matches(index);
             let reply = Message::AppendReply { term: state.term(), result };
+
+            // The leader commits on this reply, so the entries must survive a crash first (figure
+            // 2).
             if state.rules().entries_are_durable() {
                 context.send(leader, reply);
             } else {
@@ -254,6 +287,8 @@ impl Follower {
         commit: Index,
     ) {
         let last = state.log.last().index;
+
+        // Entries after `shared` may differ from those that the leader committed (figure 2).
         let to = commit.min(self.shared).min(last);
         let own = &mut |last| self.requests.committed(last);
         state.log.commit_to(&mut state.replica, context, to, own);

@@ -53,6 +53,7 @@ impl Leader {
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
         state.backoff.reset(state.term());
+
         let noop = state.log.last().index.next();
         let mut leader = Self {
             followers: BTreeMap::new(),
@@ -64,6 +65,8 @@ impl Leader {
             rest: Rest::default(),
             has_resigned: false,
         };
+
+        // Each follower is first assumed to have the whole log, so the no-op is its probe (§5.3).
         leader.follow_members(state);
         leader.store(state, context, Batch::new(noop, state.term(), vec![Payload::Noop]));
         leader
@@ -76,28 +79,40 @@ impl Leader {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
     ) -> Becomes {
+        // A successor can catch up only with a log that stops growing (thesis §3.10).
         if self.requests.transfer.is_none() && !self.has_resigned {
             self.append_gathered(state, context);
         }
+
         self.requests.answer_forwarded(context);
+
+        // Committing first lets this flush's messages carry the new commit index.
         if core::mem::take(&mut self.acknowledged) {
             self.commit(state, context);
         }
+
         let becomes = self.settle_members(state, context);
+
         let read_round = self.start_reads(state, context);
+
         for (peer, progress) in &mut self.followers {
             send_entries(state, context, *peer, progress);
+
+            // Followers' reads and forwarded proposals wait for the commit index, so it is sent
+            // without waiting for the next regular heartbeat.
             if read_round.is_some() || progress.waits_for(state.replica.commit) {
-                let (term, commit, matched) =
-                    (state.term(), state.replica.commit, progress.matched);
-                context.send_now(
-                    *peer,
-                    Message::Heartbeat { term, commit, matched, round: read_round },
-                );
+                let term = state.term();
+                let commit = state.replica.commit;
+                let matched = progress.matched;
+                let heartbeat = Message::Heartbeat { term, commit, matched, round: read_round };
+                context.send_now(*peer, heartbeat);
                 progress.sent_commit = commit;
             }
         }
+
         self.call_successor(state, context);
+
+        // A single voter is its own majority, and will get no reply.
         if read_round.is_some() {
             self.requests.answer_reads(&state.replica, context, &self.followers);
         }
@@ -112,13 +127,16 @@ impl Leader {
         leader: Option<NodeId>,
     ) -> Option<Transfer> {
         self.abort_reads(context);
+
+        // A successor that was asked to campaign is the best guess for redirecting users.
         let leader = leader.or(self.requests.transfer.as_ref().and_then(Transfer::called));
         self.requests.retire(context, leader)
     }
 
     /// Turns what was proposed since the last flush into entries.
     fn append_gathered<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
-        let (term, max_bytes) = (state.term(), state.config.bounds.max_append_bytes);
+        let term = state.term();
+        let max_bytes = state.config.bounds.max_append_bytes;
         while let Some(batch) =
             self.requests.proposals.append(state.log.last().index.next(), term, max_bytes)
         {
@@ -136,9 +154,13 @@ impl Leader {
     ) {
         assert_eq!(batch.first(), state.log.last().index.next(), "a leader only appends");
         assert_eq!(batch.epoch(), state.term(), "a leader appends entries of its own term");
+
         let last = batch.last();
         self.requests.open_bytes += batch.size_bytes();
         state.store(context, batch);
+
+        // The leader writes in parallel with its followers, and is counted like one of them. A
+        // majority of followers can commit without it (thesis §10.2.1).
         if state.rules().entries_are_durable() {
             let result = AppendResult::Matches(last);
             context.send(state.me(), Message::AppendReply { term: state.term(), result });
@@ -150,16 +172,14 @@ impl Leader {
 
     /// The last index that a majority holds.
     pub(crate) fn reached<R: Rules>(&self, state: &State<R>) -> Option<Index> {
-        state.quorum().reached(|node| {
-            if node == state.me() {
+        // Only voters are counted. A leader that is being removed leaves itself out (§6).
+        state.quorum().reached(|node| match self.followers.get(&node) {
+            _ if node == state.me() => self.stored,
+            Some(progress) if progress.is_arbiter() && !state.rules().arbiters_hold_nothing() => {
                 self.stored
-            } else {
-                self.followers.get(&node).map_or(Index::ZERO, |progress| {
-                    let holds_nothing = state.rules().arbiters_hold_nothing();
-                    let is_taken_in = progress.is_arbiter() && !holds_nothing;
-                    if is_taken_in { self.stored } else { progress.matched }
-                })
             }
+            Some(progress) => progress.matched,
+            None => Index::ZERO,
         })
     }
 
@@ -171,11 +191,17 @@ impl Leader {
     /// Commits up to the last entry that a majority holds, if that entry is of this term (§5.4.2).
     fn commit<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         let Some(reached) = self.reached(state) else { return };
+
+        // An entry of an earlier term can still be overwritten even if a majority holds it (§5.4.2,
+        // figure 8). It is committed indirectly, by the next entry of this term.
         let is_own = state.log.epoch_at(reached) == Some(state.term());
         if is_own || !state.rules().own_term_commit() {
             let own = &mut |last| self.requests.proposals.committed(last);
             state.log.commit_to(&mut state.replica, context, reached, own);
         }
+
+        // Committed entries count as open until the local disk has them, so that a stalled disk
+        // slows proposals instead of filling the memory.
         let inherited = Index(self.noop.0 - 1);
         let closed = state.replica.commit.min(self.stored.max(inherited));
         self.requests.open_bytes = state.log.size_behind(closed);

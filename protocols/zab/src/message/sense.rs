@@ -14,6 +14,8 @@ impl Message {
         match self {
             Self::Propose { epoch, previous, entries, .. }
             | Self::Inform { epoch, previous, entries, .. } => {
+                // Epochs never decrease along a history, and no entry is newer than its sender's
+                // epoch.
                 entries.first().previous() == Some(previous.index)
                     && (previous.epoch..=*epoch).contains(&entries.epoch())
                     && entries.last() < LAST_INDEX

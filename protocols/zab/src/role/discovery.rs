@@ -38,6 +38,8 @@ impl Discovery {
         context.set_timer(Timer::Limit, state.discovery_limit());
         infos.insert(state.me(), state.epoch());
         let mut discovery = Self { infos, ..Self::default() };
+
+        // The followers that reported during the election may already be a quorum.
         discovery.choose_if_quorum(state, context);
         discovery.call(state, context);
         discovery
@@ -47,7 +49,8 @@ impl Discovery {
     /// for their election to end.
     pub(crate) fn call<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
         context.set_timer(Timer::Ping, state.config.heartbeat());
-        let (epoch, commit) = (state.epoch(), state.replica.commit);
+        let epoch = state.epoch();
+        let commit = state.replica.commit;
         let call = Message::Ping { epoch, established: false, commit, round: 0 };
         for voter in state.quorum().iter().filter(|voter| !self.infos.contains_key(voter)) {
             context.send_now(voter, call.clone());
@@ -65,15 +68,19 @@ impl Discovery {
         if !state.replica.members.current().contains(from) {
             return;
         }
+
         self.infos.insert(from, accepted);
         match self.epoch {
             None => self.choose_if_quorum(state, context),
+            // The late follower could never accept the chosen epoch.
             Some(epoch) if accepted > epoch => self.choose(state, context),
             Some(epoch) => context.send(from, Message::NewEpoch { epoch }),
         }
     }
 
     fn choose_if_quorum<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
+        // Every established epoch was accepted by a quorum, which overlaps this one. The new epoch
+        // will therefore be later than all of them (§IV.A, step l.1.1).
         if state.quorum().is_quorum(|node| self.infos.contains_key(&node)) {
             self.choose(state, context);
         }
@@ -85,10 +92,16 @@ impl Discovery {
         let newest = self.infos.values().max().copied().unwrap_or_default();
         let epoch = newest.max(state.highest_seen).max(state.epoch()).next();
         self.epoch = Some(epoch);
+
+        // Acceptances of a previously chosen epoch promise nothing about this one.
         self.accepted.clear();
         self.observers.clear();
+
         let me = state.me();
         state.accept(context, epoch, me);
+
+        // These messages are held until the epoch is durable, so it is never chosen here again.
+        // This node's own acceptance counts only then.
         for node in self.infos.keys().filter(|node| **node != me) {
             context.send(*node, Message::NewEpoch { epoch });
         }
@@ -111,14 +124,24 @@ impl Discovery {
             self.observers.insert(from, summary);
             return Becomes::Same;
         }
+
+        // Two elected nodes chose the same epoch. Counting this voter for both could establish
+        // both.
         if !counts && state.rules().epoch_is_new() {
             self.choose(state, context);
             return Becomes::Same;
         }
+
+        // The newer history may hold committed entries that this node lacks. The paper fetches it
+        // (step l.1.2). ZooKeeper and this engine elect again instead.
         if summary.age() > state.summary().age() && state.rules().history_newest_leads() {
             return Becomes::Looking;
         }
+
         self.accepted.insert(from, summary);
+
+        // This node's own acceptance is required even in a quorum without it: it shows that the
+        // epoch is durable here.
         let has = |node: NodeId| self.accepted.contains_key(&node);
         if has(state.me()) && state.quorum().is_quorum(has) {
             Becomes::Leader

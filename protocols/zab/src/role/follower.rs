@@ -50,6 +50,7 @@ impl Follower {
             leader,
             phase: Phase::Discovery,
             is_known: false,
+            // Only committed entries are known to be in the new leader's history.
             shared: state.replica.commit,
             is_cut: false,
             others_look: false,
@@ -95,7 +96,8 @@ impl Follower {
         state: &State<R>,
         context: &mut Context<'_, R>,
     ) {
-        (self.is_cut, self.others_look) = (false, false);
+        self.is_cut = false;
+        self.others_look = false;
         context.set_timer(Timer::Limit, state.config.sync_limit());
     }
 
@@ -118,14 +120,20 @@ impl Follower {
         if self.leader != peer {
             return Becomes::Same;
         }
+
         self.is_cut = true;
         if self.others_look {
             return Becomes::Looking;
         }
+
         self.requests.link_closed(context, self.known_leader());
-        (self.phase, self.is_synced) = (Phase::Discovery, false);
+
+        // The stream of proposals may have a gap now, so the histories must be compared again.
+        self.phase = Phase::Discovery;
+        self.is_synced = false;
         self.resync.begins();
         self.acknowledge = None;
+
         let soon = state.config.sync_limit() / 4;
         let timeout = context.random().duration(soon / 4, soon);
         context.set_timer(Timer::Limit, timeout);
@@ -151,12 +159,17 @@ impl Follower {
         self.requests.flush(&mut state.replica, context, self.leader, state.epochs.accepted);
         if let Some(index) = self.acknowledge.take() {
             let ack = Message::Ack { epoch: state.epoch(), index };
+
+            // The leader commits on this reply, so the entries must survive a crash first (§IV.C,
+            // step f.3.2).
             if state.rules().proposals_are_durable() {
                 context.send(self.leader, ack);
             } else {
                 context.send_now(self.leader, ack);
             }
         }
+
+        // Entries that are resent while the state machine lags would only be dropped again.
         if !state.replica.applying_lags() && self.resync.ask() {
             self.ack_epoch(state, context);
         }

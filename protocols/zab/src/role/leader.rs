@@ -61,9 +61,13 @@ impl Leader {
     ) -> Self {
         assert_eq!(state.epochs.leader, Some(state.me()), "a leader has accepted its own epoch");
         context.set_timer(Timer::Limit, state.config.sync_limit());
+
+        // No node in the quorum has a newer history, so this one is the epoch's initial history
+        // (step l.1.2). The leader adopts it like a follower, and counts once that is durable.
         let began = state.log.last().index;
         state.enter(context, began);
         context.send(state.me(), Message::AckNewLeader { epoch: state.epoch(), last: began });
+
         let mut leader = Self {
             followers: BTreeMap::new(),
             began,
@@ -76,6 +80,7 @@ impl Leader {
             has_resigned: false,
             is_caretaker: false,
         };
+
         leader.follow_members(state);
         for (node, summary) in answers {
             if let Some(progress) = leader.followers.get_mut(&node) {
@@ -83,6 +88,7 @@ impl Leader {
                 progress.enter(Stage::Waits(summary));
             }
         }
+
         leader.heartbeat(state, context);
         leader
     }
@@ -105,24 +111,36 @@ impl Leader {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
     ) -> Becomes {
+        // A successor can catch up only with a history that stops growing.
         let waits = self.requests.transfer.is_some() || self.has_resigned || self.is_caretaker;
         if !waits && !self.is_over(state) {
             self.append_gathered(state, context);
         }
+
         self.requests.answer_forwarded(context);
+
+        // Committing first lets this flush's messages carry the new commit index.
         if core::mem::take(&mut self.acknowledged) {
             self.commit(state, context);
         }
+
         let becomes = self.settle_members(state, context);
+
         let round = self.start_reads(state, context);
+
         for (peer, progress) in &mut self.followers {
             let votes = state.quorum().contains(*peer);
+
+            // An observer receives only committed entries, and NEWLEADER must follow the whole
+            // initial history. It therefore waits until that is committed.
             if let Stage::Waits(_) = &progress.stage
                 && (votes || self.established)
             {
                 synchronisation::begin(state, context, *peer, progress);
             }
             send_entries(state, context, *peer, progress, self.began);
+
+            // UPTODATE announces that a quorum has acknowledged NEWLEADER (step l.2.2).
             if self.established {
                 broadcast::send_commit(state, context, *peer, progress);
             }
@@ -130,10 +148,14 @@ impl Leader {
                 context.send_now(*peer, ping(state, self.established, round));
             }
         }
+
+        // A single voter is its own quorum, and will get no reply.
         if round.is_some() {
             self.requests.answer_reads(&state.replica, context, &self.followers);
         }
+
         match becomes {
+            // The zxid counter is used up. Waiting for the last commit leaves no outcome unknown.
             Becomes::Same
                 if self.is_over(state) && state.replica.commit == state.log.last().index =>
             {
@@ -158,12 +180,14 @@ impl Leader {
         self.abort_reads(context);
         context.cancel_timer(Timer::Ping);
         context.cancel_timer(Timer::Transfer);
+
+        // Without this notice, the followers would wait for a whole sync limit.
         if leader.is_none() {
-            let followers =
-                self.followers.iter().filter(|(_, progress)| progress.stage != Stage::Away);
-            followers.for_each(|(peer, _)| {
-                context.send_now(*peer, Message::Look { epoch: state.epochs.current });
-            });
+            for (peer, progress) in &self.followers {
+                if progress.stage != Stage::Away {
+                    context.send_now(*peer, Message::Look { epoch: state.epochs.current });
+                }
+            }
         }
         self.requests.retire(context, leader)
     }
@@ -175,7 +199,8 @@ impl Leader {
 
     /// Turns what was proposed since the last flush into entries.
     fn append_gathered<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
-        let (epoch, max_bytes) = (state.epoch(), state.config.bounds.max_append_bytes);
+        let epoch = state.epoch();
+        let max_bytes = state.config.bounds.max_append_bytes;
         while let Some(batch) =
             self.requests.proposals.append(state.log.last().index.next(), epoch, max_bytes)
         {
@@ -193,9 +218,13 @@ impl Leader {
     ) {
         assert_eq!(batch.first(), state.log.last().index.next(), "a leader only appends");
         assert_eq!(batch.epoch(), state.epoch(), "a leader appends entries of its own epoch");
+
         let last = batch.last();
         self.requests.open_bytes += batch.size_bytes();
         state.store(context, batch);
+
+        // The leader writes in parallel with its followers, and counts like one of them: only for
+        // durable entries (§IV.C, step f.3.2).
         if state.rules().proposals_are_durable() {
             context.send(state.me(), Message::Ack { epoch: state.epoch(), index: last });
         } else {

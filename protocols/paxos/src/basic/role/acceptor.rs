@@ -25,15 +25,20 @@ impl Acceptor {
         from: NodeId,
         ballot: Ballot,
     ) {
+        // Ignoring the request would be safe too. The refusal lets the proposer give up early.
         if let Some(promised) = self.above(config, ballot) {
             return context.send(from, Message::Refused { ballot, promised });
         }
+
         if self.promised != Some(ballot) {
             self.promised = Some(ballot);
             if config.rules.promise_is_durable() {
                 context.persist(Record::Promise(ballot));
             }
         }
+
+        // The reported proposal may be chosen, so the proposer must know it (§2.2, P2c). The reply
+        // is held until the promise is durable (§2.5).
         context.send(from, Message::Promise { ballot, accepted: self.accepted.clone() });
     }
 
@@ -45,17 +50,24 @@ impl Acceptor {
         from: NodeId,
         proposal: &Proposal,
     ) {
+        // The proposer of the higher ballot relies on this acceptor's report staying complete
+        // (§2.2, P1a).
         if let Some(promised) = self.above(config, proposal.ballot) {
             let ballot = proposal.ballot;
             return context.send(from, Message::Refused { ballot, promised });
         }
+
         if self.accepted.as_ref() != Some(proposal) {
+            // The `Prepare` may never have arrived here. Raising the promise keeps a lower ballot
+            // from replacing this acceptance.
             self.promised = Some(proposal.ballot);
             self.accepted = Some(proposal.clone());
             if config.rules.accept_is_durable() {
                 context.persist(Record::Accept(proposal.clone()));
             }
         }
+
+        // The reports are held: a value that a learner counts must survive a crash (§2.5).
         for learner in config.notified() {
             context.send(learner, Message::Accepted { proposal: proposal.clone() });
         }

@@ -37,6 +37,8 @@ impl Client {
         if let Some(refusal) = refusal {
             return context.emit_now(Event::Refused { token, refusal });
         }
+
+        // A request in progress brings the outcome for all others too.
         let idle = self.open.is_empty();
         self.open.insert(token, value);
         if idle {
@@ -62,6 +64,8 @@ impl Client {
         let Some(next) = next.copied() else { return };
         self.asked = Some(next);
         context.send_now(next, Message::Request { value: value.clone() });
+
+        // The random delay keeps clients from starting competing ballots at the same moment.
         let after = context.random().duration(config.resend(), 2 * config.resend());
         context.set_timer(Timer::Resend, after);
     }

@@ -33,12 +33,17 @@ impl Learner {
         from: NodeId,
         proposal: Proposal,
     ) -> Option<Proposal> {
+        // An acceptor's ballots only rise, so a lower one is a delayed message.
         let outdated =
             self.accepted.get(&from).is_some_and(|known| known.ballot >= proposal.ballot);
         if outdated || !config.acceptors.contains(from) {
             return None;
         }
+
         self.accepted.insert(from, proposal.clone());
+
+        // A value is chosen by a majority within one ballot (§2.2). The same value accepted in
+        // different ballots can still lose against a value from a ballot between them.
         let agrees = |node| {
             self.accepted.get(&node).is_some_and(|other| {
                 other.ballot == proposal.ballot
@@ -60,6 +65,7 @@ impl Learner {
         for node in config.acceptors.iter().chain(learners).filter(|node| *node != config.node) {
             context.send_now(node, Message::Ask);
         }
+
         self.settle(config, context);
         Self::ask_later(config, context);
     }
@@ -67,12 +73,16 @@ impl Learner {
     /// Asks a proposer for a new ballot with the highest accepted value, as a client would. That
     /// ballot yields any value that is or may yet be chosen.
     fn settle<R: Rules>(&mut self, config: &Config<R>, context: &mut Context<'_, Paxos<R>>) {
+        // A learner has no value of its own, and may only ask for one that a client proposed.
         let last = self.accepted.values().max_by_key(|proposal| proposal.ballot);
         let Some(Proposal { value, .. }) = last else { return };
         self.failed = self.failed.saturating_add(1);
+
+        // A new ballot would preempt one that is about to finish (§2.4).
         if self.failed <= config.vain_asks {
             return;
         }
+
         let any = context.random().below(config.proposers.len() as u64) as usize;
         if let Some(proposer) = config.proposers.iter().nth(any) {
             context.send_now(*proposer, Message::Request { value: value.clone() });

@@ -76,16 +76,25 @@ impl Proposer {
     /// Phase 1a: the next higher ballot.
     fn prepare<R: Rules>(&mut self, config: &Config<R>, context: &mut Context<'_, Paxos<R>>) {
         let Some(work) = &mut self.work else { return };
+
+        // Wrapping around would reuse a ballot.
         let Some(round) = self.round.checked_add(1) else { return };
         self.round = round;
         let ballot = Ballot { round, proposer: Self::signature(config) };
         work.phase = Phase::Preparing { ballot, promises: Tally::default(), accepted: None };
+
+        // The requests are held until the ballot is durable. A restarted proposer could otherwise
+        // use it again, for another value (§2.5).
         if config.rules.ballot_is_durable() {
             context.persist(Record::Propose(ballot));
         }
+
         for acceptor in config.acceptors.iter() {
             context.send(acceptor, Message::Prepare { ballot });
         }
+
+        // Two proposers can preempt each other for ever (§2.4). Random, growing timeouts let one
+        // finish.
         let attempt = config.attempt(work.failed);
         let after = context.random().duration(attempt, 2 * attempt);
         context.set_timer(Timer::Retry, after);
@@ -127,24 +136,36 @@ impl Proposer {
     ) {
         let Some(work) = &mut self.work else { return };
         let Phase::Preparing { ballot, promises, accepted } = &mut work.phase else { return };
+
+        // A promise for an earlier ballot says nothing about what the acceptor has accepted since.
         let matches = promised == *ballot || !config.rules.promises_match_ballot();
         if !matches || !config.acceptors.contains(from) {
             return;
         }
+
         promises.record(from, true);
+
+        // If a value is chosen, all higher ballots carry it (P2b). The highest reported proposal is
+        // therefore the only one that matters (§2.2, P2c).
         if let Some(reported) = reported {
             let highest = accepted.as_ref().is_none_or(|known| known.ballot < reported.ballot);
             if highest || !config.rules.adopt_highest_accepted() {
                 *accepted = Some(reported);
             }
         }
+
+        // A majority shares an acceptor with every majority that may choose a value in a lower
+        // ballot.
         let majority = promises.outcome(&config.acceptors) == Outcome::Won;
         if !majority && config.rules.majority_of_promises() {
             return;
         }
+
+        // The proposer may use its own value only if no acceptor reported one (§2.2).
         let adopted = accepted.take().filter(|_| config.rules.adopt_accepted());
         let value = adopted.map_or_else(|| work.value.clone(), |proposal| proposal.value);
         let proposal = Proposal { ballot: *ballot, value };
+
         for acceptor in config.acceptors.iter() {
             context.send_now(acceptor, Message::Accept { proposal: proposal.clone() });
         }
@@ -160,6 +181,7 @@ impl Proposer {
         refused: Ballot,
         promised: Ballot,
     ) {
+        // Even an outdated refusal shows which round the next ballot must exceed.
         self.round = self.round.max(promised.round);
         let Some(work) = &mut self.work else { return };
         let (ballot, tally) = match &mut work.phase {
@@ -170,7 +192,10 @@ impl Proposer {
         if refused != ballot {
             return;
         }
+
         tally.record(from, false);
+
+        // One refusal is no reason to give up, since the other acceptors may still form a majority.
         if tally.outcome(&config.acceptors) == Outcome::Lost {
             work.phase = Phase::Delayed;
             let after = context.random().duration(Duration::ZERO, config.backoff(work.failed));

@@ -64,7 +64,10 @@ impl Candidate {
         let timeout = state.election_timeout(context.random());
         context.set_timer(Timer::Election, timeout);
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
-        let (ballot, from) = (state.next_ballot(), state.replica.commit.next());
+
+        // One `Prepare` covers all instances that are not known to be chosen (§3).
+        let ballot = state.next_ballot();
+        let from = state.replica.commit.next();
         let candidate = Self {
             ballot,
             handover,
@@ -75,6 +78,7 @@ impl Candidate {
             has_promised: false,
             learning: None,
         };
+
         candidate.ask(state, context);
         candidate
     }
@@ -88,10 +92,13 @@ impl Candidate {
 
     /// Sends `Prepare` to every voter whose report is incomplete.
     fn ask<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
-        let (ballot, handover) = (self.ballot, self.handover);
+        let ballot = self.ballot;
+        let handover = self.handover;
         for peer in state.replica.other_voters() {
             let next = self.reports.get(&peer).map_or(Some(self.from), |report| report.next);
             if let Some(from) = next {
+                // The ballot is not durable yet. Nothing is proposed in it before this node's own
+                // promise is.
                 context.send_now(peer, Message::Prepare { ballot, from, handover });
             }
         }
@@ -130,19 +137,25 @@ impl Candidate {
         if !state.quorum().contains(node) {
             return Becomes::Same;
         }
+
         let report = Report { next: Some(self.from), chosen: Index::ZERO };
         let report = self.reports.entry(node).or_insert(report);
+
+        // A report with a missing piece could hide a chosen value, so pieces count only in order.
         if report.next != Some(from) {
             return Becomes::Same;
         }
+
         *report = Report { next, chosen: report.chosen.max(chosen) };
         for batch in accepted {
             gather(&mut self.gathered, &batch, Keep::under(state.rules()));
         }
+
         if let Some(from) = next
             && node != state.me()
         {
-            let (ballot, handover) = (self.ballot, self.handover);
+            let ballot = self.ballot;
+            let handover = self.handover;
             context.send_now(node, Message::Prepare { ballot, from, handover });
         }
         self.advance(state, context)
@@ -155,22 +168,34 @@ impl Candidate {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
     ) -> Becomes {
+        // The values learned in this phase may have removed this node.
         if !state.may_lead() {
             return Becomes::Follower { leader: None };
         }
+
         let rules = state.rules();
+
+        // Its own promise makes this node refuse the current leader. It is therefore made only once
+        // it completes a majority.
         let promised = |node| node == state.me() || self.reports.contains_key(&node);
         if !self.has_promised && (state.quorum().is_quorum(promised) || !rules.majority_promises())
         {
             self.has_promised = true;
             self.promise_itself(state, context);
         }
+
+        // Only the complete reports of a majority reveal every value that may be chosen (§2.2,
+        // P2c).
         let has_reported =
             |node| self.reports.get(&node).is_some_and(|report| report.next.is_none());
         let is_complete = state.quorum().is_quorum(has_reported) || !rules.majority_promises();
+
+        // Reports omit chosen values. Leading before they are learned would treat their instances
+        // as free. This node's own report shows that its ballot is durable (§2.5).
         if is_complete && has_reported(state.me()) && self.known(state).is_none() {
             return Becomes::Leader;
         }
+
         self.learn(state, context);
         Becomes::Same
     }
@@ -178,9 +203,14 @@ impl Candidate {
     /// Promises the candidate's own ballot. A held message to itself makes the promise count once
     /// it is durable.
     fn promise_itself<R: Rules>(&self, state: &mut State<R>, context: &mut Context<'_, R>) {
+        assert_eq!(self.ballot.proposer, state.me(), "a candidate prepares its own ballot");
+
         state.promise(context, self.ballot);
-        let (accepted, next, chosen) = (Vec::new(), None, state.replica.commit);
-        let (ballot, from) = (self.ballot, self.from);
+        let accepted = Vec::new();
+        let next = None;
+        let chosen = state.replica.commit;
+        let ballot = self.ballot;
+        let from = self.from;
         context.send(state.me(), Message::Promise { ballot, from, accepted, next, chosen });
     }
 

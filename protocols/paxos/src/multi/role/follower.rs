@@ -70,6 +70,8 @@ impl Follower {
     ) -> Self {
         context.cancel_timer(Timer::Heartbeat);
         context.cancel_timer(Timer::Transfer);
+
+        // Values from earlier ballots count only if they are known to be chosen.
         let mut follower = Self { leader, prefix: state.replica.commit, ..Self::idle() };
         follower.advance_prefix(state);
         follower
@@ -87,8 +89,8 @@ impl Follower {
         state: &State<R>,
         now: Instant,
     ) -> Option<Duration> {
-        let (last_contact, timeout) =
-            (self.last_contact?, state.config.timing.election_timeout_min());
+        let last_contact = self.last_contact?;
+        let timeout = state.config.timing.election_timeout_min();
         Some(timeout.saturating_sub(now.since(last_contact)))
     }
 
@@ -125,9 +127,11 @@ impl Follower {
         if self.leader != Some(peer) {
             return;
         }
+
         self.requests.link_closed(context, None);
         let had_contact = self.last_contact.take().is_some();
         if had_contact && state.may_lead() {
+            // All followers see a crash at the same time, so the delay is still random (§2.4).
             let soon = state.config.timing.election_timeout_min() / 2;
             let timeout = context.random().duration(soon / 8, soon);
             context.set_timer(Timer::Election, timeout);
@@ -143,12 +147,17 @@ impl Follower {
         batch: &Batch,
         chosen: Index,
     ) {
-        let (first, last) = (batch.first(), batch.last());
+        let first = batch.first();
+        let last = batch.last();
         let follows = first <= self.prefix.next();
+
+        // Values after a gap cannot be applied, and stay in memory. An acceptor may ignore any
+        // request without harming safety (§2.2).
         let is_full = !follows && self.gapped_bytes > state.config.bounds.max_in_flight_bytes;
         if state.replica.applying_lags() || is_full {
             return;
         }
+
         state.accept(context, batch);
         if follows {
             self.advance_prefix(state);
@@ -159,6 +168,8 @@ impl Follower {
                 Some(_) | None => self.beyond.push((first, last)),
             }
         }
+
+        // A duplicate is acknowledged too, because the first reply may have been lost.
         self.acknowledges = true;
         self.learn_chosen(state, context, chosen);
     }
@@ -175,10 +186,16 @@ impl Follower {
     ) {
         self.learn_chosen(state, context, chosen);
         let Some(last) = last else { return };
+
+        // The leader knows of less than this node has, so an acknowledgement may have been lost.
         self.acknowledges |= prefix < self.prefix;
+
+        // Heartbeats overtake values. A proposed value counts as missing only after a whole
+        // interval in which the prefix did not advance.
         let learning = &mut self.learning;
         let is_stuck = learning.prefix.is_none_or(|before| before == self.prefix);
-        (learning.due, learning.last) = (learning.last, last);
+        learning.due = learning.last;
+        learning.last = last;
         learning.prefix = Some(self.prefix);
         if is_stuck
             && self.prefix < learning.chosen.max(learning.due)
@@ -200,6 +217,9 @@ impl Follower {
         assert_eq!(self.leader, Some(leader), "a follower answers only its own leader");
         let ballot = state.promised;
         let promise_ms = state.replica.promise_lease(context.now());
+
+        // The reply does not wait for the disk, so a slow sync delays neither reads nor the
+        // leader's quorum check. `message.rs` explains why that is safe.
         context.send_now(leader, Message::HeartbeatReply { ballot, round, promise_ms });
     }
 
@@ -214,8 +234,11 @@ impl Follower {
         if state.replica.applying_lags() {
             return;
         }
+
         let known = state.learn(context, values);
         self.commit(state, context, known);
+
+        // The learned values may have closed a gap, so that later acceptances join the prefix.
         self.advance_prefix(state);
         self.acknowledges = true;
         self.learn_chosen(state, context, chosen);
@@ -229,6 +252,7 @@ impl Follower {
         snapshot: Snapshot,
         members: Arc<Membership>,
     ) {
+        // An older snapshot would take the state machine back.
         if snapshot.index > state.replica.commit {
             state.install(context, snapshot, members);
             self.requests.snapshot_installed(&state.replica, context);
@@ -245,6 +269,8 @@ impl Follower {
         if let Some(leader) = self.leader {
             self.requests.flush(&mut state.replica, context, leader, state.promised.epoch());
         }
+
+        // The next piece is requested as soon as the last one arrives, not at the next heartbeat.
         let learning = &self.learning;
         if learning.asked.is_some_and(|asked| asked <= self.prefix) {
             self.learning.asked = None;
@@ -254,6 +280,7 @@ impl Follower {
                 self.ask(state, context);
             }
         }
+
         if core::mem::take(&mut self.acknowledges) {
             self.acknowledge(state, context);
         }
@@ -263,9 +290,12 @@ impl Follower {
         let prefix = self.prefix;
         self.beyond.retain(|(_, last)| *last > prefix);
         let Some(leader) = self.leader else { return };
-        let (ballot, chosen) = (state.promised, state.replica.commit);
+        let ballot = state.promised;
+        let chosen = state.replica.commit;
         let mut send = |beyond| {
             let accepted = Message::Accepted { ballot, prefix, beyond, chosen };
+
+            // The leader counts this reply towards a majority, so it must survive a crash (§2.5).
             if state.rules().accept_is_durable() {
                 context.send(leader, accepted);
             } else {
@@ -281,7 +311,8 @@ impl Follower {
     /// Asks the leader for missing values.
     fn ask<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         if let Some(leader) = self.leader {
-            let (ballot, from) = (state.promised, self.prefix.next());
+            let ballot = state.promised;
+            let from = self.prefix.next();
             self.learning.asked = Some(from);
             context.send_now(leader, Message::Learn { ballot, from });
         }
@@ -289,6 +320,8 @@ impl Follower {
 
     /// Advances `prefix` as far as the stored values allow.
     fn advance_prefix<R: Rules>(&mut self, state: &State<R>) {
+        // The leader announces only an index, not the values. They are the same here only if this
+        // node accepted them in the leader's ballot.
         let within = state.rules().chosen_in_own_ballot_only().then(|| state.promised.epoch());
         self.prefix = state.slots.contiguous(self.prefix.max(state.replica.commit), within);
         if self.prefix == state.slots.last() {
@@ -312,6 +345,8 @@ impl Follower {
         let members = state.replica.members.since();
         state.commit_to(context, to, |last| self.requests.committed(last));
         self.requests.answer_reads(&state.replica, context);
+
+        // The leader proposes nothing more until the new members confirm that they know the change.
         if state.replica.members.since() > members {
             self.acknowledges = true;
             self.wait(state, context);

@@ -71,6 +71,7 @@ impl Leader {
         assert_eq!(state.promised.proposer, state.me(), "a leader has promised its own ballot");
         state.led();
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
+
         let mut leader = Self {
             followers: BTreeMap::new(),
             last: state.replica.commit,
@@ -88,8 +89,11 @@ impl Leader {
             requests: LeaderRequests::new(&state.replica, state.promised.epoch()),
             has_resigned: false,
         };
+
         leader.follow_members(state);
         leader.adopt(state, context, gathered);
+
+        // There may be nothing to adopt. The heartbeat announces the leader in any case.
         leader.heartbeat(state, context);
         leader
     }
@@ -112,26 +116,41 @@ impl Leader {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
     ) -> Becomes {
+        // Phase 1 covered all later instances, so new values need only phase 2 (§3).
         if self.may_propose() {
             self.propose_gathered(state, context);
         }
+
         self.requests.answer_forwarded(context);
+
+        // Committing first lets this flush's messages carry the new chosen index.
         if core::mem::take(&mut self.acknowledged) {
             self.commit(state, context);
         }
+
         let becomes = self.settle_members(state, context);
+
         let read_round = self.start_reads(state, context);
-        let (ballot, chosen) = (state.promised, self.announced_chosen(state));
+
+        let ballot = state.promised;
+        let chosen = self.announced_chosen(state);
         for (peer, progress) in &mut self.followers {
             replication::send_values(state, context, *peer, progress, chosen, self.last);
+
+            // The leader is the distinguished learner (§2.3). Followers wait for its chosen index,
+            // so it is sent without waiting for the next regular heartbeat.
             if read_round.is_some() || progress.announced_chosen < chosen {
-                let (prefix, last) = (progress.prefix, None);
+                let prefix = progress.prefix;
+                let last = None;
                 let beat = Message::Heartbeat { ballot, chosen, prefix, last, round: read_round };
                 context.send_now(*peer, beat);
                 progress.announced_chosen = chosen;
             }
         }
+
         self.call_successor(state, context);
+
+        // A single voter is its own majority, and will get no reply.
         if read_round.is_some() {
             self.requests.answer_reads(&state.replica, context, &self.followers);
         }
@@ -145,6 +164,7 @@ impl Leader {
         context: &mut Context<'_, R>,
         leader: Option<NodeId>,
     ) -> Option<Transfer> {
+        // A successor that was asked to take over is the best guess for redirecting users.
         let leader = leader.or(self.requests.transfer.as_ref().and_then(Transfer::called));
         if let Some((_, Some(token))) = self.next {
             context.emit_now(Event::Refused { token, refusal: Refusal::NotLeader { leader } });
@@ -165,7 +185,8 @@ impl Leader {
 
     /// Turns what was proposed since the last flush into values of the next instances.
     fn propose_gathered<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
-        let (epoch, max_bytes) = (state.promised.epoch(), state.config.bounds.max_append_bytes);
+        let epoch = state.promised.epoch();
+        let max_bytes = state.config.bounds.max_append_bytes;
         while let Some(batch) = self.requests.proposals.append(self.last.next(), epoch, max_bytes) {
             self.store(state, context, &batch);
         }
@@ -180,12 +201,17 @@ impl Leader {
         batch: &Batch,
     ) {
         assert_eq!(batch.first(), self.last.next(), "a leader proposes instances in order");
+
         let prefix = batch.last();
         self.last = prefix;
         self.requests.open_bytes += batch.size_bytes();
         state.accept(context, batch);
+
+        // The leader is an acceptor like any other: it counts only once its acceptance is durable
+        // (§2.5).
         if state.rules().accept_is_durable() {
-            let (ballot, chosen) = (state.promised, Index::ZERO);
+            let ballot = state.promised;
+            let chosen = Index::ZERO;
             context.send(state.me(), Message::Accepted { ballot, prefix, beyond: None, chosen });
         } else {
             self.stored = prefix;
@@ -198,9 +224,13 @@ impl Leader {
     fn commit<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
         let chosen = self.chosen(state);
         self.is_closed_chosen = self.closed.is_some_and(|closed| chosen >= closed);
+
+        // The user may shut down the old members once a change is reported. A chosen change is
+        // therefore withheld until the new members can continue without them.
         let withheld =
             self.closed.filter(|_| self.is_closed_chosen && !self.is_change_known(state));
         let to = withheld.map_or(chosen, |closed| Index(closed.0 - 1));
+
         let proposals = &mut self.requests.proposals;
         let members = state.replica.members.since();
         state.commit_to(context, to, |last| proposals.committed(last));
@@ -209,6 +239,9 @@ impl Leader {
             self.follow_members(state);
             self.requests.promises.members_changed();
         }
+
+        // Chosen values count as open until the local disk has them, so that a stalled disk slows
+        // proposals instead of filling the memory.
         let done = state.replica.commit.min(self.stored.max(self.adopted));
         self.requests.open_bytes = state.slots.size_behind(done);
     }
@@ -219,13 +252,20 @@ impl Leader {
         if !state.rules().majority_accepts() {
             return self.stored;
         }
-        let (me, quorum) = (state.me(), state.quorum());
+
+        let me = state.me();
+        let quorum = state.quorum();
         let prefix = |node: NodeId| match self.followers.get(&node) {
             Some(progress) => progress.prefix,
             None if node == me => self.stored,
             None => Index::ZERO,
         };
+
+        // Raft's restriction to the leader's own term is not needed: adopted values are accepted
+        // anew, so all counted acceptances are in this ballot.
         let mut chosen = state.replica.commit.max(quorum.reached(prefix).unwrap_or_default());
+
+        // Beyond that prefix, each run may have a different majority.
         if self.followers.values().any(Progress::has_gap) {
             for run in state.slots.range(chosen.next(), self.last) {
                 let has = |node: NodeId| match self.followers.get(&node) {

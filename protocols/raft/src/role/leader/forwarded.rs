@@ -34,8 +34,11 @@ impl<R: Rules> Raft<R> {
             let commands = Numbered { lane, first, items: commands };
             leader.requests.forwarded(&self.state.replica, from, commands, refusal);
         } else if self.state.hard.vote != Some(self.state.me()) {
+            // A leader has voted for itself. This node did not, so it never appended these
+            // proposals.
             let refusal = Refusal::NotLeader { leader: self.status().leader };
-            let (term, answers) = (self.state.term(), vec![Err(refusal); commands.len()]);
+            let term = self.state.term();
+            let answers = vec![Err(refusal); commands.len()];
             context.send(from, Message::Forwarded { term, lane, first, answers });
         }
     }

@@ -26,6 +26,7 @@ impl Leader {
     ) {
         match self.next_members(state, changes) {
             Ok(members) => {
+                // Proposals that arrived before the change keep their place before it.
                 self.append_gathered(state, context);
                 self.requests.proposals.appended(state.log.last().index.next(), token);
                 self.store_members(state, context, members);
@@ -41,13 +42,21 @@ impl Leader {
         state: &State<R>,
         changes: &[Change],
     ) -> Result<Membership, Refusal> {
-        let (members, rules) = (&state.replica.members, state.rules());
+        let members = &state.replica.members;
+        let rules = state.rules();
+
+        // An earlier leader may have left an uncommitted change on other nodes, whose majority need
+        // not overlap with this one's. Committing the no-op rules it out (thesis §4.1, as corrected
+        // in 2015).
         let is_current = state.replica.commit >= self.noop || !rules.noop_before_change();
+
+        // Majorities are only guaranteed to overlap between consecutive memberships (thesis §4.1).
         let is_settled = members.since() <= state.replica.commit && !members.current().is_joint();
         let is_due = is_current && (is_settled || !rules.one_change_at_a_time());
         if !is_due || self.requests.transfer.is_some() {
             return Err(Refusal::ChangePending);
         }
+
         let standing = |node| self.followers.standing(node);
         members.changed(changes, (state.me(), state.log.last().index), standing)
     }
@@ -63,13 +72,16 @@ impl Leader {
         let index = state.log.last().index.next();
         self.store(state, context, Batch::new(index, state.term(), vec![payload]));
         self.follow_members(state);
+
+        // The lease was granted by the old members, and must be earned again from the new ones.
         self.requests.promises.members_changed();
     }
 
     /// Updates the set of followers from the membership. A member that lost its data starts from
     /// scratch. A removed member is kept until it learns of its removal.
     pub(super) fn follow_members<R: Rules>(&mut self, state: &State<R>) {
-        let (members, next) = (state.replica.members.current(), state.log.last().index.next());
+        let members = state.replica.members.current();
+        let next = state.log.last().index.next();
         for member in members.iter().filter(|member| member.node != state.me()) {
             if !self.followers.get(&member.node).is_some_and(|known| known.presence.is(member)) {
                 let presence = Presence::of(member);
@@ -91,18 +103,25 @@ impl Leader {
         state: &mut State<R>,
         context: &mut Context<'_, R>,
     ) -> Becomes {
+        // Each step below waits for the newest membership to be committed under this leader.
         if state.replica.members.since() > state.replica.commit || self.noop > state.replica.commit
         {
             return Becomes::Same;
         }
+
+        // The old members can no longer decide alone, so the new ones may (§6).
         if state.replica.members.current().is_joint() {
             let next = state.replica.members.current().after_joint();
             self.store_members(state, context, next);
             return Becomes::Same;
         }
+
         if state.replica.is_voter() || self.requests.transfer.is_some() {
             return Becomes::Same;
         }
+
+        // A transfer saves the group an election timeout. It is tried only once, so that a removed
+        // leader does not stay for ever.
         let eligible = state.replica.successors(&self.followers);
         let best = Successor::best(eligible, state.log.last().index);
         let successor = best.filter(|_| !self.has_resigned);

@@ -27,6 +27,7 @@ impl Leader {
         else {
             return;
         };
+
         let asked = progress.reading.take().map(|(_, next)| next);
         for batch in batches {
             while can_take(state, progress)
@@ -35,6 +36,9 @@ impl Leader {
                 send_append(state, context, *peer, progress, Some(run));
             }
         }
+
+        // Nothing was sent although the window had room, so the read was of no use. Starting it
+        // again at once could loop.
         if asked == Some(progress.next) && can_take(state, progress) {
             unread(state, context, *peer, progress);
         }
@@ -65,6 +69,7 @@ pub(super) fn read_for<R: Rules>(
     if progress.reading.is_some() || progress.is_unread {
         return;
     }
+
     match state.log.read_back(&mut state.replica, context, progress.next) {
         Some(task) => progress.reading = Some((task, progress.next)),
         None => unread(state, context, peer, progress),

@@ -30,16 +30,22 @@ impl Leader {
             }
             return;
         }
+
         let Some(progress) = self.followers.get_mut(&from) else { return };
         progress.presence.record_response();
+
+        // An arbiter receives no entries, and must never count towards a commit.
         if progress.is_arbiter() {
             return;
         }
+
         match result {
             AppendResult::Matches(index) => {
                 self.acknowledged |= progress.matches(index.min(state.log.last().index));
             }
             AppendResult::Conflict { previous, last, hint } => {
+                // Only the answer to the current probe moves `next` back. Delayed or reordered
+                // rejections would otherwise each cause the whole window to be resent.
                 let is_stale = previous <= progress.matched
                     || match progress.mode {
                         Mode::Probe { .. } => previous.next() != progress.next,
@@ -69,9 +75,11 @@ impl Leader {
     /// Sends a heartbeat to all followers, and retries messages that seem lost.
     pub(crate) fn heartbeat<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
-        let (term, commit) = (state.term(), state.replica.commit);
+        let term = state.term();
+        let commit = state.replica.commit;
         let round = Some(self.requests.heartbeat_round(context.now()));
         self.followers.retain(|_, progress| !progress.has_left(commit));
+
         let last = state.log.last().index;
         let last_before = core::mem::replace(&mut self.last_at_heartbeat, last);
         for (peer, progress) in &mut self.followers {
@@ -80,6 +88,9 @@ impl Leader {
             let matched = progress.matched;
             context.send_now(*peer, Message::Heartbeat { term, commit, matched, round });
             progress.sent_commit = commit;
+
+            // Heartbeats are also the clock for retransmissions, which a leader never gives up
+            // (§5.3).
             match &mut progress.mode {
                 Mode::Probe { asked } => *asked = false,
                 Mode::Install { age, .. } if *age >= INSTALL_TIMEOUT_HEARTBEATS => {
@@ -91,6 +102,7 @@ impl Leader {
             }
             progress.matched_at_heartbeat = progress.matched;
         }
+
         self.requests.heartbeat(&state.replica, context, &self.followers);
         self.rest_if_idle(state, context, last_before);
     }
@@ -109,6 +121,9 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) -> Becomes {
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
+
+        // A leader without a majority can commit nothing. Stepping down sends its clients to
+        // another node instead of leaving them waiting (thesis §6.2).
         if self.followers.check_quorum(&state.replica) {
             Becomes::Same
         } else {
@@ -125,6 +140,8 @@ fn agreement_after<R: Rules>(
     last: Index,
     hint: EntryId,
 ) -> Index {
+    // The next probe must lie before the rejected one, so that the search ends, and within the
+    // follower's log.
     let bound = previous.min(last.next());
     let next = state.log.last_of_epoch(hint.epoch).map_or(hint.index, |own| own.index.next());
     next.min(bound).max(Index(1))
@@ -139,13 +156,17 @@ pub(super) fn send_entries<R: Rules>(
     progress: &mut Progress,
 ) {
     while has_room(state, progress) {
+        // A probe is useful even without entries, because only its consistency check matters.
         let is_probe = matches!(progress.mode, Mode::Probe { .. });
         if !is_probe && progress.next > state.log.last().index {
             return;
         }
+
+        // Without the previous entry's term, no consistency check is possible (§7).
         if state.log.entry_before(progress.next).is_none() {
             return send_snapshot(state, context, peer, progress);
         }
+
         let entries = state.log.run_from(progress.next, state.config.bounds.max_append_bytes);
         if !is_probe && entries.is_none() {
             return read_for(state, context, peer, progress);
@@ -168,12 +189,17 @@ pub(super) fn send_append<R: Rules>(
     progress: &mut Progress,
     entries: Option<Batch>,
 ) {
+    assert!(has_room(state, progress), "appends stay within the follower's window");
+
     let previous = state.log.entry_before(progress.next).expect("the log holds the previous entry");
     let entries = entries.map(|run| run.head(state.config.bounds.max_append_bytes));
     let (end, size_bytes) = entries
         .as_ref()
         .map_or((previous.index, 0), |entries| (entries.last(), entries.size_bytes()));
-    let (term, commit) = (state.term(), state.replica.commit);
+    let term = state.term();
+    let commit = state.replica.commit;
+
+    // The append does not wait for the leader's own disk (thesis §10.2.1).
     context.send_now(peer, Message::Append { term, previous, entries, commit });
     progress.sent_commit = commit;
     progress.sent(end, size_bytes);
@@ -185,8 +211,13 @@ pub(super) fn send_snapshot<R: Rules>(
     peer: NodeId,
     progress: &mut Progress,
 ) {
+    assert!(!progress.is_arbiter(), "an arbiter holds no data");
+
     let snapshot = state.replica.snapshot.expect("a compacted log has a snapshot");
-    let (term, members) = (state.term(), state.replica.members.at(snapshot.index).clone());
+    let term = state.term();
+    let members = state.replica.members.at(snapshot.index).clone();
+
+    // The message is held until the checkpoint that names the snapshot is durable.
     context.send(peer, Message::Install { term, snapshot, members });
     progress.installing(snapshot.index);
 }
@@ -204,9 +235,11 @@ fn ask_again<R: Rules>(
     if !waits || progress.matched != progress.matched_at_heartbeat {
         return;
     }
+
     match state.log.entry_before(progress.next) {
         Some(previous) => {
-            let (term, commit) = (state.term(), state.replica.commit);
+            let term = state.term();
+            let commit = state.replica.commit;
             context.send_now(peer, Message::Append { term, previous, entries: None, commit });
             progress.asked = Some(previous.index);
         }

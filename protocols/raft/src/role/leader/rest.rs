@@ -43,17 +43,23 @@ impl Leader {
         last_before: Index,
     ) {
         let Some(idle_limit) = state.config.hibernate_after_heartbeats else { return };
+
+        // A new round since the last heartbeat means a read, or a lease that is being renewed.
         let was_read = core::mem::replace(&mut self.rest.round, self.requests.reads.newest_round());
         let is_idle = last_before == state.log.last().index
             && was_read == self.rest.round
             && self.has_nothing_to_do(state);
         self.rest.idle = if is_idle { self.rest.idle + 1 } else { 0 };
+
         if self.rest.idle >= idle_limit {
             self.rest.asleep = true;
-            let (term, last) = (state.term(), state.log.last());
+            let term = state.term();
+            let last = state.log.last();
             for peer in self.followers.keys() {
                 context.send_now(*peer, Message::Rest { term, last });
             }
+
+            // The quorum check stops too: without heartbeats, no follower would respond.
             context.cancel_timer(Timer::Heartbeat);
             context.cancel_timer(Timer::Election);
         }
@@ -74,7 +80,9 @@ impl Leader {
         let has_takeover_target = state.replica.takeover_target(&self.followers).is_some();
         let moves =
             self.requests.transfer.is_some() || !state.replica.is_voter() || has_takeover_target;
+        // Retransmissions and transfers rely on heartbeats, so none may be outstanding.
         let is_done = state.replica.commit == last && self.stored >= last;
+
         let mut followers = self.followers.values();
         is_done
             && !waits

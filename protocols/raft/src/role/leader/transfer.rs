@@ -48,10 +48,16 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) {
         let Some(transfer) = &mut self.requests.transfer else { return };
-        let (successor, last) = (transfer.successor(), state.log.last());
+        let successor = transfer.successor();
+        let last = state.log.last();
         let progress = self.followers.get(&successor);
+
+        // With the whole log, the successor passes every voter's comparison (§5.4.1; thesis §3.10).
         if progress.is_some_and(|progress| progress.matched == last.index) && transfer.call() {
             context.send_now(successor, Message::TimeoutNow { term: state.term(), last });
+
+            // Voters ignore their lease promises for this campaign. The message may arrive
+            // arbitrarily late, so the lease ends for the rest of the term.
             if state.rules().handover_ends_lease() {
                 self.requests.promises.give_up();
             }

@@ -19,12 +19,15 @@ impl Follower {
         entries: &Batch,
         commit: Index,
     ) {
+        // The paper assumes ordered, lossless channels. Here the previous entry reveals a gap. A
+        // compacted entry is committed, so it matches without a check.
         let fits = state.log.holds(previous)
             || previous.index < state.log.base().index
             || !state.rules().sync_never_skips();
         if state.replica.applying_lags() || !fits || previous.index > state.log.last().index {
             return self.resync.lacks();
         }
+
         let end = entries.last();
         if let Some(new_entries) = new_entries(state, entries) {
             if !state.log.may_store(&state.replica, &new_entries) {
@@ -33,6 +36,9 @@ impl Follower {
             state.store(context, new_entries);
             self.resync.took_in();
         }
+
+        // The message proves agreement only up to its own end. A duplicate is acknowledged too,
+        // because the first reply may have been lost.
         self.shared = self.shared.max(end);
         self.acknowledge = self.acknowledge.max(Some(end));
         self.commit(state, context, commit);
@@ -49,6 +55,8 @@ impl Follower {
     ) {
         self.resync.pinged(self.phase);
         context.send_now(self.leader, Message::Pong { epoch: state.epoch(), round });
+
+        // The ping says as much as UPTODATE, which may have been lost.
         if established && self.phase == Phase::Synchronisation {
             self.established(state, context, commit);
         } else {
@@ -65,6 +73,9 @@ impl Follower {
         commit: Index,
     ) {
         let last = state.log.last().index;
+
+        // Entries after `shared` may be left over from another leader, and differ from the
+        // committed ones.
         let known = if state.rules().commit_in_order() { self.shared } else { last };
         let to = commit.min(known).min(last);
         let own = &mut |last| self.requests.committed(last);

@@ -26,22 +26,28 @@ pub(super) struct Resync {
 impl Resync {
     /// Records that a message does not fit the history, or cannot be accepted now.
     pub(super) fn lacks(&mut self) {
+        // After one loss, all messages in flight fail to fit. One request covers them.
         self.is_due |= !self.has_asked;
     }
 
     /// Records that the leader restarted the synchronisation.
     pub(super) fn begins(&mut self) {
-        (self.is_due, self.has_asked, self.quiet) = (false, false, 0);
+        self.is_due = false;
+        self.has_asked = false;
+        self.quiet = 0;
     }
 
     /// Records that the summary was sent to the leader.
     pub(super) fn asked(&mut self) {
-        (self.is_due, self.has_asked) = (false, true);
+        self.is_due = false;
+        self.has_asked = true;
     }
 
     /// Records that entries were accepted.
     pub(super) fn took_in(&mut self) {
-        (self.vain, self.pings, self.quiet) = (0, 0, 0);
+        self.vain = 0;
+        self.pings = 0;
+        self.quiet = 0;
     }
 
     /// Counts a ping. During a synchronisation, pings alone suggest that a request or its answer
@@ -50,7 +56,9 @@ impl Resync {
         self.pings = self.pings.saturating_sub(1);
         self.quiet = if phase == Phase::Synchronisation { self.quiet + 1 } else { 0 };
         if self.quiet >= QUIET_PINGS {
-            (self.is_due, self.has_asked, self.quiet) = (true, false, 0);
+            self.is_due = true;
+            self.has_asked = false;
+            self.quiet = 0;
         }
     }
 

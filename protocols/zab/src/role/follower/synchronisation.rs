@@ -41,19 +41,28 @@ impl Follower {
         from: NodeId,
         epoch: Epoch,
     ) -> Becomes {
+        // For a node that takes part, this is a delayed message. Otherwise its leader is outdated.
         if epoch < state.epoch() {
             return if self.takes_part() { Becomes::Same } else { Becomes::Looking };
         }
+
+        // The same leader may start a new epoch. Nothing from the old one carries over, since its
+        // history may have changed in between.
         if epoch > state.epoch() {
             state.accept(context, epoch, from);
-            (self.phase, self.is_known) = (Phase::Discovery, false);
-            (self.is_synced, self.acknowledge) = (false, None);
+            self.phase = Phase::Discovery;
+            self.is_known = false;
+            self.is_synced = false;
+            self.acknowledge = None;
             self.requests.end(context, None);
         }
+
         if self.phase == Phase::Discovery {
-            (self.phase, self.shared) = (Phase::Synchronisation, state.replica.commit);
+            self.phase = Phase::Synchronisation;
+            self.shared = state.replica.commit;
             context.cancel_timer(Timer::Inform);
         }
+
         self.resync.begins();
         self.is_cut = false;
         context.set_timer(Timer::Limit, state.discovery_limit());
@@ -63,8 +72,12 @@ impl Follower {
 
     /// Sends the leader a summary of the history, once that is durable.
     pub(super) fn ack_epoch<R: Rules>(&self, state: &State<R>, context: &mut Context<'_, R>) {
+        // An epoch may be accepted from only one leader, or two could both find a quorum for it.
         let counts = state.epochs.leader == Some(self.leader);
-        let (epoch, summary) = (state.epoch(), state.summary());
+        let epoch = state.epoch();
+        let summary = state.summary();
+
+        // The reply is held until the promise and the summarized history are durable (step f.1.2).
         context.send(self.leader, Message::AckEpoch { epoch, counts, summary });
     }
 
@@ -87,6 +100,7 @@ impl Follower {
         last: EntryId,
         to: EntryId,
     ) {
+        // A delayed or duplicated TRUNC would remove entries that were acknowledged since.
         let is_meant =
             state.log.last() == last && state.log.holds(to) && to.index >= state.replica.commit;
         if is_meant && state.rules().trunc_before_diff() {
@@ -108,6 +122,9 @@ impl Follower {
         if state.log.holds(after) {
             self.shared = self.shared.max(after.index);
         }
+
+        // The injected bug claims the epoch before the history has arrived. After a crash, this
+        // node could win an election without the committed entries.
         if !state.rules().current_epoch_after_history() {
             state.enter(context, after.index);
         }
@@ -124,6 +141,7 @@ impl Follower {
         began: Index,
         members: Arc<Membership>,
     ) {
+        // An older snapshot would take the state machine back.
         if snapshot.index > state.replica.commit {
             if Some(snapshot.epoch) < state.log.epoch_at(state.replica.commit) {
                 return;
@@ -132,6 +150,7 @@ impl Follower {
             self.requests.snapshot_installed(&state.replica, context);
             self.requests.answer_reads(&state.replica, context);
         }
+
         self.resync.asked();
         self.ack_epoch(state, context);
     }
@@ -146,15 +165,24 @@ impl Follower {
         last: EntryId,
         began: Index,
     ) {
+        // The current epoch claims the leader's whole initial history, so no part may be missing.
         let is_whole = state.log.holds(last) || !state.rules().sync_never_skips();
         if !is_whole || last.index < state.replica.commit {
             return self.resync.lacks();
         }
+
+        // Leftovers of earlier epochs must go first. Under the new current epoch, they would make
+        // this history seem newer than the leader's.
         let behind = state.log.epoch_at(last.index.next());
         if behind.is_some_and(|epoch| epoch < state.epoch()) && state.rules().trunc_before_diff() {
             state.truncate(context, last.index);
         }
-        (self.is_synced, self.shared) = (true, self.shared.max(last.index));
+
+        self.is_synced = true;
+        self.shared = self.shared.max(last.index);
+
+        // The paper writes history and epoch atomically (§IV.B). Records become durable in order,
+        // so writing the epoch last is enough.
         state.enter(context, began);
         let ack = Message::AckNewLeader { epoch: state.epoch(), last: last.index };
         if state.rules().newleader_ack_after_sync_durable() {

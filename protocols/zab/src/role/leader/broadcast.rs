@@ -42,13 +42,20 @@ impl Leader {
                 Some(progress.matched).filter(|_| counts(progress.synced))
             }
         };
+
         let reached = state.quorum().reached(matched).flatten();
         let reached =
             if state.rules().commit_after_quorum() { reached } else { matched(state.me()) };
         let Some(reached) = reached else { return };
+
+        // A quorum for NEWLEADER commits the whole initial history (step l.2.2). Raft needs a no-op
+        // for this. Here the quorum's current epoch outranks every older history.
         self.established |= reached >= self.began;
         let own = &mut |last| self.requests.proposals.committed(last);
         state.log.commit_to(&mut state.replica, context, reached, own);
+
+        // Committed entries count as open until the local disk has them, so that a stalled disk
+        // slows proposals instead of filling the memory.
         let closed = state.replica.commit.min(self.stored.max(self.began));
         self.requests.open_bytes = state.log.size_behind(closed);
     }
@@ -56,17 +63,24 @@ impl Leader {
     /// Sends a heartbeat to all followers, and asks those with overdue answers for their position.
     pub(crate) fn heartbeat<R: Rules>(&mut self, state: &State<R>, context: &mut Context<'_, R>) {
         context.set_timer(Timer::Ping, state.config.heartbeat());
-        let (epoch, commit) = (state.epoch(), state.replica.commit);
+        let epoch = state.epoch();
+        let commit = state.replica.commit;
         self.followers.retain(|_, progress| !progress.has_left(commit));
+
         let last = state.log.last().index;
         let last_before = core::mem::replace(&mut self.last_at_heartbeat, last);
         let ping = super::ping(state, self.established, self.requests.reads.newest_round());
         for (peer, progress) in &mut self.followers {
             let votes = state.quorum().contains(*peer);
+
+            // An observer receives only committed entries, so it is measured against those.
             let end = if votes { last } else { last.min(commit) };
             progress.catch_up.heartbeat(progress.matched, last_before.min(end), end);
             progress.is_unread = false;
             context.send_now(*peer, ping.clone());
+
+            // The follower answers NEWEPOCH with a summary, from which the synchronisation
+            // restarts.
             if progress.is_stuck() {
                 context.send_now(*peer, Message::NewEpoch { epoch });
             }
@@ -81,6 +95,9 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) -> Becomes {
         context.set_timer(Timer::Limit, state.config.sync_limit());
+
+        // A leader without a quorum can commit nothing, and its pings would keep the remaining
+        // followers out of the next election.
         if self.followers.check_quorum(&state.replica) { Becomes::Same } else { Becomes::Looking }
     }
 }
@@ -99,9 +116,14 @@ pub(super) fn send_entries<R: Rules>(
     let end = if votes { state.log.last().index } else { state.replica.commit };
     while progress.is_sent_entries() && has_room(state, progress) {
         let before = state.log.entry_before(progress.next);
+
+        // The entries that the follower needs are compacted.
         let Some(last) = before else {
             return send_snapshot(state, context, peer, progress);
         };
+
+        // NEWLEADER travels in the stream of entries, so the follower has the whole history when it
+        // arrives (step l.2.1). Later proposals follow without a pause.
         if let Stage::Syncs(whole) = progress.stage
             && progress.next > whole
         {
@@ -109,9 +131,11 @@ pub(super) fn send_entries<R: Rules>(
             context.send_now(peer, Message::NewLeader { epoch, last, began });
             progress.stage = Stage::Announced;
         }
+
         if progress.next > end {
             return;
         }
+
         let Some(run) = state.log.run_from(progress.next, state.config.bounds.max_append_bytes)
         else {
             return read_for(state, context, peer, progress);
@@ -135,14 +159,22 @@ pub(super) fn send_run<R: Rules>(
     progress: &mut Progress,
     run: &Batch,
 ) {
+    assert!(progress.is_sent_entries(), "entries follow a DIFF or a TRUNC");
+    assert_eq!(run.first(), progress.next, "the stream to a follower has no gaps");
+
     let previous = state.log.entry_before(progress.next);
     let previous = previous.expect("the log holds the previous entry");
     let entries = run.head(state.config.bounds.max_append_bytes);
-    let (epoch, commit) = (state.epoch(), state.replica.commit);
+    let epoch = state.epoch();
+    let commit = state.replica.commit;
+
     progress.sent(entries.last(), entries.size_bytes());
+
+    // The message replaces a COMMIT, but not the UPTODATE that `None` still waits for.
     if let Some(sent_commit) = &mut progress.sent_commit {
         *sent_commit = commit;
     }
+
     let message = if state.quorum().contains(peer) {
         Message::Propose { epoch, previous, entries, commit }
     } else {
@@ -161,12 +193,12 @@ pub(super) fn send_commit<R: Rules>(
     if progress.stage != Stage::Follows || progress.sent_commit == Some(state.replica.commit) {
         return;
     }
-    let (epoch, commit) = (state.epoch(), state.replica.commit);
-    context.send_now(
-        peer,
-        match progress.sent_commit.replace(commit) {
-            None => Message::UpToDate { epoch, commit },
-            Some(_) => Message::Commit { epoch, index: commit },
-        },
-    );
+
+    let epoch = state.epoch();
+    let commit = state.replica.commit;
+    let message = match progress.sent_commit.replace(commit) {
+        None => Message::UpToDate { epoch, commit },
+        Some(_) => Message::Commit { epoch, index: commit },
+    };
+    context.send_now(peer, message);
 }

@@ -27,6 +27,9 @@ impl<R: Rules> Zab<R> {
         commands: Vec<Bytes>,
     ) -> Becomes {
         let state = &self.state;
+
+        // A refusal promises that a proposal never takes effect, but this may be a duplicate of an
+        // appended one. The leaders of earlier epochs are not recorded.
         let may_have_led = epoch < state.epoch() || state.epochs.leader == Some(state.me());
         match &mut self.role {
             Role::Leader(leader) if epoch == state.epoch() => {

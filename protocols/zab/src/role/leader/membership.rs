@@ -31,6 +31,7 @@ impl Leader {
     ) {
         match self.next_members(state, changes) {
             Ok(members) => {
+                // Proposals that arrived before the change keep their place before it.
                 self.append_gathered(state, context);
                 self.requests.proposals.appended(state.log.last().index.next(), token);
                 self.store_members(state, context, members);
@@ -51,15 +52,26 @@ impl Leader {
         if changes.iter().any(Change::adds_arbiter) {
             return Err(Refusal::BadChange(BadChange::NoArbiters));
         }
-        let (members, rules) = (&state.replica.members, state.rules());
+
+        let members = &state.replica.members;
+        let rules = state.rules();
+
+        // An earlier leader may have left an uncommitted change on other nodes. Once this epoch is
+        // established, their histories can no longer win.
         let is_current = self.established || !rules.established_before_change();
+
+        // Quorums are only guaranteed to overlap between consecutive memberships.
         let is_settled = members.since() <= state.replica.commit && !members.current().is_joint();
         let is_due = is_current && (is_settled || !rules.one_change_at_a_time());
+
+        // A leader of priority 0 keeps trying to hand over. That must not block the change that
+        // would give it a usable successor.
         let transfer = self.requests.transfer.as_ref();
         let is_leaving = transfer.is_some_and(|transfer| !self.is_caretaker || transfer.is_asked());
         if !is_due || is_leaving {
             return Err(Refusal::ChangePending);
         }
+
         let standing = |node| self.followers.standing(node);
         members.changed(changes, (state.me(), state.log.last().index), standing)
     }
@@ -87,6 +99,7 @@ impl Leader {
                 self.followers.insert(member.node, Progress::new(presence));
             }
         }
+
         self.is_caretaker =
             state.replica.is_voter() && state.replica.members.priority(state.me()) == 0;
         self.followers.mark_removed(&state.replica);
@@ -103,15 +116,22 @@ impl Leader {
         if state.replica.members.since() > state.replica.commit || !self.established {
             return Becomes::Same;
         }
+
+        // The joint membership is committed, so the old members can no longer decide alone.
         if state.replica.members.current().is_joint() {
             let next = state.replica.members.current().after_joint();
             self.store_members(state, context, next);
             return Becomes::Same;
         }
+
         let is_caretaker = self.is_caretaker;
-        if state.replica.is_voter() && !is_caretaker || self.requests.transfer.is_some() {
+        let may_stay = state.replica.is_voter() && !is_caretaker;
+        if may_stay || self.requests.transfer.is_some() {
             return Becomes::Same;
         }
+
+        // A removed leader tries one transfer, and then steps down. A leader of priority 0 keeps
+        // trying, because an election could choose it again.
         let eligible = state.replica.successors(&self.followers);
         let best = Successor::best(eligible, state.log.last().index);
         let successor = best.filter(|_| is_caretaker || !self.has_resigned);

@@ -52,6 +52,7 @@ impl Leader {
         from: NodeId,
         round: u64,
     ) {
+        // A round that was never opened would confirm future reads in advance.
         if let Some(progress) = self.followers.get_mut(&from)
             && round <= self.requests.reads.newest_round()
         {
@@ -67,6 +68,7 @@ impl Leader {
         state: &State<R>,
         context: &mut Context<'_, R>,
     ) -> Option<u64> {
+        // Until the initial history is committed, the commit index may miss completed writes.
         if self.established { self.requests.start_reads(&state.replica, context) } else { None }
     }
 }

@@ -31,8 +31,11 @@ impl Leader {
         let Some(progress) = self.followers.get_mut(&from) else { return Becomes::Same };
         let epoch = state.epoch();
         if accepted > epoch {
+            // A removed member is not worth an election.
             return if progress.presence.is_leaving() { Becomes::Same } else { Becomes::Looking };
         }
+
+        // A quorum has already accepted the epoch, so a late follower simply joins it.
         progress.enter(Stage::Asked);
         context.send_now(from, Message::NewEpoch { epoch });
         Becomes::Same
@@ -58,7 +61,8 @@ impl Leader {
     ) {
         let last = last.min(state.log.last().index);
         if from == state.me() {
-            (self.synced, self.stored) = (true, self.stored.max(last));
+            self.synced = true;
+            self.stored = self.stored.max(last);
             self.acknowledged = true;
         } else if let Some(progress) = self.followers.get_mut(&from) {
             progress.presence.record_response();
@@ -110,15 +114,22 @@ pub(super) fn begin<R: Rules>(
     let Some(agreement) = agreement(state, &summary) else {
         return send_snapshot(state, context, peer, progress);
     };
+
     let epoch = state.epoch();
     let after = agreement.entry;
     let last = summary.last();
+
+    // The leader has all committed entries, so the follower's diverging ones are not committed. If
+    // the point is not exact, truncating there could remove committed entries too.
     if agreement.is_exact && last.index > after.index {
         context.send_now(peer, Message::Trunc { epoch, last, to: after });
     } else {
         context.send_now(peer, Message::Diff { epoch, after });
     }
+
     let votes = state.quorum().contains(peer);
+
+    // The target is fixed now. Under load, the follower might never reach a moving end.
     let whole = if votes { state.log.last().index } else { state.replica.commit };
     progress.enter(Stage::Syncs(whole));
     progress.next = after.index.next();
@@ -140,9 +151,13 @@ fn agreement<R: Rules>(state: &State<R>, summary: &Summary) -> Option<Agreement>
         let entry = EntryId { epoch: run.epoch, index: own.index.min(run.index) };
         state.log.holds(entry).then_some(entry)
     };
+
+    // Runs are listed newest first, so the first shared epoch gives the longest common prefix.
     if let Some(entry) = summary.runs.iter().find_map(shared) {
         return Some(Agreement { entry, is_exact: true });
     }
+
+    // A summary that was cut short may omit a shared epoch. Its base is then only a lower bound.
     let is_exact = summary.runs.len() < MAX_RUNS;
     let entry = Some(summary.base).filter(|base| state.log.holds(*base))?;
     Some(Agreement { entry, is_exact })
@@ -158,7 +173,10 @@ pub(super) fn send_snapshot<R: Rules>(
     progress: &mut Progress,
 ) {
     let Some(snapshot) = state.replica.snapshot else { return progress.enter(Stage::Away) };
-    let (epoch, members) = (state.epoch(), state.replica.members.at(snapshot.index).clone());
+    let epoch = state.epoch();
+    let members = state.replica.members.at(snapshot.index).clone();
+
+    // The message is held until the checkpoint that names the snapshot is durable.
     context.send(peer, Message::Snap { epoch, snapshot, began: state.snapshot_began, members });
     progress.enter(Stage::Installs { index: snapshot.index, age: 0 });
 }

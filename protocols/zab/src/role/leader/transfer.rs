@@ -52,6 +52,9 @@ impl Leader {
         let Some(transfer) = &self.requests.transfer else { return Becomes::Same };
         let successor = transfer.successor();
         let last = state.log.last();
+
+        // Discovery fails if a voter has a newer history than the successor. With everything
+        // committed, no proposal ends with an unknown outcome either.
         let has_all = self.followers.get(&successor).is_some_and(|progress| {
             progress.synced
                 && progress.sent_commit == Some(last.index)
@@ -60,6 +63,7 @@ impl Leader {
         if !has_all || state.replica.commit != last.index {
             return Becomes::Same;
         }
+
         let epoch = state.epoch();
         for peer in self.followers.keys() {
             context.send_now(*peer, Message::HandOver { epoch, successor, last });

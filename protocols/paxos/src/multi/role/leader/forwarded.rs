@@ -36,6 +36,7 @@ impl<R: Rules> MultiPaxos<R> {
                 leader.requests.forwarded(&self.state.replica, from, commands, None);
             }
         } else if ballot.proposer != self.state.me() {
+            // Only a ballot's owner leads it, so this node never proposed these commands.
             let refusal = Refusal::NotLeader { leader: self.status().leader };
             let answers = vec![Err(refusal); commands.len()];
             context.send(from, Message::Forwarded { ballot, lane, first, answers });

@@ -49,6 +49,7 @@ impl Leader {
     ) {
         match self.next_members(state, changes) {
             Ok(members) => {
+                // Proposals that arrived before the change keep their place before it.
                 self.propose_gathered(state, context);
                 self.next = Some((members, Some(token)));
             }
@@ -67,7 +68,12 @@ impl Leader {
         if changes.iter().any(Change::adds_arbiter) {
             return Err(Refusal::BadChange(BadChange::NoArbiters));
         }
-        let (members, rules) = (&state.replica.members, state.rules());
+
+        let members = &state.replica.members;
+        let rules = state.rules();
+
+        // Majorities are only guaranteed to overlap between consecutive memberships. The adopted
+        // values may hold a change too, so they must be chosen first.
         let is_none = self.closed.is_none() && self.next.is_none();
         let is_over = is_none && !members.current().is_joint();
         let is_due =
@@ -75,34 +81,43 @@ impl Leader {
         if !is_due || self.requests.transfer.is_some() || self.has_resigned {
             return Err(Refusal::ChangePending);
         }
+
         let standing = |node| self.followers.standing(node);
         members.changed(changes, (state.me(), self.last), standing)
     }
 
     /// Proposes the next membership, once everything before it is chosen.
     fn propose_members<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>) {
+        // An earlier instance that is still open could end up holding another change.
         let is_chosen = state.replica.commit == self.last || !state.rules().change_follows_chosen();
         let is_due = is_chosen && self.requests.transfer.is_none();
         let Some((members, token)) = self.next.take_if(|_| is_due) else { return };
+
         let payload = Payload::Members(Arc::new(members));
         let index = self.last.next();
         if let Some(token) = token {
             self.requests.proposals.appended(index, token);
         }
+
         self.store(state, context, &Batch::new(index, state.promised.epoch(), vec![payload]));
         self.close(state, index);
     }
 
     /// Closes the window: no value is proposed after the membership change at `index`.
     pub(super) fn close<R: Rules>(&mut self, state: &State<R>, index: Index) {
+        assert_eq!(index, self.last, "the window closes at the last proposed value");
         if state.rules().window_closes_for_change() {
-            (self.closed, self.is_closed_chosen, self.is_noted) = (Some(index), false, false);
+            self.closed = Some(index);
+            self.is_closed_chosen = false;
+            self.is_noted = false;
         }
     }
 
     /// The instance at which the window is closed, and the quorum that applies after it.
     fn new_quorum<R: Rules>(&self, state: &State<R>) -> Option<(Index, Quorum)> {
         let closed = self.closed?;
+
+        // The change is not committed here yet, so its members are read from the value itself.
         let entry = state.slots.run_from(closed, 0);
         let members =
             entry.as_ref().and_then(Batch::members).unwrap_or(state.replica.members.current());
@@ -129,9 +144,12 @@ impl Leader {
         context: &mut Context<'_, R>,
         closed: Index,
     ) {
+        assert!(self.is_closed_chosen, "only a chosen change is recorded as chosen");
+
         state.mark_chosen(context, closed);
         if !core::mem::replace(&mut self.is_noted, true) {
-            let (ballot, prefix) = (state.promised, state.replica.commit);
+            let ballot = state.promised;
+            let prefix = state.replica.commit;
             let accepted = Message::Accepted { ballot, prefix, beyond: None, chosen: closed };
             context.send(state.me(), accepted);
         }
@@ -152,24 +170,35 @@ impl Leader {
             if state.replica.commit < closed {
                 return Becomes::Same;
             }
-            (self.closed, self.is_closed_chosen) = (None, false);
+            self.closed = None;
+            self.is_closed_chosen = false;
+
+            // Phase 1 asked only the old members, whose reports do not settle the later instances.
             if self.is_cut && state.rules().values_behind_change_are_asked_for_again() {
                 return Becomes::Candidate { handover: None };
             }
         }
+
         if state.replica.commit < self.adopted {
             return Becomes::Same;
         }
+
+        // The joint membership is in force, so the old members can no longer decide alone.
         if state.replica.members.current().is_joint() && self.next.is_none() {
             self.next = Some((state.replica.members.current().after_joint(), None));
         }
+
         if self.next.is_some() {
             self.propose_members(state, context);
             return Becomes::Same;
         }
+
         if state.replica.is_voter() || self.requests.transfer.is_some() {
             return Becomes::Same;
         }
+
+        // A transfer saves the group an election timeout. It is tried only once, so that a removed
+        // leader does not stay for ever.
         let eligible = state.replica.successors(&self.followers);
         let best = Successor::best(eligible, self.last);
         let successor = best.filter(|_| !self.has_resigned);
@@ -182,8 +211,8 @@ impl Leader {
     /// Updates the set of followers from the membership. A member that lost its data starts from
     /// scratch. A removed member is kept until it learns of its removal.
     pub(super) fn follow_members<R: Rules>(&mut self, state: &mut State<R>) {
-        let (members, next) =
-            (state.replica.members.current().clone(), state.replica.commit.next());
+        let members = state.replica.members.current().clone();
+        let next = state.replica.commit.next();
         let me = state.me();
         for member in members.iter().filter(|member| member.node != me) {
             if !self.followers.get(&member.node).is_some_and(|known| known.presence.is(member)) {

@@ -32,12 +32,17 @@ impl Leader {
             self.acknowledged = true;
             return;
         }
+
         let Some(progress) = self.followers.get_mut(&from) else { return };
         progress.record_response();
+
+        // Only instances that this leader has proposed can count in its ballot.
         let beyond = beyond.filter(|(_, end)| *end <= last);
         self.acknowledged |= progress.accepted(prefix.min(last), beyond);
         if chosen > progress.chosen {
             progress.chosen = chosen;
+
+            // A pending membership change may be waiting for exactly this knowledge.
             self.acknowledged |= self.closed.is_some();
         }
         state.serving.has(from, prefix);
@@ -81,8 +86,10 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) {
         context.set_timer(Timer::Heartbeat, state.config.timing.heartbeat());
-        let (ballot, chosen) = (state.promised, self.announced_chosen(state));
+        let ballot = state.promised;
+        let chosen = self.announced_chosen(state);
         let round = Some(self.requests.heartbeat_round(context.now()));
+
         let serving = &mut state.serving;
         self.followers.retain(|node, progress| {
             let stays = !progress.has_left();
@@ -91,11 +98,15 @@ impl Leader {
             }
             stays
         });
+
         let last = self.last;
         let last_before = core::mem::replace(&mut self.last_at_heartbeat, last);
         let awaited = self.since.max(chosen.min(self.closed.unwrap_or_default()));
         for (peer, progress) in &mut self.followers {
             progress.catch_up.heartbeat(progress.prefix, last_before, last);
+
+            // A prefix of 0 makes the follower acknowledge again. The reply shows whether it knows
+            // the newest membership.
             let is_awaited = progress.chosen < awaited;
             let prefix = if is_awaited { Index::ZERO } else { progress.prefix };
             let last = Some(last);
@@ -119,6 +130,9 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) -> Becomes {
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
+
+        // A leader without a majority gets nothing chosen, and its heartbeats would keep the
+        // remaining followers from promising another ballot.
         if self.followers.check_quorum(&state.replica) {
             Becomes::Same
         } else {
@@ -137,17 +151,23 @@ pub(super) fn send_values<R: Rules>(
     last: Index,
 ) {
     let config = &state.config;
+
+    // Evicted values are chosen. The follower notices the gap, and requests them with `Learn`.
     progress.next = progress.next.max(state.slots.evicted().next());
     while progress.next <= last
         && progress.has_room(config.bounds.max_in_flight_appends, config.bounds.max_in_flight_bytes)
     {
         let run = state.slots.run_from(progress.next, config.bounds.max_append_bytes);
         let run = run.expect("a leader's log has no gaps");
-        let (end, size_bytes) = (run.last(), run.size_bytes());
+        let end = run.last();
+        let size_bytes = run.size_bytes();
+
+        // The follower accepted this run after a gap, so only the gap is resent.
         if progress.has(run.first(), end) {
             progress.next = end.next();
             continue;
         }
+
         let batch: Batch = run.proposed_in(state.promised.epoch());
         context.send_now(peer, Message::Accept { batch, chosen });
         progress.announced_chosen = chosen;

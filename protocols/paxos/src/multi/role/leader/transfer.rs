@@ -48,10 +48,16 @@ impl Leader {
         context: &mut Context<'_, R>,
     ) {
         let Some(transfer) = &mut self.requests.transfer else { return };
-        let (successor, last) = (transfer.successor(), self.last);
+        let successor = transfer.successor();
+        let last = self.last;
         let progress = self.followers.get(&successor);
+
+        // A successor with all values has little to fetch in phase 1, which keeps the pause short.
         if progress.is_some_and(|progress| progress.prefix == last) && transfer.call() {
             context.send_now(successor, Message::TakeOver { ballot: state.promised, last });
+
+            // Acceptors ignore their lease promises for the successor. The message may arrive
+            // arbitrarily late, so the lease ends for the rest of this ballot.
             if state.rules().handover_ends_lease() {
                 self.requests.promises.give_up();
             }
