@@ -9,13 +9,14 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use synod_cluster::config::Node;
-use synod_consensus::{Epoch, Index, Membership, Snapshot};
+use synod_consensus::{Epoch, Index, Membership};
 use synod_engine::NodeId;
 use synod_engines::{EngineName, Restorable, with_engine};
+use synod_hosted_logs::restore_founder;
 use synod_http::backup::Sources;
 use synod_http::backup::external::ExternalData;
 use synod_http::backup::format::{Held, LeftOut};
-use synod_runtime::restore::{Restored, restore};
+use synod_runtime::restore::Restored;
 use synod_runtime::{AnyNode, Frozen, NodeConfig, StartError};
 use synod_service::backup::Beginning;
 pub use synod_service::backup::Chunks;
@@ -115,7 +116,7 @@ impl Loaded {
 /// Creates the data directory of a founding member whose services start with these states.
 ///
 /// # Errors
-/// As [`restore`].
+/// As [`restore_founder`].
 pub fn found(file: &Node, loaded: &[Loaded]) -> Result<(), StartError> {
     let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let config = NodeConfig {
@@ -131,9 +132,5 @@ pub fn found(file: &Node, loaded: &[Loaded]) -> Result<(), StartError> {
         state,
     });
     let restored: Vec<_> = restored.collect();
-    with_engine!(file.engine, Log => {
-        restore(&config, file.engine.name(), &restored, |state, blob| {
-            Log::restored(members.clone(), Snapshot { index: state.index, epoch: state.epoch, blob })
-        })
-    })
+    restore_founder(file.engine, &config, &members, &restored)
 }

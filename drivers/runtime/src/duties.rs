@@ -23,8 +23,7 @@ impl AnySeed {
     /// Connects the caller to the group's [`InteractiveDuties`]. Without this call they get no
     /// inputs and are never flushed.
     ///
-    /// Returns `None` if the seed was not made by [`with_duties`](Self::with_duties) with the same
-    /// types, or is already connected.
+    /// Returns `None` if the seed was not made with the same types, or is already connected.
     pub fn connect_duties<S, R, D>(&mut self) -> Option<DutiesHandle<D::Input, D::Output>>
     where
         S: HostedState,
@@ -172,7 +171,7 @@ impl Waker {
     pub(crate) fn wake(&self) {
         if !self.is_pending.swap(true, Ordering::AcqRel) {
             let attend = Control::Attend { slot: self.slot };
-            self.inbox.put(|arrivals| arrivals.control.push_back(attend));
+            self.inbox.control(attend);
         }
     }
 

@@ -80,8 +80,7 @@ impl Freezer {
     /// The refusal of the read, usually because no leader is known.
     pub async fn freeze(&self) -> Result<Option<Frozen>, Refusal> {
         let (slot, (freeze_reply, copy)) = (self.slot, oneshot::channel());
-        self.inbox
-            .put(|arrivals| arrivals.control.push_back(Control::Freeze { slot, freeze_reply }));
+        self.inbox.control(Control::Freeze { slot, freeze_reply });
         copy.await.unwrap_or(Err(Refusal::NotLeader { leader: None }))
     }
 }

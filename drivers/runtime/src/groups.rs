@@ -26,6 +26,17 @@ pub struct Seed<L: Engine, S> {
     pub empty: S,
 }
 
+/// A replicated log that keeps all its safety rules, with its type erased.
+pub struct SoundLog(pub(crate) Box<dyn Replay>);
+
+impl SoundLog {
+    /// Creates a log of type `L`. Each crate that calls this compiles the log and its codecs.
+    #[must_use]
+    pub fn new<L: HostedLog + Engine<Rules = Sound>>(config: L::Config) -> Self {
+        Self(Box::new(Replaying(L::new(config))))
+    }
+}
+
 /// The definition of a group, with the types of its log and state machine erased.
 pub struct AnySeed {
     pub(crate) group: GroupId,
@@ -57,9 +68,19 @@ impl AnySeed {
         D: HostedDuties<S>,
     {
         let Seed { group, engine, empty } = seed;
-        let (log, service) = (Replaying(L::new(engine)), Empty::<S, R, D>::new(empty));
-        let (log, service) = (Box::new(log), Box::new(service));
-        Self { group, log, service, names: None, follows: None }
+        Self::on_log::<S, R, D>(group, SoundLog::new::<L>(engine), empty)
+    }
+
+    /// Like [`with_duties`](Self::with_duties), for a log that is chosen at run time. The calling
+    /// crate compiles no code of the log.
+    pub fn on_log<S, R, D>(group: GroupId, log: SoundLog, empty: S) -> Self
+    where
+        S: HostedState,
+        R: Reply<S>,
+        D: HostedDuties<S>,
+    {
+        let service = Box::new(Empty::<S, R, D>::new(empty));
+        Self { group, log: log.0, service, names: None, follows: None }
     }
 
     /// Names the group's `service` and the `log` that it runs on. The directory stores both and

@@ -149,6 +149,11 @@ impl Inbox {
         self.wake.notify_one();
     }
 
+    /// Queues control input and wakes the core.
+    pub(crate) fn control(&self, control: Control) {
+        self.put(|arrivals| arrivals.control.push_back(control));
+    }
+
     /// Records a group's applied index without waking the core. Nothing waits for it, and the core
     /// wakes regularly while work is being applied.
     pub(crate) fn applied(&self, slot: GroupSlot, index: u64) {

@@ -92,7 +92,7 @@ pub use disk::{FreeSpace, LogDisk};
 pub use duties::{DutiesHandle, DutiesSender, DutiesSession, InputRefused};
 pub use endpoints::{Endpoints, Reserved, Resolver};
 pub use freeze::{Freezer, Frozen};
-pub use groups::{AnySeed, Seed};
+pub use groups::{AnySeed, Seed, SoundLog};
 pub use handle::{Call, Disk, Handle, Look, NodeStatus, Operation, PeerStatus};
 pub use hosted::{HostedDuties, HostedEngine, HostedLog, HostedState, HostedWorker};
 pub use identity::{FORMAT, Identity, IdentityError, Lock};

@@ -140,7 +140,7 @@ impl Core {
             if !self.shared.net.peers.is_leaderless() && link.outbox.close(number) {
                 tracing::info!(%peer, "the membership names another incarnation of the peer: closing the session");
                 let closed = Control::Closed { peer, session: number };
-                self.inbox.put(|arrivals| arrivals.control.push_back(closed));
+                self.inbox.control(closed);
             }
             return;
         }

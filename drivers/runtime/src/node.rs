@@ -382,7 +382,7 @@ impl AnyNode {
         // Group indexes follow the order of group ids.
         if let Some(slot) = self.groups().position(|hosted| hosted == group).map(GroupSlot) {
             let found = Control::Found { slot, members };
-            self.inbox.put(|arrivals| arrivals.control.push_back(found));
+            self.inbox.control(found);
         }
     }
 

@@ -97,7 +97,7 @@ pub(crate) fn run(reads: &OldLog, reader: &mut Reader, groups: &[Counted], inbox
             });
             let ReadRequest { slot, id, .. } = request;
             let done = Control::TaskDone { slot, id, output, claim: None };
-            inbox.put(|arrivals| arrivals.control.push_back(done));
+            inbox.control(done);
         }
     });
     if catch_unwind(serve).is_err() {

@@ -228,7 +228,7 @@ impl GroupOutlets<'_> {
             if ends && link.outbox.close(number) {
                 info!(%peer, group = %own.group, "the membership names another incarnation of the peer");
                 let closed = Control::Closed { peer: *peer, session: number };
-                shared.net.inbox.put(|arrivals| arrivals.control.push_back(closed));
+                shared.net.inbox.control(closed);
             }
         }
     }
@@ -252,7 +252,7 @@ impl GroupOutlets<'_> {
                 if let Some(Session { number, .. }) = open {
                     info!(peer = %to, "the send queue is full: closing the session");
                     let closed = Control::Closed { peer: to, session: number };
-                    self.shared.net.inbox.put(|arrivals| arrivals.control.push_back(closed));
+                    self.shared.net.inbox.control(closed);
                 }
             }
         }

@@ -20,7 +20,7 @@ use synod_wal::{Cut, Entry, Log, OpenError};
 use crate::hosted::{HostedLog, HostedWorker};
 use crate::log::{Replay, Replayed, Replaying};
 use crate::solo::mail::Mail;
-use crate::{Identity, IdentityError, Lock, beside, kinds, marks};
+use crate::{Identity, IdentityError, Lock, SoundLog, beside, kinds, marks};
 
 /// The result of examining a directory.
 #[derive(Debug)]
@@ -61,6 +61,12 @@ impl AnyLog {
     pub fn engine<E: HostedWorker>(config: E::Config) -> Self {
         let mail = Arc::new(Mail::<E>::new(0));
         Self(Box::new(beside::Replaying { engine: E::new(config), user: (), mail }))
+    }
+}
+
+impl From<SoundLog> for AnyLog {
+    fn from(log: SoundLog) -> Self {
+        Self(log.0)
     }
 }
 

@@ -2,41 +2,29 @@
 //! snapshots, so that consensus never waits for applying.
 //!
 //! Next: [`crate::work`], the queue; [`crate::apply`], the threads that run it;
-//! [`crate::blobs::file`], which writes snapshots.
+//! [`crate::snapshots`], which writes snapshots.
 
 use std::collections::VecDeque;
-use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use synod_consensus::{Epoch, Outcome, Output, StateMachine};
-use synod_engine::TaskId;
+use synod_consensus::{Epoch, Outcome, StateMachine};
 use synod_replica::Duties;
 use synod_replica::Work::{Commit, Install, Lead, Read};
-use tracing::{error, info, warn};
 
-use crate::blobs::{Store, file};
+use crate::blobs::file;
 use crate::duties::Waker;
 use crate::duties_port::{DutyRequests, Port};
 use crate::freeze::{self, Frozen};
 use crate::groups::GroupSlot;
 use crate::hosted::{HostedDuties, HostedState};
 use crate::inbox::{Control, Inbox};
-use crate::metrics::Metrics;
+use crate::snapshots::GroupSnapshots;
 use crate::work::Work;
 use crate::{Answer, Reply};
 
-/// Pause before a snapshot is retried on a full disk.
-const FULL_PAUSE: Duration = Duration::from_secs(1);
-
 /// Answers are delivered in runs of at most this many.
 const RUN: usize = 512;
-
-/// The nice value of snapshot threads. Each step costs a fifth of a thread's CPU share.
-#[cfg(target_os = "linux")]
-const SNAPSHOT_NICENESS: i32 = 5;
 
 /// The port of interactive duties, and the waker that their senders use.
 type ConnectedPort<S, D> = (Box<dyn Port<S, D>>, Arc<Waker>);
@@ -48,13 +36,8 @@ pub(crate) struct Replica<S: StateMachine, R, D: Duties<S>> {
     /// The highest epoch among the applied entries.
     pub(crate) epoch: Epoch,
     pub(crate) inbox: Arc<Inbox>,
-    pub(crate) store: Store,
-    pub(crate) metrics: Arc<Metrics>,
     pub(crate) answers: Vec<(R, Answer<S>)>,
-    /// The thread that writes the newest snapshot.
-    pub(crate) writer: Option<JoinHandle<()>>,
-    /// Set when the node stops, to abort a running snapshot.
-    pub(crate) stopped: Arc<AtomicBool>,
+    pub(crate) snapshots: GroupSnapshots,
     pub(crate) schedule: DutySchedule,
     /// The connection to the server, if the duties are interactive.
     pub(crate) port: Option<ConnectedPort<S, D>>,
@@ -110,7 +93,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             self.schedule.next = next;
             let (slot, after) = (self.slot, next.map(|next| next.since(now)));
             let duties = Control::Duties { slot, requests, after };
-            self.inbox.put(|arrivals| arrivals.control.push_back(duties));
+            self.inbox.control(duties);
         }
     }
 
@@ -123,9 +106,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
     /// unlocked.
     pub(crate) fn finish(&mut self) {
         self.port = None;
-        if let Some(Err(_)) = self.writer.take().map(JoinHandle::join) {
-            warn!("the thread that wrote a snapshot panicked");
-        }
+        self.snapshots.finish();
     }
 
     fn perform(&mut self, work: Work<S, R>) -> Result<(), String> {
@@ -155,11 +136,14 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                 let done = self.machine.install(snapshot, state);
                 done.unwrap_or_else(|violation| panic!("{violation}"));
                 self.epoch = self.epoch.max(snapshot.epoch);
-                self.metrics.installs.inc();
-                info!(%snapshot, "installed");
+                self.snapshots.installed(snapshot);
             }
             Work::Log(Lead(epoch), _) => self.machine.lead(epoch),
-            Work::Snapshot(id) => self.snapshot(id),
+            Work::Snapshot(id) => {
+                // Only the freeze delays later work. Another thread encodes and writes the copy.
+                let frozen = Frozen::of(self.machine.state(), self.machine.applied(), self.epoch);
+                self.snapshots.write(id, frozen);
+            }
             Work::Freeze(freeze_reply) => {
                 let is_fenced = D::begin(self.epoch).is_some();
                 let epoch = if is_fenced { self.epoch } else { Epoch(0) };
@@ -200,52 +184,5 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         if self.answers.len() >= RUN {
             R::all(self.answers.drain(..));
         }
-    }
-
-    /// Freezes the state here, writes it on a thread of its own.
-    fn snapshot(&mut self, id: TaskId) {
-        let (frozen, index) = (self.machine.state().freeze(), self.machine.applied());
-        let (inbox, store, metrics) =
-            (self.inbox.clone(), self.store.clone(), self.metrics.clone());
-        let (slot, stopped) = (self.slot, self.stopped.clone());
-        let write = move || {
-            yield_to_others();
-            let (output, claim) = match file::write::<S>(&store, &frozen, &stopped) {
-                Ok((blob, claim)) => {
-                    metrics.snapshots.inc();
-                    info!(%index, %blob, "snapshot written");
-                    (Output::Snapshot { index, blob }, Some(claim))
-                }
-                Err(error) => {
-                    warn!("cannot write a snapshot: {error}; the log is not compacted");
-                    if error.kind() == io::ErrorKind::StorageFull {
-                        thread::sleep(FULL_PAUSE);
-                    }
-                    (Output::SnapshotFailed, None)
-                }
-            };
-            inbox.put(|arrivals| {
-                arrivals.control.push_back(Control::TaskDone { slot, id, output, claim });
-            });
-        };
-        match thread::Builder::new().name("synod-snapshot".into()).spawn(write) {
-            Ok(writer) => self.writer = Some(writer),
-            Err(error) => {
-                error!("no thread for a snapshot: {error}");
-                let output = Output::SnapshotFailed;
-                let done = Control::TaskDone { slot, id, output, claim: None };
-                self.inbox.put(|arrivals| arrivals.control.push_back(done));
-            }
-        }
-    }
-}
-
-/// Lowers this thread to a third of a competing thread's CPU share (Linux only), since requests are
-/// more urgent than snapshots. With less, a busy machine's log would reach its limit before the
-/// snapshot is written.
-fn yield_to_others() {
-    #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::setpriority_process(None, SNAPSHOT_NICENESS) {
-        warn!("cannot lower the priority of the snapshot thread: {error}");
     }
 }

@@ -42,8 +42,20 @@ pub fn restore<R: Record + Serialize>(
     restored: &[Restored<'_>],
     checkpoint: impl Fn(&Frozen, Blob) -> R,
 ) -> Result<(), StartError> {
+    restore_encoded(config, log_name, restored, &|state, blob, out| {
+        synod_codec::encode(&checkpoint(state, blob), out);
+    })
+}
+
+/// The part of [`restore`] that does not depend on the log. `encode` appends a group's first record.
+fn restore_encoded(
+    config: &NodeConfig,
+    log_name: &str,
+    restored: &[Restored<'_>],
+    encode: &dyn Fn(&Frozen, Blob, &mut Vec<u8>),
+) -> Result<(), StartError> {
     let dir = &config.dir;
-    let groups = Groups::new(restored.iter().map(|it| it.group).collect());
+    let groups = Groups::new(restored.iter().map(|restored| restored.group).collect());
     let groups = groups.ok_or(StartError::Groups)?;
     std::fs::create_dir(dir).map_err(failed(dir))?;
     let lock = Lock::take(dir)?;
@@ -58,10 +70,10 @@ pub fn restore<R: Record + Serialize>(
     let unwritten = |why: String| failed(&log_dir)(io::Error::other(why));
     for Restored { group, service, state } in restored {
         kinds.name(*group, service, log_name).map_err(unwritten)?;
-        let written = file::write_chunks(&store, || state.chunks(), &AtomicBool::new(false));
-        let record = checkpoint(state, written.map_err(failed(&blobs))?.0);
+        let written = file::write(&store, state, &AtomicBool::new(false));
+        let (blob, _) = written.map_err(failed(&blobs))?;
         let kind = Kind::Checkpoint { keeps: 0 };
-        let appended = batch.append_with(*group, kind, |out| synod_codec::encode(&record, out));
+        let appended = batch.append_with(*group, kind, |out| encode(state, blob, out));
         appended.map_err(|error| unwritten(error.to_string()))?;
     }
     kinds.settle(&groups, &BTreeSet::new()).map_err(failed(dir))?;

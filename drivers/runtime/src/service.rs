@@ -17,6 +17,7 @@ use crate::groups::GroupSlot;
 use crate::hosted::{HostedDuties, HostedState};
 use crate::replica::{DutySchedule, Replica};
 use crate::request_queue::{Published, RequestQueue, RequestSignal};
+use crate::snapshots::GroupSnapshots;
 use crate::transport::contacts::Contacts;
 use crate::twins::DuplicateDetector;
 use crate::user::{Common, GroupUser, User};
@@ -77,17 +78,14 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
         resources: &NodeResources,
     ) -> Opened {
         let status = status.expect("a state machine has a log");
-        let Common { inbox, metrics, .. } = &resources.common;
+        let inbox = &resources.common.inbox;
         let replica = Replica::<S, R, D> {
             slot,
             machine: synod_replica::Replica::new(self.state, Index::ZERO),
             epoch: Epoch(0),
             inbox: inbox.clone(),
-            store: resources.store.clone(),
-            metrics: metrics.clone(),
             answers: Vec::new(),
-            writer: None,
-            stopped: resources.stopped.clone(),
+            snapshots: GroupSnapshots::new(slot, resources),
             schedule: DutySchedule::new(),
             port: self.port.map(|port| (port, Arc::new(Waker::new(slot, inbox.clone())))),
         };

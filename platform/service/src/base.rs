@@ -2,14 +2,13 @@
 
 use std::any::Any;
 
-use synod_engine::{GroupId, Sound};
+use synod_engine::GroupId;
+use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
-use synod_engines::{EngineName, Wired, with_engine};
+use synod_hosted_logs::create_log;
 use synod_http::backup::Sources;
 use synod_log::Part;
-use synod_runtime::{
-    AnyNode, AnySeed, DiskReserve, HostedDuties, HostedState, NodeConfig, Reply, Seed,
-};
+use synod_runtime::{AnyNode, AnySeed, DiskReserve, HostedDuties, HostedState, NodeConfig, Reply};
 
 use crate::{Front, Node, Open, Service};
 
@@ -73,14 +72,10 @@ impl Base<'_> {
         R: Reply<S>,
         D: HostedDuties<S>,
     {
-        let Self { engine, part, .. } = self;
         let group = service.group;
-        let settings = &self.log_settings(service);
-        let seed = with_engine!(engine, Log => {
-            let engine = Log::config(part.clone(), settings, Sound);
-            AnySeed::with_duties::<Log, S, R, D>(Seed { group, engine, empty })
-        });
-        let seed = seed.named(service.profile.name, engine.name());
+        let log = create_log(self.engine, self.part.clone(), &self.log_settings(service));
+        let seed = AnySeed::on_log::<S, R, D>(group, log, empty);
+        let seed = seed.named(service.profile.name, self.engine.name());
         if group == self.members_group { seed } else { seed.follows(self.members_group) }
     }
 

@@ -4,10 +4,9 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
-use synod_engine::Sound;
-use synod_raft::{Config, Raft};
+use synod_hosted_logs::force_raft_alone;
 use synod_runtime::Lock;
-use synod_runtime::force::{ForceError, force};
+use synod_runtime::force::ForceError;
 
 use crate::cli::RecoverArgs;
 use crate::commands::kinds::Kinds;
@@ -42,12 +41,7 @@ fn recover(args: &RecoverArgs) -> Result<Exit> {
         );
         return Err(Failure::new(Exit::Data, what));
     }
-    let engine = |identity: &synod_runtime::Identity, _| {
-        let mut config = Config::new(identity.node, [identity.node]);
-        config.part.initial_voters = None;
-        config
-    };
-    let identity = force::<Raft<Sound>, _>(&lock, engine, Raft::force_alone).map_err(failed)?;
+    let identity = force_raft_alone(&lock).map_err(failed)?;
     synod_host::adopt_identity(&args.dir, &identity)
         .map_err(|why| Failure::new(Exit::Data, format!("{why}; run this command again")))?;
     let (node, cluster) = (identity.node.0, format!("{:016x}", identity.cluster.0));

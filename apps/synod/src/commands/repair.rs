@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
-use synod_engine::Sound;
+use synod_hosted_logs::create_log;
 use synod_log::Part;
 use synod_runtime::Lock;
 use synod_runtime::repair::{self, AnyLog, Checkup, Damage, Renewed, RepairError};
@@ -12,7 +12,6 @@ use synod_runtime::repair::{self, AnyLog, Checkup, Damage, Renewed, RepairError}
 use crate::cli::RepairArgs;
 use crate::commands::kinds::Kinds;
 use crate::engines::settings::LogSettings;
-use crate::engines::{Wired, with_engine};
 
 pub(crate) fn run(args: &RepairArgs) -> Result<Exit> {
     repair(args).map_err(|failure| failure.in_json(args.json))
@@ -32,9 +31,7 @@ fn repair(args: &RepairArgs) -> Result<Exit> {
     let kinds = Kinds::of(&lock)?;
     let examined = repair::examine_mixed(&lock, &|identity, group| {
         let part = Part { node: identity.node, initial_voters: None, incarnation: None };
-        with_engine!(kinds.engine(group), Log => {
-            AnyLog::new::<Log>(Log::config(part, &LogSettings::default(), Sound))
-        })
+        AnyLog::from(create_log(kinds.engine(group), part, &LogSettings::default()))
     });
     let checkup = match examined {
         Ok(checkup) => checkup,

@@ -7,7 +7,6 @@
 //! The blob's checksum covers the whole file, so that a file is known to be the one that was written;
 //! the chunks' own checksums stop damage before the state machine reads it.
 
-use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,32 +18,25 @@ use synod_consensus::StateMachine;
 use synod_engine::Blob;
 
 use super::{Claim, SYNC_EVERY_BYTES, Store};
+use crate::Frozen;
 
 const MAGIC: &[u8; 8] = b"synodsnp";
 const VERSION: u32 = 1;
 const MAX_CHUNK_BYTES: usize = 64 << 20;
+const BUFFER_BYTES: usize = 256 << 10;
 
 /// Writes `frozen` to a new blob, which is durable on return. Fails if `stopped` is set. A failure
 /// leaves no file.
-pub(crate) fn write<S: StateMachine>(
+pub(crate) fn write(
     store: &Store,
-    frozen: &S::Frozen,
-    stopped: &AtomicBool,
-) -> io::Result<(Blob, Claim)> {
-    write_chunks(store, || S::chunks(frozen), stopped)
-}
-
-/// Like `write`, for a state whose type is erased.
-pub(crate) fn write_chunks<C: Iterator<Item = Bytes>>(
-    store: &Store,
-    chunks: impl FnOnce() -> C,
+    frozen: &Frozen,
     stopped: &AtomicBool,
 ) -> io::Result<(Blob, Claim)> {
     let id = synod_io::random::u64();
     let taken = || io::Error::other(format!("blob {id:016x} is there already"));
     let claim = store.part(id).ok_or_else(taken)?;
     // A state machine may panic while it is asked for its chunks.
-    let write = AssertUnwindSafe(|| write_part(&claim, &mut chunks(), stopped));
+    let write = AssertUnwindSafe(|| write_part(&claim, &mut frozen.chunks(), stopped));
     match catch_unwind(write) {
         Ok(Ok(blob)) => Ok((blob, claim)),
         Ok(Err(error)) => {
@@ -64,8 +56,11 @@ fn write_part(
     stopped: &AtomicBool,
 ) -> io::Result<Blob> {
     let file = File::create_new(claim.part_path())?;
-    let mut out =
-        Summing { out: BufWriter::with_capacity(1 << 18, file), hash: Hash::default(), size: 0 };
+    let mut out = Summing {
+        out: BufWriter::with_capacity(BUFFER_BYTES, file),
+        hash: Hash::default(),
+        size: 0,
+    };
     let mut synced = 0;
     out.write(MAGIC)?;
     out.write(&VERSION.to_le_bytes())?;
@@ -128,8 +123,9 @@ impl<F: Read> Summing<F> {
 pub(crate) fn read<S: StateMachine>(machine: &S, claim: &Claim, blob: Blob) -> Result<S, String> {
     let path = claim.path();
     let file = File::open(&path).map_err(|error| error.to_string());
-    let read =
-        file.and_then(|file| read_snapshot(machine, BufReader::with_capacity(1 << 18, file), blob));
+    let read = file.and_then(|file| {
+        read_snapshot(machine, BufReader::with_capacity(BUFFER_BYTES, file), blob)
+    });
     read.map_err(|what| format!("snapshot {}: {what}", path.display()))
 }
 
@@ -139,44 +135,62 @@ pub(crate) fn read<S: StateMachine>(machine: &S, claim: &Claim, blob: Blob) -> R
 /// If the bytes are unreadable, damaged, or belong to another service.
 pub fn read_snapshot<S: StateMachine>(
     machine: &S,
-    input: impl Read,
+    mut input: impl Read,
     blob: Blob,
 ) -> Result<S, String> {
-    let input = Summing { out: input, hash: Hash::default(), size: 0 };
-    let reader = RefCell::new(Chunks { input });
-    reader.borrow_mut().header()?;
-    let failure = RefCell::new(None);
-    let mut ended = false;
-    let chunks = std::iter::from_fn(|| {
-        if ended {
-            return None;
-        }
-        let chunk = reader.borrow_mut().next().unwrap_or_else(|error| {
-            *failure.borrow_mut() = Some(error);
-            None
-        });
-        ended = chunk.is_none();
-        chunk
-    });
-    let mut chunks = chunks.fuse();
-    let restored = machine.restore(chunks.by_ref());
-    chunks.by_ref().for_each(drop);
-    drop(chunks);
-    if let Some(failure) = failure.take() {
-        return Err(failure);
-    }
-    let Summing { hash, size, .. } = reader.into_inner().input;
-    if (size, hash.finish()) != (blob.size_bytes, blob.checksum) {
-        return Err("it is not the file that was written".into());
-    }
+    let mut chunks = Chunks::open(&mut input)?;
+    // Backups pass the same trait object, so that `restore` needs one instance for both.
+    let restored = machine.restore(&mut chunks as &mut dyn Iterator<Item = Bytes>);
+
+    // Damage is reported first. To the state machine it looks like an early end of the chunks.
+    chunks.verify(blob)?;
     restored.map_err(|error| error.to_string())
 }
 
-struct Chunks<F> {
-    input: Summing<F>,
+/// The chunks of a snapshot, up to the end mark or the first damage.
+struct Chunks<'a> {
+    input: Summing<&'a mut dyn Read>,
+    /// The result of reading, once it has ended.
+    end: Option<Result<(), String>>,
 }
 
-impl<F: Read> Chunks<F> {
+impl Iterator for Chunks<'_> {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        if self.end.is_some() {
+            return None;
+        }
+        match self.read_chunk() {
+            Ok(Some(chunk)) => return Some(chunk),
+            Ok(None) => self.end = Some(Ok(())),
+            Err(why) => self.end = Some(Err(why)),
+        }
+        None
+    }
+}
+
+impl<'a> Chunks<'a> {
+    fn open(input: &'a mut dyn Read) -> Result<Self, String> {
+        let input = Summing { out: input, hash: Hash::default(), size: 0 };
+        let mut chunks = Self { input, end: None };
+        chunks.header()?;
+        Ok(chunks)
+    }
+
+    /// Checks that the input is undamaged, and is the file that `blob` describes.
+    fn verify(mut self, blob: Blob) -> Result<(), String> {
+        // The state machine may stop reading early, but the checksum covers the whole file.
+        self.by_ref().for_each(drop);
+        self.end.expect("all chunks were read")?;
+
+        let Summing { hash, size, .. } = self.input;
+        if size != blob.size_bytes || hash.finish() != blob.checksum {
+            return Err("it is not the file that was written".into());
+        }
+        Ok(())
+    }
+
     fn header(&mut self) -> Result<(), String> {
         let mut magic = [0; 8];
         let mut version = [0; 4];
@@ -191,7 +205,7 @@ impl<F: Read> Chunks<F> {
         }
     }
 
-    fn next(&mut self) -> Result<Option<Bytes>, String> {
+    fn read_chunk(&mut self) -> Result<Option<Bytes>, String> {
         let mut length = [0; 4];
         self.input.read(&mut length).map_err(|error| error.to_string())?;
         let length = u32::from_le_bytes(length) as usize;
@@ -215,7 +229,7 @@ impl<F: Read> Chunks<F> {
 
 #[cfg(test)]
 mod tests {
-    use synod_consensus::{Index, RestoreError};
+    use synod_consensus::{Epoch, Index, RestoreError};
 
     use super::*;
     use crate::disk::Room;
@@ -245,12 +259,17 @@ mod tests {
         }
     }
 
+    fn write_lines(store: &Store, lines: &[Bytes]) -> io::Result<(Blob, Claim)> {
+        let frozen = Frozen::of(&Lines(lines.to_vec()), Index::ZERO, Epoch(0));
+        write(store, &frozen, &AtomicBool::new(false))
+    }
+
     #[test]
     fn a_state_machine_that_panics_is_a_failed_snapshot_that_leaves_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = Store::open(dir.path(), Room::default(), |_| false).unwrap();
         let lines = vec![Bytes::from_static(b"one"), Bytes::from_static(b"panic")];
-        let failed = write::<Lines>(&store, &lines, &AtomicBool::new(false)).map(drop);
+        let failed = write_lines(&store, &lines).map(drop);
         assert!(failed.unwrap_err().to_string().contains("panicked"));
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
@@ -266,7 +285,7 @@ mod tests {
         let free = FreeSpace::of(move |_| Ok((30 << 20) - used()?));
         let (store, _) = Store::open(dir.path(), Room::new(free, &limits), |_| false).unwrap();
         let lines = |count| vec![Bytes::from(vec![b'.'; 1 << 20]); count];
-        let write = |lines| write::<Lines>(&store, &lines, &AtomicBool::new(false));
+        let write = |lines: Vec<_>| write_lines(&store, &lines);
         let failed = write(lines(25)).map(drop).unwrap_err();
         assert_eq!(failed.kind(), io::ErrorKind::StorageFull, "{failed}");
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
@@ -278,7 +297,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = Store::open(dir.path(), Room::default(), |_| false).unwrap();
         let lines = vec![Bytes::from_static(b"one"), Bytes::from_static(b"two")];
-        let (blob, claim) = write::<Lines>(&store, &lines, &AtomicBool::new(false)).unwrap();
+        let (blob, claim) = write_lines(&store, &lines).unwrap();
         assert_eq!(read(&Lines(Vec::new()), &claim, blob).unwrap().0, lines);
         let path = claim.path();
         let good = std::fs::read(&path).unwrap();

@@ -142,9 +142,7 @@ impl Reader<'_> {
                 let contacts = synod_codec::decode(&frame.payload)
                     .map_err(|error| format!("contacts: {error}"))?;
                 self.net.contacts.receive(peer, contacts);
-                self.net
-                    .inbox
-                    .put(|arrivals| arrivals.control.push_back(Control::ContactsReceived));
+                self.net.inbox.control(Control::ContactsReceived);
             }
             kind::FETCH if version.sends_contacts() => receive::fetch(self.net, peer),
             _ => return Ok(false),

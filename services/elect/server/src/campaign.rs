@@ -8,15 +8,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use synod_election::{Elects, Event, Leadership, Request, bully, maximum, ring};
-use synod_engine::{ClusterId, Engine, GroupId, NodeId, Sound, Token};
+use synod_engine::{ClusterId, Engine, GroupId, NodeId, Token};
+use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
-use synod_engines::{EngineName, Wired, with_engine};
+use synod_hosted_logs::create_log;
 use synod_io::file::write_durably;
 use synod_log::Part;
 use synod_runtime::solo::{self, Peers, User};
 use synod_runtime::{
-    Endpoints, HostedEngine, Identity, Limits, Node, NodeConfig, NodeStatus, Oneshot, Operation,
-    Seed, StartError, StopReason,
+    AnyNode, AnySeed, Endpoints, Handle, HostedEngine, Identity, Limits, NodeConfig, NodeStatus,
+    Oneshot, Operation, StartError, StopReason,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -193,19 +194,25 @@ impl<E: HostedEngine + Engine<Request = Request>> Election for solo::Node<E> {
     }
 }
 
-impl Election for Node<(), Oneshot<()>> {
+/// The elections of a replicated log: a node, and the handle of its only group.
+struct LogElection {
+    node: AnyNode,
+    handle: Handle<(), Oneshot<()>>,
+}
+
+impl Election for LogElection {
     /// The transfer is refused if no node can take over. This node then keeps leading.
     async fn reelect(&self) {
-        timeout(HANDOVER_TIMEOUT, self.handle().operate(Operation::Transfer(None))).await.ok();
+        timeout(HANDOVER_TIMEOUT, self.handle.operate(Operation::Transfer(None))).await.ok();
     }
 
     async fn stopped(&self) -> StopReason {
-        self.stopped().await
+        self.node.stopped().await
     }
 
     async fn leave(self) -> StopReason {
         self.reelect().await;
-        self.shutdown().await
+        self.node.shutdown().await
     }
 }
 
@@ -253,18 +260,17 @@ impl NodeSetup {
             incarnation: Some(identity.incarnation),
             ..Part::founder(*node, peers.keys().copied())
         };
-        // When `seed` runs, this node owns the directory and has made no promise yet.
         let mut waited = Ok(());
-        let running = with_engine!(engine, Log => {
-            let seed = |identity: &Identity| {
-                waited = wait_out_old_timeout(dir, timeout_ms);
-                let engine = Log::config(part(identity), &settings, Sound);
-                [Seed { group: GroupId(0), engine, empty: () }]
-            };
-            synod_runtime::start_at::<Log, _, Oneshot<_>, _>(&config, endpoints, seed)
+        let running = synod_runtime::start_mixed(&config, endpoints, |identity| {
+            // Here this node owns the directory and has made no promise yet.
+            waited = wait_out_old_timeout(dir, timeout_ms);
+            let log = create_log(engine, part(identity), &settings);
+            vec![AnySeed::on_log::<(), Oneshot<()>, ()>(GroupId(0), log, ())]
         })?;
         waited.map_err(|error| StartError::Io { path: dir.clone(), error })?;
-        let changes = running.handle().changes();
+        let handle = running.group(GroupId(0)).expect("the node was started with this group");
+        let running = LogElection { node: running, handle };
+        let changes = running.handle.changes();
         let standing =
             follow(*node, changes, *leader_timeout, move |status: &NodeStatus, timeout_end| {
                 let leader = status.log.leader;
