@@ -71,11 +71,14 @@ impl Batch {
         begin_record(&mut self.bytes, group, 0, kind);
         let payload = self.bytes.len();
         write(&mut self.bytes);
+
+        // The payload is encoded in place to save a copy, so its size can be checked only now.
         let size_bytes = self.bytes.len() - payload;
         if size_bytes > self.max_record_bytes {
             self.bytes.truncate(start);
             return Err(RecordTooLarge { size_bytes, max_bytes: self.max_record_bytes });
         }
+
         end_record(&mut self.bytes, size_bytes);
         self.records += 1;
         Ok(())
@@ -102,16 +105,18 @@ impl Batch {
     /// The range of the next records that fit in `room` bytes together. Space for a header precedes
     /// it. Empty if not even one record fits.
     pub(crate) fn piece(&self, room: usize) -> Range<usize> {
+        // Usually everything fits, and no record needs to be parsed.
+        if self.size_bytes() <= room {
+            return self.start..self.bytes.len();
+        }
+
         let mut end = self.start;
-        if self.bytes.len() - self.start <= room {
-            end = self.bytes.len();
-        } else {
-            while let Some(record) = first_record(&self.bytes[end..]) {
-                if end + record.size_bytes() - self.start > room {
-                    break;
-                }
-                end += record.size_bytes();
+        while let Some(record) = first_record(&self.bytes[end..]) {
+            let next_end = end + record.size_bytes();
+            if next_end - self.start > room {
+                break;
             }
+            end = next_end;
         }
         self.start..end
     }
@@ -124,14 +129,18 @@ impl Batch {
     /// Returns space for a header, the records of a piece, and `padding` zero bytes. Only the last
     /// piece has padding. The header overwrites the end of earlier pieces.
     pub(crate) fn with_header(&mut self, piece: &Range<usize>, padding: usize) -> &mut [u8] {
+        assert!(padding == 0 || self.ends_with(piece), "only the last piece is padded");
         self.bytes.resize(self.bytes.len() + padding, 0);
         &mut self.bytes[piece.start - BATCH_HEADER_BYTES..piece.end + padding]
     }
 
     /// Marks a piece with this many records as written.
     pub(crate) fn written(&mut self, piece: &Range<usize>, records: usize) {
+        assert_eq!(piece.start, self.start, "pieces are written in order");
         self.start = piece.end;
         self.records -= records;
+
+        // The buffer is reused, but one large batch must not hold its memory forever.
         if self.records == 0 {
             self.bytes.truncate(BATCH_HEADER_BYTES);
             self.bytes.shrink_to(KEPT_BYTES);

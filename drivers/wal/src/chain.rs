@@ -76,28 +76,37 @@ impl Chain {
     pub(crate) fn read(&mut self, image: &Image<'_>) -> Result<u64, Damage> {
         let segment = image.sequence;
         let mut offset = SEGMENT_HEADER_BYTES;
+
+        // A stray header in an earlier segment means that the chain has broken. It never resumes.
         while self.strays.is_empty()
             && let Some(batch) = image.batch_at(offset)
             && self.continues(&batch.header, segment)
         {
             let place = Place { segment, offset };
             for record in batch.records() {
+                // The checksum matched, so a torn write cannot explain a malformed record.
                 let record = record.ok_or_else(|| Damage {
                     place,
                     why: format!("a record does not fit batch {}", batch.header.number),
                 })?;
                 self.replay.take(record, segment);
             }
+
+            // Recovery must write again the batches that no later mark covers.
             self.unproven.push_back((batch.header.number, place));
             while self.unproven.front().is_some_and(|(number, _)| *number <= batch.header.proven) {
                 self.unproven.pop_front();
             }
+
             let number = batch.header.number + 1;
             self.expected = Some(Expected { number, previous: batch.checksum });
             offset += batch.header.extent();
             self.end = Place { segment, offset };
             self.floor = batch.header.floor;
         }
+
+        // The disk may store unsynced sectors in any order, and damage may hit any batch. Valid
+        // headers can therefore follow the end of the chain.
         for (offset, header) in image.headers_from(offset) {
             self.strays.push((Place { segment, offset }, header));
         }
@@ -107,17 +116,24 @@ impl Chain {
     fn continues(&self, header: &BatchHeader, segment: u64) -> bool {
         match &self.expected {
             Some(next) => header.number == next.number && header.previous == next.previous,
+            // The predecessor is below the floor, so the first batch has nothing to match.
             None => segment == self.end.segment,
         }
     }
 
     /// Checks that the chain ends where writing ended, and that no synced data was lost.
     pub(crate) fn finish(mut self) -> Result<SoundChain, Damage> {
+        // A floor above 1 names a segment with a synced batch, so a crash cannot have torn that
+        // batch.
         let Some(Expected { number, previous }) = self.expected else {
             let why = "the first batch that is needed is not there as it was written".to_owned();
             return Err(Damage { place: self.end, why });
         };
-        if let Some((place, header)) = self.strays.iter().find(|(_, h)| h.proven >= number) {
+
+        // Batch `number` is the first that is missing. If it had been synced, its records may have
+        // been acknowledged, and cutting the log there would lose them silently.
+        let proof = self.strays.iter().find(|(_, header)| header.proven >= number);
+        if let Some((place, header)) = proof {
             let why = format!(
                 "batch {number} is not there as it was written, yet it had been synced: batch {} at \
                  offset {} of {} says so",
@@ -128,6 +144,8 @@ impl Chain {
             return Err(Damage { place: self.suspect(number), why });
         }
         self.replay.check().map_err(|why| Damage { place: self.end, why })?;
+
+        // Earlier segments were synced before the log rolled over, so only the last one matters.
         let mut unproven = self.unproven.iter().map(|(_, place)| *place);
         let unproven = unproven.find(|place| place.segment == self.end.segment);
         Ok(SoundChain {
@@ -146,7 +164,9 @@ impl Chain {
     fn suspect(&self, number: u64) -> Place {
         let next = Place { segment: self.end.segment + 1, offset: SEGMENT_HEADER_BYTES };
         match self.strays.first() {
+            // Writing went on in the same segment.
             Some((place, _)) if place.segment == self.end.segment => self.end,
+            // The next segment starts with another batch, so the missing one precedes it.
             Some((place, header)) if *place == next && header.number != number => self.end,
             _ => next,
         }
@@ -155,6 +175,8 @@ impl Chain {
     fn stray_ranges(&self) -> Vec<(Place, u64)> {
         let mut ranges: Vec<(Place, u64)> = Vec::new();
         for (place, _) in &self.strays {
+            // Records are found only through their header, so clearing its sector is enough. The
+            // ranges of one segment are merged, to need one write and one sync.
             let to = place.offset + SECTOR_BYTES;
             match ranges.last_mut() {
                 Some((from, end)) if from.segment == place.segment => *end = to,

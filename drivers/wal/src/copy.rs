@@ -70,15 +70,22 @@ impl Copier {
         self.copied.clear();
         self.copied.resize(BATCH_HEADER_BYTES, 0);
         self.records = 0;
+
+        // One segment may take many syncs to copy. Each resumes where the previous one stopped.
         let source = match &mut self.source {
             Some(source) if source.segment.sequence == oldest.sequence => source,
             source => source.insert(Source::open(disk, oldest)?),
         };
+
+        // The limits bound the delay of this sync. They grow with its size, so that copying keeps
+        // up with heavy writing.
         let stop = source.offset + READ_BYTES.max(2 * written as u64);
         let most = COPY_BYTES.max(written);
         loop {
             while let Some(record) = first_record(&source.body[source.at..]) {
                 if ledger.is_live(record.group, record.position) {
+                    // The first record may exceed `most`. Otherwise a large record would never be
+                    // copied.
                     let gathered = self.copied.len() - BATCH_HEADER_BYTES;
                     let enough = self.records > 0 && gathered + record.size_bytes() > most;
                     if enough || gathered + record.size_bytes() > room {
@@ -89,6 +96,7 @@ impl Copier {
                 }
                 source.at += record.size_bytes();
             }
+
             if source.offset >= source.segment.end {
                 self.source = None;
                 return Ok(true);
@@ -116,10 +124,13 @@ impl Source {
         if self.offset + header.extent() > self.segment.end {
             return Err(self.damaged(disk, "a batch goes beyond the last one"));
         }
+
         self.body.resize(header.length as usize, 0);
         self.at = 0;
         let body_at = self.offset + BATCH_HEADER_BYTES as u64;
         self.file.read_at(&mut self.body, body_at).map_err(unreadable)?;
+
+        // The copies get a new checksum, which would hide damage that is not detected here.
         if hash(&self.body) != header.body {
             return Err(self.damaged(disk, "the records of a batch have changed"));
         }

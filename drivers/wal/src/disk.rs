@@ -65,6 +65,8 @@ impl Directory {
         let path = &std::path::absolute(path)?;
         let new: Vec<&Path> = path.ancestors().take_while(|level| !level.exists()).collect();
         fs::create_dir_all(path)?;
+
+        // A new directory survives a crash only once its parent is synced.
         for parent in new.iter().filter_map(|level| level.parent()) {
             File::open(parent)?.sync_all()?;
         }
@@ -85,6 +87,7 @@ impl Disk for Directory {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.path)? {
+            // A name that is not UTF-8 is no segment's, and is skipped.
             names.extend(entry?.file_name().into_string());
         }
         Ok(names)
@@ -100,6 +103,7 @@ impl Disk for Directory {
         options.read(true).write(true).create(true).truncate(true);
         let path = self.path.join(name);
         let file = options.open(&path)?;
+
         let mut options = OpenOptions::new();
         options.write(true).custom_flags(OFlags::DIRECT.bits().cast_signed());
         // Not every file system supports direct I/O.
@@ -121,6 +125,8 @@ impl Disk for Directory {
 
     fn free_bytes(&self) -> io::Result<u64> {
         let status = statvfs(&self.path)?;
+
+        // `f_bavail` excludes the blocks that are reserved for root.
         Ok(status.f_bavail.saturating_mul(status.f_frsize))
     }
 }
@@ -180,12 +186,14 @@ impl DiskFile for File {
 
     fn allocate(&self, size_bytes: u64) -> io::Result<()> {
         match fallocate(self, FallocateFlags::empty(), 0, size_bytes) {
+            // The log fills a new segment with zeros, which then allocates the blocks.
             Err(rustix::io::Errno::OPNOTSUPP) => self.set_len(size_bytes),
             result => Ok(result?),
         }
     }
 
     fn sync(&self) -> io::Result<()> {
+        // Recovery needs the content and the length, but not the modification time.
         self.sync_data()
     }
 }

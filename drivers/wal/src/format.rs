@@ -59,6 +59,7 @@ impl SegmentHeader {
         bytes[16..24].copy_from_slice(&self.log.to_le_bytes());
         bytes[24..32].copy_from_slice(&self.sequence.to_le_bytes());
         bytes[32..40].copy_from_slice(&self.size_bytes.to_le_bytes());
+
         let checksum = hash(&bytes[..40]);
         bytes[40..].copy_from_slice(&checksum.to_le_bytes());
         bytes
@@ -68,6 +69,8 @@ impl SegmentHeader {
         if bytes.len() < Self::LENGTH || bytes[..8] != MAGIC {
             return Err(BadSegmentHeader::Damaged);
         }
+
+        // The version is checked first, because another version may have its checksum elsewhere.
         let format = u32_at(bytes, 8);
         if format != FORMAT {
             return Err(BadSegmentHeader::Version(format));
@@ -116,6 +119,9 @@ impl BatchHeader {
         bytes[48..56].copy_from_slice(&self.floor.to_le_bytes());
         bytes[56..60].copy_from_slice(&self.length.to_le_bytes());
         bytes[60..].copy_from_slice(&self.records.to_le_bytes());
+
+        // The checksum includes the log's random id. A payload that contains a header of another
+        // log is therefore not mistaken for a header of this one.
         let checksum = hash_chained(log, &bytes[8..]);
         bytes[..8].copy_from_slice(&checksum.to_le_bytes());
         (bytes, checksum)
@@ -124,6 +130,9 @@ impl BatchHeader {
     /// The header that `bytes` start with, and its checksum, if it is one of this log and segment.
     pub(crate) fn decode(bytes: &[u8], log: u64, sequence: u64) -> Option<(Self, u64)> {
         let bytes = bytes.first_chunk::<BATCH_HEADER_BYTES>()?;
+
+        // A reused file still holds valid headers of its earlier use. This cheap test also rejects
+        // most other sectors before they are hashed.
         if u64_at(bytes, 16) != sequence {
             return None;
         }
@@ -131,6 +140,7 @@ impl BatchHeader {
         if hash_chained(log, &bytes[8..]) != checksum {
             return None;
         }
+
         let header = Self {
             body: u64_at(bytes, 8),
             sequence,
@@ -191,6 +201,7 @@ impl RawRecord<'_> {
 
 /// Appends the header of a record whose payload follows.
 pub(crate) fn begin_record(out: &mut Vec<u8>, group: GroupId, position: u64, kind: Kind) {
+    // The payload is encoded in place, so its length is unknown until `end_record`.
     let mut header = [0; RECORD_HEADER_BYTES];
     header[4..8].copy_from_slice(&group.0.to_le_bytes());
     header[POSITION_AT..POSITION_AT + 8].copy_from_slice(&position.to_le_bytes());
@@ -222,11 +233,13 @@ pub(crate) fn first_record(bytes: &[u8]) -> Option<RawRecord<'_>> {
         1 => Kind::Checkpoint { keeps: u64_at(header, 17) },
         _ => return None,
     };
+
+    let end = RECORD_HEADER_BYTES.checked_add(length)?;
     Some(RawRecord {
         group: GroupId(u32_at(header, 4)),
         position: u64_at(header, POSITION_AT),
         kind,
-        payload: bytes.get(RECORD_HEADER_BYTES..RECORD_HEADER_BYTES.checked_add(length)?)?,
+        payload: bytes.get(RECORD_HEADER_BYTES..end)?,
     })
 }
 

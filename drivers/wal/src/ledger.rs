@@ -47,7 +47,9 @@ impl Ledger {
             .or_insert_with(|| Group { oldest_live: 1, ..Group::default() });
         entry.last += 1;
         let position = entry.last;
+
         if let Kind::Checkpoint { keeps } = kind {
+            // A checkpoint cannot keep records that an earlier one replaced: they may be gone.
             let oldest_live = position.saturating_sub(keeps).max(entry.oldest_live);
             entry.oldest_live = oldest_live;
             for share in entry.live.extract_if(.., |share| share.newest < oldest_live) {
@@ -55,6 +57,7 @@ impl Ledger {
                 self.live_bytes -= share.bytes;
             }
         }
+
         self.add(group, position, segment, bytes);
         position
     }
@@ -67,13 +70,18 @@ impl Ledger {
     /// Registers that the live record of `group` at `position` takes `bytes` in `segment`.
     pub(crate) fn add(&mut self, group: GroupId, position: u64, segment: u64, bytes: u64) {
         let Some(entry) = self.groups.get_mut(&group) else { return };
+
+        // The search starts at the end, where the share of the current segment usually is.
         match entry.live.iter_mut().rev().find(|share| share.segment == segment) {
             Some(share) => {
                 share.bytes += bytes;
+
+                // A record that was copied forward may be older than others in its new segment.
                 share.newest = share.newest.max(position);
             }
             None => entry.live.push(Share { segment, bytes, newest: position }),
         }
+
         *self.segments.entry(segment).or_default() += bytes;
         self.live_bytes += bytes;
     }
@@ -102,8 +110,11 @@ impl Ledger {
         else {
             return Vec::new();
         };
+
         let shares = entry.live.iter().filter(|share| share.newest >= position);
         let mut segments: Vec<_> = shares.map(|share| share.segment).collect();
+
+        // Recovery adds shares in the order of positions, which differs after copying forward.
         segments.sort_unstable();
         segments
     }
@@ -120,8 +131,7 @@ impl Ledger {
 
     /// All groups that have live records, with their live bytes, largest first.
     pub(crate) fn by_size(&self) -> Vec<(u64, GroupId)> {
-        let size = |entry: &Group| entry.live.iter().map(|share| share.bytes).sum::<u64>();
-        let sizes = self.groups.iter().map(|(group, entry)| (size(entry), *group));
+        let sizes = self.groups.iter().map(|(group, entry)| (entry.live_bytes(), *group));
         let mut sizes: Vec<_> = sizes.filter(|(size, _)| *size > 0).collect();
         sizes.sort_unstable_by_key(|(size, group)| (Reverse(*size), *group));
         sizes
@@ -129,17 +139,22 @@ impl Ledger {
 
     /// The group with the most live bytes, and how many.
     pub(crate) fn largest(&self) -> Option<(GroupId, u64)> {
-        let size = |entry: &Group| entry.live.iter().map(|share| share.bytes).sum::<u64>();
-        self.groups
-            .iter()
-            .map(|(group, entry)| (*group, size(entry)))
-            .max_by_key(|(_, bytes)| *bytes)
+        let sizes = self.groups.iter().map(|(group, entry)| (*group, entry.live_bytes()));
+        sizes.max_by_key(|(_, bytes)| *bytes)
+    }
+}
+
+impl Group {
+    fn live_bytes(&self) -> u64 {
+        self.live.iter().map(|share| share.bytes).sum()
     }
 }
 
 fn release(segments: &mut BTreeMap<u64, u64>, segment: u64, bytes: u64) {
     if let Some(live) = segments.get_mut(&segment) {
         *live -= bytes;
+
+        // `oldest_segment` takes the first key, so an empty entry would pin its segment.
         if *live == 0 {
             segments.remove(&segment);
         }

@@ -91,9 +91,14 @@ impl Log {
         if self.poisoned {
             return Err(SyncError::Poisoned);
         }
+
         let result = self.write_and_sync(batch);
-        if matches!(&result, Err(error) if !matches!(error, SyncError::Full(_))) {
-            self.poisoned = true;
+        match result {
+            // A full disk is noticed between two batches, so the caller may try again.
+            Ok(()) | Err(SyncError::Full(_)) => {}
+            // After a failed write or sync, the file's content is unknown. A second sync could
+            // succeed without writing the pages that the first one failed on.
+            Err(_) => self.poisoned = true,
         }
         result
     }
@@ -125,17 +130,26 @@ impl Log {
     /// while copying forward is enough.
     #[must_use]
     pub fn crowding_groups(&self, most: usize) -> Vec<GroupId> {
-        let (used, live) = (self.used_bytes(), self.ledger().live_bytes());
+        let used = self.used_bytes();
+        let live = self.ledger().live_bytes();
+
+        // While at least half of the log is dead, copying forward shortens it without a checkpoint.
         if !self.is_large(used) || live <= used / 2 {
             return Vec::new();
         }
-        let mut held = 0;
-        let groups = self.ledger().by_size().into_iter().take(most).take_while(|(size, _)| {
-            let more = held < live / 4 * 3;
-            held += size;
-            more
-        });
-        groups.map(|(_, group)| group).collect()
+
+        // A checkpoint is costly however little it frees, so small groups are left out.
+        let by_size = self.ledger().by_size();
+        let mut groups = Vec::new();
+        let mut held_bytes = 0;
+        for (size_bytes, group) in by_size.into_iter().take(most) {
+            if held_bytes >= live / 4 * 3 {
+                break;
+            }
+            held_bytes += size_bytes;
+            groups.push(group);
+        }
+        groups
     }
 
     /// The groups whose checkpoints would free space on a nearly full disk, however short the log
@@ -146,6 +160,8 @@ impl Log {
         if self.spared > 0 || self.older.is_empty() {
             return Vec::new();
         }
+
+        // One live record of any group pins a segment, so all groups are listed.
         self.ledger().by_size().into_iter().map(|(_, group)| group).collect()
     }
 
@@ -155,6 +171,7 @@ impl Log {
     }
 
     fn is_large(&self, used: u64) -> bool {
+        // A log that cannot grow is too large, whatever its size.
         used > self.options.copy_above_bytes || self.supply.is_short()
     }
 
@@ -175,7 +192,11 @@ impl Log {
     fn write_and_sync(&mut self, batch: &mut Batch) -> Result<(), SyncError> {
         let size_bytes = batch.size_bytes();
         let result = self.write(batch);
+
+        // These steps also run on a full disk, because they are the ones that free segments.
         if let Ok(()) | Err(SyncError::Full(_)) = result {
+            // The copies share the sync of the new records. They must be durable before `reclaim`
+            // raises the floor above the originals.
             self.copy_forward(size_bytes - batch.size_bytes())?;
             self.make_durable()?;
             self.reclaim()?;
@@ -188,15 +209,22 @@ impl Log {
         while !batch.is_empty() {
             let piece = batch.piece(self.room());
             if piece.is_empty() {
+                // Records never span segments. If this one does not fit an empty segment of the
+                // full size, rolling would not help.
                 let fresh = self.offset == SEGMENT_HEADER_BYTES
                     && self.current.size_bytes >= self.options.segment_bytes;
                 assert!(!fresh, "a batch holds records within the bounds of the log that made it");
                 self.roll()?;
                 continue;
             }
+
+            // Only the last piece is padded. In the buffer, the others are followed by records that
+            // are still to be written.
             let last = batch.ends_with(&piece);
             let padding = if last { self.padding(piece.len()) } else { 0 };
             let bytes = batch.with_header(&piece, padding);
+
+            // Positions are assigned here, because a batch is filled without access to the ledger.
             let records = &mut bytes[BATCH_HEADER_BYTES..][..piece.len()];
             let count = number_records(&self.ledger, self.current.sequence, records);
             self.write_batch(bytes, piece.len(), count)?;
@@ -232,6 +260,12 @@ impl Log {
         records_bytes: usize,
         records: u32,
     ) -> Result<(), SyncError> {
+        let end = self.offset + bytes.len() as u64;
+        assert!(end <= self.current.size_bytes, "a batch fits its segment");
+        assert!(self.offset.is_multiple_of(SECTOR_BYTES), "a batch header lies within one sector");
+
+        // `proven` lets recovery distinguish a torn batch from a damaged one. `previous` prevents a
+        // stale batch with the right number from continuing the chain.
         let header = BatchHeader {
             body: hash(&bytes[BATCH_HEADER_BYTES..][..records_bytes]),
             sequence: self.current.sequence,
@@ -244,8 +278,12 @@ impl Log {
         };
         let (header_bytes, checksum) = header.encode(self.log);
         bytes[..BATCH_HEADER_BYTES].copy_from_slice(&header_bytes);
+
         let written = self.current.file.write_at(bytes, self.offset);
         written.map_err(|error| SyncError::Io { doing: "write to the log", error })?;
+
+        // The offset advances to the next sector, not to the end of the padding. The next batch
+        // overwrites the rest of the padding.
         self.number += 1;
         self.previous = checksum;
         self.offset += header.extent();
@@ -257,19 +295,28 @@ impl Log {
     /// dead.
     fn copy_forward(&mut self, written: usize) -> Result<(), SyncError> {
         let Some(oldest) = self.older.front().copied() else { return Ok(()) };
+
+        // Copying a mostly live log would write more bytes than it frees.
         let used = self.used_bytes();
-        if !self.is_large(used)
-            || self.ledger().live_bytes() > used / 2
-            || self.ledger().oldest_segment() != Some(oldest.sequence)
-        {
+        if !self.is_large(used) || self.ledger().live_bytes() > used / 2 {
             return Ok(());
         }
+
+        // A segment without live records only waits for a durable floor above it.
+        if self.ledger().oldest_segment() != Some(oldest.sequence) {
+            return Ok(());
+        }
+
+        // Copies use only the room in the current segment, so copying never needs a new one.
         let room = self.room();
         let mut copier = std::mem::take(&mut self.copier);
         let done = {
             let ledger = lock(&self.ledger);
             copier.gather(&*self.disk, self.log, oldest, &ledger, room, written)?
         };
+
+        // A copy keeps its position. The ledger counts both copy and original until the old segment
+        // is abandoned.
         if copier.records > 0 {
             let mut ledger = lock(&self.ledger);
             let mut rest = &copier.copied[BATCH_HEADER_BYTES..];
@@ -279,9 +326,11 @@ impl Log {
                 rest = &rest[size..];
             }
             drop(ledger);
+
             let records_bytes = copier.copied.len() - BATCH_HEADER_BYTES;
             self.write_batch(&mut copier.copied, records_bytes, copier.records)?;
         }
+
         if done {
             self.ledger().abandon(oldest.sequence);
         }
@@ -300,6 +349,7 @@ impl Log {
                 SyncError::Io { doing: "make the next segment", error }
             }
         })?;
+
         let Segment { sequence, size_bytes, .. } = std::mem::replace(&mut self.current, next);
         self.older.push_back(Older { sequence, size_bytes, end: self.offset });
         self.offset = SEGMENT_HEADER_BYTES;
@@ -307,7 +357,9 @@ impl Log {
     }
 
     fn make_durable(&mut self) -> Result<(), SyncError> {
-        if self.proven + 1 < self.number {
+        // `roll` has synced all earlier segments, so only the current one may need a sync.
+        let has_unsynced_batches = self.proven + 1 < self.number;
+        if has_unsynced_batches {
             let synced = self.current.file.sync();
             synced.map_err(|error| SyncError::Io { doing: "sync the log", error })?;
             self.proven = self.number - 1;
@@ -318,21 +370,26 @@ impl Log {
 
     /// Retires the segments below the durable floor, and ensures that the next segment is prepared.
     fn reclaim(&mut self) -> Result<(), SyncError> {
+        assert_eq!(self.proven + 1, self.number, "the floor is computed from durable records only");
         let io = |doing| move |error| SyncError::Io { doing, error };
+
+        // The floor normally reaches the disk in the header of the next batch, at no extra cost.
         let needed = self.ledger().oldest_segment();
         let needed = needed.unwrap_or(self.current.sequence);
         self.floor = self.floor.max(needed.min(self.current.sequence));
+
         self.spare_the_disk().map_err(io("check the free space for the log"))?;
         let is_frugal = self.spared < self.options.max_spare_segments.max(1);
-        let waiting = self.supply.is_short() || is_frugal;
-        if waiting
-            && self.floor > self.synced_floor
-            && self.offset + FLOOR_BYTES <= self.current.size_bytes
-        {
+        let needs_space = self.supply.is_short() || is_frugal;
+        let fits_empty_batch = self.offset + FLOOR_BYTES <= self.current.size_bytes;
+        if needs_space && self.floor > self.synced_floor && fits_empty_batch {
             // Space is short and another batch may not come, so record the new floor now.
             self.write_batch(&mut [0; BATCH_HEADER_BYTES], 0, 0)?;
             self.make_durable()?;
         }
+
+        // Recovery requires every segment from the floor on disk onwards. A segment that was
+        // retired before the new floor is durable would be reported as missing after a crash.
         while let Some(oldest) = self.older.front()
             && oldest.sequence < self.synced_floor
         {
@@ -341,17 +398,24 @@ impl Log {
             self.copier.close(oldest.sequence);
             self.older.pop_front();
         }
+
+        // Retiring comes first, so that the next segment can reuse one of those files.
         self.supply.replenish().map_err(io("make the next segment"))
     }
 
     /// Limits the spare segments so that `reserve_bytes` of the disk stay free.
     fn spare_the_disk(&mut self) -> io::Result<()> {
+        // If the free space is unknown, the previous limit stays. That is no reason to fail a sync.
         let Ok(free) = self.disk.free_bytes() else { return Ok(()) };
+
+        // The existing spares count as free space. Otherwise removing one would raise the limit
+        // again.
         let taken = self.used_bytes() + self.supply.ready_bytes();
         let kept = self.supply.allocated_bytes().saturating_sub(taken);
         let room = free.saturating_add(kept).saturating_sub(self.options.reserve_bytes);
         let spared = usize::try_from(room / self.options.segment_bytes).unwrap_or(usize::MAX);
         let before = std::mem::replace(&mut self.spared, spared);
+
         // Keep one spare, which may be needed before there is room for a new file.
         let keeps = |spared: usize| spared.max(1).min(self.options.max_spare_segments);
         if keeps(spared) == keeps(before) {

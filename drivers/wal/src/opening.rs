@@ -56,10 +56,12 @@ impl Log {
                 return Err(OpenError::Io { doing: "open", file: path.to_owned(), error });
             }
         };
+
         let found = examine(&disk)?;
         Ok(found.map(|found| {
             let cut = found.cut(&disk);
-            Recovered { entries: found.chain.replay.finish().0, cut }
+            let (entries, _) = found.chain.replay.finish();
+            Recovered { entries, cut }
         }))
     }
 
@@ -85,6 +87,8 @@ impl Log {
             spares: VecDeque::new(),
             shared: Arc::clone(&shared),
         };
+
+        // Nothing is written until the whole log is validated, so a refused log stays as it was.
         let mut found = match examine(&*disk)? {
             Some(found) => {
                 found.settle(&*disk)?;
@@ -93,22 +97,26 @@ impl Log {
             None => first_segment(&mut pool).map_err(io("make a segment in"))?,
         };
         pool.log = found.log;
+
         shared.allocated_bytes.store(found.allocated_bytes(), Ordering::Relaxed);
         for (sequence, size_bytes) in &found.unneeded {
             pool.retire(*sequence, *size_bytes).map_err(io("remove a segment from"))?;
         }
         if found.ready.iter().any(|segment| segment.size_bytes != options.segment_bytes) {
             // These segments were created with another size, so current records may not fit.
+            // The newest is removed first, so that an interruption leaves no gap in the sequence.
             for segment in found.ready.drain(..).rev() {
                 disk.remove(&name(segment.sequence)).map_err(io("remove a segment from"))?;
                 shared.allocated_bytes.fetch_sub(segment.size_bytes, Ordering::Relaxed);
             }
         }
+
         let cut = found.cut(&*disk);
         let next = found.current.sequence + 1 + found.ready.len() as u64;
         let mut supply = Supply::new(pool, found.ready, next, preparation)
             .map_err(io("start the thread that makes segments in"))?;
         supply.replenish().map_err(io("make a segment in"))?;
+
         let SoundChain { end, number, previous, floor, replay, .. } = found.chain;
         let (entries, ledger) = replay.finish();
         let log = Self {
@@ -123,6 +131,7 @@ impl Log {
             offset: end.offset,
             number,
             previous,
+            // `settle` has synced every batch that was found.
             proven: number - 1,
             floor,
             written_floor: floor,
@@ -136,9 +145,11 @@ impl Log {
 
 /// Creates the first segment of a new log.
 fn first_segment(pool: &mut Pool) -> io::Result<Findings> {
+    // An earlier attempt may have crashed, and its file takes space that this one needs.
     if pool.disk.list()?.iter().any(|name| name == UNFINISHED) {
         pool.disk.remove(UNFINISHED)?;
     }
+
     pool.log = synod_io::random::u64();
     let current = pool.prepare(1)?;
     Ok(Findings::of_a_new_log(pool.log, current))

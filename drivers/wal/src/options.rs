@@ -47,8 +47,7 @@ impl Options {
     pub(crate) const MAX_SEGMENT_BYTES: u64 = 1024 * MIB;
 
     pub(crate) fn check(&self) -> Result<(), String> {
-        let record = self.max_record_bytes.saturating_add(RECORD_HEADER_BYTES as u64);
-        let batch = self.max_batch_bytes.saturating_add(BATCH_HEADER_BYTES as u64 + SECTOR_BYTES);
+        // Segments are filled in whole pages, and recovery reads each into memory in one piece.
         if !self.segment_bytes.is_multiple_of(4096) || self.segment_bytes > Self::MAX_SEGMENT_BYTES
         {
             return Err(format!(
@@ -56,12 +55,18 @@ impl Options {
                 self.segment_bytes
             ));
         }
+
+        // A record never spans batches.
+        let record = self.max_record_bytes.saturating_add(RECORD_HEADER_BYTES as u64);
         if record > self.max_batch_bytes {
             return Err(format!(
                 "max_batch_bytes is {}; a record takes up to {record}",
                 self.max_batch_bytes
             ));
         }
+
+        // A batch never spans segments. One more sector is kept for recording a new floor.
+        let batch = self.max_batch_bytes.saturating_add(BATCH_HEADER_BYTES as u64 + SECTOR_BYTES);
         if SEGMENT_HEADER_BYTES.saturating_add(batch) > self.segment_bytes {
             return Err(format!(
                 "segment_bytes is {}; a batch takes up to {batch} and the segment's header \
@@ -69,6 +74,8 @@ impl Options {
                 self.segment_bytes
             ));
         }
+
+        // The log needs the current segment, a prepared one, and an older one that is being freed.
         if self.max_log_bytes < 3 * self.segment_bytes {
             return Err(format!(
                 "max_log_bytes is {}; three segments take {}",

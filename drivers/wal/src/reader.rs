@@ -60,7 +60,11 @@ impl Reader {
     ) -> io::Result<Option<Vec<Vec<u8>>>> {
         let mut wanted = Wanted { group, first, last, found: BTreeMap::new() };
         let cursor = self.take_cursor(group, first);
+
+        // The cursor is only a hint. Copying forward reorders records, so wanted ones may lie
+        // before it. A second pass then scans the segments from their start.
         for cursor in [cursor, None] {
+            // The lock is released before any file is read, because every sync needs it.
             let segments = {
                 let ledger = synod_io::sync::lock(&self.ledger);
                 ledger.segments_with(group, first)
@@ -103,24 +107,33 @@ impl Reader {
     fn walk(&self, segment: u64, from: u64, wanted: &mut Wanted) -> io::Result<u64> {
         let file = match self.disk.open(&name(segment)) {
             Ok(file) => file,
+            // The segment was retired after the ledger listed it.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(from),
             Err(error) => return Err(error),
         };
+
         let mut window = Window::of(file)?;
         let mut offset = from;
         loop {
             let header = window.bytes(offset, BATCH_HEADER_BYTES)?;
             let header = header.and_then(|bytes| BatchHeader::decode(bytes, self.log, segment));
+
+            // Without a valid header the scan cannot go on. Usually the segment's batches end here,
+            // or its file was reused.
             let Some((header, _)) = header else { return Ok(offset) };
             let body = offset + BATCH_HEADER_BYTES as u64;
             let Some(body) = window.bytes(body, header.length as usize)? else {
                 return Ok(offset);
             };
+
+            // Only batches with wanted records are hashed, which keeps skipping the others cheap.
             if wanted.take(body) && hash(body) != header.body {
                 wanted.found.clear();
                 let why = format!("the records of a batch of segment {segment} have changed");
                 return Err(io::Error::new(io::ErrorKind::InvalidData, why));
             }
+
+            // The offset stays at this batch, which may also hold the start of the next read.
             if wanted.is_complete() {
                 return Ok(offset);
             }
@@ -172,17 +185,21 @@ impl Window {
 
     /// Returns `length` bytes at `offset`; `None` if the file is too short.
     fn bytes(&mut self, offset: u64, length: usize) -> io::Result<Option<&[u8]>> {
-        if offset + length as u64 > self.size_bytes {
+        let end = offset + length as u64;
+        if end > self.size_bytes {
             return Ok(None);
         }
-        let is_inside = self.offset <= offset
-            && offset + length as u64 <= self.offset + self.bytes.len() as u64;
+
+        let window_end = self.offset + self.bytes.len() as u64;
+        let is_inside = self.offset <= offset && end <= window_end;
         if !is_inside {
+            // Reading ahead saves two system calls for each small batch.
             let left = usize::try_from(self.size_bytes - offset).unwrap_or(usize::MAX);
             self.bytes.resize(length.max(WINDOW_BYTES.min(left)), 0);
             self.offset = offset;
             self.file.read_at(&mut self.bytes, offset)?;
         }
+
         let start = (offset - self.offset) as usize;
         Ok(self.bytes.get(start..start + length))
     }

@@ -55,12 +55,19 @@ pub(crate) fn examine(disk: &dyn Disk) -> Result<Option<Findings>, OpenError> {
     let Some(&last) = sequences.last() else {
         return Ok(None);
     };
+
+    // Segments below the floor may have been removed or reused. From the floor on, a gap means that
+    // a file was lost.
     let (log, floor) = examiner.floor(&sequences)?;
-    let (unneeded, needed) =
-        sequences.split_at(sequences.partition_point(|sequence| *sequence < floor));
-    if let Some(missing) = (floor..=last).zip(needed).find(|(expected, there)| expected != *there) {
-        return Err(examiner.damaged(missing.0, 0, "the file is missing".to_owned()));
+    let below_floor = sequences.partition_point(|sequence| *sequence < floor);
+    let (unneeded, needed) = sequences.split_at(below_floor);
+    let first_gap = (floor..=last).zip(needed).find(|(expected, found)| expected != *found);
+    if let Some((missing, _)) = first_gap {
+        return Err(examiner.damaged(missing, 0, "the file is missing".to_owned()));
     }
+
+    // Segments after the end of the chain are read too. A header there may prove that the chain
+    // ends too early.
     let mut chain = Chain::new(floor);
     let mut segments = VecDeque::new();
     for &sequence in needed {
@@ -70,7 +77,11 @@ pub(crate) fn examine(disk: &dyn Disk) -> Result<Option<Findings>, OpenError> {
         segments.push_back((segment, end));
     }
     let chain = chain.finish().map_err(|damage| examiner.blame(damage))?;
-    let (mut older, mut unneeded_files) = (VecDeque::new(), Vec::new());
+
+    // Unneeded files are only measured. A crash during reuse leaves a new header under the old
+    // name.
+    let mut older = VecDeque::new();
+    let mut unneeded_files = Vec::new();
     for &sequence in unneeded {
         let Segment { size_bytes, .. } = examiner.open(sequence)?;
         if sequence < chain.floor {
@@ -81,6 +92,9 @@ pub(crate) fn examine(disk: &dyn Disk) -> Result<Option<Findings>, OpenError> {
             older.push_back(Older { sequence, size_bytes, end: SEGMENT_HEADER_BYTES });
         }
     }
+
+    // Writing resumes where the chain ends. Later segments count as prepared, since `settle` clears
+    // any batch headers in them.
     let current = loop {
         let (segment, end) = segments.pop_front().expect("the log ends in a segment that was read");
         if segment.sequence == chain.end.segment {
@@ -124,6 +138,9 @@ impl Findings {
         let examiner = Examiner { disk };
         let io =
             |doing, segment: &Segment, error| examiner.io(doing, &name(segment.sequence), error);
+
+        // New batches will reuse the numbers and offsets of the cut ones. The old headers are
+        // cleared first, so that a later recovery cannot mix the two.
         for (from, to) in &self.chain.strays {
             let mut segments = iter::once(&self.current).chain(&self.ready);
             let segment = segments.find(|segment| segment.sequence == from.segment);
@@ -135,6 +152,8 @@ impl Findings {
                 .and_then(|()| segment.file.sync())
                 .map_err(|error| io("clear the tail of", segment, error))?;
         }
+
+        // Writing the same bytes again marks their pages as dirty, so the sync cannot skip them.
         let SoundChain { unproven_from, end, .. } = self.chain;
         let mut tail = vec![0; length(unproven_from, end.offset)];
         let current = &self.current;
@@ -143,10 +162,13 @@ impl Findings {
         let written = current.file.write_at(&tail, unproven_from);
         written.map_err(|error| io("write", current, error))?;
         current.file.sync().map_err(|error| io("sync", current, error))?;
+
         if self.unfinished {
             let removed = disk.remove(UNFINISHED);
             removed.map_err(|error| examiner.io("remove", UNFINISHED, error))?;
         }
+
+        // The previous run may have ended between renaming a segment and syncing the directory.
         disk.sync().map_err(|error| examiner.io("sync", "", error))
     }
 
@@ -162,6 +184,8 @@ impl Findings {
     pub(crate) fn cut(&self, disk: &dyn Disk) -> Option<Cut> {
         let Place { segment, offset } = self.chain.end;
         let cut = Cut { file: disk.path().join(name(segment)), offset };
+
+        // A torn write whose header never reached the disk leaves no trace, and is not reported.
         (!self.chain.strays.is_empty()).then_some(cut)
     }
 }
@@ -203,6 +227,8 @@ impl Examiner<'_> {
     ) -> Result<(Segment, SegmentHeader, Vec<u8>), OpenError> {
         let segment = self.open(sequence)?;
         let size_bytes = segment.size_bytes;
+
+        // The length is checked before a buffer of that size is allocated.
         if !(SEGMENT_HEADER_BYTES..=Options::MAX_SEGMENT_BYTES).contains(&size_bytes) {
             return Err(self.damaged(sequence, 0, format!("the file has {size_bytes} bytes")));
         }
@@ -216,6 +242,8 @@ impl Examiner<'_> {
                 OpenError::Version { file: self.disk.path().join(name(sequence)), found }
             }
         })?;
+
+        // A valid header does not show that the file was not renamed, truncated or copied here.
         if header.sequence != sequence || header.size_bytes != size_bytes {
             let why = format!(
                 "the header is that of segment {} with {} bytes, the file that of segment \
@@ -233,6 +261,7 @@ impl Examiner<'_> {
     /// Returns the log's id and the first needed segment, which is the floor in the last segment
     /// that holds any batch. A floor is valid once written, whether or not its batch survives.
     fn floor(&self, sequences: &[u64]) -> Result<(u64, u64), OpenError> {
+        // The newest segments may be prepared and still empty, so the search goes backwards.
         let mut log = None;
         for &sequence in sequences.iter().rev() {
             let (_, header, bytes) = self.read(sequence, log)?;
@@ -243,6 +272,8 @@ impl Examiner<'_> {
                 return Ok((header.log, floor.min(sequence)));
             }
         }
+
+        // Only a new log has no batch. Segment 1 is retired only after a later one holds a batch.
         let first = sequences.first().copied().unwrap_or(1);
         match log {
             Some(log) if first == 1 => Ok((log, 1)),

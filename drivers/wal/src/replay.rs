@@ -2,6 +2,7 @@
 //!
 //! Copying forward moves records but keeps their positions, so positions define the order.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use synod_engine::GroupId;
@@ -48,9 +49,12 @@ impl Replay {
     pub(crate) fn take(&mut self, record: RawRecord<'_>, segment: u64) {
         let group = self.groups.entry(record.group).or_default();
         if let Kind::Checkpoint { keeps } = record.kind {
+            // The bound never decreases: a checkpoint cannot keep what an earlier one replaced, and
+            // copying forward may have put an older checkpoint behind a newer one.
             group.oldest_live = group.oldest_live.max(record.position.saturating_sub(keeps));
             group.records.retain(|found| found.position >= group.oldest_live);
         }
+
         if record.position < group.oldest_live {
             return;
         }
@@ -66,10 +70,10 @@ impl Replay {
     pub(crate) fn check(&mut self) -> Result<(), String> {
         for (group, found) in &mut self.groups {
             // Keep the newest copy, because the segments of older copies may be free.
-            found
-                .records
-                .sort_by_key(|record| (record.position, std::cmp::Reverse(record.segment)));
+            found.records.sort_by_key(|record| (record.position, Reverse(record.segment)));
             found.records.dedup_by_key(|record| record.position);
+
+            // A group without a checkpoint needs every record from position 1.
             let first = found.oldest_live.max(1);
             for (record, position) in found.records.iter().zip(first..) {
                 if record.position != position {
@@ -90,7 +94,8 @@ impl Replay {
             let last = found.records.last().map_or(0, |record| record.position);
             ledger.restore(group, found.oldest_live.max(1), last);
             for Found { position, segment, kind, payload } in found.records {
-                ledger.add(group, position, segment, (RECORD_HEADER_BYTES + payload.len()) as u64);
+                let size_bytes = RECORD_HEADER_BYTES + payload.len();
+                ledger.add(group, position, segment, size_bytes as u64);
                 entries.push(Entry { group, position, kind, payload });
             }
         }

@@ -31,13 +31,15 @@ impl<'a> Image<'a> {
     /// The batch at `offset`, if its header and its records are intact.
     pub(crate) fn batch_at(&self, offset: u64) -> Option<Sound<'a>> {
         let (header, checksum) = self.header_at(offset)?;
-        let body = offset as usize + BATCH_HEADER_BYTES;
-        let body = self.bytes.get(body..body.checked_add(header.length as usize)?)?;
+        let start = offset as usize + BATCH_HEADER_BYTES;
+        let end = start.checked_add(header.length as usize)?;
+        let body = self.bytes.get(start..end)?;
         (hash(body) == header.body).then_some(Sound { header, checksum, body })
     }
 
     /// Every batch header from `offset` on, in order, wherever one could start.
     pub(crate) fn headers_from(&self, offset: u64) -> Vec<(u64, BatchHeader)> {
+        // Every sector is tried, because the length of a batch is lost with its header.
         let mut found = Vec::new();
         let mut at = offset.next_multiple_of(SECTOR_BYTES);
         while at < self.bytes.len() as u64 {
@@ -59,6 +61,8 @@ impl<'a> Sound<'a> {
                 return None;
             }
             let record = first_record(rest);
+
+            // After a malformed record, the start of the next one is unknown.
             rest = record.map_or(&[], |record| &rest[record.size_bytes()..]);
             Some(record)
         })

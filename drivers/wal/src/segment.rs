@@ -29,6 +29,8 @@ pub(crate) fn name(sequence: u64) -> String {
 pub(crate) fn sequence(file: &str) -> Option<u64> {
     let digits = file.strip_suffix(".wal")?;
     let sequence = u64::from_str_radix(digits, 16).ok()?;
+
+    // Parsing also accepts upper case and other lengths, but segments are opened by `name`.
     (name(sequence) == file).then_some(sequence)
 }
 
@@ -68,19 +70,27 @@ impl Pool {
     ///
     /// A failure, including a full disk, leaves existing data intact.
     pub(crate) fn prepare(&mut self, sequence: u64) -> io::Result<Segment> {
+        // A spare needs no clearing: its old batches carry another sequence number, and are
+        // ignored.
         let (file, from) = match self.spares.front() {
             Some(spare) => (self.disk.open(&name(*spare))?, name(*spare)),
             None => (self.allocate()?, UNFINISHED.to_owned()),
         };
+
         let size_bytes = self.options.segment_bytes;
         let header = SegmentHeader { log: self.log, sequence, size_bytes };
         let mut bytes = vec![0; SEGMENT_HEADER_BYTES as usize];
         let encoded = header.encode();
         bytes[..encoded.len()].copy_from_slice(&encoded);
+
+        // The header is durable before the rename, because recovery refuses a needed segment whose
+        // header contradicts its name. Under its old name, recovery does not read the file.
         file.write_at(&bytes, 0)?;
         file.sync()?;
         self.disk.rename(&from, &name(sequence))?;
         self.spares.pop_front();
+
+        // Records in the file would not survive a crash unless its new name does.
         self.disk.sync()?;
         Ok(Segment { sequence, size_bytes, file })
     }
@@ -95,14 +105,18 @@ impl Pool {
                 format!("the log may take {} bytes", self.options.max_log_bytes),
             ));
         }
+
+        // An attempt that must fail would briefly take the last free bytes from other writers.
         if self.disk.free_bytes()? < size_bytes {
             return Err(io::Error::new(
                 io::ErrorKind::StorageFull,
                 format!("fewer than {size_bytes} bytes are free"),
             ));
         }
+
         let file = self.disk.create(UNFINISHED)?;
         if let Err(error) = self.fill(&*file, size_bytes) {
+            // The partial file is closed and removed, so that its blocks are free again.
             drop(file);
             self.disk.remove(UNFINISHED)?;
             return Err(error);
@@ -113,9 +127,13 @@ impl Pool {
 
     fn fill(&self, file: &dyn DiskFile, size_bytes: u64) -> io::Result<()> {
         file.allocate(size_bytes)?;
+
+        // Direct I/O needs a buffer at an aligned address.
         let length = FILL_BYTES.min(size_bytes) as usize;
-        let zeros = vec![0; length + PAGE_BYTES as usize];
-        let zeros = &zeros[zeros.as_ptr().align_offset(PAGE_BYTES as usize)..][..length];
+        let buffer = vec![0; length + PAGE_BYTES as usize];
+        let aligned = buffer.as_ptr().align_offset(PAGE_BYTES as usize);
+        let zeros = &buffer[aligned..aligned + length];
+
         let mut offset = 0;
         while offset < size_bytes {
             if self.shared.closed.load(Ordering::Relaxed) {
@@ -142,6 +160,7 @@ impl Pool {
 
     /// Takes back a segment that is no longer needed.
     pub(crate) fn retire(&mut self, sequence: u64, size_bytes: u64) -> io::Result<()> {
+        // A segment from a run with another size is not reused, because `prepare` does not resize.
         let wanted = size_bytes == self.options.segment_bytes
             && self.spares.len() < self.options.max_spare_segments;
         if wanted {

@@ -82,12 +82,14 @@ impl Supply {
 
     /// Ensures that a segment is ready or being created. A full disk is not an error here.
     pub(crate) fn replenish(&mut self) -> io::Result<()> {
+        // This runs in every sync, so it must not wait for the background thread.
         if let Maker::Background { made, pending, .. } = &mut self.maker
             && let Ok(result) = made.try_recv()
         {
             *pending = false;
             self.made(result)?;
         }
+
         if self.ready.is_empty() { self.order() } else { Ok(()) }
     }
 
@@ -97,10 +99,12 @@ impl Supply {
         if self.ready.is_empty() {
             self.make()?;
         }
+
         // An attempt that began earlier does not reflect the current free space.
         if self.ready.is_empty() && was_pending {
             self.make()?;
         }
+
         match self.ready.pop_front() {
             Some(segment) => Ok(segment),
             None => {
@@ -162,6 +166,7 @@ impl Supply {
                 let result = pool.prepare(self.next);
                 self.made(result)
             }
+            // `next` advances only on success, so a second order would repeat its number.
             Maker::Background { pending: true, .. } => Ok(()),
             Maker::Background { orders, pending, .. } => {
                 send(orders.as_ref(), Order::Prepare(self.next))?;
@@ -174,11 +179,13 @@ impl Supply {
     fn made(&mut self, result: io::Result<Segment>) -> io::Result<()> {
         match result {
             Ok(segment) => {
-                self.next = segment.sequence + 1;
+                assert_eq!(segment.sequence, self.next, "segments are numbered without gaps");
+                self.next += 1;
                 self.ready.push_back(segment);
                 self.failure = None;
                 Ok(())
             }
+            // The current segment may still have room. Only `take` turns this into an error.
             Err(error) if is_full(&error) => {
                 self.failure = Some(error.to_string());
                 Ok(())
@@ -192,6 +199,8 @@ impl Drop for Supply {
     fn drop(&mut self) {
         self.shared.closed.store(true, Ordering::Relaxed);
         if let Maker::Background { orders, thread, .. } = &mut self.maker {
+            // Closing the channel ends the thread. It must not touch the directory after the log is
+            // dropped, since another log may then open it.
             *orders = None;
             if let Some(thread) = thread.take() {
                 // A panic there was reported when it happened.
@@ -216,6 +225,8 @@ fn make(mut pool: Pool, orders: &Receiver<Order>, made: &Sender<io::Result<Segme
             }
             Order::KeepSpares(most) => pool.keep_spares(most).map(|()| None),
         };
+
+        // Retiring and limiting spares report only failures. The log sees them at a later sync.
         if let Some(made_or_failed) = done.transpose()
             && made.send(made_or_failed).is_err()
         {

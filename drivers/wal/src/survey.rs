@@ -39,14 +39,18 @@ impl Log {
             Err(error) => return Err(failed("open", path.to_owned())(error)),
         };
         let Some(found) = examine(&disk)? else { return Ok(None) };
+
         let file = path.join(name(found.current.sequence));
         let bytes = read_whole(&*found.current.file, found.current.size_bytes)
             .map_err(failed("read", file.clone()))?;
         let image = Image { bytes: &bytes, log: found.log, sequence: found.current.sequence };
-        let (mut proven, mut offset) = (Vec::new(), SEGMENT_HEADER_BYTES);
+
+        let mut proven = Vec::new();
+        let mut offset = SEGMENT_HEADER_BYTES;
         while offset < found.chain.unproven_from
             && let Some((header, _)) = image.header_at(offset)
         {
+            // The padding is left out, because no checksum covers it.
             let written = BATCH_HEADER_BYTES as u64 + u64::from(header.length);
             proven.push(offset..offset + written);
             offset += header.extent();
