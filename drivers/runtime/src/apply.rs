@@ -16,7 +16,7 @@ use synod_io::sync::{lock, wait};
 
 use crate::budget::Budget;
 use crate::groups::GroupSlot;
-use crate::inbox::{Inbox, Stop};
+use crate::inbox::{Backlog, Inbox, Stop};
 
 /// Maximum number of entries and reads of one group before another group runs.
 pub(crate) const PIECE: usize = 4096;
@@ -103,10 +103,14 @@ impl Pool {
     /// another thread. Returns whether the work ran.
     pub(crate) fn serve_at_once(&self, slot: GroupSlot, take: impl FnOnce() -> bool) -> bool {
         let mut row = self.lock();
+
+        // Only an idle lane qualifies. Otherwise this work would overtake earlier work.
         let is_taken = row.lanes[slot.0] == State::Idle && !row.closed && take();
         if is_taken {
             row.lanes[slot.0] = State::Served;
             drop(row);
+
+            // This work was never queued, so none of it counts as pending.
             self.serve(slot, 0);
         }
         is_taken
@@ -116,6 +120,8 @@ impl Pool {
     pub(crate) fn append(&self, fill: impl FnOnce(&mut Filling<'_>)) {
         let mut filling = Filling { pool: self, row: self.lock() };
         fill(&mut filling);
+
+        // The core wakes only one thread. That thread wakes the next if more groups are ready.
         let wake = !filling.row.ready.is_empty();
         drop(filling);
         if wake {
@@ -123,8 +129,9 @@ impl Pool {
         }
     }
 
-    /// Closes the pool. Queued work still runs unless `lost` is set.
-    pub(crate) fn close(&self, lost: bool) {
+    /// Closes the pool. The callers of discarded work get an outcome too.
+    pub(crate) fn close(&self, backlog: Backlog) {
+        let lost = backlog == Backlog::Discard;
         let mut row = self.lock();
         row.closed = true;
         row.lost |= lost;
@@ -133,6 +140,8 @@ impl Pool {
         }
         drop(row);
         self.changed.notify_all();
+
+        // Replies run the callers' code, so they are sent without the pool's lock.
         if lost {
             self.lanes.iter().for_each(|lane| lane.drop_waiting());
         }
@@ -141,7 +150,9 @@ impl Pool {
     /// The main loop of an apply thread.
     pub(crate) fn run(&self) {
         while let Some(slot) = self.next() {
-            let counted = self.lanes[slot.0].take(self.lanes.len() == 1);
+            // Work is split into pieces only to be fair to other groups.
+            let is_only_group = self.lanes.len() == 1;
+            let counted = self.lanes[slot.0].take(is_only_group);
             if !self.serve(slot, counted) {
                 return;
             }
@@ -155,13 +166,19 @@ impl Pool {
         let served = lane.serve();
         self.unapplied[slot.0].fetch_sub(counted, Ordering::Relaxed);
         self.budget.give_back(counted);
+
         let Err(stop) = served else {
-            self.lock().release(slot, lane.has_more());
+            // The lock is taken before the lane is checked. Work that the core added between the
+            // check and the release would otherwise stay in an idle lane.
+            let mut row = self.lock();
+            row.release(slot, lane.has_more());
             return true;
         };
+
+        // The state may be half updated. The lane is never released, so nothing reads it again.
         self.inbox.stop(stop);
         lane.drop_in_hand();
-        self.close(true);
+        self.close(Backlog::Discard);
         false
     }
 
@@ -171,6 +188,7 @@ impl Pool {
         let mut row = self.lock();
         loop {
             if let Some(slot) = row.ready.pop_front() {
+                assert!(row.lanes[slot.0] == State::Ready, "one thread at a time serves a group");
                 row.lanes[slot.0] = State::Served;
                 let others_wait = !row.ready.is_empty();
                 drop(row);
@@ -179,6 +197,8 @@ impl Pool {
                 }
                 return Some(slot);
             }
+
+            // This check comes second, so that a graceful stop finishes the queued work.
             if row.closed {
                 return None;
             }
@@ -216,9 +236,14 @@ impl Filling<'_> {
         if self.row.lost {
             return false;
         }
+
+        // Committed entries cannot be refused, so the budget may be exceeded here. New requests are
+        // then refused instead.
         self.pool.unapplied[slot.0].fetch_add(size, Ordering::Relaxed);
         self.pool.budget.take(size);
         append();
+
+        // A ready lane is queued already. A served lane is queued again by its thread.
         if self.row.lanes[slot.0] == State::Idle {
             self.row.release(slot, true);
         }

@@ -83,11 +83,13 @@ impl NodeParts {
             .or_else(|| Some((listen.first()?.address().to_string(), String::new())))
             .unwrap_or_default();
         let own = Contact { incarnation: identity.incarnation, address, client_address };
+
         let mut registry = Registry::default();
         let metrics = Arc::new(Metrics::new(&mut registry, &groups));
         let runtime = runtime::Builder::new_current_thread().enable_all().build().map_err(io)?;
         let wake = Arc::new(Notify::new());
         let inbox = Arc::new(Inbox::new(wake.clone(), config.limits.max_inbox_bytes));
+
         let mut hints: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let numbers = config.peers.iter().map(|(node, address)| (*node, address.to_string()));
         for (node, address) in peers.into_iter().chain(numbers) {
@@ -98,21 +100,16 @@ impl NodeParts {
             }
         }
         let peers = Peers::new(config.node, hints, config.limits.max_outbox_bytes);
+
+        let incarnations = |seed: &AnySeed| match seed.log.status() {
+            Some(log) => Incarnations::of(&log.members),
+            None => Incarnations::default(),
+        };
         let net = Net {
             me: config.node,
             groups,
             decoders: seeds.iter().map(|seed| seed.log.decoder()).collect(),
-            admissions: Admissions::new(
-                seeds
-                    .iter()
-                    .map(|seed| {
-                        seed.log
-                            .status()
-                            .map(|log| Incarnations::of(&log.members))
-                            .unwrap_or_default()
-                    })
-                    .collect(),
-            ),
+            admissions: Admissions::new(seeds.iter().map(incarnations).collect()),
             known_peers: KnownPeers::new(config.dir.clone(), identity.clone()),
             identity,
             store: recovery.store.clone(),
@@ -134,6 +131,7 @@ impl NodeParts {
             process: (synod_io::random::u64() as u32).max(1),
             twins: Arc::default(),
         };
+
         let random = Random::new(synod_io::random::u64());
         let net = Arc::new(net);
         let listeners = listen.into_iter().map(Reserved::listen).collect::<Result<_, _>>();
@@ -152,38 +150,49 @@ impl NodeParts {
         let io = |error| StartError::Io { path: config.dir.clone(), error };
         let listener = self.listeners.first().expect("a node listens somewhere");
         let peer_address = listener.local_addr().map_err(io)?;
+
+        // The disk is measured before the core runs, so that a low disk refuses the first write
+        // too.
         let watch = self.watch(config).map_err(io)?;
         let disk = watch.measure_state(Disk::Ample);
         let metrics = std::mem::take(&mut self.registry);
         let runtime = self.runtime.handle().clone();
         self.connections().map_err(io)?;
-        let (net, inbox) = (self.net.clone(), self.inbox.clone());
+
+        let net = self.net.clone();
+        let inbox = self.inbox.clone();
         let resources = self.resources(&config.limits);
-        let mut built = self.build_groups(seeds, (identity.incarnation, disk), &resources);
+        let mut built = self.build_groups(seeds, identity.incarnation, disk, &resources);
         let handles = net.groups.iter().zip(std::mem::take(&mut built.handles)).collect();
         let (core_runtime, core, workers) = self
             .assemble(config, identity.incarnation, watch, disk, built, resources)
             .map_err(io)?;
+
         let weak_net = Arc::downgrade(&net);
         let (stop_reason, stopped) = watch::channel(None);
         let thread = spawn("synod-core", move || {
+            // As a task, the core returns a panic as an error, and the cleanup below still runs.
             let stop = core_runtime.block_on(async { tokio::spawn(core.run()).await });
             let stop = stop.unwrap_or_else(|error| {
                 Stop::Fatal(format!("the core panicked, which is a bug: {error}"))
             });
             net.stop();
             core_runtime.shutdown_background();
+
             // Stop all writers before the directory is unlocked.
             net.transfers.end();
             net.known_peers.close();
-            workers.end(stop != Stop::Gracefully);
+            workers.end(stop.backlog());
             drop(lock);
+
+            // The reason is published last, so that its receiver can reopen the directory at once.
             match &stop {
                 Stop::Damaged(why) | Stop::Fatal(why) => error!("stopped: {why}"),
                 Stop::Gracefully | Stop::Abruptly => info!("stopped"),
             }
             stop_reason.send_replace(Some(stop.into()));
         });
+
         Ok(AnyNode {
             metrics,
             handles,
@@ -218,7 +227,8 @@ impl NodeParts {
     fn build_groups(
         &mut self,
         seeds: Vec<AnySeed>,
-        now: (Incarnation, Disk),
+        incarnation: Incarnation,
+        disk: Disk,
         resources: &NodeResources,
     ) -> BuiltGroups {
         let mut built = BuiltGroups::default();
@@ -227,9 +237,10 @@ impl NodeParts {
             let AnySeed { group, log, service, names: _, follows } = seed;
             let follows = follows.and_then(|other| self.net.groups.slot(other));
             built.followers.extend(follows.map(|other| (GroupSlot(slot), other)));
-            let (before, decoder) = (recovered.before(), log.decoder());
+            let before = recovered.before();
+            let decoder = log.decoder();
             built.counted.push(Counted { group, before, decoder });
-            let (incarnation, disk) = now;
+
             let status = log.status().map(|log| {
                 self.metrics.update_gauges(GroupSlot(slot), None, &log);
                 NodeStatus { log, incarnation, disk, peers: Vec::new(), lease: None }
@@ -244,6 +255,8 @@ impl NodeParts {
                 opened.published_state,
             );
             let group_state = GroupState { follows: follows.is_some(), ..group_state };
+
+            // A group without members can only address the configured peers.
             let others = match group_state.members.is_empty() {
                 true => self.net.peers.configured().collect(),
                 false => Vec::new(),
@@ -293,21 +306,25 @@ impl NodeParts {
         BuiltGroups { groups, lanes, counted, followers, .. }: BuiltGroups,
         resources: NodeResources,
     ) -> io::Result<(Runtime, Core, Workers)> {
-        let (limits, count) = (&config.limits, groups.len());
+        let limits = &config.limits;
+        let count = groups.len();
         let pool = Arc::new(Pool::new(lanes, limits.max_unapplied, self.inbox.clone()));
+        let marks = self.marks(config, incarnation, &groups);
         let log = self.recovery.log;
-        let (reader, old_log) = (log.reader(), Arc::new(OldLog::default()));
+        let reader = log.reader();
+        let old_log = Arc::new(OldLog::default());
+
+        // Three batches rotate: one is filled, one waits, and one is synced.
         let journal = Journal::new(log.batch(), vec![log.batch(), log.batch()]);
-        let (inbox, metrics) = (self.inbox.clone(), self.metrics.clone());
+        let inbox = self.inbox.clone();
+        let metrics = self.metrics.clone();
         let workers = Workers::start(journal.handover(), log, pool.clone(), inbox, metrics)?;
-        let marks = groups.iter().map(|group| (group.own.group, group.mark.0.clone()));
-        let absent = self.recovery.marks.into_iter().map(|(group, (committed, position))| {
-            (group, Arc::new(Mark::new(committed, position)))
-        });
-        let marks = Marks::new(&config.dir, incarnation, marks.chain(absent).collect());
+
+        // At most one thread serves a group, so more threads than groups would be idle.
         let workers = workers.apply(limits.apply_threads.clamp(1, count))?;
         let workers = workers.watch(watch, marks, disk)?;
         let workers = workers.read(old_log.clone(), reader, counted)?;
+
         let shared = Shared {
             journal,
             persisted: Position::default(),
@@ -323,7 +340,9 @@ impl NodeParts {
             metrics: self.metrics.clone(),
         };
         shared.disk_low(disk == Disk::Low);
-        let (net, mut random) = (shared.net.clone(), self.random.fork());
+
+        let net = shared.net.clone();
+        let mut random = self.random.fork();
         let dial: Dial = Box::new(move |peer| {
             tokio::spawn(dial::maintain(net.clone(), peer, random.fork()));
         });
@@ -355,6 +374,16 @@ impl NodeParts {
             followers: Followers::new(followers),
         };
         Ok((self.runtime, core, workers))
+    }
+
+    fn marks(&self, config: &NodeConfig, incarnation: Incarnation, groups: &[Group]) -> Marks {
+        let running = groups.iter().map(|group| (group.own.group, group.mark.clone()));
+
+        // The file is rewritten as a whole, so it must include the groups that are switched off.
+        let absent = self.recovery.marks.iter().map(|(&group, &(committed, position))| {
+            (group, Arc::new(Mark::new(committed, position)))
+        });
+        Marks::new(&config.dir, incarnation, running.chain(absent).collect())
     }
 
     fn watch(&self, config: &NodeConfig) -> io::Result<DiskMonitor> {

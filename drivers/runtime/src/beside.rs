@@ -39,7 +39,8 @@ impl AnySeed {
     pub fn engine<E: HostedWorker, U: User<E>>(group: GroupId, config: E::Config, user: U) -> Self {
         let mail = Arc::new(Mail::<E>::new(MAX_QUEUED_REQUESTS));
         let engine = Replaying { engine: E::new(config), user, mail: mail.clone() };
-        let (log, service) = (Box::new(engine), Box::new(Requests(mail)));
+        let log = Box::new(engine);
+        let service = Box::new(Requests(mail));
         Self { group, log, service, names: None, follows: None }
     }
 }
@@ -150,7 +151,10 @@ impl<E: HostedWorker, U: User<E>> Replay for Replaying<E, U> {
     ) -> Box<dyn GroupLog> {
         let Self { engine, user, mail } = *self;
         let host = Host::new(node, others, engine, random);
-        let host = name.into_iter().fold(host, Host::one_of_many);
+        let host = match name {
+            Some(group) => host.one_of_many(group),
+            None => host,
+        };
         Box::new(Running { node, host, user, mail, waiting: Waiting::default() })
     }
 }
@@ -251,7 +255,8 @@ impl<E: HostedWorker, U: User<E>> Outlets<E> for Out<'_, '_, U> {
     }
 
     fn send(&mut self, to: NodeId, message: E::Message) {
-        let (class, attachment) = (message.class(), message.attachment());
+        let class = message.class();
+        let attachment = message.attachment();
         self.group.send_any(to, class, attachment, &message, &mut |out| {
             synod_codec::encode(&message, out);
         });

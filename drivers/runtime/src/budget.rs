@@ -22,6 +22,9 @@ impl Budget {
     /// exceed the limit by at most their amounts.
     pub(crate) fn has_room(&self, own: usize, more: usize) -> bool {
         let left = self.max.saturating_sub(self.used());
+
+        // `own` is part of `used` too. Counting it twice limits a group to half of what the other
+        // groups leave.
         if self.is_shared { own.saturating_add(more) <= left } else { more <= left }
     }
 

@@ -5,15 +5,18 @@
 //! Control traffic goes first, and each kind of input is limited per turn. Groups without input
 //! cost nothing. All records of a turn go to the disk together.
 //!
-//! Next: [`crate::group`], the state per group; [`crate::links`], the peers; [`crate::outlets`],
-//! the effects; [`crate::publish`], the published status.
+//! Next: [`input`], the handling of each kind of input; [`crate::group`], the state per group;
+//! [`crate::links`], the peers; [`crate::outlets`], the effects; [`crate::publish`], the published
+//! status.
+
+mod input;
 
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_consensus::{Output, Request, Role, Status};
+use synod_consensus::{Request, Role, Status};
 use synod_engine::{Instant, NodeId, Position, Token};
 use synod_replica::NOBODY;
 use tokio::sync::Notify;
@@ -23,16 +26,14 @@ use tracing::warn;
 use crate::followers::Followers;
 use crate::group::Group;
 use crate::groups::GroupSlot;
-use crate::inbox::{Arrivals, Arrived, Control, Inbox, Stop};
+use crate::inbox::{Arrivals, Inbox, Stop};
 use crate::links::Dial;
 use crate::log::LogInput;
 use crate::metrics::Metrics;
-use crate::outlets::{Session, Shared};
-use crate::request_limits::{RequestKind, RequestLimits};
+use crate::outlets::Shared;
 use crate::request_queue::RequestSignal;
 use crate::stall::Stall;
 use crate::timers::Wheel;
-use crate::user::{Portion, Taken};
 use crate::{Disk, Limits, StopReason};
 
 /// Minimum interval between publications of a group's status. Also the longest delay before the
@@ -72,9 +73,8 @@ pub(crate) struct Core {
     pub(crate) asked: Vec<(Token, Request)>,
     pub(crate) wheel: Wheel,
     pub(crate) stall: Stall,
-    /// Pending syncs: a position among the records of all groups, a group, and the matching
-    /// position in its own records.
-    pub(crate) awaited: VecDeque<(Position, GroupSlot, Position)>,
+    /// The groups that wait for the disk, in the order of their records.
+    pub(crate) awaited: VecDeque<PendingSync>,
     /// The durable position among the records of all groups.
     pub(crate) durable: Position,
     /// Whether anything was being applied when the last turn began, or was applied in it.
@@ -85,6 +85,15 @@ pub(crate) struct Core {
     pub(crate) departing: VecDeque<(Instant, NodeId)>,
     pub(crate) dial: Dial,
     pub(crate) followers: Followers,
+}
+
+/// Records of a group that are not durable yet.
+pub(crate) struct PendingSync {
+    slot: GroupSlot,
+    /// The position of the last one among the group's own records.
+    in_group: Position,
+    /// The position among the records of all groups that the disk must reach.
+    in_journal: Position,
 }
 
 /// The node's monotonic clock, unaffected by wall-clock jumps.
@@ -113,8 +122,10 @@ impl Core {
         for slot in (0..self.groups.len()).map(GroupSlot) {
             self.input(slot).log.take(now, LogInput::Start);
         }
+
         // Queue the state machines' initial work before any request.
         self.flush(now);
+
         let stop = loop {
             let more = self.turn();
             if let Some(why) = self.taken.leave.take() {
@@ -125,10 +136,15 @@ impl Core {
                 Some(stop) => break stop,
                 None => {}
             }
+
+            // The connections run on this thread too. Without a yield, a busy core would starve
+            // them.
             if more {
                 tokio::task::yield_now().await;
                 continue;
             }
+
+            // No wake-up is lost between the turn and this wait, because `Notify` stores one.
             self.arm(sleep.as_mut());
             tokio::select! {
                 biased;
@@ -136,6 +152,8 @@ impl Core {
                 () = &mut sleep => {}
             }
         };
+
+        // Every request gets an outcome, also when the node stops on a failure.
         for slot in (0..self.groups.len()).map(GroupSlot) {
             self.groups[slot.0].user.abandon();
             self.note_output(slot);
@@ -148,8 +166,11 @@ impl Core {
     fn arm(&self, sleep: Pin<&mut Sleep>) {
         let now = self.clock.now();
         let publish = self.unpublished.front().map(|(when, _)| *when);
+
+        // Apply threads report progress without waking the core, so the core polls while they work.
         let is_applying = self.was_applying || self.shared.pool.unapplied() > 0;
         let applied = is_applying.then(|| now + PUBLISH_EVERY);
+
         let followers = self.followers.deadline();
         let deadlines = [self.wheel.next(), self.stall.deadline(), publish, applied, followers];
         let deadline = deadlines.into_iter().flatten().min().unwrap_or(now + IDLE);
@@ -161,28 +182,40 @@ impl Core {
 
     /// Handles pending input and performs its effects. Returns whether more input may be pending.
     fn turn(&mut self) -> bool {
+        // With leftovers, this turn takes no new messages from the inbox. Their wake-up may be used
+        // up already, so another turn must follow.
         let is_behind = self.is_behind();
         self.was_applying = self.shared.pool.unapplied() > 0;
         self.inbox.take(&mut self.taken);
         self.signal.take(&mut self.calling);
         let now = self.clock.now();
+
+        // Disk progress comes first. It releases held messages, and a sync that has just finished
+        // must not count as a stall.
         self.take_durable(now);
         self.watch_stall(now);
         self.watch_disk(now);
         self.shorten_log(now);
+
         self.fire(now);
         self.take_control(now);
         if self.taken.control.is_empty() {
             // Else a session that is not yet known to be open would lose its first messages.
             self.take_messages(now);
         }
+
+        // New requests come after the peers' messages, so they meet the latest known leadership.
         self.take_calls(now);
         for (slot, index) in std::mem::take(&mut self.taken.applied) {
             self.input(slot).log.take(now, LogInput::Applied(index));
         }
+
+        // One flush per turn lets each engine batch all these inputs into few records and messages.
         self.flush(now);
         self.regroup(now);
         self.look_after_followers(now);
+
+        // The disk gets its records before `deliver`, which may apply entries on this thread.
         self.shared.hand_over();
         self.was_applying |= self.deliver();
         self.publish_late(now);
@@ -207,11 +240,11 @@ impl Core {
 
     fn take_durable(&mut self, now: Instant) {
         self.durable = self.durable.max(self.taken.durable);
-        while let Some((_, slot, position)) =
-            self.awaited.pop_front_if(|(all, _, _)| *all <= self.durable)
+        while let Some(PendingSync { slot, in_group, .. }) =
+            self.awaited.pop_front_if(|pending| pending.in_journal <= self.durable)
         {
             self.input(slot);
-            self.groups[slot.0].durable(now, position, &mut self.shared);
+            self.groups[slot.0].durable(now, in_group, &mut self.shared);
         }
     }
 
@@ -236,6 +269,7 @@ impl Core {
 
     /// Sends a request of the core's own to a group's log.
     pub(crate) fn ask(&mut self, now: Instant, slot: GroupSlot, request: Request) {
+        assert!(self.asked.is_empty(), "no request of another group is left in the buffer");
         self.asked.push((NOBODY, request));
         self.input(slot);
         self.groups[slot.0].log.ask(now, &mut self.asked);
@@ -245,10 +279,14 @@ impl Core {
     /// once, so that some node leads even if all disks are low. Each report of low space makes the
     /// log try to free some.
     fn watch_disk(&mut self, now: Instant) {
-        let (free, full) = (self.taken.disk.take(), self.taken.log_full.take());
+        let free = self.taken.disk.take();
+        let full = self.taken.log_full.take();
         if free.is_none() && full.is_none() {
             return;
         }
+
+        // The disk monitor and the sync thread report independently. The log can be full while the
+        // file system has room, so either report makes the disk low.
         self.free = free.unwrap_or(self.free);
         self.log_full = full.unwrap_or(self.log_full);
         let was = self.disk;
@@ -257,6 +295,8 @@ impl Core {
         if self.disk == Disk::Low && was != Disk::Low {
             self.hand_over_leadership(now, "the disk is low");
         }
+
+        // The state of the disk is part of every group's status, which the flush publishes.
         for slot in (0..self.groups.len()).map(GroupSlot) {
             self.input(slot);
         }
@@ -273,133 +313,23 @@ impl Core {
         }
     }
 
-    fn fire(&mut self, now: Instant) {
-        while let Some(slot) = self.wheel.take_due(now) {
-            let deadline = self.groups[slot.0].deadline();
-            if deadline.is_some_and(|deadline| deadline <= now) {
-                self.input(slot);
-                self.groups[slot.0].fire(now, &mut self.shared);
-            } else {
-                self.wheel.arm(slot, deadline);
-            }
-        }
-    }
-
-    fn take_control(&mut self, now: Instant) {
-        for _ in 0..self.limits.max_inputs_per_turn {
-            match self.taken.control.pop_front() {
-                None => return,
-                Some(Control::Message(arrived)) => self.take_message(now, arrived),
-                Some(Control::TaskDone { slot, id, output, claim }) => {
-                    if matches!(output, Output::Snapshot { .. } | Output::SnapshotFailed) {
-                        let next = self.shared.snapshots.done();
-                        next.into_iter().for_each(|(next, id)| self.input(next).user.snapshot(id));
-                    }
-                    let group = self.input(slot);
-                    claim.into_iter().for_each(|claim| group.own.blobs.learned(claim));
-                    group.log.take(now, LogInput::TaskDone { id, output });
-                }
-                Some(Control::Found { slot, members }) => {
-                    self.input(slot).log.found(now, members.into());
-                }
-                Some(Control::Freeze { slot, freeze_reply }) => {
-                    self.input(slot).freeze(now, freeze_reply);
-                }
-                Some(Control::Duties { slot, mut requests, after }) => {
-                    self.input(slot);
-                    let group = &mut self.groups[slot.0];
-                    let limits = RequestLimits::of(&self.shared, &group.own, self.disk);
-                    if !requests.uses_disk_reserve && limits.refuse(RequestKind::Write, 0).is_some()
-                    {
-                        requests.commands.clear();
-                    }
-                    group.attended(now, requests, after, &mut self.asked);
-                }
-                Some(Control::Attend { slot }) => self.input(slot).user.attend(),
-                Some(Control::Opened { peer, session, incarnation }) => {
-                    self.link_opened(now, peer, Session { number: session, incarnation });
-                }
-                Some(Control::Closed { peer, session }) => self.link_closed(now, peer, session),
-                Some(Control::ContactsReceived) => self.contacts_received(),
-            }
-        }
-    }
-
-    fn take_messages(&mut self, now: Instant) {
-        for _ in 0..self.limits.max_inputs_per_turn {
-            let Some(arrived) = self.taken.messages.pop_front() else { return };
-            self.take_message(now, arrived);
-        }
-    }
-
-    /// Passes a message to its group. Drops it if its session has ended or there is no room.
-    fn take_message(&mut self, now: Instant, arrived: Arrived) {
-        let Arrived { slot, from, session, message, claim } = arrived;
-        let current = self.shared.links.get(&from).and_then(|link| link.session);
-        if session.is_some() && session != current.map(|current| current.number) {
-            return;
-        }
-        if message.counts && self.groups[slot.0].own.strange.contains(&from) {
-            self.metrics.dropped.inc();
-            return;
-        }
-        let flooded = self.shared.journal.undurable_bytes() > 2 * self.limits.max_undurable_bytes;
-        // A message with a blob is kept: the blob is already on disk, and may free space.
-        if (self.disk == Disk::Low || flooded) && message.fills_disk && claim.is_none() {
-            self.metrics.dropped.inc();
-            return;
-        }
-        let group = self.input(slot);
-        group.own.blobs.offered(claim);
-        group.log.take(now, LogInput::Message { from, message });
-    }
-
-    /// Takes requests from each group that has some, sharing the turn's limit equally.
-    fn take_calls(&mut self, now: Instant) {
-        let calling = self.calling.len();
-        let portion = Portion {
-            requests: (self.limits.max_inputs_per_turn / calling.max(1)).max(1),
-            bytes: (self.limits.max_command_bytes_per_turn / calling.max(1)).max(1),
-        };
-        let mut taken = Taken::default();
-        for _ in 0..calling.min(self.limits.max_inputs_per_turn) {
-            let Some(slot) = self.calling.pop_front() else { break };
-            let Taken { proposals, reads, is_any, has_more } = self.groups[slot.0].take_calls(
-                now,
-                portion,
-                self.disk,
-                &self.shared,
-                &mut self.asked,
-            );
-            if is_any {
-                self.input(slot);
-            }
-            taken.proposals += proposals;
-            taken.reads += reads;
-            if has_more {
-                self.calling.push_back(slot);
-            }
-        }
-        if taken.proposals > 0 {
-            self.metrics.proposals.inc_by(taken.proposals);
-        }
-        if taken.reads > 0 {
-            self.metrics.reads.inc_by(taken.reads);
-        }
-    }
-
     /// Ends the turn of every group that had input.
     pub(crate) fn flush(&mut self, now: Instant) {
         let mut dirty = std::mem::take(&mut self.dirty);
         for slot in dirty.drain(..) {
             let group = &mut self.groups[slot.0];
             if group.flush(now, &mut self.shared) {
-                self.awaited.push_back((self.shared.persisted, slot, group.log.persisted()));
+                // The disk reports one position for all groups, but an engine counts its own records.
+                let in_group = group.log.persisted();
+                let in_journal = self.shared.persisted;
+                self.awaited.push_back(PendingSync { slot, in_group, in_journal });
             }
             self.wheel.arm(slot, group.deadline());
             self.note_output(slot);
             self.publish(now, slot);
         }
+
+        // The empty list is put back to reuse its allocation.
         self.dirty = dirty;
     }
 
@@ -416,11 +346,16 @@ impl Core {
     /// ran on this thread.
     fn deliver(&mut self) -> bool {
         let Self { with_output, groups, shared, .. } = self;
+
+        // Refusals need no state machine, and are sent at once. Only groups with work stay listed.
         with_output.retain(|slot| {
             let group = &mut groups[slot.0];
             group.has_output = false;
             group.user.answer()
         });
+
+        // For a little work of one group, waking a thread costs more than the work. The work of
+        // several groups goes to the pool, where it can run in parallel.
         let is_done = match with_output[..] {
             [] => return false,
             [slot] => groups[slot.0].user.serve_at_once(&shared.pool),
@@ -443,10 +378,15 @@ impl Core {
     /// discarded.
     async fn leave(&mut self, why: Stop) -> Stop {
         self.groups.iter().for_each(|group| group.user.close());
+
+        // The directory can no longer be trusted. With no new record becoming durable, no vote or
+        // acknowledgement that depends on one leaves this node.
         self.shared.journal.refuse();
         let (StopReason::Damaged(reason) | StopReason::Fatal(reason)) = why.clone().into() else {
             return why;
         };
+
+        // A transfer spares the other members an election timeout.
         self.hand_over_leadership(self.clock.now(), &reason);
         let is_missed = |group: &Group| {
             let Some(Status { node, leader, .. }) = group.log.status() else { return false };
@@ -459,7 +399,11 @@ impl Core {
                 drop(timeout(Duration::from_millis(5), self.wake.notified()).await);
             }
         };
+
+        // The node stops even if no other member takes over.
         drop(timeout(HANDOVER, leave).await);
+
+        // No later turn would run a deferred publication, so the last status is published now.
         for slot in (0..self.groups.len()).map(GroupSlot) {
             self.input(slot).own.is_urgent = true;
         }
@@ -470,6 +414,9 @@ impl Core {
     /// Takes no more requests, and waits until what was begun is durable and sent.
     async fn finish(&mut self) -> Stop {
         self.groups.iter().for_each(|group| group.user.close());
+
+        // The target is fixed now, because peers may keep sending entries for as long as the node
+        // runs.
         let target = self.shared.persisted;
         let finish = async {
             loop {
@@ -478,6 +425,7 @@ impl Core {
                     None | Some(Stop::Gracefully) => {}
                     Some(stop) => return stop,
                 }
+
                 let is_done = self.durable >= target && self.calling.is_empty();
                 if is_done && self.shared.is_sent() {
                     return Stop::Gracefully;
@@ -487,6 +435,8 @@ impl Core {
                 drop(timeout(nap, self.wake.notified()).await);
             }
         };
+
+        // Giving up is safe, because this node has not acknowledged records that are not durable.
         timeout(STOP_TIMEOUT, finish).await.unwrap_or(Stop::Gracefully)
     }
 }

@@ -24,7 +24,8 @@ impl Home {
     pub(crate) fn lacks(&self) -> Option<String> {
         let id = |metadata: &Metadata| (metadata.dev(), metadata.ino());
         self.0.iter().find_map(|(path, file)| {
-            let (there, ours) = (std::fs::metadata(path), file.metadata().ok()?);
+            let there = std::fs::metadata(path);
+            let ours = file.metadata().ok()?;
             match there {
                 Ok(there) if id(&there) == id(&ours) => None,
                 Ok(_) => Some(format!("{} was replaced by another directory", path.display())),

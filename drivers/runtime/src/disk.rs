@@ -49,6 +49,8 @@ impl Default for FreeSpace {
             if system.f_flag.contains(StatVfsMountFlags::RDONLY) {
                 return Err(io::ErrorKind::ReadOnlyFilesystem.into());
             }
+
+            // Without inodes no segment or snapshot can be created, however many bytes are free.
             if crate::reserve::lacks_inodes(&system) {
                 return Ok(0);
             }
@@ -81,7 +83,8 @@ impl Room {
     /// # Errors
     /// If they do not, or if it is not known.
     pub(crate) fn fits(&self, dir: &Path, bytes: u64) -> io::Result<()> {
-        let (free, kept) = (self.free.measure(dir)?, self.kept_bytes);
+        let free = self.free.measure(dir)?;
+        let kept = self.kept_bytes;
         if free >= kept.saturating_add(bytes) {
             return Ok(());
         }
@@ -139,6 +142,7 @@ impl DiskMonitor {
     pub(crate) fn measure_state(&self, before: Disk) -> Disk {
         let free = match self.free.measure(&self.dir) {
             Ok(free) => free,
+            // Linux may remount a file system read-only after an I/O error. Waiting does not help.
             Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
                 let why =
                     format!("{} can only be read: {error}; check the disk", self.dir.display());
@@ -151,6 +155,8 @@ impl DiskMonitor {
             }
         };
         self.metrics.disk_free_bytes.set(i64::try_from(free).unwrap_or(i64::MAX));
+
+        // Two thresholds keep the state from flapping while the free space is near the reserve.
         let needed = match before {
             Disk::Low => self.limits.ample_bytes(),
             Disk::Ample => self.limits.disk_reserve_bytes,
@@ -175,22 +181,29 @@ impl DiskMonitor {
                 // Do not write to a directory that has taken its place.
                 return self.leave(Stop::Damaged(format!("{why} while the node ran")));
             }
+
+            // The sweep comes first, so that the measurement includes the space that it frees.
             self.store.sweep(Instant::now(), disk == Disk::Low);
-            marks.write(false);
+            marks.write_if_due();
             let now = self.measure_state(disk);
+
+            // A low disk is reported repeatedly, because each report makes the log try to free
+            // space.
             let was_reported =
                 reported_at.is_some_and(|reported_at| reported_at.elapsed() < REMIND_EVERY);
             if now == disk && (now == Disk::Ample || was_reported) {
                 continue;
             }
+
             let reserve = self.limits.disk_reserve_bytes;
             match now {
                 Disk::Low => warn!("less than {reserve} bytes are free: proposals are refused"),
                 Disk::Ample => info!("the disk has room again: proposals are taken"),
             }
-            (disk, reported_at) = (now, Some(Instant::now()));
+            disk = now;
+            reported_at = Some(Instant::now());
             self.inbox.put(|arrivals| arrivals.disk = Some(now));
         }
-        marks.write(true);
+        marks.write();
     }
 }

@@ -89,6 +89,7 @@ where
         let Self { outbox, offers, current } = self;
         waker.reset();
         if let Some(Queues { run, inputs, outputs }) = current {
+            // The server has dropped its session. Only a new run offers it another.
             if outputs.is_closed() {
                 replica.restart_duties(*run);
             }
@@ -98,6 +99,7 @@ where
                 replica.receive(*run, input).ok();
             }
         }
+
         let mut failed = None;
         let next = outbox.attend(replica, now, |effect| match effect {
             Effect::Propose(command) => requests.commands.push(command),
@@ -112,6 +114,8 @@ where
             }
             Effect::Output(output) => {
                 let Some(queues) = current else { return };
+
+                // The apply thread must not wait for the server.
                 let Err(error) = queues.outputs.try_send(output) else { return };
                 if let TrySendError::Full(_) = error {
                     warn!("the server does not take the outputs of the duties; they are restarted");
@@ -124,6 +128,8 @@ where
                 offers.send_replace(Mutex::new(None));
             }
         });
+
+        // The new run starts in the next call, which no other input may trigger.
         if let Some(run) = failed {
             replica.restart_duties(run);
             waker.wake();

@@ -85,6 +85,8 @@ impl Core {
             is_busy |= self.follow(now, group, cluster);
         }
         self.followers.look_at = Some(now + if is_busy { SOON } else { LATER });
+
+        // The turn's own flush has already run, so the new requests need another.
         if is_busy {
             self.flush(now);
         }
@@ -112,9 +114,11 @@ impl Core {
         if changes.is_empty() {
             return false;
         }
+
         let me = self.shared.net.me;
         let Self { groups, .. } = self;
         let own = &mut groups[cluster.0].own;
+        // A stale copy of the cluster's membership could undo a newer change, so a read confirms it.
         // A removed node gets no more answers, and already knows enough to leave.
         if own.members.contains(me) && !own.freshness.are_fresh(now) {
             if !own.freshness.are_awaited(now) {
@@ -123,6 +127,7 @@ impl Core {
             }
             return true;
         }
+
         let steps: Vec<_> = changes.iter().map(Change::to_string).collect();
         info!(group = %groups[group.0].own.group, "follows the members of the cluster: {}", steps.join(", "));
         self.ask(now, group, Request::Change(changes));
@@ -136,13 +141,18 @@ impl Core {
         else {
             return Vec::new();
         };
+
+        // A log takes one membership change at a time.
         let Status { role, members, members_settled, peers, .. } = own;
         if role != Role::Leader || !members_settled || members.is_joint() {
             return Vec::new();
         }
+
+        // An unfinished change of the cluster may still be lost, so it is not copied yet.
         if !cluster.members_settled || cluster.members.is_joint() || cluster.members.is_empty() {
             return Vec::new();
         }
+
         let is_responsive = |node| peers.iter().any(|peer| peer.node == node && peer.heard);
         let contact = |node: NodeId| self.shared.net.contacts.of(node);
         members.follow(&cluster.members, contact, is_responsive)

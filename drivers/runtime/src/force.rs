@@ -63,26 +63,34 @@ where
     let missing =
         || IdentityError::Damaged { file: dir.join("identity.toml"), why: "it is missing".into() };
     let identity = lock.read()?.ok_or_else(missing)?;
+
+    // No configuration is at hand, so the groups are taken from the records.
     let entries = Log::examine(&dir.join("log"))?.map(|recovered| recovered.entries);
     let mut kinds = Kinds::read(dir)?;
     let groups = entries.unwrap_or_default().into_iter().map(|entry| entry.group);
     let groups: BTreeSet<_> = groups.filter(|group| kinds.is_log(*group)).collect();
     let nothing = || ForceError::Refused("its log is empty: there is nothing to recover".into());
     let groups = Groups::new(groups.into_iter().collect()).ok_or_else(nothing)?;
+
     let mut engines: Vec<_> =
         groups.iter().map(|group| Replaying(L::new(engine(&identity, group)))).collect();
     let mut logs: Vec<_> = engines.iter_mut().map(|engine| engine as &mut dyn Replay).collect();
     let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let (node, cluster) = (identity.node, identity.cluster);
+    let node = identity.node;
+    let cluster = identity.cluster;
     let config = NodeConfig::new(node, cluster, dir, nowhere, BTreeMap::new());
     let mut recovery = Recovery::of(&config, &groups, &mut logs, identity.incarnation, &mut kinds)
         .map_err(|error| ForceError::Records(error.to_string()))?;
+
+    // The records of all groups are gathered first, so that one refusal leaves all unchanged.
     let mut batch = recovery.log.batch();
     for (group, Replaying(engine)) in groups.iter().zip(&mut engines) {
-        let (mut random, mut effects) = (Random::new(0), Vec::new());
+        let mut random = Random::new(0);
+        let mut effects = Vec::new();
         let mut context = Context::new(Instant::START, &mut random, &mut effects);
         act(engine, &mut context).map_err(|why| ForceError::Refused(why.to_string()))?;
         for effect in effects {
+            // The node is not running, so messages and timers have no use.
             let Effect::Persist(record) = effect else { continue };
             let kind = record.checkpoint().map_or(Kind::Fact, |keeps| Kind::Checkpoint { keeps });
             batch
@@ -90,6 +98,9 @@ where
                 .map_err(|error| ForceError::Records(error.to_string()))?;
         }
     }
+
+    // The new id is durable before the records. Otherwise a crash could leave a node that commits
+    // alone and is still accepted by the old cluster.
     let cluster = synod_io::random::u64();
     let identity = identity.refounded(ClusterId(cluster));
     identity.write(dir).map_err(failed(&dir.join("identity.toml")))?;

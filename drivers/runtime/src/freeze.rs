@@ -79,7 +79,8 @@ impl Freezer {
     /// # Errors
     /// The refusal of the read, usually because no leader is known.
     pub async fn freeze(&self) -> Result<Option<Frozen>, Refusal> {
-        let (slot, (freeze_reply, copy)) = (self.slot, oneshot::channel());
+        let slot = self.slot;
+        let (freeze_reply, copy) = oneshot::channel();
         self.inbox.control(Control::Freeze { slot, freeze_reply });
         copy.await.unwrap_or(Err(Refusal::NotLeader { leader: None }))
     }
@@ -107,11 +108,14 @@ impl Freezes {
         if self.waiting.is_empty() {
             return Vec::new();
         }
+
         if let Event::Refused { token, refusal } = event
             && let Some(freeze_reply) = self.take(token)
         {
             answer(freeze_reply, Err(*refusal));
         }
+
+        // A read ends either refused or ready, so no other event concerns a copy.
         let Event::ReadReady { tokens, .. } = event else { return Vec::new() };
         tokens.iter_mut().filter_map(|token| self.take(token)).collect()
     }

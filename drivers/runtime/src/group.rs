@@ -22,8 +22,10 @@ pub(crate) struct Group {
     pub(crate) log: Box<dyn GroupLog>,
     pub(crate) user: Box<dyn GroupUser>,
     pub(crate) own: GroupState,
-    /// The commit mark for the next run, and the position of the previous run's last record.
-    pub(crate) mark: (Arc<Mark>, u64),
+    /// The commit mark for the next run.
+    pub(crate) mark: Arc<Mark>,
+    /// The position of the previous run's last record.
+    start_position: u64,
     /// Whether it had input in this turn, and is to be flushed.
     pub(crate) is_dirty: bool,
     /// Whether there is output to deliver at the end of this turn.
@@ -52,7 +54,8 @@ impl Group {
             log,
             user,
             own,
-            mark: (Arc::default(), before),
+            mark: Arc::default(),
+            start_position: before,
             is_dirty: false,
             has_output: false,
             awaited: Position::default(),
@@ -79,8 +82,12 @@ impl Group {
 
     /// Reports that all records up to `durable` are durable.
     pub(crate) fn durable(&mut self, now: Instant, durable: Position, shared: &mut Shared) {
+        assert!(durable <= self.awaited, "only records that were persisted become durable");
         let (log, mut outlets) = self.outlets(shared);
         log.durable(now, durable, &mut outlets);
+
+        // An old snapshot is released only now. Until the checkpoint that replaces it is durable, a
+        // restart would need it.
         self.own.blobs.durable(durable);
     }
 
@@ -92,6 +99,7 @@ impl Group {
     /// Fires what is due.
     pub(crate) fn fire(&mut self, now: Instant, shared: &mut Shared) {
         if self.attend_at.take_if(|at| *at <= now).is_some() {
+            // Duties read the state machine, so they are queued with its work and do not run here.
             self.user.attend();
         }
         let (log, mut outlets) = self.outlets(shared);
@@ -114,12 +122,19 @@ impl Group {
     pub(crate) fn flush(&mut self, now: Instant, shared: &mut Shared) -> bool {
         let (log, mut outlets) = self.outlets(shared);
         log.flush(now, &mut outlets);
+
+        // The engine has persisted a record for each offered blob that it wants.
         self.own.blobs.decline();
         self.is_dirty = false;
+
+        // The engine counts records from the start of this run. The next run compares the mark with
+        // positions in the log on disk.
         let persisted = self.log.persisted();
-        let (mark, before) = &self.mark;
-        mark.set(self.own.committed, before + persisted.0);
-        std::mem::replace(&mut self.awaited, persisted) < persisted
+        self.mark.set(self.own.committed, self.start_position + persisted.0);
+
+        let has_new_records = self.awaited < persisted;
+        self.awaited = persisted;
+        has_new_records
     }
 
     /// Passes on the requests of the group's duties and schedules their next run. `asked` is empty
@@ -131,6 +146,7 @@ impl Group {
         after: Option<Duration>,
         asked: &mut Vec<(Token, Request)>,
     ) {
+        assert!(asked.is_empty(), "no request of another group is left in the buffer");
         self.attend_at = after.map(|after| now + after);
         if !requests.is_empty() {
             self.user.propose(requests, asked);
@@ -144,6 +160,7 @@ impl Group {
         if !self.log.status().is_some_and(has_state) {
             freeze::answer(freeze_reply, Ok(None));
         } else if let Some(read) = self.user.freeze(freeze_reply) {
+            // The copy waits for a linearizable read, so that it holds every acknowledged write.
             self.log.ask(now, &mut vec![read]);
         }
     }
@@ -158,10 +175,14 @@ impl Group {
         shared: &Shared,
         asked: &mut Vec<(Token, Request)>,
     ) -> Taken {
+        assert!(asked.is_empty(), "no request of another group is left in the buffer");
+
+        // An engine that is not a log has a request queue of its own.
         let own = self.log.take_requests(now, portion.requests);
         if own.is_any {
             return own;
         }
+
         let request_limits = RequestLimits::of(shared, &self.own, disk);
         let taken = self.user.take_calls(portion, &request_limits, asked);
         if !asked.is_empty() {

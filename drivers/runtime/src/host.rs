@@ -148,6 +148,8 @@ impl<E: Engine> Host<E> {
         state: LinkState,
         outlets: &mut impl Outlets<E>,
     ) {
+        // Earlier steps of this batch may have produced messages for the old session. They must
+        // reach the held queue first, or they would escape the cancellation.
         self.perform(now, outlets);
         self.held.cancel(|held| match held {
             Held::Send(to, message) => {
@@ -163,6 +165,8 @@ impl<E: Engine> Host<E> {
         let mut fired = 0;
         while let Some(timer) = self.timers.take_due(now) {
             self.step(now, Input::Timer(timer));
+
+            // The step may have reset or cancelled another timer that is due.
             self.perform(now, outlets);
             fired += 1;
         }
@@ -190,6 +194,8 @@ impl<E: Engine> Host<E> {
         loop {
             while let Some(held) = self.held.release(self.durable) {
                 match held {
+                    // The engine receives its own vote or acknowledgement only here, so it counts
+                    // itself in a quorum only once its record is durable.
                     Held::Send(to, message) if to == self.node => self.to_self.push_back(message),
                     Held::Send(to, message) => outlets.send(to, message),
                     Held::Start(id, task) => outlets.start(id, task),
@@ -199,6 +205,8 @@ impl<E: Engine> Host<E> {
             if self.to_self.is_empty() {
                 return;
             }
+
+            // These messages form a batch of their own, whose effects may be ready at once.
             while let Some(message) = self.to_self.pop_front() {
                 outlets.to_self(&message);
                 self.step(now, Input::Message { from: self.node, message });
@@ -210,6 +218,7 @@ impl<E: Engine> Host<E> {
 
     /// Dispatches the gathered effects.
     fn perform(&mut self, now: Instant, outlets: &mut impl Outlets<E>) {
+        // The order matters: a held effect waits for exactly the records that precede it.
         let mut effects = std::mem::take(&mut self.effects);
         for effect in effects.drain(..) {
             match effect {
@@ -224,6 +233,7 @@ impl<E: Engine> Host<E> {
                     outlets.send_others(&self.others, message);
                 }
                 Effect::Send { to: To::Others, message, when: When::Held } => {
+                    // Each peer gets its own copy, which `link` can cancel separately.
                     for other in 0..self.others.len() {
                         self.send(self.others[other], message.clone(), When::Held, outlets);
                     }
@@ -235,6 +245,7 @@ impl<E: Engine> Host<E> {
                     self.held.hold(self.persisted, Held::Start(id, task));
                 }
                 Effect::AbortTask(id) => {
+                    // The task may still wait for the disk, or may have started.
                     self.held.cancel(|held| matches!(held, Held::Start(start, _) if *start == id));
                     outlets.abort(id);
                 }
@@ -244,6 +255,8 @@ impl<E: Engine> Host<E> {
                 }
             }
         }
+
+        // The empty buffer is put back to reuse its allocation.
         self.effects = effects;
     }
 

@@ -230,7 +230,8 @@ impl Lock {
         engine: Option<&str>,
     ) -> Result<Identity, IdentityError> {
         if identity.cluster != cluster {
-            let (found, expected) = (identity.cluster.0, cluster.0);
+            let found = identity.cluster.0;
+            let expected = cluster.0;
             return Err(IdentityError::Cluster { dir: self.dir.clone(), found, expected });
         }
         if identity.node != node {
@@ -238,7 +239,8 @@ impl Lock {
             return Err(IdentityError::Node { dir: self.dir.clone(), found, expected: node });
         }
         if identity.engine.as_deref() != engine {
-            let (found, expected) = (identity.engine, engine.map(str::to_owned));
+            let found = identity.engine;
+            let expected = engine.map(str::to_owned);
             return Err(IdentityError::Engine { dir: self.dir.clone(), found, expected });
         }
         if identity.had_log() && !self.has_log() {
@@ -308,7 +310,8 @@ impl Lock {
         let incarnation =
             if joins { Incarnation::newcomer(random) } else { Incarnation::founder(random) };
         let peers = BTreeMap::new();
-        let (log_begun, is_repaired) = (false, false);
+        let log_begun = false;
+        let is_repaired = false;
         let engine = engine.map(str::to_owned);
         let identity =
             Identity { cluster, node, incarnation, engine, peers, log_begun, is_repaired };

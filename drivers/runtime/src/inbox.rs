@@ -123,6 +123,22 @@ pub(crate) enum Stop {
     Fatal(String),
 }
 
+/// The treatment of work that is queued for a thread when the node stops.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Backlog {
+    Finish,
+    Discard,
+}
+
+impl Stop {
+    pub(crate) fn backlog(&self) -> Backlog {
+        match self {
+            Self::Gracefully => Backlog::Finish,
+            Self::Abruptly | Self::Damaged(_) | Self::Fatal(_) => Backlog::Discard,
+        }
+    }
+}
+
 impl From<Stop> for StopReason {
     fn from(stop: Stop) -> Self {
         match stop {
@@ -179,11 +195,15 @@ impl Inbox {
         taken.crowding.append(&mut arrivals.crowding);
         taken.leave = arrivals.leave.take().or(taken.leave.take());
         taken.stop = arrivals.stop.take().or(taken.stop.take());
+
+        // The two queues move together, so that no message is taken before the opening of its
+        // session.
         if !(taken.control.is_empty() && taken.messages.is_empty()) {
             return;
         }
         taken.control.append(&mut arrivals.control);
         taken.messages.append(&mut arrivals.messages);
+
         let was_full = std::mem::take(&mut arrivals.bytes) >= self.max_bytes;
         drop(arrivals);
         if was_full {
@@ -194,6 +214,7 @@ impl Inbox {
     /// Waits until there is room for more messages.
     pub(crate) async fn room(&self) {
         loop {
+            // The future is created before the check, so that it sees a notification in between.
             let room = self.room.notified();
             if self.lock().bytes < self.max_bytes {
                 return;

@@ -171,7 +171,10 @@ impl<L: HostedLog> Replay for Replaying<L> {
         random: Random,
     ) -> Box<dyn GroupLog> {
         let host = Host::new(node, others, self.0, random);
-        Box::new(name.into_iter().fold(host, Host::one_of_many))
+        Box::new(match name {
+            Some(group) => host.one_of_many(group),
+            None => host,
+        })
     }
 }
 

@@ -64,7 +64,10 @@ pub(crate) struct Marks {
     file: PathBuf,
     incarnation: Incarnation,
     groups: Vec<(GroupId, Arc<Mark>)>,
-    written: (Instant, Vec<u8>),
+    /// The time of the last call of `write`.
+    checked_at: Instant,
+    /// The content of the last write.
+    written: Vec<u8>,
 }
 
 impl Marks {
@@ -73,27 +76,37 @@ impl Marks {
         incarnation: Incarnation,
         groups: Vec<(GroupId, Arc<Mark>)>,
     ) -> Self {
-        Self { file: file(dir), incarnation, groups, written: (Instant::now(), Vec::new()) }
+        Self {
+            file: file(dir),
+            incarnation,
+            groups,
+            checked_at: Instant::now(),
+            written: Vec::new(),
+        }
     }
 
-    /// Writes the marks if they changed and the interval has passed. `is_no_later` skips the wait,
-    /// for the final write.
-    pub(crate) fn write(&mut self, is_no_later: bool) {
-        if !is_no_later && self.written.0.elapsed() < WRITE_EVERY {
-            return;
+    /// Writes the marks if they changed and the interval has passed.
+    pub(crate) fn write_if_due(&mut self) {
+        if self.checked_at.elapsed() >= WRITE_EVERY {
+            self.write();
         }
+    }
+
+    /// Writes the marks if they changed.
+    pub(crate) fn write(&mut self) {
         let marks = self.groups.iter().map(|(group, mark)| (group.0, mark.get()));
         let marks: Vec<_> = marks.filter(|(_, (committed, _))| *committed > 0).collect();
         let mut bytes = Vec::new();
         frame::write(MARKS, 0, &mut bytes, |out| encode(&(self.incarnation, &marks), out));
-        if !marks.is_empty() && bytes != self.written.1 {
+
+        if !marks.is_empty() && bytes != self.written {
             // Not synced, because the log's own syncs would wait.
             if let Err(error) = write_atomically(&self.file, &bytes) {
                 debug!("{} could not be written: {error}", self.file.display());
             }
-            self.written.1 = bytes;
+            self.written = bytes;
         }
-        self.written.0 = Instant::now();
+        self.checked_at = Instant::now();
     }
 }
 
@@ -107,6 +120,8 @@ pub(crate) fn read(dir: &Path, incarnation: Incarnation) -> BTreeMap<GroupId, (I
         }
         Ok(_) | Err(_) => None,
     };
+
+    // After a repair the log starts anew, and the old positions refer to other records.
     let marks = marks.filter(|(written_by, _)| *written_by == incarnation);
     let mark = |(group, (committed, position))| (GroupId(group), (Index(committed), position));
     marks.into_iter().flat_map(|(_, marks)| marks).map(mark).collect()
@@ -130,9 +145,9 @@ mod tests {
         let mut file = Marks::new(dir.path(), Incarnation(5), marks.clone());
         let read = |incarnation| read(dir.path(), Incarnation(incarnation));
         assert!(read(5).is_empty());
-        file.write(false);
+        file.write_if_due();
         assert!(read(5).is_empty(), "it is too early");
-        file.write(true);
+        file.write();
         let written = [(GroupId(1), (Index(7), 9)), (GroupId(3), (Index(1 << 40), 1 << 41))].into();
         assert_eq!((read(5), read(6)), (written, BTreeMap::new()));
         let path = dir.path().join("committed");

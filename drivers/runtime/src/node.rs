@@ -274,24 +274,33 @@ fn begin(
     mut seeds: Vec<AnySeed>,
     endpoints: Endpoints,
 ) -> Result<AnyNode, StartError> {
+    // A group's index in every per-group list is its rank by id.
     seeds.sort_by_key(AnySeed::group);
     let groups = Groups::new(seeds.iter().map(AnySeed::group).collect());
     let groups = groups.ok_or(StartError::Groups)?;
+
+    // The names are checked before the replay, so that no log decodes the records of another.
     let mut kinds = Kinds::read(&config.dir)?;
     for AnySeed { group, names, .. } in &seeds {
         let Some((service, log)) = names else { continue };
         let wrong = |why| StartError::Replay { dir: config.dir.join("log"), why };
         kinds.name(*group, service, log).map_err(wrong)?;
     }
+
     let mut logs: Vec<_> = seeds.iter_mut().map(|seed| &mut *seed.log as &mut dyn Replay).collect();
     let incarnation = identity.incarnation;
     let recovered = Recovery::of(config, &groups, &mut logs, incarnation, &mut kinds)?;
+
     if identity.log_begun {
         // Other nodes may already have founded a group that is new here.
-        let new = seeds.iter_mut().zip(&recovered.groups).filter(|(_, group)| group.position == 0);
-        new.filter(|(seed, _)| seed.follows.is_some())
-            .for_each(|(seed, _)| seed.log.founds_nothing());
+        for (seed, group) in seeds.iter_mut().zip(&recovered.groups) {
+            if group.position == 0 && seed.follows.is_some() {
+                seed.log.founds_nothing();
+            }
+        }
     }
+
+    // From here on the node may make promises, so a later start must treat a missing log as lost.
     lock.log_begun(&mut identity)?;
     let assembly =
         NodeParts::build(config, identity.clone(), groups, recovered, &seeds, endpoints)?;

@@ -90,11 +90,15 @@ pub(crate) fn run(reads: &OldLog, reader: &mut Reader, groups: &[Counted], inbox
         while let Some(request) = reads.next() {
             let counted = &groups[request.slot.0];
             let Counted { group, before, .. } = *counted;
-            let (first, last) = (before + request.first, before + request.last);
+            let first = before + request.first;
+            let last = before + request.last;
+
+            // The node keeps running: this read serves only a lagging follower.
             let output = read(reader, counted, first, last).unwrap_or_else(|why| {
                 warn!(%group, first, last, "old log could not be read: {why}");
                 Output::LogFailed
             });
+
             let ReadRequest { slot, id, .. } = request;
             let done = Control::TaskDone { slot, id, output, claim: None };
             inbox.control(done);
@@ -107,7 +111,11 @@ pub(crate) fn run(reads: &OldLog, reader: &mut Reader, groups: &[Counted], inbox
 
 fn read(reader: &mut Reader, counted: &Counted, first: u64, last: u64) -> Result<Output, String> {
     let payloads = reader.read(counted.group, first, last).map_err(|error| error.to_string())?;
+
+    // A checkpoint may have replaced the records since the engine asked for them.
     let Some(payloads) = payloads else { return Ok(Output::LogFailed) };
+
+    // Records without entries, such as votes, are skipped.
     let entries = payloads.into_iter().map(|record| counted.decoder.entries(&record));
     let batches: Result<Vec<_>, _> = entries.filter_map(Result::transpose).collect();
     batches.map(Output::Log).map_err(|error| error.to_string())

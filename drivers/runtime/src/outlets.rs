@@ -148,6 +148,7 @@ impl Shared {
 
     /// Passes a turn's messages to the connections and its records to the sync thread.
     pub(crate) fn hand_over(&mut self) {
+        // Each connection is woken once per turn, so that it can write many messages at once.
         for link in self.links.values_mut() {
             let queued = std::mem::take(&mut link.queued);
             if queued > 0 {
@@ -213,12 +214,15 @@ impl GroupOutlets<'_> {
         own.members = members.clone();
         own.is_urgent = true;
         shared.regrouped.push(own.slot);
+
+        // Sessions are affected only if the membership names other incarnations than before.
         let incarnations = Incarnations::of(members);
         if incarnations == own.incarnations {
             return;
         }
         own.incarnations = incarnations;
         shared.net.admissions.learn(own.slot, own.incarnations.clone());
+
         for (peer, link) in &shared.links {
             let Some(Session { number, incarnation }) = link.session else { continue };
             let counted = !own.strange.contains(peer);
@@ -236,6 +240,7 @@ impl GroupOutlets<'_> {
     /// Handles a message that could not be queued.
     fn not_queued(&mut self, to: NodeId, class: Class, message: &dyn Display, sent: Sent) {
         match (sent, class) {
+            // The engine is notified when the next session opens, and can send again then.
             (Sent::Queued | Sent::NoSession, _) => {}
             (Sent::TooLong, _) => {
                 self.shared.metrics.dropped.inc();
@@ -245,6 +250,8 @@ impl GroupOutlets<'_> {
             (Sent::Full, Class::Datagram) => {
                 self.shared.metrics.dropped.inc();
             }
+            // A session must have no gaps, and the core cannot wait for room. Closing the session
+            // reports the loss to the engines at both ends.
             (Sent::Full, Class::Ordered { .. }) => {
                 self.shared.metrics.overflows.inc();
                 let Some(link) = self.shared.links.get_mut(&to) else { return };
@@ -264,9 +271,13 @@ impl GroupOutlets<'_> {
         let Persisted { position, checkpoint, blob } = *record;
         let blob = blob.map(|blob| blob.id);
         if let Err(Missing(id)) = own.blobs.persisted(position, checkpoint.is_some(), blob) {
+            // If this record became durable, the next start would refuse the directory.
             shared.journal.refuse();
             shared.fail(format!("a record names blob {id:016x}, which is gone: a bug"));
         }
+
+        // A refused record is counted too. The disk never reaches its position, so the effects that
+        // wait for it are never released.
         shared.persisted = shared.persisted.next();
         match shared.journal.append_with(own.group, shared.persisted, checkpoint, write) {
             Ok(()) | Err(Refused::Before) => {}
@@ -278,7 +289,8 @@ impl GroupOutlets<'_> {
 
     /// Appends a record to the log on disk.
     pub(crate) fn write(&mut self, position: Position, record: &(impl Record + Serialize)) {
-        let (checkpoint, blob) = (record.checkpoint(), record.blob());
+        let checkpoint = record.checkpoint();
+        let blob = record.blob();
         let persisted = Persisted { position, checkpoint, blob };
         self.persist_any(&persisted, &mut |out| synod_codec::encode(record, out));
     }
@@ -293,10 +305,13 @@ impl GroupOutlets<'_> {
         write: &mut dyn FnMut(&mut Vec<u8>),
     ) {
         let Self { shared, own, .. } = self;
+
+        // A blob has its own connection, so that it does not delay heartbeats and entries.
         if let Some(blob) = attachment {
             send::send(&shared.net, own.group, to, write, blob);
             return;
         }
+
         let Some(link) = shared.links.get_mut(&to) else { return };
         let max = shared.net.limits.max_message_bytes;
         let sent = link.push(is_control(class), own.group, max, write);
@@ -310,7 +325,7 @@ impl GroupOutlets<'_> {
         match task {
             Task::Snapshot => {
                 if let Some((next, id)) = self.shared.snapshots.ask(slot, id) {
-                    assert_eq!(next, slot, "who waits longer begins as soon as it can");
+                    assert_eq!(next, slot, "no group waits while a snapshot could begin");
                     self.user.snapshot(id);
                 }
             }
@@ -333,6 +348,8 @@ impl GroupOutlets<'_> {
                 own.is_urgent |= batch.members().is_some();
             }
             Event::Install(snapshot) => {
+                // A later checkpoint may replace the snapshot before the apply thread reads it. The
+                // claim keeps the file until then.
                 claim = own.blobs.claim(snapshot.blob.id);
                 if claim.is_none() {
                     return shared.fail(format!(
@@ -342,7 +359,11 @@ impl GroupOutlets<'_> {
                 own.committed = snapshot.index;
             }
             Event::ReadReady { tokens, .. } => {
+                // A leader has confirmed the commit index, so the queued commits include all that
+                // the previous run can have exposed.
                 own.is_behind = false;
+
+                // The core's own read confirms the membership for the groups that follow this one.
                 if own.freshness.asked.is_some() && tokens.contains(&NOBODY) {
                     own.freshness.take();
                 }
@@ -369,6 +390,7 @@ impl GroupOutlets<'_> {
                 }
             }
         }
+
         if let Err(violation) = user.handle_event(event, claim) {
             shared.fail(format!("{violation}: a bug"));
         }
@@ -381,7 +403,8 @@ impl<L: HostedLog> Outlets<L> for GroupOutlets<'_> {
     }
 
     fn send(&mut self, to: NodeId, message: L::Message) {
-        let (class, attachment) = (message.class(), message.attachment());
+        let class = message.class();
+        let attachment = message.attachment();
         self.send_any(to, class, attachment, &message, &mut |out| {
             synod_codec::encode(&message, out);
         });

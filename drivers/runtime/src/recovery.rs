@@ -65,6 +65,7 @@ impl Recovery {
             let file = cut.file.display();
             info!("the torn end of the log was cut: {file} from byte {}", cut.offset);
         }
+
         let replay = |why: String| StartError::Replay { dir: dir.clone(), why };
         let mut hosted: Vec<_> = logs.iter().map(|_| Recovered::default()).collect();
         let records = recovered.entries.len();
@@ -72,6 +73,8 @@ impl Recovery {
         for entry in recovered.entries {
             let Some(GroupSlot(slot)) = groups.slot(entry.group) else {
                 let group = entry.group;
+
+                // The group is switched off. Its records stay in the log for a later start.
                 if kinds.service(group).is_some() {
                     continue;
                 }
@@ -81,6 +84,9 @@ impl Recovery {
                 replay(format!("record {} of {}: {why}", entry.position, entry.group))
             })?;
         }
+
+        // Opening the store removes every blob that is not kept. Groups that are switched off were
+        // not replayed, so `kinds` first records the blobs that may be theirs.
         let dir = config.dir.join("blobs");
         let needed = |id| hosted.iter().any(|group| group.needed.contains_key(&id));
         let spare = Store::list(&dir).map_err(io(&dir))?.into_iter().filter(|id| !needed(*id));
@@ -95,9 +101,13 @@ impl Recovery {
                 claim.keep();
             }
         }
+
+        // The log no longer holds the entries that a snapshot replaced, so the node cannot start
+        // without it.
         for group in &hosted {
             group.needed.values().try_for_each(|blob| check(&dir, &group.ledger, *blob))?;
         }
+
         let mut marks = marks::read(&config.dir, incarnation);
         for ((group, log_of_group), name) in hosted.iter_mut().zip(logs).zip(groups.iter()) {
             group.position = log.position(name);
@@ -118,8 +128,12 @@ impl Recovered {
     /// Gives the log its saved commit index, if the log still reaches the position of the mark.
     fn recall(&mut self, log: &mut dyn Replay, mark: Option<(Index, u64)>) {
         let Some(Status { last, commit, .. }) = log.status() else { return };
+
+        // A mark may be saved before its records are durable. If they were lost, the log may hold
+        // other entries at the marked indexes, which must not be applied.
         match mark.filter(|(_, position)| *position <= self.position) {
             Some((committed, _)) => log.recall(committed),
+            // The previous run may have applied any of the entries above `commit`.
             None => self.is_behind = last > commit,
         }
     }
@@ -127,6 +141,8 @@ impl Recovered {
     fn replay(&mut self, log: &mut dyn Replay, entry: &Entry) -> Result<(), String> {
         self.before.get_or_insert(entry.position - 1);
         let Replayed { is_checkpoint, blob } = log.replay(&entry.payload)?;
+
+        // A checkpoint replaces the blobs of all earlier records.
         if is_checkpoint {
             self.needed.clear();
         }
@@ -150,6 +166,7 @@ fn check(dir: &Path, ledger: &Ledger, blob: Blob) -> Result<(), StartError> {
 pub(crate) fn log_options(limits: &Limits) -> Options {
     Options {
         segment_bytes: limits.log_segment_bytes,
+        // The margin leaves room for the headers of the segment and the batch.
         max_batch_bytes: limits.log_segment_bytes.saturating_sub(64 << 10),
         max_record_bytes: limits.max_record_bytes(),
         max_spare_segments: limits.log_spare_segments,

@@ -123,7 +123,8 @@ pub fn examine_mixed(
         why: "it is missing".into(),
     };
     let identity = lock.read()?.ok_or_else(missing)?;
-    let (log, blobs) = (lock.dir().join("log"), lock.dir().join("blobs"));
+    let log = lock.dir().join("log");
+    let blobs = lock.dir().join("blobs");
     let mut checkup = Checkup { identity, records: 0, torn: None, damage: Vec::new() };
     let mut recovered = match Log::examine(&log) {
         Ok(Some(recovered)) => recovered,
@@ -196,7 +197,9 @@ fn replay(
 /// Verifies the file's size and checksum.
 fn check(path: &Path, blob: Blob) -> Result<(), String> {
     let mut file = File::open(path).map_err(|error| error.to_string())?;
-    let (mut hash, mut size, mut piece) = (Hash::default(), 0, vec![0; 1 << 20]);
+    let mut hash = Hash::default();
+    let mut size = 0;
+    let mut piece = vec![0; 1 << 20];
     loop {
         match file.read(&mut piece).map_err(|error| error.to_string())? {
             0 => break,

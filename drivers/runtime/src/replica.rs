@@ -66,15 +66,20 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         if D::EXIST {
             self.machine.set_time(self.schedule.now());
         }
+
+        // Work stops at the first failure, because later entries build on the missing state.
         let mut done = Ok(());
         while done.is_ok()
             && let Some(work) = works.pop_front()
         {
             done = self.perform(work);
         }
+
         // Settle before replying, so that a caller with an answer can observe its effect elsewhere.
         self.machine.settle();
         R::all(self.answers.drain(..));
+
+        // The duties run once per batch and after the replies, so that they do not delay those.
         if D::EXIST && done.is_ok() {
             self.attend();
         }
@@ -89,10 +94,14 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             Some((port, waker)) => port.attend(&mut self.machine, now, waker, &mut requests),
             None => self.machine.attend(now, |command| requests.commands.push(command)),
         };
+
+        // The core owns the log and the timers. It is woken only if one of them is affected.
         if !requests.is_empty() || next != self.schedule.next {
             self.schedule.next = next;
-            let (slot, after) = (self.slot, next.map(|next| next.since(now)));
-            let duties = Control::Duties { slot, requests, after };
+
+            // The core's clock has another origin, so the deadline is sent as a delay.
+            let after = next.map(|next| next.since(now));
+            let duties = Control::Duties { slot: self.slot, requests, after };
             self.inbox.control(duties);
         }
     }
@@ -110,12 +119,16 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
     }
 
     fn perform(&mut self, work: Work<S, R>) -> Result<(), String> {
+        // A violation means that the log broke its contract, and the state cannot be trusted. The
+        // lane catches the panic and stops the node.
         match work {
             Work::Log(Commit { batch, own }, _) => {
                 self.epoch = self.epoch.max(batch.epoch());
                 let Self { machine, answers, .. } = self;
                 let done = machine.commit(&batch, own, |reply, answer| {
                     answers.push((reply, answer));
+
+                    // The first callers of a large batch need not wait for its last entry.
                     if answers.len() >= RUN {
                         R::all(answers.drain(..));
                     }
@@ -123,6 +136,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                 done.unwrap_or_else(|violation| panic!("{violation}"));
             }
             Work::Log(Read { index, reads }, _) => {
+                // A read never waits here: the commits up to its index precede it in the queue.
                 self.machine.reaches(index).unwrap_or_else(|violation| panic!("{violation}"));
                 self.read_all(reads, synod_replica::Replica::read);
             }
@@ -132,9 +146,13 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
             Work::Consult(look, reply) => look(self.machine.state(), reply),
             Work::Log(Install(snapshot), claim) => {
                 let claim = claim.expect("a snapshot comes with a claim on its bytes");
+
+                // The new state is built beside the old one, and replaces it only if the whole file
+                // is intact.
                 let state = file::read(self.machine.state(), &claim, snapshot.blob)?;
                 let done = self.machine.install(snapshot, state);
                 done.unwrap_or_else(|violation| panic!("{violation}"));
+
                 self.epoch = self.epoch.max(snapshot.epoch);
                 self.snapshots.installed(snapshot);
             }
@@ -145,11 +163,15 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                 self.snapshots.write(id, frozen);
             }
             Work::Freeze(freeze_reply) => {
+                // A state that rejects the duties of earlier epochs needs a restored log to start
+                // above its epoch. Any other state can be restored in any epoch.
                 let is_fenced = D::begin(self.epoch).is_some();
                 let epoch = if is_fenced { self.epoch } else { Epoch(0) };
                 let frozen = Frozen::of(self.machine.state(), self.machine.applied(), epoch);
                 freeze::answer(freeze_reply, Ok(Some(frozen)));
             }
+            // The core's timer may have fired. Forgetting the deadline makes `attend` report the
+            // next one even if it is unchanged.
             Work::Attend => self.schedule.next = None,
             Work::Confirmed(confirmation) => {
                 if let Some((port, _)) = &mut self.port {
@@ -166,13 +188,17 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         read: impl Fn(&mut synod_replica::Replica<S, D>, &S::Query) -> S::Answer,
     ) {
         for (query, reply) in reads {
+            // Answers must not pile up in memory for a client that does not read them.
             if !reply.has_room() {
                 reply.postponed(query);
                 continue;
             }
+
             let answer = read(&mut self.machine, &query);
             let is_large = R::is_large(&answer);
             self.answer(reply, Answer::Read(Outcome::Done(answer)));
+
+            // A large answer is delivered at once, so that the next `has_room` accounts for it.
             if is_large {
                 R::all(self.answers.drain(..));
             }

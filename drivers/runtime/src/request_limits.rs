@@ -45,9 +45,13 @@ impl<'a> RequestLimits<'a> {
     /// The reason to refuse a request, if any. `wait` is the group's number of unanswered requests.
     pub(crate) fn refuse(&self, asks: RequestKind<'_>, wait: usize) -> Option<Refusal> {
         let limits = &self.shared.net.limits;
+
+        // Every kind of request takes memory until it is answered. Only commands are limited by the
+        // disk, so that reads and membership changes still work when it is low.
         if !self.has_room || !self.shared.unanswered.has_room(wait, 1) {
             return Some(Refusal::Busy);
         }
+
         match asks {
             RequestKind::Write if self.disk == Disk::Low => {
                 let reserve_bytes = limits.disk_reserve_bytes;
@@ -63,17 +67,21 @@ impl<'a> RequestLimits<'a> {
     }
 
     fn check_changes(&self, changes: &[Change]) -> Option<BadChange> {
+        // An emptied founder has forgotten its votes, and could vote twice in one epoch.
         let known = |node| self.shared.net.first_incarnation(node);
         if let Some(node) = emptied(changes, self.members, known) {
             return Some(BadChange::Founder(node));
         }
+
         let adds_arbiter = changes.iter().any(Change::adds_arbiter);
-        adds_arbiter.then(|| self.too_old_for_arbiters()).flatten().map(BadChange::TooOld)
+        if adds_arbiter { self.too_old_for_arbiters().map(BadChange::TooOld) } else { None }
     }
 
     /// A member whose version cannot read a membership with arbiters. Only the leader checks.
     fn too_old_for_arbiters(&self) -> Option<NodeId> {
         let Self { shared, members, .. } = self;
+
+        // A member without a session has no known version, and counts as too old.
         let knows = |node| {
             let version = shared.links.get(&node).and_then(|link| link.outbox.version());
             node == shared.net.me || version.is_some_and(PeerVersion::knows_arbiters)

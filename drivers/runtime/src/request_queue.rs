@@ -97,6 +97,9 @@ impl<S: StateMachine, R> RequestQueue<S, R> {
         let was_empty = waiting.calls.is_empty();
         for call in calls {
             let bytes = call.size_bytes();
+
+            // A stopping node answers as a non-leader, so that clients try another node. The size
+            // is checked before the room, because `Busy` invites a retry that could never succeed.
             let refusal = if waiting.closed {
                 Refusal::NotLeader { leader: None }
             } else if bytes > signal.max_command_bytes {
@@ -114,6 +117,8 @@ impl<S: StateMachine, R> RequestQueue<S, R> {
             };
             refused.push(call.refuse(refusal));
         }
+
+        // If the queue was not empty, the core has been signalled already.
         let ring = was_empty && !waiting.calls.is_empty();
         drop(waiting);
         if ring {
@@ -125,6 +130,7 @@ impl<S: StateMachine, R> RequestQueue<S, R> {
     /// Moves all requests to `calls`, which must be empty. A backlog thus stays in this queue,
     /// where it is bounded.
     pub(crate) fn take(&self, calls: &mut VecDeque<Call<S, R>>) {
+        assert!(calls.is_empty(), "the calls that were taken before are handled");
         let mut waiting = self.lock();
         self.signal.requests.give_back(waiting.calls.len());
         self.signal.bytes.give_back(std::mem::take(&mut waiting.bytes));

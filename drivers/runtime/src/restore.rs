@@ -57,25 +57,34 @@ fn restore_encoded(
     let dir = &config.dir;
     let groups = Groups::new(restored.iter().map(|restored| restored.group).collect());
     let groups = groups.ok_or(StartError::Groups)?;
+
+    // This fails if the directory exists, so a restore never overwrites a node.
     std::fs::create_dir(dir).map_err(failed(dir))?;
     let lock = Lock::take(dir)?;
     lock.identity(config.cluster, config.node, config.engine, false)?;
-    let (log_dir, blobs) = (dir.join("log"), dir.join("blobs"));
+
+    let log_dir = dir.join("log");
+    let blobs = dir.join("blobs");
     let room = Room::new(config.free_space.clone(), &config.limits);
     let (store, _) = Store::open(&blobs, room, |_| false).map_err(failed(&blobs))?;
     create_dir_durably(&log_dir).map_err(failed(&log_dir))?;
     let disk = config.log_disk.open(&log_dir).map_err(failed(&log_dir))?;
     let (mut log, _) = Log::open_on(disk, log_options(&config.limits), Preparation::Background)?;
-    let (mut kinds, mut batch) = (Kinds::read(dir)?, log.batch());
+
+    let mut kinds = Kinds::read(dir)?;
+    let mut batch = log.batch();
     let unwritten = |why: String| failed(&log_dir)(io::Error::other(why));
     for Restored { group, service, state } in restored {
         kinds.name(*group, service, log_name).map_err(unwritten)?;
+
+        // The blob is durable before the record that names it.
         let written = file::write(&store, state, &AtomicBool::new(false));
         let (blob, _) = written.map_err(failed(&blobs))?;
         let kind = Kind::Checkpoint { keeps: 0 };
         let appended = batch.append_with(*group, kind, |out| encode(state, blob, out));
         appended.map_err(|error| unwritten(error.to_string()))?;
     }
+
     kinds.settle(&groups, &BTreeSet::new()).map_err(failed(dir))?;
     log.sync(&mut batch).map_err(|error| unwritten(error.to_string()))
 }

@@ -30,10 +30,14 @@ impl Stall {
 
     /// Updates the persisted and durable positions. Returns whether to transfer leadership now.
     pub(crate) fn update(&mut self, now: Instant, persisted: Position, durable: Position) -> bool {
+        // A busy disk always has unsynced records. It stalls only if the same record stays
+        // unsynced.
         if self.waiting.is_none_or(|(position, _)| position <= durable) {
             self.waiting = (durable < persisted).then_some((persisted, now));
             self.due = self.waiting.map(|(_, since)| since + self.limit);
         }
+
+        // A transfer can fail, so it is repeated while the stall lasts.
         let is_due = self.due.is_some_and(|due| due <= now);
         if is_due {
             self.due = Some(now + AGAIN);

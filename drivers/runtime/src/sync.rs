@@ -14,6 +14,8 @@ use synod_io::sync::{lock, wait};
 use synod_wal::{Batch, Kind, Log, SyncError};
 use tracing::warn;
 
+use crate::inbox::Backlog;
+
 /// Pause before a sync is retried on a full disk. Votes wait too.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
 
@@ -35,8 +37,14 @@ struct HandoverState {
     closed: bool,
 }
 
-/// A batch, the position of its last record, and whether the disk is short of room.
-type Next = (Batch, Position, bool);
+/// The next job of the sync thread.
+struct Next {
+    batch: Batch,
+    /// The position of the batch's last record.
+    position: Position,
+    /// Whether the disk is short of room.
+    wants_room: bool,
+}
 
 /// The core's end: records go in, and leave for the disk when the disk is ready for more.
 pub(crate) struct Journal {
@@ -103,12 +111,15 @@ impl Journal {
         if self.refused {
             return Err(Refused::Before);
         }
+        assert!(position > self.position, "records are appended in order");
+
         let kind = checkpoint.map_or(Kind::Fact, |keeps| Kind::Checkpoint { keeps });
         let before = self.filling.size_bytes();
         if let Err(error) = self.filling.append_with(group, kind, write) {
             self.refused = true;
             return Err(Refused::TooLarge(error.to_string()));
         }
+
         let bytes = self.filling.size_bytes() - before;
         self.handover.undurable_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.position = position;
@@ -136,24 +147,28 @@ impl Journal {
         if self.filling.is_empty() && !self.wants_room {
             return;
         }
+
+        // The core never waits for the disk. While the disk is busy the batch grows, so a slower
+        // disk gets more records per sync.
         let mut state = lock(&self.handover.state);
         if state.next.is_some() {
             return;
         }
         let Some(empty) = state.spare.pop() else { return };
-        let full = std::mem::replace(&mut self.filling, empty);
-        state.next = Some((full, self.position, std::mem::take(&mut self.wants_room)));
+        let batch = std::mem::replace(&mut self.filling, empty);
+        let wants_room = std::mem::take(&mut self.wants_room);
+        state.next = Some(Next { batch, position: self.position, wants_room });
         drop(state);
         self.handover.changed.notify_one();
     }
 }
 
 impl Handover {
-    /// Ends the sync thread after the waiting batch, or without it if `lost` is set.
-    pub(crate) fn close(&self, lost: bool) {
+    /// Ends the sync thread. `backlog` decides whether the waiting batch is still written.
+    pub(crate) fn close(&self, backlog: Backlog) {
         let mut state = lock(&self.state);
         state.closed = true;
-        if lost {
+        if backlog == Backlog::Discard {
             state.next = None;
         }
         drop(state);
@@ -218,19 +233,23 @@ pub(crate) fn run(log: &mut Log, handover: &Handover, report: impl Fn(SyncReport
 
 fn sync_all(log: &mut Log, handover: &Handover, report: &impl Fn(SyncReport)) {
     let mut asked: Option<Instant> = None;
-    while let Some((mut batch, position, wants_room)) = handover.next() {
-        let (records, bytes) = (batch.records(), batch.size_bytes());
+    while let Some(Next { mut batch, position, wants_room }) = handover.next() {
+        let records = batch.records();
+        let bytes = batch.size_bytes();
         let begin = Instant::now();
         let mut waited = false;
         loop {
             match log.sync(&mut batch) {
                 Ok(()) => break,
+                // The unwritten records are still in the batch, and the engines have acted on them.
+                // They can be delayed, but not dropped.
                 Err(SyncError::Full(error)) if !handover.is_closed() => {
                     warn!("the log waits for space: {error}");
                     report(SyncReport::Full);
                     waited = true;
                     thread::sleep(FULL_PAUSE);
                 }
+                // A failed sync is not retried: a second one could succeed without the data.
                 Err(error) => {
                     report(SyncReport::Failed(format!(
                         "the log could not be made durable: {error}; what was not acknowledged may \
@@ -241,8 +260,12 @@ fn sync_all(log: &mut Log, handover: &Handover, report: &impl Fn(SyncReport)) {
             }
         }
         let took = begin.elapsed();
+
+        // The batch is returned before the report, so that the core has a spare one when it wakes.
         handover.undurable_bytes.fetch_sub(bytes, Ordering::Relaxed);
         handover.give_back(batch);
+
+        // Snapshots take time. Asking after every sync would only repeat the same requests.
         let may_ask = asked.is_none_or(|asked| asked.elapsed() >= CROWDED_PAUSE);
         let crowding = match wants_room {
             true => log.hoarding_groups(),
@@ -252,6 +275,7 @@ fn sync_all(log: &mut Log, handover: &Handover, report: &impl Fn(SyncReport)) {
         if !crowding.is_empty() {
             asked = Some(Instant::now());
         }
+
         report(SyncReport::Durable(Synced { position, records, bytes, took, waited, crowding }));
     }
 }
@@ -290,7 +314,7 @@ mod tests {
         assert_eq!(append(3, 10), Err(Refused::Before));
         let handover = journal.handover();
         journal.hand_over();
-        let (batch, position, _) = handover.next().unwrap();
+        let Next { batch, position, .. } = handover.next().unwrap();
         assert_eq!((batch.records(), position), (1, Position(1)));
     }
 }

@@ -85,6 +85,8 @@ impl Wheel {
         while self.next().is_some_and(|deadline| deadline <= now) {
             let Reverse((deadline, slot)) = self.heap.pop()?;
             let armed = &mut self.armed[slot.0];
+
+            // An entry that an earlier deadline replaced stays in the heap, and is skipped here.
             if *armed == Some(deadline) {
                 *armed = None;
                 return Some(slot);

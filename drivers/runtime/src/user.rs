@@ -201,6 +201,8 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> User<S, R, D> {
 
     /// Queues a local read behind the earlier work.
     fn read_locally(&mut self, query: S::Query, reply: R) {
+        // Only the last item may be extended. An earlier one would run before commits that are
+        // already queued.
         match self.works.last_mut() {
             Some(Work::Local(reads)) => reads.push((query, reply)),
             _ => self.works.push(Work::Local(vec![(query, reply)])),
@@ -222,24 +224,36 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
         asked: &mut Vec<(Token, Request)>,
     ) -> Taken {
         let mut taken = Taken::default();
+
+        // New calls are taken only when the previous ones are handled. A backlog thus stays in the
+        // request queue, which is bounded.
         if self.calls.is_empty() {
             self.request_queue.take(&mut self.calls);
         }
         taken.is_any = !self.calls.is_empty();
+
         let mut bytes = 0;
         for _ in 0..portion.requests {
+            // The limit applies to the bytes taken so far, so a command larger than the portion
+            // still passes.
             if bytes >= portion.bytes {
                 break;
             }
             let Some(call) = self.calls.pop_front() else { break };
+
+            // The log has not seen a call that is refused here, so its caller may safely retry.
             let asks = call.asks();
             if let Some(refusal) = request_limits.refuse(asks, self.callers.len()) {
                 self.refuse(call, refusal);
                 continue;
             }
-            let is_write = matches!(asks, RequestKind::Write);
-            *(if is_write { &mut taken.proposals } else { &mut taken.reads }) += 1;
+
+            match asks {
+                RequestKind::Write => taken.proposals += 1,
+                RequestKind::Change(_) | RequestKind::Else => taken.reads += 1,
+            }
             bytes += call.size_bytes();
+
             match Admitted::of(call, request_limits.is_behind) {
                 Admitted::Request(request, reply) => {
                     self.common.unanswered.take(1);
@@ -253,6 +267,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
                 Admitted::Consult(look, reply) => self.works.push(Work::Consult(look, reply)),
             }
         }
+
         taken.has_more = !self.calls.is_empty();
         taken
     }
@@ -261,20 +276,28 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
         if let Some(took) = self.commit_timer.observe(&event) {
             self.common.metrics.commit_seconds.observe(took.as_secs_f64());
         }
+
         // The commits that a read must see are already queued when the read becomes ready.
         self.works.extend(self.freezes.handle_event(&mut event).into_iter().map(Work::Freeze));
+
+        // One event may end many requests, and each of them holds a unit of the budget.
         let waited = self.callers.len();
         let action = self.callers.handle_event(event);
         self.common.unanswered.give_back(waited - self.callers.len());
+
         match action? {
             Action::Work(work) => self.works.push(Work::Log(work, claim)),
             Action::Answer(reply, answer) => self.answers.push((reply, answer)),
             Action::Leadership(leadership) if D::EXIST => {
-                self.works
-                    .push(Work::Log(synod_replica::Work::Lead(leadership.leading_epoch()), None));
+                // The change is queued, so that the duties see it in order with the commits.
+                let lead = synod_replica::Work::Lead(leadership.leading_epoch());
+                self.works.push(Work::Log(lead, None));
             }
             Action::Leadership(_) | Action::Members(_) | Action::Nothing => {}
         }
+
+        // A confirmation releases outputs of the duties. It is queued last, so that all work up to
+        // this event is done by then.
         if D::EXIST {
             self.works.extend(self.callers.confirmations().map(Work::Confirmed));
         }
@@ -295,6 +318,8 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
 
     fn propose(&mut self, requests: DutyRequests, asked: &mut Vec<(Token, Request)>) {
         let DutyRequests { commands, confirm, .. } = requests;
+
+        // `handle_event` gives a unit back for every request that ends, including these.
         self.common.unanswered.take(commands.len() + usize::from(confirm.is_some()));
         asked.extend(commands.into_iter().map(|command| self.callers.propose(command)));
         asked.extend(confirm.map(|round| self.callers.confirm(round)));
@@ -321,6 +346,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
         let Self { lane, works, .. } = self;
         let size = works.iter().map(Work::size).sum();
         if !to.add(self.slot, size, || lane.append(works)) {
+            // The pool has stopped after a failure, but the callers still need an outcome.
             works.drain(..).for_each(|work| work.abandon(&mut self.answers));
         }
     }
@@ -330,10 +356,14 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
     }
 
     fn abandon(&mut self) {
+        // Calls that never reached the log changed nothing, and are refused. The queue is closed
+        // before it is emptied, so that no call is left in it.
         self.refuse_calls();
         self.request_queue.close();
         self.request_queue.take(&mut self.calls);
         self.refuse_calls();
+
+        // Other nodes may still commit a proposal that reached the log, so its outcome is unknown.
         self.answers.extend(self.callers.abandon());
     }
 }

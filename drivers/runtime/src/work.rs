@@ -78,6 +78,7 @@ impl<S: StateMachine, R> Work<S, R> {
         match self {
             Self::Log(work, _) => work.abandon(answers),
             Self::Local(reads) => {
+                // Local reads are refused like any other read. The index is not used.
                 let index = Index::ZERO;
                 Read { index, reads }.abandon(answers);
             }
@@ -116,6 +117,8 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Works<S, R, D> {
     /// Takes `works` if all of them are [brief](StateMachine::is_brief). The lane must be idle.
     pub(crate) fn take_brief(&self, works: &mut Vec<Work<S, R>>) -> bool {
         let applier = &mut *lock(&self.applier);
+
+        // The caller is the core. One slow item would delay the heartbeats of all groups.
         let is_brief = works.iter().all(|work| work.is_brief(applier.replica.machine.state()));
         if is_brief {
             applier.works.extend(works.drain(..));
@@ -127,6 +130,9 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Works<S, R, D> {
 impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Lane for Works<S, R, D> {
     fn take(&self, all: bool) -> usize {
         let works = &mut lock(&self.applier).works;
+        assert!(works.is_empty(), "the work that was taken before is done");
+
+        // The work moves to a second queue, so that the core can append while it runs.
         let mut waiting = lock(&self.waiting);
         if all {
             std::mem::swap(&mut *waiting, works);
@@ -139,10 +145,15 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Lane for Works<S, R, D> {
 
     fn serve(&self) -> Result<(), Stop> {
         let Applier { replica, works } = &mut *lock(&self.applier);
+
+        // A panic must stop the whole node. If only this thread ended, the group would keep
+        // committing and never answer.
         let served = catch_unwind(AssertUnwindSafe(|| replica.serve(works)));
+
         // Report the applied index before the work stops counting as pending.
         replica.report_applied();
         match served {
+            // The only error is a snapshot that cannot be read.
             Ok(served) => served.map_err(Stop::Damaged),
             Err(_) => Err(Stop::Fatal(
                 "the state machine panicked while it applied a command: a bug; the log is intact"
@@ -173,11 +184,14 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Lane for Works<S, R, D> {
 /// The number of items from the front that make one batch.
 fn piece<S: StateMachine, R>(works: &VecDeque<Work<S, R>>) -> usize {
     let mut size = 0;
-    let whole = works.iter().position(|work| {
+    for (index, work) in works.iter().enumerate() {
         size += work.size();
-        size >= PIECE
-    });
-    whole.map_or(works.len(), |last| last + 1)
+        // The item that crosses the limit is included, so that a batch is never empty.
+        if size >= PIECE {
+            return index + 1;
+        }
+    }
+    works.len()
 }
 
 /// Replies to the callers of `works`, which will not be done.

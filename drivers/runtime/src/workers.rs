@@ -11,7 +11,7 @@ use tracing::warn;
 use crate::Disk;
 use crate::apply::Pool;
 use crate::disk::DiskMonitor;
-use crate::inbox::{Inbox, Stop};
+use crate::inbox::{Backlog, Inbox, Stop};
 use crate::marks::Marks;
 use crate::metrics::Metrics;
 use crate::old_log::{self, Counted, OldLog};
@@ -37,9 +37,10 @@ impl Workers {
         inbox: Arc<Inbox>,
         metrics: Arc<Metrics>,
     ) -> io::Result<Self> {
-        let (at, to) = (handover.clone(), inbox.clone());
-        let report = move |sync_report| report(&to, &metrics, sync_report);
-        let sync = spawn("synod-sync", move || sync::run(&mut log, &at, report))?;
+        let batches = handover.clone();
+        let core_inbox = inbox.clone();
+        let report = move |sync_report| report(&core_inbox, &metrics, sync_report);
+        let sync = spawn("synod-sync", move || sync::run(&mut log, &batches, report))?;
         Ok(Self { handover, pool, inbox, unwatch: None, old_log: None, threads: vec![sync] })
     }
 
@@ -72,27 +73,34 @@ impl Workers {
         mut reader: Reader,
         counted: Vec<Counted>,
     ) -> io::Result<Self> {
-        let (reads, inbox) = (old_log.clone(), self.inbox.clone());
+        let reads = old_log.clone();
+        let inbox = self.inbox.clone();
         self.old_log = Some(old_log);
         let read = move || old_log::run(&reads, &mut reader, &counted, &inbox);
         self.threads.push(spawn("synod-read", read)?);
         Ok(self)
     }
 
-    /// Stops all threads. Queued work is still done unless `lost` is set.
-    pub(crate) fn end(self, lost: bool) {
-        self.handover.close(lost);
-        self.pool.close(lost);
-        if let Some(unwatch) = self.unwatch.filter(|_| !lost) {
+    /// Stops all threads and waits for them.
+    pub(crate) fn end(self, backlog: Backlog) {
+        self.handover.close(backlog);
+        self.pool.close(backlog);
+
+        // A message makes the monitor save the commit marks. After a failure, the sender is only
+        // dropped, so that nothing more is written.
+        if let Some(unwatch) = self.unwatch.filter(|_| backlog == Backlog::Finish) {
             // The monitor ends even if this fails.
             unwatch.send(()).ok();
         }
         self.old_log.iter().for_each(|old_log| old_log.close());
+
         for thread in self.threads {
             if thread.join().is_err() {
                 warn!("a thread of the node panicked");
             }
         }
+
+        // Apply threads start the snapshot threads, so those can be awaited only now.
         self.pool.finish();
     }
 }

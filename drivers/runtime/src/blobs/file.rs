@@ -35,6 +35,7 @@ pub(crate) fn write(
     let id = synod_io::random::u64();
     let taken = || io::Error::other(format!("blob {id:016x} is there already"));
     let claim = store.part(id).ok_or_else(taken)?;
+
     // A state machine may panic while it is asked for its chunks.
     let write = AssertUnwindSafe(|| write_part(&claim, &mut frozen.chunks(), stopped));
     match catch_unwind(write) {
@@ -64,10 +65,13 @@ fn write_part(
     let mut synced = 0;
     out.write(MAGIC)?;
     out.write(&VERSION.to_le_bytes())?;
+
     for chunk in chunks {
         if stopped.load(Ordering::Relaxed) {
             return Err(io::Error::other("the node stops"));
         }
+
+        // A length of 0 is the end mark.
         if chunk.is_empty() {
             continue;
         }
@@ -77,6 +81,9 @@ fn write_part(
         out.write(&(chunk.len() as u32).to_le_bytes())?;
         out.write(&hash(&chunk).to_le_bytes())?;
         out.write(&chunk)?;
+
+        // Syncing in steps keeps the log's syncs from waiting behind one large flush. The final
+        // size is unknown, so the free space is checked at each step too.
         if out.size - synced > SYNC_EVERY_BYTES as u64 {
             out.out.flush()?;
             out.out.get_ref().sync_data()?;
@@ -85,6 +92,8 @@ fn write_part(
         }
     }
     out.write(&0u32.to_le_bytes())?;
+
+    // The file gets its final name only once it is durable, so that name implies a whole blob.
     let file = out.out.into_inner().map_err(io::IntoInnerError::into_error)?;
     file.sync_all()?;
     claim.finish()?;
@@ -212,9 +221,12 @@ impl<'a> Chunks<'a> {
         if length == 0 {
             return Ok(None);
         }
+
+        // No checksum has covered the length yet, so it is bounded before the allocation.
         if length > MAX_CHUNK_BYTES {
             return Err(format!("a chunk of {length} bytes at byte {}", self.input.size));
         }
+
         let at = self.input.size;
         let mut checksum = [0; 8];
         self.input.read(&mut checksum).map_err(|error| error.to_string())?;

@@ -48,9 +48,14 @@ impl Ledger {
     ) -> Result<(), Missing> {
         if let Some(id) = blob {
             let claim = self.claim(id).ok_or(Missing(id))?;
+
+            // A blob that is named again is needed again, even if a checkpoint had replaced it.
             self.replaced.retain(|(_, replaced)| replaced.id() != id);
             self.known.insert(id, claim);
         }
+
+        // The other blobs stay claimed until this checkpoint is durable. After a crash before that,
+        // the node starts from the previous one.
         if is_checkpoint {
             let replaced = self.known.extract_if(.., |id, _| Some(*id) != blob);
             self.replaced.extend(replaced.map(|(_, claim)| (position, claim)));

@@ -118,6 +118,7 @@ impl Store {
     /// Removes unclaimed files: complete blobs at once, and parts if they are too old, too many, or
     /// disk space is low. May block.
     pub(crate) fn sweep(&self, now: Instant, disk_low: bool) {
+        // Marking prevents new claims, so the files can be removed without holding the lock.
         let going = self.mark_for_removal(now, disk_low);
         for id in going {
             let removed = self.remove(id);
@@ -139,17 +140,25 @@ impl Store {
     fn mark_for_removal(&self, now: Instant, disk_low: bool) -> Vec<u64> {
         let mut blobs = self.lock();
         let idle = |blob: &Blob| blob.claims == 0 && !blob.going;
+
+        // A part only saves a peer from sending its bytes again, so removing one is always safe.
         let parts = blobs.iter().filter(|(_, blob)| idle(blob) && !blob.whole);
         let mut parts: Vec<(Instant, u64)> =
             parts.map(|(id, blob)| (blob.idle_since, *id)).collect();
         parts.sort_unstable();
         let surplus = parts.len().saturating_sub(MAX_IDLE_PARTS);
-        let expired = |(number, (since, _)): &(usize, (Instant, u64))| {
-            disk_low || *number < surplus || now.saturating_duration_since(*since) >= PART_RETENTION
-        };
-        let parts = parts.into_iter().enumerate().filter(expired).map(|(_, (_, id))| id);
-        let whole = blobs.iter().filter(|(_, blob)| idle(blob) && blob.whole).map(|(id, _)| *id);
-        let going: Vec<u64> = parts.chain(whole).collect();
+        let mut going = Vec::new();
+        for (rank, (idle_since, id)) in parts.into_iter().enumerate() {
+            let is_expired = now.saturating_duration_since(idle_since) >= PART_RETENTION;
+            if disk_low || rank < surplus || is_expired {
+                going.push(id);
+            }
+        }
+
+        // No record needs a whole blob that is unclaimed.
+        let whole = blobs.iter().filter(|(_, blob)| idle(blob) && blob.whole);
+        going.extend(whole.map(|(id, _)| *id));
+
         for id in &going {
             if let Some(blob) = blobs.get_mut(id) {
                 blob.going = true;

@@ -38,7 +38,9 @@ impl Config {
         listen: SocketAddr,
         peers: BTreeMap<NodeId, SocketAddr>,
     ) -> Self {
-        let (dir, limits, log_disk) = (dir.into(), Limits::default(), LogDisk::default());
+        let dir = dir.into();
+        let limits = Limits::default();
+        let log_disk = LogDisk::default();
         Self { node, cluster, dir, listen, peers, limits, log_disk }
     }
 }

@@ -226,7 +226,8 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
         if !self.meeting.insert(from) {
             return self.out.counters.dropped.add();
         }
-        let (known_peers, mail) = (self.known_peers.clone(), self.mail.clone());
+        let known_peers = self.known_peers.clone();
+        let mail = self.mail.clone();
         tokio::task::spawn_blocking(move || match known_peers.meet(from, incarnation) {
             Ok(PeerMatch::Known) => mail.put(|waiting| waiting.met.push((from, message))),
             Ok(PeerMatch::Replaced { .. }) => {}

@@ -60,7 +60,8 @@ impl std::error::Error for Busy {}
 
 impl<E: Engine> Default for Waiting<E> {
     fn default() -> Self {
-        let (durable, requests) = (Position::default(), VecDeque::new());
+        let durable = Position::default();
+        let requests = VecDeque::new();
         Self { durable, requests, met: Vec::new(), stop: None }
     }
 }

@@ -105,7 +105,9 @@ pub fn start<E: HostedEngine, U: User<E>>(
     };
     let (stop_reason, stopped) = watch::channel(None);
     let sync = spawn("synod-sync", {
-        let (mut log, handover, mail) = (log, handover.clone(), mail.clone());
+        let mut log = log;
+        let handover = handover.clone();
+        let mail = mail.clone();
         move || sync::run(&mut log, &handover, |sync_report| report(&mail, sync_report))
     });
     let sync = sync.map_err(io)?;
@@ -117,7 +119,7 @@ pub fn start<E: HostedEngine, U: User<E>>(
         runtime.shutdown_background();
         // Stop all writers before the directory is unlocked.
         known_peers.close();
-        handover.close(stop != Stop::Gracefully);
+        handover.close(stop.backlog());
         drop(unwatch);
         if sync.join().is_err() || watch.join().is_err() {
             warn!("a thread of the node panicked");
@@ -138,7 +140,8 @@ fn watch_home<E: HostedEngine>(
     dir: &Path,
     mail: &Arc<Mail<E>>,
 ) -> io::Result<(Sender<()>, JoinHandle<()>)> {
-    let (home, mail) = (Home::of(dir)?, mail.clone());
+    let home = Home::of(dir)?;
+    let mail = mail.clone();
     let (unwatch, unwatched) = mpsc::channel();
     let watch = spawn("synod-disk", move || {
         while let Err(RecvTimeoutError::Timeout) = unwatched.recv_timeout(CHECK_INTERVAL) {

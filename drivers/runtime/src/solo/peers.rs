@@ -69,9 +69,11 @@ impl Peers {
     /// [`BadPeers`], if an id or address is repeated, or a lookup failed and at most one succeeded.
     pub fn find(written: &[(u64, String)]) -> Result<Self, BadPeers> {
         let mut found = Self { names: BTreeMap::new(), addresses: BTreeMap::new() };
-        let (mut lost, resolver) = (None, Resolver::default());
+        let mut lost = None;
+        let resolver = Resolver::default();
         for (id, place) in written {
-            let (node, place) = (NodeId(*id), place.clone());
+            let node = NodeId(*id);
+            let place = place.clone();
             if found.names.insert(node, place.clone()).is_some() {
                 return Err(BadPeers::Twice(*id));
             }

@@ -102,7 +102,8 @@ impl Contacts {
     /// configuration.
     pub(crate) fn addresses(&self, peer: NodeId, named: &[String]) -> Vec<String> {
         let known = self.lock();
-        let (mut addresses, mut guesses) = (Vec::new(), Vec::new());
+        let mut addresses = Vec::new();
+        let mut guesses = Vec::new();
         if let Some(Known { advertised, relayed, route, .. }) = known.get(&peer) {
             if let Some(Route::Dialled(address)) = route {
                 addresses.push(address.to_string());

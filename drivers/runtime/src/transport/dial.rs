@@ -38,9 +38,11 @@ const REMIND_EVERY: Duration = Duration::from_secs(60);
 /// The node with the lower id dials. The other also dials after a delay, since it may know an
 /// address that the lower one does not.
 pub(crate) async fn maintain(net: Arc<Net>, peer: Arc<Peer>, mut random: Random) {
-    let (node, outbox) = (peer.node, peer.outbox.clone());
+    let node = peer.node;
+    let outbox = peer.outbox.clone();
     drop(peer);
-    let (min_ms, max_ms) = (net.limits.redial_min_ms.max(1), net.limits.redial_max_ms.max(1));
+    let min_ms = net.limits.redial_min_ms.max(1);
+    let max_ms = net.limits.redial_max_ms.max(1);
     let mut pause_ms = min_ms;
     let mut names = Names::new(net.resolver.clone());
     let mut warning = LastWarning::default();
@@ -186,7 +188,8 @@ impl Default for LastWarning {
 impl LastWarning {
     /// Logs a warning, unless it repeats the last one or the failure may be temporary.
     fn make(&mut self, peer: NodeId, errors: &DialErrors) {
-        let (now, why) = (Instant::now(), errors.to_string());
+        let now = Instant::now();
+        let why = errors.to_string();
         let is_due = match &self.last {
             Some((last, when)) => *last != why && now - *when >= REMIND_EVERY,
             None => errors.is_refusal() || now - self.since >= WARN_AFTER,

@@ -34,7 +34,8 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
     let warnings = Arc::new(WarningLimiter::default());
     loop {
         let (stream, address, permit) = synod_net::accept_limited(&listener, &handshakes).await;
-        let (net, warnings) = (net.clone(), warnings.clone());
+        let net = net.clone();
+        let warnings = warnings.clone();
         tokio::spawn(async move {
             let greeted = match timeout(net.handshake_timeout(), greet(&net, stream)).await {
                 Ok(greeted) => greeted,
@@ -44,7 +45,8 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
             match greeted {
                 Ok((version, hello, stream, buffer)) => {
                     warnings.forget((Some(address.ip()), Some(hello.from)));
-                    let (peer, incarnation) = (hello.from, hello.incarnation);
+                    let peer = hello.from;
+                    let incarnation = hello.incarnation;
                     match hello.purpose {
                         Purpose::Link => {
                             let session_peer = SessionPeer { peer, incarnation, version };

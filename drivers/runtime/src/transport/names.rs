@@ -49,7 +49,8 @@ impl Names {
         self.known.retain(|name, _| names.contains(name));
         for name in names.iter().filter(|name| literal(name).is_none()) {
             let known = self.known.entry(name.clone()).or_default();
-            let (resolver, name) = (self.resolver.clone(), name.clone());
+            let resolver = self.resolver.clone();
+            let name = name.clone();
             known.lookup.get_or_insert_with(|| spawn_blocking(move || resolver.find(&name)));
         }
         let has_one = names.iter().any(|name| literal(name).is_some())

@@ -59,7 +59,8 @@ pub(crate) struct Load {
 
 impl Outbox {
     pub(crate) fn new(max_bytes: usize) -> Self {
-        let (wake, changed) = (Notify::new(), Notify::new());
+        let wake = Notify::new();
+        let changed = Notify::new();
         Self { contents: Mutex::default(), wake, changed, max_bytes }
     }
 

@@ -206,7 +206,8 @@ async fn write(
     mut stream: WriteHalf<Stream>,
 ) -> io::Result<()> {
     let mut load = Load::default();
-    let (mut at, mut written) = (0, 0);
+    let mut at = 0;
+    let mut written = 0;
     while outbox.take(session, &mut load, &mut written).await {
         let end = slice_end(&load.bulk, at);
         written = load.control.len() + end - at;
