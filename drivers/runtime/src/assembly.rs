@@ -48,7 +48,7 @@ use crate::transport::contacts::Contacts;
 use crate::transport::peers::Peers;
 use crate::transport::{Net, dial, listen};
 use crate::user::Common;
-use crate::workers::{Workers, spawn};
+use crate::workers::{Workers, run_core, spawn};
 use crate::{
     AnyNode, AnySeed, Disk, Endpoints, Identity, Limits, Lock, NodeConfig, NodeStatus, Reserved,
     StartError,
@@ -171,11 +171,7 @@ impl NodeParts {
         let weak_net = Arc::downgrade(&net);
         let (stop_reason, stopped) = watch::channel(None);
         let thread = spawn("synod-core", move || {
-            // As a task, the core returns a panic as an error, and the cleanup below still runs.
-            let stop = core_runtime.block_on(async { tokio::spawn(core.run()).await });
-            let stop = stop.unwrap_or_else(|error| {
-                Stop::Fatal(format!("the core panicked, which is a bug: {error}"))
-            });
+            let stop = run_core(&core_runtime, Box::pin(core.run()));
             net.stop();
             core_runtime.shutdown_background();
 
@@ -344,7 +340,7 @@ impl NodeParts {
         let net = shared.net.clone();
         let mut random = self.random.fork();
         let dial: Dial = Box::new(move |peer| {
-            tokio::spawn(dial::maintain(net.clone(), peer, random.fork()));
+            synod_io::task::spawn(dial::maintain(net.clone(), peer, random.fork()));
         });
         let core = Core {
             groups,
@@ -404,7 +400,7 @@ impl NodeParts {
         for listener in self.listeners.drain(..) {
             listener.set_nonblocking(true)?;
             let listener = tokio::net::TcpListener::from_std(listener)?;
-            tokio::spawn(listen::run(self.net.clone(), listener));
+            synod_io::task::spawn(listen::run(self.net.clone(), listener));
         }
         Ok(())
     }

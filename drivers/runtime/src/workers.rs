@@ -2,10 +2,12 @@
 //! old log.
 
 use std::io;
+use std::pin::Pin;
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
 use synod_wal::{Log, Reader};
+use tokio::runtime::Runtime;
 use tracing::warn;
 
 use crate::Disk;
@@ -129,6 +131,18 @@ pub(crate) fn spawn(
     work: impl FnOnce() + Send + 'static,
 ) -> io::Result<JoinHandle<()>> {
     // With the box, the code that starts a thread is compiled once and not for each closure.
-    let work: Box<dyn FnOnce() + Send> = Box::new(work);
-    thread::Builder::new().name(name.into()).spawn(work)
+    fn erased(name: &str, work: Box<dyn FnOnce() + Send>) -> io::Result<JoinHandle<()>> {
+        thread::Builder::new().name(name.into()).spawn(work)
+    }
+    erased(name, Box::new(work))
+}
+
+/// Runs a node's core on this thread until it stops.
+pub(crate) fn run_core(
+    runtime: &Runtime,
+    core: Pin<Box<dyn Future<Output = Stop> + Send>>,
+) -> Stop {
+    // As a task, the core returns a panic as an error, and the caller's cleanup still runs.
+    let stop = synod_io::task::block_on(runtime, runtime.spawn(core));
+    stop.unwrap_or_else(|error| Stop::Fatal(format!("the core panicked, which is a bug: {error}")))
 }

@@ -33,7 +33,7 @@ pub use target as place;
 pub fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| cannot_start(&error))?;
-    let result = runtime.block_on(future);
+    let result = synod_io::task::block_on(&runtime, future);
     // Do not wait for abandoned name lookups.
     runtime.shutdown_background();
     result

@@ -108,7 +108,7 @@ fn admit<F: Future<Output = ()> + Send + 'static>(
     handle: impl FnOnce(Option<ConnectionSlot>) -> F + Send + 'static,
 ) {
     if let Some(slot) = slots.free() {
-        tokio::spawn(handle(Some(slot)));
+        synod_io::task::spawn(handle(Some(slot)));
         return;
     }
     let Ok(permit) = slots.overflow.clone().try_acquire_owned() else {
@@ -116,7 +116,7 @@ fn admit<F: Future<Output = ()> + Send + 'static>(
         return;
     };
     let slots = slots.clone();
-    tokio::spawn(async move {
+    synod_io::task::spawn(async move {
         let slot = slots.take_over().await;
         match slot {
             Some(_) => drop(permit),

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -275,11 +275,17 @@ impl HttpServer {
 
     /// Serves connections until the server is stopped.
     pub async fn serve(&self, listener: TcpListener) {
-        let http = Http { server: self.clone(), routes: TowerToHyperService::new(self.routes()) };
         tokio::select! {
-            () = accept_shared(listener, self.security().ports(), &self.common.slots, http) => {}
+            () = self.accept_all(listener) => {}
             () = self.stopping() => {}
         }
+    }
+
+    /// The accept loop. It is boxed so that hyper's server is compiled and optimised in this crate,
+    /// and not in each that awaits [`serve`](Self::serve).
+    fn accept_all(&self, listener: TcpListener) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        let http = Http { server: self.clone(), routes: TowerToHyperService::new(self.routes()) };
+        Box::pin(accept_shared(listener, self.security().ports(), &self.common.slots, http))
     }
 
     /// Stops serving. Waiting requests are answered at once. Others get a limited time to finish.

@@ -97,7 +97,7 @@ where
     fn ask(&self, probe: ReadinessProbe) {
         let (handle, query) = (self.handle.clone(), self.query.clone());
         let (summarize, summary) = (self.summarize, self.summary.clone());
-        tokio::spawn(async move {
+        synod_io::task::spawn(async move {
             if let Outcome::Done(_) = handle.query(query).await {
                 if let Some(Value::Object(state)) = handle.look(summarize).await {
                     *lock(&summary) = state;

@@ -5,6 +5,7 @@
 //! the caller.
 
 use std::io;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -66,9 +67,18 @@ impl StandaloneServer {
     /// Serves `routes` while this future is polled. The routes must answer quickly or upgrade their
     /// connection, because any other connection may be evicted.
     pub async fn serve(&self, listener: TcpListener, routes: Router) {
+        self.accept_all(listener, routes).await;
+    }
+
+    /// The accept loop. It is boxed so that it shares this crate's copy of hyper's server.
+    fn accept_all(
+        &self,
+        listener: TcpListener,
+        routes: Router,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         let routes = TowerToHyperService::new(routes);
-        crate::accept(listener, &self.slots, Http { security: self.security.clone(), routes })
-            .await;
+        let http = Http { security: self.security.clone(), routes };
+        Box::pin(crate::accept(listener, &self.slots, http))
     }
 }
 

@@ -9,6 +9,7 @@
 //! | [`clock`] | read the wall clock; parse and format dates |
 //! | [`random`] | random ids and bytes from the operating system |
 //! | [`sync`] | take locks without regard to poisoning |
+//! | `task` | start Tokio tasks without compiling Tokio's code for each (feature `tokio`) |
 //! | [`size`], [`duration`] | parse and format values such as `64M` and `1h30m` |
 //! | [`html`] | escape text for HTML and SVG |
 //!
@@ -25,3 +26,5 @@ pub mod process;
 pub mod random;
 pub mod size;
 pub mod sync;
+#[cfg(feature = "tokio")]
+pub mod task;

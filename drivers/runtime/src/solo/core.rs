@@ -228,7 +228,7 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
         }
         let known_peers = self.known_peers.clone();
         let mail = self.mail.clone();
-        tokio::task::spawn_blocking(move || match known_peers.meet(from, incarnation) {
+        synod_io::task::spawn_blocking(move || match known_peers.meet(from, incarnation) {
             Ok(PeerMatch::Known) => mail.put(|waiting| waiting.met.push((from, message))),
             Ok(PeerMatch::Replaced { .. }) => {}
             Err(error) => {

@@ -27,7 +27,7 @@ use crate::solo::counts::{Counters, Counts};
 use crate::solo::mail::{Asked, Busy, Mail, Waiting};
 use crate::solo::{Config, User};
 use crate::sync::{self, Journal, SyncReport};
-use crate::workers::spawn;
+use crate::workers::{run_core, spawn};
 use crate::{Identity, Lock, StartError, StopReason};
 
 /// Interval between checks that the directory still exists.
@@ -73,10 +73,7 @@ pub fn start<E: HostedEngine, U: User<E>>(
     let mail = Arc::new(Mail::new(config.limits.max_queued_requests));
     let counters = Arc::new(Counters::default());
     let known_peers = Arc::new(KnownPeers::new(config.dir.clone(), identity.clone()));
-    let peers = config.peers.iter().filter(|(node, _)| **node != config.node);
-    let peers: BTreeMap<NodeId, Peer> = peers
-        .map(|(node, address)| (*node, Peer { address: *address, met: known_peers.first(*node) }))
-        .collect();
+    let peers = peers(config, &known_peers);
     let random = Random::new(synod_io::random::u64());
     let journal = Journal::new(log.batch(), vec![log.batch(), log.batch()]);
     let handover = journal.handover();
@@ -113,9 +110,7 @@ pub fn start<E: HostedEngine, U: User<E>>(
     let sync = sync.map_err(io)?;
     let (unwatch, watch) = watch_home(&config.dir, &mail).map_err(io)?;
     let thread = spawn("synod-solo", move || {
-        let stop = runtime.block_on(async { tokio::spawn(core.run()).await });
-        let panicked = |error| Stop::Fatal(format!("the core panicked, which is a bug: {error}"));
-        let stop = stop.unwrap_or_else(panicked);
+        let stop = run_core(&runtime, Box::pin(core.run()));
         runtime.shutdown_background();
         // Stop all writers before the directory is unlocked.
         known_peers.close();
@@ -132,6 +127,17 @@ pub fn start<E: HostedEngine, U: User<E>>(
         stop_reason.send_replace(Some(stop.into()));
     });
     Ok(Node { identity, address, counters, mail, stopped, thread: Some(thread.map_err(io)?) })
+}
+
+/// The other nodes, each with the incarnation that this node first met.
+fn peers(config: &Config, known: &KnownPeers) -> BTreeMap<NodeId, Peer> {
+    let mut peers = BTreeMap::new();
+    for (&node, &address) in &config.peers {
+        if node != config.node {
+            peers.insert(node, Peer { address, met: known.first(node) });
+        }
+    }
+    peers
 }
 
 /// Starts a thread that stops the node if its directory disappears. Dropping the returned sender

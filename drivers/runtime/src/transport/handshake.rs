@@ -392,7 +392,7 @@ pub(crate) async fn recognise(
     incarnation: Incarnation,
 ) -> Result<(), Failure> {
     let net = net.clone();
-    let met = tokio::task::spawn_blocking(move || net.recognise(peer, incarnation)).await;
+    let met = synod_io::task::spawn_blocking(move || net.recognise(peer, incarnation)).await;
     match met {
         Ok(Ok(PeerMatch::Known)) => Ok(()),
         Ok(Ok(PeerMatch::Replaced { known })) => {

@@ -36,7 +36,7 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
         let (stream, address, permit) = synod_net::accept_limited(&listener, &handshakes).await;
         let net = net.clone();
         let warnings = warnings.clone();
-        tokio::spawn(async move {
+        synod_io::task::spawn(async move {
             let greeted = match timeout(net.handshake_timeout(), greet(&net, stream)).await {
                 Ok(greeted) => greeted,
                 Err(_) => Err(Failure::Broken("no hello arrived in time".into())),

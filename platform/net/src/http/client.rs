@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper_util::client::legacy;
-use hyper_util::client::legacy::connect::capture_connection;
+use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use synod_tls::{Connector, refusal_behind};
 use tokio::time::timeout;
@@ -85,16 +85,8 @@ impl Client {
     /// # Errors
     /// If no response arrives. [`Outcome::Refused`] means that the address or path is malformed.
     pub async fn send(&self, address: &str, request: &Request) -> Result<Response, Error> {
-        let bare = self.connector.host_and_port(address);
-        let bare = bare.map_err(|error| Error::new(Outcome::Denied, address, error))?;
-        let mut request = request.to(bare).map_err(|error| {
-            Error::new(Outcome::Refused, address, format!("invalid address or path: {error}"))
-        })?;
-        if let Some(authorization) = &self.authorization {
-            request.headers_mut().insert(AUTHORIZATION, authorization.clone());
-        }
-        let connection = capture_connection(&mut request);
-        let result = timeout(self.response_timeout, self.pool.request(request)).await;
+        let (response, connection) = self.start(address, request)?;
+        let result = timeout(self.response_timeout, response).await;
         let outcome = match connection.connection_metadata().is_some() {
             true => Outcome::Unknown,
             false => Outcome::NotSent,
@@ -104,6 +96,26 @@ impl Client {
             Ok(Err(error)) => Err(classify(address, &error, outcome)),
             Err(_) => Err(Error::new(outcome, address, TIMED_OUT)),
         }
+    }
+
+    /// Passes a request to the pool. The body of an `async fn` is compiled in every crate that
+    /// awaits it. This function is not async, so that hyper's client is compiled only here.
+    #[inline(never)]
+    fn start(
+        &self,
+        address: &str,
+        request: &Request,
+    ) -> Result<(legacy::ResponseFuture, CaptureConnection), Error> {
+        let bare = self.connector.host_and_port(address);
+        let bare = bare.map_err(|error| Error::new(Outcome::Denied, address, error))?;
+        let mut request = request.to(bare).map_err(|error| {
+            Error::new(Outcome::Refused, address, format!("invalid address or path: {error}"))
+        })?;
+        if let Some(authorization) = &self.authorization {
+            request.headers_mut().insert(AUTHORIZATION, authorization.clone());
+        }
+        let connection = capture_connection(&mut request);
+        Ok((self.pool.request(request), connection))
     }
 }
 

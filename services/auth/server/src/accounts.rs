@@ -2,9 +2,9 @@
 
 use synod_auth_core::{Batch, Digest, Password, Response};
 use synod_http::{Accounts, Pending};
+use synod_io::task::spawn_blocking;
 use synod_runtime::Outcome;
 use tokio::sync::{Semaphore, watch};
-use tokio::task::spawn_blocking;
 
 use crate::routes::{Group, catch_up};
 use crate::secrets;

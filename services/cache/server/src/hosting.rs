@@ -146,7 +146,7 @@ impl Opened {
         async move {
             let Some(host) = control.host.get().cloned() else { return };
             control.hand_over().await;
-            tokio::task::spawn_blocking(move || host.stop()).await.ok();
+            synod_io::task::spawn_blocking(move || host.stop()).await.ok();
         }
     }
 
@@ -154,7 +154,7 @@ impl Opened {
     /// called within a runtime that runs as long as the node.
     pub fn serve(self, security: Arc<Security>) {
         let Self { control, file, duties, statuses, mut listeners } = self;
-        tokio::spawn(async move {
+        synod_io::task::spawn(async move {
             if listeners.is_none() {
                 control.founded().await;
             }

@@ -122,7 +122,7 @@ impl Campaign {
         let (controls, mut received) = mpsc::channel(1);
         let (stop_reason, ended) = watch::channel(None);
         let now = standing.clone();
-        tokio::spawn(async move {
+        synod_io::task::spawn(async move {
             let reason = loop {
                 tokio::select! {
                     control = received.recv() => match control {
@@ -311,7 +311,7 @@ fn follow<T: Send + Sync + 'static>(
     compute_status: impl Fn(&T, Instant) -> LeaderStatus + Send + 'static,
 ) -> watch::Receiver<LeaderStatus> {
     let (publisher, standing) = watch::channel(LeaderStatus::default());
-    tokio::spawn(async move {
+    synod_io::task::spawn(async move {
         loop {
             let LeaderStatus { reign: leadership, until } =
                 compute_status(&leaders.borrow_and_update(), Instant::now() + leader_timeout);

@@ -74,7 +74,7 @@ impl RunningCommand {
         let watchdog = command.spawn()?;
         let (notices, to_watchdog) = split(ours)?;
         let (sender, changes) = watch::channel(until);
-        tokio::spawn(renew(to_watchdog, changes));
+        synod_io::task::spawn(renew(to_watchdog, changes));
         Ok(Self {
             leadership,
             watchdog,

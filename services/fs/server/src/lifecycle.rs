@@ -11,9 +11,9 @@ use synod_fs_namespace::{Affected, Drain, Namespace, Survey};
 use synod_http::backup::external::ExternalData;
 use synod_http::{Lifecycle, Page, Setup};
 use synod_io::sync::lock;
+use synod_io::task::spawn_blocking;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_runtime::DiskReserve;
-use tokio::task::spawn_blocking;
 
 use crate::master::Master;
 use crate::owner::Owner;

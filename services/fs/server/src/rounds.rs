@@ -32,7 +32,7 @@ impl Node {
     /// Gives an input to the primary of `lease`, and performs its steps until it is idle.
     pub(crate) fn drive(self: &Arc<Self>, lease: Lease, input: Input<Waiter>) {
         if let Some(step) = self.step_primary(&lease, input) {
-            tokio::spawn(self.clone().run_rounds(lease, step));
+            synod_io::task::spawn(self.clone().run_rounds(lease, step));
         }
     }
 

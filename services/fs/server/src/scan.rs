@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use synod_io::task::spawn_blocking;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 
 /// A result is reused for this multiple of the time that it took, so equal scans use 5 % of a core
 /// at most. Scans with other arguments run one at a time.

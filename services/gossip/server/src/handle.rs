@@ -39,7 +39,7 @@ impl Mesh {
         let (calls, mut queue) = mpsc::channel(QUEUED_CALLS);
         let ended = Arc::new(OnceLock::new());
         let mesh = Self { address, calls, ended: Arc::clone(&ended) };
-        tokio::spawn(async move {
+        synod_io::task::spawn(async move {
             if let Some(reason) = task::run(node, socket, &group, &mut queue).await {
                 ended.get_or_init(|| reason);
             }

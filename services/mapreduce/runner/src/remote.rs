@@ -73,7 +73,8 @@ impl Scope {
 
 /// Runs a future on the runtime of all clients.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> io::Result<T> {
-    Ok(RUNTIME.as_ref().map_err(io::Error::other)?.block_on(future))
+    let runtime = RUNTIME.as_ref().map_err(io::Error::other)?;
+    Ok(synod_io::task::block_on(runtime, future))
 }
 
 pub(crate) fn wait<T>(request: impl Future<Output = Result<T, Error>>) -> io::Result<T> {

@@ -45,6 +45,6 @@ pub fn start(
     worker_dir: PathBuf,
 ) -> (JsonService<Jobs>, JobsLifecycle) {
     let front = front::Front::new(me, addresses, group);
-    tokio::spawn(front.clone().serve_duties(duties));
+    synod_io::task::spawn(front.clone().serve_duties(duties));
     (routes::service(&front), JobsLifecycle::new(front, worker_dir))
 }

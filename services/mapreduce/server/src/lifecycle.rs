@@ -8,10 +8,10 @@ use synod_engine::{ClusterId, NodeId};
 use synod_http::backup::external::ExternalData;
 use synod_http::{Lifecycle, Page, Setup};
 use synod_io::sync::lock;
+use synod_io::task::spawn_blocking;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_mapreduce_core::cluster::{Answer, Query, Stage, WorkerView};
 use synod_runtime::Outcome;
-use tokio::task::spawn_blocking;
 
 use crate::Config;
 use crate::front::Front;

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use synod_engine::{NodeId, Sound};
 use synod_io::random;
+use synod_io::task::spawn_blocking;
 use synod_mapreduce_client::link::Up;
 use synod_mapreduce_client::step::{Order, Scratch};
 use synod_mapreduce_core::cluster::{
@@ -28,7 +29,7 @@ use synod_runtime::{DiskReserve, FreeSpace};
 use synod_tls::{Connector, Tls};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 /// The disk space that a worker leaves free on a machine that is no node.
@@ -147,7 +148,7 @@ impl Worker {
         let (sender, mut events) = mpsc::channel(256);
         let (reports, latest) = watch::channel(Up::Report(self.engine.report(false)));
         let mut uplink =
-            tokio::spawn(uplink::run(self.options.nodes.clone(), latest, sender.clone()));
+            synod_io::task::spawn(uplink::run(self.options.nodes.clone(), latest, sender.clone()));
         let listener = self.listener.take().expect("a worker runs once");
         self.tasks.spawn(shuffle::serve(listener, self.options.tls.clone(), self.scratch.clone()));
         let mut heartbeat = interval(Duration::from_millis(HEARTBEAT_MS));

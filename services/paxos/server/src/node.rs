@@ -44,7 +44,7 @@ impl Node {
         let seen = subscribers.listen();
         let observer = Observer::new(config.id, subscribers.clone());
         let running = Arc::new(solo::start::<Paxos, _>(&alone, |_| engine, observer)?);
-        let serving = tokio::spawn(serve(console, running.clone(), subscribers));
+        let serving = synod_io::task::spawn(serve(console, running.clone(), subscribers));
         Ok((Self { running, serving }, seen))
     }
 

@@ -88,11 +88,11 @@ impl Dormant {
         let server = Server { engine: engine.clone(), mail };
         let lifecycle = StoreLifecycle { server: server.clone(), rings: rings.clone() };
         let shown = http::shown(&server, rings.clone()).with_lifecycle(lifecycle);
-        tokio::spawn(async move {
+        synod_io::task::spawn(async move {
             // A node that joins hosts all services, also those that its cluster has not.
             if rings.changes().wait_for(|status| !status.log.members.is_empty()).await.is_ok() {
                 let worker = Worker::new(config, volume, server.mail.clone());
-                tokio::task::spawn_blocking(move || worker.run(&batches, &engine));
+                synod_io::task::spawn_blocking(move || worker.run(&batches, &engine));
                 tokio::join!(
                     monitor::run(&server, &rings),
                     relay::pass_rings(&server, &rings),

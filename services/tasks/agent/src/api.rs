@@ -73,7 +73,7 @@ impl Api {
             Router::new().route(ROUTE, post(call)).with_state(api.clone()).merge(downloads);
         // There is no idle timeout: pymesos keeps its connection open, and fails if it is closed.
         let builder = synod_net::http::connection_builder(None);
-        tokio::spawn(synod_net::serve(listener, MAX_CONNECTIONS, move |socket| {
+        synod_io::task::spawn(synod_net::serve(listener, MAX_CONNECTIONS, move |socket| {
             // The call fails only if the client has already disconnected.
             socket.set_nodelay(true).ok();
             let routes = routes.clone().layer(Extension(Peer::of(&socket)));

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use synod_io::sync::lock;
+use synod_io::task::spawn_blocking;
 use synod_runtime::DiskReserve;
 use synod_tasks_core::agent::{Cause, Input};
 use synod_tasks_core::{Container, ExecutorKind, Resources};
 use tokio::process::Child;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::cgroups::{Cgroups, EXECUTOR_BYTES};

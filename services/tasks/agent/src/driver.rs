@@ -115,9 +115,12 @@ pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::
     };
     driver.recover(&mut inbox).await?;
     if !driver.machine.cgroups.has_memory() {
-        tokio::spawn(memory::enforce(driver.api.containers.clone(), driver.inputs.clone()));
+        synod_io::task::spawn(memory::enforce(
+            driver.api.containers.clone(),
+            driver.inputs.clone(),
+        ));
     }
-    tokio::spawn(keep_connected(KnownMasters::load(&placement), events));
+    synod_io::task::spawn(keep_connected(KnownMasters::load(&placement), events));
     let (mut ticks, mut maintenance, mut stop) =
         (interval(TICK), interval(MAINTENANCE_INTERVAL), std::pin::pin!(stop));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -283,7 +286,7 @@ impl Driver {
         });
         let monitor = Arc::new(Monitor::new(self.machine.clone(), container, resources));
         self.api.containers.insert(monitor.clone());
-        tokio::spawn(monitor.run(launch, self.inputs.clone()));
+        synod_io::task::spawn(monitor.run(launch, self.inputs.clone()));
     }
 
     fn maintain_disk(&mut self) {

@@ -247,7 +247,7 @@ impl Executor {
             self.tasks.insert(id.clone(), Running { group, kill });
             self.unacknowledged_tasks.insert(id.clone());
             let (shared, changes) = (self.shared.clone(), self.changes.clone());
-            tokio::spawn(task::run(shared, id, info.1.clone(), killed, changes));
+            synod_io::task::spawn(task::run(shared, id, info.1.clone(), killed, changes));
         }
         Ok(())
     }

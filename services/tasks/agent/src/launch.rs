@@ -12,11 +12,11 @@ use std::process::Stdio;
 
 use serde_json::Value;
 use synod_io::random;
+use synod_io::task::spawn_blocking;
 use synod_tasks_core::agent::GRACE_MS;
 use synod_tasks_core::{AgentId, BUILT_IN, Container, ExecutorKind, Json, Resources};
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
-use tokio::task::spawn_blocking;
 
 use crate::container::Monitor;
 use crate::executor::RECOVERY;

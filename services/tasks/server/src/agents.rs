@@ -124,7 +124,7 @@ pub(crate) async fn upgrade(
     };
     let follows = request.uri().query() == Some(FOLLOWS_MASTERS);
     let (upgraded, stopping) = (hyper::upgrade::on(request), visit.stopping());
-    tokio::spawn(async move {
+    synod_io::task::spawn(async move {
         let Ok(upgraded) = upgraded.await else { return };
         let ((reader, writer), mut session) = (halves(upgraded), front.open(true));
         let (link, pending, (sender, reads)) =

@@ -33,7 +33,7 @@ pub fn open(
     group: Handle<Replicated, Oneshot<Replicated>>,
 ) -> Small<Replicated> {
     let (front, inbox) = Front::new(me, addresses, group);
-    tokio::spawn(pump(front.clone(), inbox));
+    synod_io::task::spawn(pump(front.clone(), inbox));
     crate::routes(front)
 }
 

@@ -17,6 +17,7 @@ use futures_util::stream::iter;
 use serde_json::json;
 use synod_consensus::Outcome;
 use synod_http::refuse;
+use synod_io::task::spawn_blocking;
 use synod_io::{clock, size};
 use synod_lifecycle::FeatureLevel;
 use synod_tasks_agent::FileSettings;
@@ -27,7 +28,6 @@ use synod_tasks_client::files::{
 use synod_tasks_client::read::{self, Field};
 use synod_tasks_core::{Digest, FileCommand, FileStore, PieceId, Registry};
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::pump::Front;
@@ -47,7 +47,7 @@ struct Uploads {
 
 /// Starts the removal of unused files, and returns the routes.
 pub(crate) fn start(front: &Arc<Front>, settings: &FileSettings) -> Router {
-    tokio::spawn(collect(front.clone(), settings.unused_ms));
+    synod_io::task::spawn(collect(front.clone(), settings.unused_ms));
     let slots = Semaphore::new(MAX_PIECES_IN_FLIGHT);
     Router::new()
         .route(DECLARE_ROUTE, post(declare))

@@ -71,7 +71,7 @@ pub fn start(
     dir: PathBuf,
 ) -> (JsonService<Replicated>, TasksLifecycle) {
     let (front, inbox) = Front::new(me, addresses, group);
-    tokio::spawn(front.clone().pump(master, inbox));
+    synod_io::task::spawn(front.clone().pump(master, inbox));
     // The node does not start with invalid settings.
     let files = files::start(&front, Config::read(&dir).unwrap_or_default().files());
     (routes(front.clone()).streaming(files), TasksLifecycle::new(front, dir))

@@ -7,12 +7,12 @@ use std::time::Duration;
 use synod_engine::{ClusterId, NodeId};
 use synod_http::backup::external::ExternalData;
 use synod_http::{Lifecycle, Page, Setup};
+use synod_io::task::spawn_blocking;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_tasks_agent::{Config, Failures};
 use synod_tasks_core::Cluster;
 use synod_tasks_core::master::{Input, Output};
 use tokio::sync::{Mutex, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use crate::pump::Front;

@@ -37,7 +37,7 @@ impl Arbiter {
             let winner = match self {
                 Self::Directory(dir) => {
                     let dir = dir.clone();
-                    let linked = tokio::task::spawn_blocking(move || {
+                    let linked = synod_io::task::spawn_blocking(move || {
                         link(&dir, &key, &name)
                             .map_err(|error| format!("{}: {error}", dir.display()))
                     });

@@ -213,7 +213,7 @@ impl Replica {
             && welcome.restart.is_none_or(|restart| !restart.is_forced)
         {
             let (home, key) = (self.mesh.home.clone(), self.context.key);
-            tokio::task::spawn_blocking(move || {
+            synod_io::task::spawn_blocking(move || {
                 home.joined_logs(key).iter().for_each(|log| remove_if_unused(log));
             });
         }
@@ -349,8 +349,8 @@ impl Replica {
                     return self.driver.request(Request::Halt("its primary has ended".into()));
                 }
                 let boot = boot::boot(context, contact.flatten(), self.old_logs.best());
-                tokio::spawn(async move {
-                    task_events.send(boot.await.unwrap_or_else(TaskEvent::Failed)).await.ok()
+                synod_io::task::spawn(async move {
+                    task_events.send(boot.await.unwrap_or_else(TaskEvent::Failed)).await.ok();
                 });
             }
             Task::Read(first) => {
@@ -367,11 +367,11 @@ impl Replica {
                 tokio::spawn(async move { task_events.send(read).await.ok() });
             }
             Task::Claim(epoch) => {
-                tokio::spawn(async move {
+                synod_io::task::spawn(async move {
                     let Welcome { id, machine, arbiter, .. } = &*context.welcome;
                     let answer =
                         arbiter.claim(*machine, context.welcome.stored_epoch(epoch), *id).await;
-                    task_events.send(TaskEvent::Done(Done::Claimed(answer))).await.ok()
+                    task_events.send(TaskEvent::Done(Done::Claimed(answer))).await.ok();
                 });
             }
         }

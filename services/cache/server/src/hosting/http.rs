@@ -42,7 +42,7 @@ impl Service for CacheService {
             let state = control.state();
             state.history.has_started || state.failure.is_some()
         };
-        tokio::spawn(async move {
+        synod_io::task::spawn(async move {
             if has_started && matches!(control.log.query(()).await, Outcome::Done(_)) {
                 probe.answered();
             }

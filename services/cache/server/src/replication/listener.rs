@@ -28,7 +28,7 @@ pub(super) async fn run(host: Arc<Host>, mut arrivals: mpsc::Receiver<Arrival>) 
             && let Ok(permit) = handshakes.clone().try_acquire_owned()
         {
             let host = host.clone();
-            tokio::spawn(async move {
+            synod_io::task::spawn(async move {
                 if let Err(error) = serve(&host, stream, permit).await {
                     debug!("a link from another cache has ended: {error}");
                 }

@@ -88,7 +88,8 @@ fn obey(
         let replication = &state.replication;
         if let Some(source) = replication.source {
             let job = Job::Follow(id, source.epoch);
-            let start = || Task(tokio::spawn(follow::run(host.clone(), shard.clone(), source)));
+            let start =
+                || Task(synod_io::task::spawn(follow::run(host.clone(), shard.clone(), source)));
             tasks.insert(job, running.remove(&job).unwrap_or_else(start));
         }
         if let Some(moving) = &replication.moving
@@ -96,8 +97,13 @@ fn obey(
             && replication.epoch() == Some(moving.to_epoch)
         {
             let job = Job::Import(moving.id);
-            let start =
-                || Task(tokio::spawn(import::run(host.clone(), shard.clone(), moving.clone())));
+            let start = || {
+                Task(synod_io::task::spawn(import::run(
+                    host.clone(),
+                    shard.clone(),
+                    moving.clone(),
+                )))
+            };
             tasks.insert(job, running.remove(&job).unwrap_or_else(start));
             report.imports.extend(import::report(replication).map(|import| (moving.id, import)));
         }

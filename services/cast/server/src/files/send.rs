@@ -117,7 +117,7 @@ pub async fn send(
     let socket = Socket::bind(listen).map_err(|error| Error::Listen { listen, error })?;
     socket.cast_via(via)?;
     let (files, block_bytes) = (config.files.clone(), block_bytes(config, &socket)?);
-    let opened = tokio::task::spawn_blocking(move || Source::open(&files, block_bytes)).await;
+    let opened = synod_io::task::spawn_blocking(move || Source::open(&files, block_bytes)).await;
     let source = opened.map_err(io::Error::other)??;
     let (list_bytes, blocks) = (source.list.len() as u64, source.blocks);
     let list_checksum = synod_codec::hash(&source.list);

@@ -21,7 +21,7 @@ use synod_fs_client::{Client, Options};
 use synod_fs_namespace::disks::{DiskCommand, is_disk};
 use synod_fs_namespace::{Answer, Command, Done, Error, Query, Response, Server};
 use synod_io::random;
-use tokio::task::spawn_blocking;
+use synod_io::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::disk::Disk;

@@ -8,13 +8,13 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use synod_io::process::{Child, describe_exit};
+use synod_io::task::spawn_blocking;
 use synod_mapreduce_client::step::{ARGUMENTS, Order, TIMEOUT_EXIT_CODE, Update};
 use synod_mapreduce_core::cluster::StepId;
 use synod_mapreduce_core::{Failure, Output};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::spawn_blocking;
 
 use super::Event;
 

@@ -61,7 +61,7 @@ impl Children {
     pub(super) fn start_reaping(self: &Arc<Self>) -> io::Result<()> {
         system::adopt_orphans()?;
         let (children, mut exits) = (self.clone(), signal(SignalKind::child())?);
-        tokio::spawn(async move {
+        synod_io::task::spawn(async move {
             while exits.recv().await.is_some() {
                 children.reap();
             }

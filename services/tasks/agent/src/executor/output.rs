@@ -43,7 +43,7 @@ impl Output {
             max_bytes: setup.log_bytes.unwrap_or(u64::MAX),
             file: Mutex::new(file.try_clone_to_owned()?.into()),
         });
-        tokio::spawn(output.clone().copy_forever());
+        synod_io::task::spawn(output.clone().copy_forever());
         Ok(output)
     }
 

@@ -15,12 +15,12 @@ use hyper::body::Body;
 use serde_json::{Value, json};
 use synod_io::size;
 use synod_io::sync::lock;
+use synod_io::task::spawn_blocking;
 use synod_runtime::DiskReserve;
 use synod_tasks_client::files::{DOWNLOAD_ROUTE, Hasher, Origin, Uri};
 use synod_tasks_client::http::{Ask, Response, body};
 use tempfile::TempPath;
 use tokio::sync::OnceCell;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::cache::Cache;

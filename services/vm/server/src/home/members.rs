@@ -83,7 +83,7 @@ impl Home {
             file.commit_without_sync()
         });
         if let Ok(file) = written {
-            tokio::task::spawn_blocking(move || file.sync_all().and_then(|()| sync_dir(&dir)));
+            synod_io::task::spawn_blocking(move || file.sync_all().and_then(|()| sync_dir(&dir)));
         }
     }
 

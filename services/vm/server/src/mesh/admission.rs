@@ -55,7 +55,7 @@ impl Mesh {
         tokio::spawn(async move {
             connection.writer.send(&admission).await?;
             // Encoding a large image on this thread would delay heartbeats.
-            let encoded = tokio::task::spawn_blocking(move || {
+            let encoded = synod_io::task::spawn_blocking(move || {
                 let mut bytes = Vec::new();
                 put(&*welcome, &mut bytes);
                 bytes

@@ -65,9 +65,9 @@ impl Mesh {
     ) {
         self.dials.insert(address, stage);
         let events = self.events.clone();
-        tokio::spawn(async move {
+        synod_io::task::spawn(async move {
             let dialed = work.await.unwrap_or_else(Dialed::Failed);
-            events.send(MeshEvent::Dialed(address, dialed)).await.ok()
+            events.send(MeshEvent::Dialed(address, dialed)).await.ok();
         });
     }
 

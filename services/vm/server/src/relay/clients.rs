@@ -110,8 +110,8 @@ impl Clients {
         let (from, to) = socket.into_split();
         let (outlet, drain) = Outlet::new(to);
         let window = Arc::new(Semaphore::new(WINDOW_BYTES as usize));
-        let reader = tokio::spawn(read(id, from, window.clone(), self.inputs.clone()));
-        let writer = tokio::spawn(write(id, drain, self.inputs.clone()));
+        let reader = synod_io::task::spawn(read(id, from, window.clone(), self.inputs.clone()));
+        let writer = synod_io::task::spawn(write(id, drain, self.inputs.clone()));
         let (outlet, owed) = (Some(outlet), Owed::default());
         self.open.insert(id, Client { outlet, owed, window, reader, writer, permit });
         Inbound::Connected(id, listener)
@@ -160,7 +160,7 @@ fn close(mut client: Client) {
     client.shut_down();
     let Client { reader, mut writer, permit, .. } = client;
     reader.abort();
-    tokio::spawn(async move {
+    synod_io::task::spawn(async move {
         timeout(LINGER, &mut writer).await.ok();
         writer.abort();
         drop(permit);

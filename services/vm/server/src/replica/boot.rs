@@ -33,7 +33,7 @@ pub(super) async fn boot(
     if let (None, Some(restart)) = (primary, context.welcome.restart) {
         let old_log = old_log.expect("the relay appoints a replica that has reported a log");
         let shared = context.clone();
-        let resumed = tokio::task::spawn_blocking(move || resume::resume(&shared, &old_log));
+        let resumed = synod_io::task::spawn_blocking(move || resume::resume(&shared, &old_log));
         let (log, position) = resumed.await.expect("a panic ends the process")?;
         context.welcome.claim_restart(restart).await?;
         return Ok(TaskEvent::Booted { log, position, peer: None });
@@ -54,7 +54,7 @@ pub(super) async fn boot(
         (peer, snapshot) =
             (Some(Peer { id, connection, heartbeats, log_reader: None }), start.snapshot);
     }
-    let started = tokio::task::spawn_blocking(move || start(&context, snapshot));
+    let started = synod_io::task::spawn_blocking(move || start(&context, snapshot));
     let (log, position) = started.await.expect("a panic ends the process")?;
     Ok(TaskEvent::Booted { log, position, peer })
 }

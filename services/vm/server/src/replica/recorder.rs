@@ -8,9 +8,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use synod_io::task::spawn_blocking;
 use synod_vm_core::{Entry, LogStop, Progress};
 use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
 
 use super::Context;
 use super::storage::Storage;
@@ -165,7 +165,7 @@ impl Recorder {
         {
             let ((sender, receiver), context) = (oneshot::channel(), self.context.clone());
             self.draft = Some(receiver);
-            tokio::spawn(async move {
+            synod_io::task::spawn(async move {
                 sender.send(create_draft(context.clone(), path).await).ok();
                 context.channel.progressed.notify_one();
             });

@@ -34,7 +34,7 @@ impl OldLogs {
             Self::Unknown => {
                 *self = Self::Reading;
                 let (context, home) = (context.clone(), mesh.home.clone());
-                tokio::task::spawn_blocking(move || {
+                synod_io::task::spawn_blocking(move || {
                     let logs =
                         restart::survey(&home, context.key, &context.log, context.welcome.machine);
                     context.task_events.blocking_send(TaskEvent::Surveyed(logs)).ok()

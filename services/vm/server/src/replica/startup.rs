@@ -75,7 +75,7 @@ pub async fn serve(ticket: &Ticket, place: Place, interface: Option<&str>) -> Re
     let own = Contact { id, address, pid: std::process::id(), listeners: None };
     let (mesh, inbox) = Mesh::start(key, own, listener, home.clone(), welcome.clone(), contacts);
     let socket = Arc::new(socket);
-    tokio::spawn(listen(socket.clone(), welcome.machine, mesh.link_events.clone()));
+    synod_io::task::spawn(listen(socket.clone(), welcome.machine, mesh.link_events.clone()));
 
     let (log, local) = match place {
         Place::Joined(log) => (log, None),
