@@ -41,19 +41,24 @@ pub fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
 
 #[cfg(test)]
 mod tests {
-    use std::thread::sleep;
-    use std::time::{Duration, Instant};
+    use std::sync::mpsc;
+    use std::time::Duration;
 
     use super::*;
 
     #[test]
     fn block_on_does_not_wait_for_abandoned_blocking_tasks() {
-        let begin = Instant::now();
+        let (release, released) = mpsc::channel();
+        let (start, started) = mpsc::channel();
         let slow = async {
-            let lookup = tokio::task::spawn_blocking(|| sleep(Duration::from_secs(20)));
+            let lookup = tokio::task::spawn_blocking(move || {
+                start.send(()).unwrap();
+                released.recv_timeout(Duration::from_secs(60))
+            });
+            started.recv().unwrap();
             Ok(tokio::time::timeout(Duration::from_millis(10), lookup).await.is_err())
         };
         assert!(block_on(slow).unwrap());
-        assert!(begin.elapsed() < Duration::from_secs(10));
+        assert!(release.send(()).is_ok(), "the task still blocks");
     }
 }

@@ -110,20 +110,31 @@ fn facts_spread_and_a_stopped_member_announces_that_it_leaves() {
     assert_eq!(a.ask("get role").code, Some(1));
 }
 
-/// A busy machine may stall any round, so only the fastest round must take under 2 s. The median
-/// must stay below 4.8 s, the timeout of an unconfirmed suspicion.
-#[test]
-fn a_killed_member_is_dead_everywhere_in_under_two_seconds_and_may_return() {
+/// Kills a member and lets it return, `N` times. Returns the times until all others saw it dead.
+fn kill_and_return<const N: usize>() -> [Duration; N] {
     let a = Running::first();
     let b = a.invite("b");
-    let mut times = [(); 5].map(|()| {
+    [(); N].map(|()| {
         let c = a.invite("c");
         [&a, &b].iter().for_each(|other| other.sees("c", "alive"));
         drop(c);
         let killed = Instant::now();
         [&a, &b].iter().for_each(|other| other.sees("c", "dead"));
         killed.elapsed()
-    });
+    })
+}
+
+#[test]
+fn a_killed_member_is_dead_everywhere_and_may_return() {
+    kill_and_return::<2>();
+}
+
+/// The median must stay below 4.8 s, the timeout of an unconfirmed suspicion. The detector's own
+/// tests check the 2 s in virtual time.
+#[test]
+#[ignore = "measures real time; .ci/long runs it alone"]
+fn a_death_is_detected_in_under_two_seconds() {
+    let mut times = kill_and_return::<5>();
     times.sort();
     println!("dead everywhere after {times:?}");
     assert!(times[0] < Duration::from_secs(2), "{times:?}");

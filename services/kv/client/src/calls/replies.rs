@@ -284,3 +284,21 @@ fn leader_of(report: &NodeReport) -> Option<String> {
     let leader = report.log.members.member(report.log.leader?)?.contact.as_ref()?;
     leader.serves_clients().then(|| leader.client_address.clone())
 }
+
+#[cfg(test)]
+mod tests {
+    use synod_engine::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_disk_that_stays_full_ends_later_calls_at_their_first_refusal() {
+        let refusal = Refusal::DiskFull { node: NodeId(1), reserve_bytes: 7 };
+        let mut calls = CallState::new(10_000);
+        let start = Instant::now();
+        let is_final = [0, 300, 600, 601, 2_000]
+            .map(|at_ms| calls.is_for_good(refusal, start + Duration::from_millis(at_ms)));
+        // After a pause, another node gets time to take over again.
+        assert_eq!(is_final, [false, false, true, true, false]);
+    }
+}

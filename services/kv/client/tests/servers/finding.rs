@@ -12,13 +12,12 @@ use synod_kv_client::{
 use tokio::io::copy_bidirectional;
 use tokio::net::TcpStream;
 
-use crate::fake::{Act, Fake, World, clerk};
+use crate::fake::{Act, Fake, NEVER, World, clerk, promptly};
 
-/// Far longer than any step that hits no timeout, and far shorter than the timeouts of [`patient`].
-const MOMENT: Duration = Duration::from_secs(4);
-
+/// Options whose timeouts no test outlasts, so a call that waits for one fails [`promptly`].
 fn patient() -> Options {
-    Options { timeout_ms: 60_000, open_timeout_ms: 60_000, ..Options::default() }
+    let never_ms = NEVER.as_millis() as u64;
+    Options { timeout_ms: never_ms, open_timeout_ms: never_ms, ..Options::default() }
 }
 
 /// A listener that never answers, like a suspended process.
@@ -33,26 +32,22 @@ async fn a_server_that_is_silent_costs_only_a_moment() {
     let good = Fake::start(&World::default()).await;
     good.follows(&good);
     let (_kept, silent) = silent();
-    let begin = Instant::now();
     let servers = [silent.clone(), good.address.clone()];
-    let clerk = Clerk::connect(servers.clone(), patient()).await.unwrap();
-    assert_eq!(clerk.put("k", "v").await, Ok(1));
-    assert_eq!(leader_of(servers, &patient()).await, Ok(good.address.clone()));
-    assert!(begin.elapsed() < MOMENT, "{:?}", begin.elapsed());
+    let clerk = promptly(Clerk::connect(servers.clone(), patient())).await.unwrap();
+    assert_eq!(promptly(clerk.put("k", "v")).await, Ok(1));
+    assert_eq!(promptly(leader_of(servers, &patient())).await, Ok(good.address.clone()));
 }
 
 #[tokio::test]
 async fn connecting_takes_no_longer_than_a_call_may() {
     let (all, names): (Vec<_>, Vec<_>) = (0..3).map(|_| silent()).unzip();
     let options = Options { timeout_ms: 200, ..patient() };
-    let begin = Instant::now();
     let ConnectError { attempts } =
-        Clerk::connect(names.clone(), options.clone()).await.unwrap_err();
+        promptly(Clerk::connect(names.clone(), options.clone())).await.unwrap_err();
     assert_eq!(attempts.iter().map(|(address, _)| address.clone()).collect::<Vec<_>>(), names);
-    assert!(status_of(&names[0], &options).await.is_err());
-    let unreachable = leader_of(names, &options).await.unwrap_err().0;
+    assert!(promptly(status_of(&names[0], &options)).await.is_err());
+    let unreachable = promptly(leader_of(names, &options)).await.unwrap_err().0;
     assert!(matches!(unreachable, Reason::Deadline(Trouble::Unreachable(_))), "{unreachable}");
-    assert!(begin.elapsed() < MOMENT, "{:?}", begin.elapsed());
     drop(all);
 }
 
@@ -61,10 +56,11 @@ async fn a_server_that_stands_still_is_waited_for_as_long_as_a_call_may_take() {
     let server = Fake::start(&World::default()).await;
     server.is_mute(true);
     let options = Options { open_timeout_ms: 400, ..patient() };
-    let (clerk, ()) = tokio::join!(Clerk::connect([server.address.clone()], options), async {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        server.is_mute(false);
-    });
+    let (clerk, ()) =
+        tokio::join!(promptly(Clerk::connect([server.address.clone()], options)), async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            server.is_mute(false);
+        });
     assert_eq!(clerk.unwrap().get("k").await, Ok(None));
 }
 
@@ -80,7 +76,10 @@ async fn a_successor_that_was_slow_is_called_again_and_one_that_is_gone_is_not()
     {
         leader.will([Act::Refuse(Refusal::NoSuccessor)], Act::Answer);
         let refused = NotOperated::NotDone("no voter could take over; nothing was changed".into());
-        assert_eq!(operator.lead(successor).await, if is_there { Ok(()) } else { Err(refused) });
+        assert_eq!(
+            promptly(operator.lead(successor)).await,
+            if is_there { Ok(()) } else { Err(refused) }
+        );
     }
 }
 
@@ -88,13 +87,16 @@ async fn a_successor_that_was_slow_is_called_again_and_one_that_is_gone_is_not()
 async fn all_calls_end_by_the_deadline_of_their_clerk() {
     let server = Fake::start(&World::default()).await;
     server.will([], Act::Silence);
-    let begin = Instant::now();
-    let clerk = clerk(&[&server]).await.with_deadline(begin + Duration::from_secs(1));
+    let clerk = clerk(&[&server]).await.with_timeout(NEVER);
+    let clerk = clerk.with_deadline(Instant::now() + Duration::from_secs(1));
     let silence = || Reason::Deadline(Trouble::Silence);
-    assert_eq!(clerk.put("k", "v").await, Err(WriteError::Unknown(silence())));
-    assert_eq!(clerk.get("k").await.unwrap_err().0, silence());
-    assert_eq!(clerk.put("k", "w").await, Err(WriteError::NotDone(silence())), "it was never sent");
-    assert!(begin.elapsed() < MOMENT, "{:?}", begin.elapsed());
+    assert_eq!(promptly(clerk.put("k", "v")).await, Err(WriteError::Unknown(silence())));
+    assert_eq!(promptly(clerk.get("k")).await.unwrap_err().0, silence());
+    assert_eq!(
+        promptly(clerk.put("k", "w")).await,
+        Err(WriteError::NotDone(silence())),
+        "it was never sent"
+    );
 }
 
 /// The leader's disk got low, or stalls; it handed over, and refuses what the new leader takes.
@@ -106,14 +108,12 @@ async fn a_clerk_that_is_refused_follows_to_the_node_that_leads_now() {
         let (old, new) = (Fake::start(&world).await, Fake::start(&world).await);
         old.follows(&old);
         new.follows(&old);
-        let clerk = clerk(&[&old, &new]).await;
+        let clerk = clerk(&[&old, &new]).await.with_timeout(NEVER);
         assert_eq!(clerk.append("k", "1").await, Ok(1));
         old.will([], Act::Refuse(refusal));
         old.follows(&new);
         new.follows(&new);
-        let begin = Instant::now();
-        assert_eq!(clerk.append("k", "2").await, Ok(2), "{refusal}");
-        assert!(begin.elapsed() < MOMENT, "{:?}", begin.elapsed());
+        assert_eq!(promptly(clerk.append("k", "2")).await, Ok(2), "{refusal}");
         assert_eq!(new.commands().len(), 1);
     }
 }
@@ -123,17 +123,13 @@ async fn a_clerk_that_is_refused_follows_to_the_node_that_leads_now() {
 async fn a_refusal_that_lasts_is_the_answer() {
     let server = Fake::start(&World::default()).await;
     server.follows(&server);
-    let clerk = clerk(&[&server]).await;
+    let clerk = clerk(&[&server]).await.with_timeout(NEVER);
     clerk.put("k", "v").await.unwrap();
     let refusal = Refusal::DiskFull { node: NodeId(1), reserve_bytes: 7 };
     server.will([], Act::Refuse(refusal));
-    let begin = Instant::now();
     let refused = Err(WriteError::NotDone(Reason::Refused(refusal)));
-    assert_eq!(clerk.put("k", "w").await, refused);
-    assert!(begin.elapsed() < Duration::from_secs(5), "half of its time limit");
-    let begin = Instant::now();
-    assert_eq!(clerk.put("k", "x").await, refused);
-    assert!(begin.elapsed() < Duration::from_millis(400), "that is known by now");
+    assert_eq!(promptly(clerk.put("k", "w")).await, refused);
+    assert_eq!(promptly(clerk.put("k", "x")).await, refused);
 }
 
 #[tokio::test]
@@ -169,9 +165,7 @@ async fn a_survey_finds_all_members_through_one_and_waits_for_none_that_is_gone(
         node.names(&nodes.each_ref());
     }
     let (_kept, silent) = silent();
-    let begin = Instant::now();
-    let found = survey([nodes[1].address.clone(), silent], &patient()).await;
-    assert!(begin.elapsed() < MOMENT, "{:?}", begin.elapsed());
+    let found = promptly(survey([nodes[1].address.clone(), silent], &patient())).await;
     let found: Vec<_> = found
         .iter()
         .map(|node| {
@@ -197,11 +191,9 @@ async fn a_clerk_begins_without_a_leader() {
     let lonely = Fake::start(&World::default()).await;
     lonely.knows_no_leader();
     let (_kept, silent) = silent();
-    let begin = Instant::now();
     let servers = [silent, lonely.address.clone()];
-    let clerk = Clerk::connect(servers, patient()).await.unwrap();
-    assert_eq!(clerk.with_reads(Reads::Stale).get("k").await, Ok(None));
-    assert!(begin.elapsed() < MOMENT, "{:?}", begin.elapsed());
+    let clerk = promptly(Clerk::connect(servers, patient())).await.unwrap();
+    assert_eq!(promptly(clerk.with_reads(Reads::Stale).get("k")).await, Ok(None));
 }
 
 /// A proxy that ignores the first connection, as if a packet were lost, and forwards later ones.
@@ -222,9 +214,8 @@ async fn lossy(server: &Fake) -> String {
 #[tokio::test]
 async fn a_packet_that_is_lost_does_not_make_a_server_unreachable() {
     let server = Fake::start(&World::default()).await;
-    let begin = Instant::now();
-    let report = status_of(&lossy(&server).await, &patient()).await.unwrap();
-    assert!(report.is_ready && begin.elapsed() < MOMENT, "{:?}", begin.elapsed());
+    let report = promptly(status_of(&lossy(&server).await, &patient())).await.unwrap();
+    assert!(report.is_ready);
     let clerk = Clerk::connect([lossy(&server).await], Options::default()).await.unwrap();
     assert_eq!(clerk.get("k").await, Ok(None));
 }

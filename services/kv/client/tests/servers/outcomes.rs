@@ -11,7 +11,7 @@ use synod_kv_client::{
 use synod_kv_core::limits::{MAX_COMMAND_BYTES, MAX_VALUE_BYTES};
 use synod_kv_core::message::{Command, Rejected};
 
-use crate::fake::{Act, CLUSTER, Fake, NO_LEADER, World, clerk, until};
+use crate::fake::{Act, CLUSTER, Fake, NEVER, NO_LEADER, World, clerk, promptly, until};
 
 const DISK_FULL: Refusal = Refusal::DiskFull { node: NodeId(1), reserve_bytes: 7 };
 const IN_A_HURRY: Duration = Duration::from_millis(800);
@@ -175,9 +175,8 @@ async fn a_write_ends_soon_where_no_session_can_be_opened() {
     let server = Fake::start(&World::default()).await;
     server.opens_no_session(DISK_FULL);
     let not_done = WriteError::NotDone(Reason::Refused(DISK_FULL));
-    let begin = Instant::now();
-    assert_eq!(clerk(&[&server]).await.put("k", "v").await, Err(not_done));
-    assert!(begin.elapsed() < Duration::from_secs(5), "half of its time limit");
+    let clerk = clerk(&[&server]).await.with_timeout(NEVER);
+    assert_eq!(promptly(clerk.put("k", "v")).await, Err(not_done));
 }
 
 #[tokio::test]
