@@ -50,7 +50,9 @@ fn follow(repository: &Repository, path: &str, folder: &str, reached: &mut BTree
     if !reached.insert(path.to_string()) {
         return;
     }
-    if let Ok(file) = syn::parse_file(text) {
+    // Parsing is the cost of this check, and few files declare a module in another file.
+    let may_declare = text.lines().any(|line| line.contains("mod ") && line.contains(';'));
+    if may_declare && let Ok(file) = syn::parse_file(text) {
         follow_modules(repository, &file.items, folder, reached);
     }
 }

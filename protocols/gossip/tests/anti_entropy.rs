@@ -155,13 +155,15 @@ fn oversized_or_excess_entries_are_refused_and_a_full_table_can_still_change() {
 #[test]
 fn invariants_hold_and_tables_converge_under_faults() {
     let mut sometimes = Sometimes::default();
-    for seed in 0..100 {
+    for seed in synod_skip::seeds(100) {
         let report = TRIAL.run(TRIAL.plan(seed)).report;
         assert!(report.verdict.is_sound(), "{report}");
         sometimes.merge(&report.sometimes);
     }
-    for point in TRIAL.points {
-        assert!(sometimes.count(point) > 0, "never: {point}");
+    if synod_skip::has_all_seeds() {
+        for point in TRIAL.points {
+            assert!(sometimes.count(point) > 0, "never: {point}");
+        }
     }
 }
 

@@ -18,15 +18,18 @@ fn run(seed: u64, mix: Mix, rules: Without) -> Report {
 fn invariants_hold_under_faults() {
     let mut sometimes = Sometimes::default();
     for mix in [Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY] {
-        for seed in 0..100 {
+        for seed in synod_skip::seeds(100) {
             let report = run(seed, mix.clone(), Without::default());
             assert!(report.verdict.is_sound(), "{}: {report}", mix.name);
             sometimes.merge(&report.sometimes);
         }
     }
-    for point in ["a rumor was heard", "a rumor was forgotten", "duplicate delivered", "partition"]
-    {
-        assert!(sometimes.count(point) > 0, "never: {point}");
+    if synod_skip::has_all_seeds() {
+        for point in
+            ["a rumor was heard", "a rumor was forgotten", "duplicate delivered", "partition"]
+        {
+            assert!(sometimes.count(point) > 0, "never: {point}");
+        }
     }
 }
 

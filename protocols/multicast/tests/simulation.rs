@@ -13,11 +13,13 @@ fn trial() -> Trial {
 #[test]
 fn all_orders_hold_under_faults() {
     let trial = trial();
-    let summary = Swarm::new(0..300).run(|seed| trial.run(trial.plan(seed)).report);
+    let summary = Swarm::new(synod_skip::seeds(300)).run(|seed| trial.run(trial.plan(seed)).report);
     let broken: Vec<_> =
         summary.failures.iter().map(|failure| format!("{}: {failure}", failure.mix)).collect();
     assert!(broken.is_empty(), "{broken:#?}");
-    assert_eq!(summary.missed(trial.points), [""; 0]);
+    if synod_skip::has_all_seeds() {
+        assert_eq!(summary.missed(trial.points), [""; 0]);
+    }
 }
 
 /// Each rule, and a number of seeds that is enough to detect its removal.

@@ -37,7 +37,7 @@ fn churn<R: Rules>(seed: u64, mix: Mix, transport: Transport, rules: R) -> Repor
 
 #[test]
 fn members_come_and_go_under_faults() {
-    let reached = holds(0..120, |seed| {
+    let reached = holds(synod_skip::seeds(120), |seed| {
         let (mix, transport) = faults(seed);
         churn(seed, mix, transport, Sound)
     });
@@ -48,19 +48,26 @@ fn members_come_and_go_under_faults() {
         "joint change left",
         "removed leader steps down",
     ];
-    assert_reached(&reached, &points);
+    if synod_skip::has_all_seeds() {
+        assert_reached(&reached, &points);
+    }
 }
 
 #[test]
 fn the_specification_holds_over_ordered_links() {
-    let reached = holds(0..150, |seed| run(seed, Mix::DEFAULT, Transport::Sessions));
-    assert_reached(&reached, &POINTS);
+    let reached =
+        holds(synod_skip::seeds(150), |seed| run(seed, Mix::DEFAULT, Transport::Sessions));
+    if synod_skip::has_all_seeds() {
+        assert_reached(&reached, &POINTS);
+    }
 }
 
 #[test]
 fn the_specification_holds_over_datagrams() {
-    let reached = holds(0..150, |seed| run(seed, Mix::LOSSY, Transport::Datagrams));
-    assert_reached(&reached, &POINTS);
+    let reached = holds(synod_skip::seeds(150), |seed| run(seed, Mix::LOSSY, Transport::Datagrams));
+    if synod_skip::has_all_seeds() {
+        assert_reached(&reached, &POINTS);
+    }
 }
 
 /// Coverage points that every batch of runs must reach.

@@ -1,6 +1,8 @@
-//! Reports tests that cannot run on this machine, for lack of a program or a privilege.
+//! Reports what tests leave out: seeds, and tests that lack a program or a privilege.
 
 use std::io::Write;
+use std::ops::Range;
+use std::sync::Once;
 
 /// Prints `skipped: TEST: REASON`. `.ci/run` lists these lines at its end.
 ///
@@ -10,4 +12,25 @@ pub fn skipped(reason: &str) {
     let thread = std::thread::current();
     let line = format!("\nskipped: {}: {reason}\n", thread.name().unwrap_or("a test"));
     std::io::stderr().write_all(line.as_bytes()).ok();
+}
+
+/// The seeds of a simulation: a fifth of `count`, or all with `SYNOD_TEST_ALL_SEEDS=1`.
+#[must_use]
+pub fn seeds(count: u64) -> Range<u64> {
+    if has_all_seeds() {
+        return 0..count;
+    }
+    static REPORT: Once = Once::new();
+    REPORT.call_once(|| left_out("four of five seeds, which .ci/long runs"));
+    0..count.div_ceil(5)
+}
+
+/// Whether [`seeds`] gives all seeds. Only then must a simulation reach its rare events.
+#[must_use]
+pub fn has_all_seeds() -> bool {
+    std::env::var_os("SYNOD_TEST_ALL_SEEDS").is_some_and(|value| value == "1")
+}
+
+fn left_out(what: &str) {
+    std::io::stderr().write_all(format!("\nleft out: {what}\n").as_bytes()).ok();
 }

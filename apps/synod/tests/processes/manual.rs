@@ -309,6 +309,7 @@ fn every_example_of_the_manual_works() {
     assert_eq!(terminal.bash("synod down").code, Some(0));
     let blocks = all.iter().filter(|example| example.language != "text").count();
     println!("{blocks} blocks, {} not run:\n{}", excused.len(), excused.join("\n"));
+    synod_skip::skipped(&format!("{} of {blocks} blocks are parsed, not run", excused.len()));
     let faults = faults.join("\n");
     assert!(faults.trim().is_empty(), "{faults}");
 }

@@ -164,9 +164,11 @@ fn run<const CONFIRMS: bool>(seed: u64) -> Report {
 
 #[test]
 fn a_deposed_leader_releases_no_output() {
-    let summary = Swarm::new(0..100).run(run::<true>);
+    let summary = Swarm::new(synod_skip::seeds(100)).run(run::<true>);
     assert!(summary.failures.is_empty(), "{summary}");
-    assert_eq!(summary.missed(&["not the leader", "a successor answers"]), Vec::<&str>::new());
+    if synod_skip::has_all_seeds() {
+        assert_eq!(summary.missed(&["not the leader", "a successor answers"]), Vec::<&str>::new());
+    }
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn holds(runs: u64) {
 
 #[test]
 fn no_task_is_lost_and_none_is_worked_twice_in_time() {
-    holds(200);
+    holds(synod_skip::seeds(200).end);
 }
 
 #[test]

@@ -12,13 +12,15 @@ fn named(name: &str) -> Trial {
 pub(crate) fn holds(name: &str, seeds: u64) {
     let trial = named(name);
     let mut sometimes = Sometimes::default();
-    for seed in 0..seeds {
+    for seed in synod_skip::seeds(seeds) {
         let report = trial.run(trial.plan(seed)).report;
         assert!(report.verdict.is_sound(), "{}: {report}", report.mix);
         sometimes.merge(&report.sometimes);
     }
-    for point in trial.points {
-        assert!(sometimes.count(point) > 0, "never: {point}");
+    if synod_skip::has_all_seeds() {
+        for point in trial.points {
+            assert!(sometimes.count(point) > 0, "never: {point}");
+        }
     }
 }
 

@@ -19,25 +19,27 @@ fn invariants_hold_and_all_nodes_eventually_follow_one_leader_under_faults() {
     let mut sometimes = Sometimes::default();
     for mix in [Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, CROSSED, CRASHES] {
         for transport in [Transport::Sessions, Transport::Datagrams] {
-            for seed in 0..150 {
+            for seed in synod_skip::seeds(150) {
                 let report = run(seed, mix.clone(), transport, Without::default());
                 assert!(report.verdict.is_sound(), "{} {transport:?}: {report}", mix.name);
                 sometimes.merge(&report.sometimes);
             }
         }
     }
-    for point in [
-        "a better vote adopted",
-        "the poll was opened again",
-        "a vote given up for a new round",
-        "elected by the poll",
-        "joined a sitting leader",
-        "an observer found the leader",
-        "two leaders in one round",
-        "duplicate delivered",
-        "partition",
-    ] {
-        assert!(sometimes.count(point) > 0, "never: {point}");
+    if synod_skip::has_all_seeds() {
+        for point in [
+            "a better vote adopted",
+            "the poll was opened again",
+            "a vote given up for a new round",
+            "elected by the poll",
+            "joined a sitting leader",
+            "an observer found the leader",
+            "two leaders in one round",
+            "duplicate delivered",
+            "partition",
+        ] {
+            assert!(sometimes.count(point) > 0, "never: {point}");
+        }
     }
 }
 

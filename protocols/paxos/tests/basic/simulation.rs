@@ -54,25 +54,27 @@ fn each_disabled_rule_is_detected() {
 fn invariants_hold_and_all_nodes_learn_under_faults() {
     let mut sometimes = Sometimes::default();
     for mix in [Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::SLOW_DISKS, DUELS, CRASHES] {
-        for seed in 0..1000 {
+        for seed in synod_skip::seeds(1000) {
             let report = run(seed, mix.clone(), Without::default());
             assert!(report.verdict.is_sound(), "{}: {report}", mix.name);
             sometimes.merge(&report.sometimes);
         }
     }
-    for point in [
-        "a value adopted",
-        "a proposer gave way",
-        "a learner asked",
-        "a learner had a ballot issued",
-        "a node was told",
-        "a node learned",
-        "crash between write and sync",
-        "torn tail",
-        "duplicate delivered",
-        "partition",
-    ] {
-        assert!(sometimes.count(point) > 0, "never: {point}");
+    if synod_skip::has_all_seeds() {
+        for point in [
+            "a value adopted",
+            "a proposer gave way",
+            "a learner asked",
+            "a learner had a ballot issued",
+            "a node was told",
+            "a node learned",
+            "crash between write and sync",
+            "torn tail",
+            "duplicate delivered",
+            "partition",
+        ] {
+            assert!(sometimes.count(point) > 0, "never: {point}");
+        }
     }
 }
 

@@ -76,7 +76,7 @@ fn missing(sim: &Cluster) -> Option<String> {
 
 #[test]
 fn members_come_and_go_under_faults() {
-    let reached = holds(0..60, |seed| {
+    let reached = holds(synod_skip::seeds(60), |seed| {
         let (mix, transport) = faults(seed);
         churn(seed, mix, transport, Without::default())
     });
@@ -87,23 +87,31 @@ fn members_come_and_go_under_faults() {
         "members changed behind a closed window",
         "removed leader steps down",
     ];
-    assert_reached(&reached, &points);
+    if synod_skip::has_all_seeds() {
+        assert_reached(&reached, &points);
+    }
 }
 
 #[test]
 fn the_invariants_hold_over_ordered_links() {
-    let reached =
-        holds(0..40, |seed| run(seed, Mix::DEFAULT, Transport::Sessions, Without::default()));
-    assert_reached(&reached, &POINTS);
+    let reached = holds(synod_skip::seeds(40), |seed| {
+        run(seed, Mix::DEFAULT, Transport::Sessions, Without::default())
+    });
+    if synod_skip::has_all_seeds() {
+        assert_reached(&reached, &POINTS);
+    }
 }
 
 #[test]
 fn the_invariants_hold_over_datagrams() {
-    let reached =
-        holds(0..100, |seed| run(seed, Mix::LOSSY, Transport::Datagrams, Without::default()));
-    assert_reached(&reached, &POINTS);
-    for point in ["chosen out of order", "gap filled with no-ops"] {
-        assert!(reached.count(point) > 0, "never: {point}");
+    let reached = holds(synod_skip::seeds(100), |seed| {
+        run(seed, Mix::LOSSY, Transport::Datagrams, Without::default())
+    });
+    if synod_skip::has_all_seeds() {
+        assert_reached(&reached, &POINTS);
+        for point in ["chosen out of order", "gap filled with no-ops"] {
+            assert!(reached.count(point) > 0, "never: {point}");
+        }
     }
 }
 

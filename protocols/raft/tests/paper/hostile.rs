@@ -200,7 +200,7 @@ fn malformed_messages_are_dropped() {
 /// log.
 #[test]
 fn arbitrary_messages_break_no_node() {
-    for seed in 0..3_000 {
+    for seed in synod_skip::seeds(3_000) {
         let mut random = Random::new(seed);
         let mut node = one_of_each()[seed as usize % 3].clone();
         let mut committed = Vec::new();

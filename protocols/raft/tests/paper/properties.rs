@@ -26,7 +26,7 @@ fn tight(id: u64, nodes: u64) -> Config<Sound> {
 fn the_five_properties_and_every_promise_to_users_hold_over_random_schedules() {
     let mut sometimes = Sometimes::default();
     let mut endings = BTreeMap::<_, u64>::new();
-    for seed in 0..150 {
+    for seed in synod_skip::seeds(150) {
         let nodes = [3, 3, 5, 2, 1][seed as usize % 5];
         let mut chaos = Chaos::new(seed, nodes, |id| {
             let mut config = tight(id, nodes);
@@ -44,17 +44,19 @@ fn the_five_properties_and_every_promise_to_users_hold_over_random_schedules() {
         sometimes.merge(&chaos.cluster.sometimes);
         chaos.endings.iter().for_each(|(how, count)| *endings.entry(*how).or_default() += count);
     }
-    for point in [
-        "leader elected",
-        "election under load",
-        "leader steps down without a majority",
-        "conflict back-up",
-        "uncommitted entries replaced",
-        "snapshot installed",
-    ] {
-        assert!(sometimes.count(point) > 0, "no run reached: {point}; {sometimes:?}");
-    }
-    for ending in ["committed", "refused", "unknown", "read", "transferred"] {
-        assert!(endings.contains_key(ending), "no request ended {ending}: {endings:?}");
+    if synod_skip::has_all_seeds() {
+        for point in [
+            "leader elected",
+            "election under load",
+            "leader steps down without a majority",
+            "conflict back-up",
+            "uncommitted entries replaced",
+            "snapshot installed",
+        ] {
+            assert!(sometimes.count(point) > 0, "no run reached: {point}; {sometimes:?}");
+        }
+        for ending in ["committed", "refused", "unknown", "read", "transferred"] {
+            assert!(endings.contains_key(ending), "no request ended {ending}: {endings:?}");
+        }
     }
 }

@@ -11,7 +11,7 @@ use crate::paper::chaos::{calm, chaos};
 #[test]
 fn the_properties_hold_over_random_schedules_and_all_nodes_converge() {
     let mut sometimes = Sometimes::default();
-    for seed in 0..60 {
+    for seed in synod_skip::seeds(60) {
         let mut cluster = chaos(seed, 6000, Sound);
         assert_eq!(cluster.violation, None, "seed {seed}");
         calm(&mut cluster);
@@ -24,16 +24,18 @@ fn the_properties_hold_over_random_schedules_and_all_nodes_converge() {
         cluster.assert_sound();
         sometimes.merge(&cluster.sometimes);
     }
-    for point in [
-        "DIFF",
-        "TRUNC",
-        "SNAP",
-        "snapshot installed",
-        "an epoch was accepted of another",
-        "uncommitted entries replaced",
-        "a leader gives up",
-        "leader elected",
-    ] {
-        assert!(sometimes.count(point) > 0, "never: {point}");
+    if synod_skip::has_all_seeds() {
+        for point in [
+            "DIFF",
+            "TRUNC",
+            "SNAP",
+            "snapshot installed",
+            "an epoch was accepted of another",
+            "uncommitted entries replaced",
+            "a leader gives up",
+            "leader elected",
+        ] {
+            assert!(sometimes.count(point) > 0, "never: {point}");
+        }
     }
 }

@@ -20,9 +20,12 @@ fn plan(seed: u64) -> Plan {
 
 #[test]
 fn nothing_acknowledged_is_lost_and_all_damage_heals() {
-    let summary = Swarm::new(0..48).run(|seed| run(plan(seed), Without::default()).report);
+    let summary =
+        Swarm::new(synod_skip::seeds(48)).run(|seed| run(plan(seed), Without::default()).report);
     assert!(summary.failures.is_empty(), "{summary}");
-    assert_eq!(summary.missed(POINTS), [""; 0]);
+    if synod_skip::has_all_seeds() {
+        assert_eq!(summary.missed(POINTS), [""; 0]);
+    }
 }
 
 #[test]

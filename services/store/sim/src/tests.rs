@@ -23,12 +23,14 @@ fn plan(seed: u64) -> Plan {
 #[test]
 fn reads_are_regular_and_nothing_is_lost_whatever_the_faults() {
     let mut sometimes = Sometimes::default();
-    for seed in 0..200 {
+    for seed in synod_skip::seeds(200) {
         let report = run(plan(seed), Without::default()).report;
         assert!(report.verdict.is_sound(), "{report}");
         sometimes.merge(&report.sometimes);
     }
-    POINTS.iter().for_each(|point| assert!(sometimes.count(point) > 0, "never: {point}"));
+    if synod_skip::has_all_seeds() {
+        POINTS.iter().for_each(|point| assert!(sometimes.count(point) > 0, "never: {point}"));
+    }
     assert_eq!(run(plan(1), Without::default()).report, run(plan(1), Without::default()).report);
 }
 

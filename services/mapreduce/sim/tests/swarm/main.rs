@@ -45,9 +45,11 @@ fn a_run_without_draws_ends_and_is_sound() {
 
 #[test]
 fn no_record_is_lost_or_duplicated_and_every_point_is_reached() {
-    let summary = Swarm::new(0..1_000).run(|seed| run_sound(plan(seed)).report);
+    let summary = Swarm::new(synod_skip::seeds(1_000)).run(|seed| run_sound(plan(seed)).report);
     assert_eq!(summary.worst(), Kind::Ok, "{summary}");
-    assert_eq!(summary.missed(POINTS), [""; 0], "{summary}");
+    if synod_skip::has_all_seeds() {
+        assert_eq!(summary.missed(POINTS), [""; 0], "{summary}");
+    }
 }
 
 #[test]
@@ -84,9 +86,11 @@ fn cluster_plan(seed: u64) -> Plan {
 #[test]
 fn jobs_on_a_cluster_survive_leader_changes_dead_workers_and_cut_links() {
     let run = |seed| cluster::run(cluster_plan(seed), Without::default()).report;
-    let summary = Swarm::new(0..100).run(run);
+    let summary = Swarm::new(synod_skip::seeds(100)).run(run);
     assert_eq!(summary.worst(), Kind::Ok, "{summary}");
-    assert_eq!(summary.missed(cluster::POINTS), [""; 0], "{summary}");
+    if synod_skip::has_all_seeds() {
+        assert_eq!(summary.missed(cluster::POINTS), [""; 0], "{summary}");
+    }
     assert!(run(7) == run(7));
 }
 

@@ -12,13 +12,15 @@ fn plan(seed: u64) -> Plan {
 #[test]
 fn runs_under_faults_are_sound_and_reach_every_point() {
     let mut reached = Sometimes::default();
-    for seed in 0..48 {
+    for seed in synod_skip::seeds(48) {
         let report = run(plan(seed), Without::default()).report;
         assert!(report.verdict.is_sound(), "{report}");
         reached.merge(&report.sometimes);
     }
-    for point in POINTS {
-        assert!(reached.count(point) > 0, "no run reached: {point}");
+    if synod_skip::has_all_seeds() {
+        for point in POINTS {
+            assert!(reached.count(point) > 0, "no run reached: {point}");
+        }
     }
 }
 

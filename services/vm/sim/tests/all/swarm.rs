@@ -41,11 +41,13 @@ fn a_run_without_draws_ends_and_is_sound() {
 
 #[test]
 fn clients_notice_no_fault_and_every_point_is_reached() {
-    let summary = Swarm::new(0..1_000).run(|seed| run_sound(plan(seed)).report);
+    let summary = Swarm::new(synod_skip::seeds(1_000)).run(|seed| run_sound(plan(seed)).report);
     assert_eq!(summary.worst(), Kind::Ok, "{summary}");
-    assert_eq!(summary.missed(POINTS), [""; 0], "{summary}");
-    for excuse in ["guest never started", "no spare left for a relay"] {
-        assert!(summary.sometimes.count(excuse) < summary.runs / 100, "{summary}");
+    if synod_skip::has_all_seeds() {
+        assert_eq!(summary.missed(POINTS), [""; 0], "{summary}");
+        for excuse in ["guest never started", "no spare left for a relay"] {
+            assert!(summary.sometimes.count(excuse) < summary.runs / 100, "{summary}");
+        }
     }
 }
 

@@ -21,9 +21,11 @@ fn found(runs: &Runs) -> Option<Report> {
 
 pub(crate) fn are_sound_and_reach_the_points(engine: &str) {
     let runs = runs(engine);
-    let summary = Swarm::new(0..200).run(|seed| runs.run(seed));
+    let summary = Swarm::new(synod_skip::seeds(200)).run(|seed| runs.run(seed));
     assert!(summary.failures.is_empty(), "{summary}");
-    assert_eq!(summary.missed(&runs.of.points()), [""; 0]);
+    if synod_skip::has_all_seeds() {
+        assert_eq!(summary.missed(&runs.of.points()), [""; 0]);
+    }
 }
 
 pub(crate) fn repeat_to_the_byte(engine: &str) {
@@ -76,7 +78,7 @@ pub(crate) fn find_a_lying_disk(engine: &str) {
 
 /// Nodes restart with the commit index known to their previous incarnation, as servers do.
 pub(crate) fn may_resume_from_the_previous_applied_index<L: Wired<Rules = Without>>() {
-    for seed in 0..60 {
+    for seed in synod_skip::seeds(60) {
         let mix = [Mix::CRASHY, Mix::SLOW_DISKS, Mix::DEFAULT][seed as usize % 3].clone();
         let marks = Marks {
             of: |log: &L| log.status().commit.0,
