@@ -57,6 +57,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("apps/synod", &["apps/console", "apps/lab", "apps/lab-systems", "apps/host", "apps/ops"]),
     ("sdk", LIBRARIES),
     ("sdk/shapes", &[]),
+    ("apps/synod", &["apps/simulations"]),
     ("xtask", &[]),
 ];
 
@@ -168,6 +169,7 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
         for dependency in &package.dependencies {
             match &dependency.home {
                 Some(to) if is_service_exception(home, to) => {}
+                Some(_) if enables(repository, home, "deprecated", &dependency.name) => {}
                 Some(to) if allows(SERVICE_FREE, home) && allows(SERVICES, to) => {
                     report(format!(
                         "depends on {to}, but its layer names no service; let the service declare \
@@ -198,11 +200,17 @@ pub fn check(repository: &Repository) -> Vec<Finding> {
 
 /// Whether the feature `kit` of the service's crate in `home` enables this optional dependency.
 fn is_for_kit(repository: &Repository, home: &str, dependency: &str) -> bool {
-    let manifest = repository.files.get(&format!("{home}/Cargo.toml"));
-    let feature = manifest.and_then(|text| text.split_once("\nkit = [")?.1.split(']').next());
     matches("services/*/*", home)
         && !is_pure(repository, home)
-        && feature.is_some_and(|list| list.contains(&format!("\"dep:{dependency}\"")))
+        && enables(repository, home, "kit", dependency)
+}
+
+/// Whether a feature of the crate in `home` enables this optional dependency.
+fn enables(repository: &Repository, home: &str, feature: &str, dependency: &str) -> bool {
+    let manifest = repository.files.get(&format!("{home}/Cargo.toml"));
+    let start = format!("\n{feature} = [");
+    let list = manifest.and_then(|text| text.split_once(&start)?.1.split(']').next());
+    list.is_some_and(|list| list.contains(&format!("\"dep:{dependency}\"")))
 }
 
 fn is_service_exception(home: &str, to: &str) -> bool {

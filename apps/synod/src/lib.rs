@@ -20,14 +20,7 @@ pub use synod_engines as engines;
 #[cfg(feature = "tools")]
 pub use synod_network as network;
 #[cfg(feature = "tools")]
-pub use {synod_harness::compare, synod_kv_sim::lab_tests};
-
-/// Seeded simulations, and the key-value store in them.
-#[cfg(feature = "tools")]
-pub mod sim {
-    pub use synod_harness::sim::*;
-    pub use synod_kv_sim::{Clients, Cluster, cluster, subject};
-}
+pub use synod_simulations::{compare, lab_tests, sim};
 
 use std::ffi::OsString;
 use std::process::ExitCode;

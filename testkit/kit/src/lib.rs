@@ -11,6 +11,8 @@
 
 pub mod bench;
 pub mod command;
+#[cfg(feature = "deprecated")]
+mod deprecated;
 pub mod torture;
 
 use synod_check::foreign::Foreign;

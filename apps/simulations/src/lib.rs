@@ -1,6 +1,7 @@
 //! Deprecated: the harness is now `synod-harness`, and each service declares its own simulations.
 //!
-//! The types here bind the harness to the services that this package had.
+//! The types here bind the harness to the services that this package had. The package is not in
+//! `compat/`, because the library of `synod` re-exports its modules.
 
 pub mod report;
 pub mod sim;
