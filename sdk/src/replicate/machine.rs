@@ -151,7 +151,15 @@ impl StateMachine for Machine {
 
     fn chunks(frozen: &Self) -> impl Iterator<Item = Bytes> {
         let sessions = frozen.sessions.by_id.clone().into_iter().collect();
-        let snapshot = Snapshot::Version1 { sessions, service: frozen.service.save() };
+        let service = frozen.service.save();
+
+        // Some types can be encoded but not decoded. Such a snapshot would replace the log, and no
+        // node could restart. The runtime treats the panic as a failed snapshot, and keeps the log.
+        if let Err(error) = frozen.service.load(&service) {
+            panic!("the state cannot be read from its own snapshot: {error}");
+        }
+
+        let snapshot = Snapshot::Version1 { sessions, service };
         let mut rest = encode(&snapshot);
         std::iter::from_fn(move || {
             (!rest.is_empty()).then(|| rest.split_to(rest.len().min(CHUNK_BYTES)))

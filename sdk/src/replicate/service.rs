@@ -12,9 +12,12 @@ use synod_codec::{Malformed, decode};
 /// A snapshot clones the state and then serializes the clone. Commands wait during the clone, so a
 /// large state should use persistent collections, such as those of the crate `imbl`.
 ///
-/// All types are encoded with postcard, which stores no names: serde's `flatten`, `tag` and
-/// `untagged` do not work. To change a stored type, add a variant at the end of an enum, and use it
-/// only after all nodes are upgraded. A node stops at a committed command that it cannot decode.
+/// All types are encoded with postcard, which stores no names. `serde_json::Value` and serde's
+/// `flatten`, `tag`, `untagged` and `skip_serializing_if` do not work. A snapshot that cannot be
+/// decoded is discarded, so the log grows until writes are refused.
+///
+/// To change a stored type, add a variant at the end of an enum, and use it only after all nodes
+/// are upgraded. A node stops at a committed command that it cannot decode.
 pub trait Service: Clone + Default + Serialize + DeserializeOwned + Send + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned;

@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// Timeout of anything that must succeed, on a machine that may stall.
-const TIMEOUT: Duration = Duration::from_secs(240);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(240);
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Ledger(pub(crate) Vec<u64>);
@@ -55,7 +55,7 @@ pub(crate) struct Group {
 }
 
 /// An address on a random loopback IP, so that no other test takes its port during a restart.
-fn free_address() -> String {
+pub(crate) fn free_address() -> String {
     let [a, b, ..] = synod_io::random::u64().to_le_bytes();
     let ip = if cfg!(target_os = "linux") { [127, a, b, 2] } else { [127, 0, 0, 1] };
     let socket = TcpSocket::new_v4().unwrap();

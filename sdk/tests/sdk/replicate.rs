@@ -5,12 +5,13 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use synod_sdk::replicate::{Client, Config, Log, Node};
+use serde::{Deserialize, Serialize};
+use synod_sdk::replicate::{Client, Config, Log, Node, Service};
 use synod_sdk::{Cluster, Error, ErrorKind};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::group::Command::{Push, Repeat};
-use crate::group::{Group, Ledger, Proxy, client, until};
+use crate::group::{Group, Ledger, Proxy, TIMEOUT, client, free_address, until};
 use crate::sim::Forgetful;
 
 async fn survives_crashes_under_load(log: Log) {
@@ -171,6 +172,43 @@ async fn invalid_requests_leave_the_node_running() {
     let too_large = ledger.write(Repeat("x".into(), 8 << 20)).await.unwrap_err();
     assert_eq!(too_large.kind(), ErrorKind::Failed);
     assert_eq!(ledger.write(Push(1)).await.unwrap(), "0");
+}
+
+/// A state that can be decoded only while it is empty.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Documents(Vec<serde_json::Value>);
+
+impl Service for Documents {
+    type Command = u64;
+    type Response = ();
+    type Query = ();
+    type Answer = usize;
+
+    fn apply(&mut self, number: u64) {
+        self.0.push(number.into());
+    }
+
+    fn read(&self, (): ()) -> usize {
+        self.0.len()
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_that_cannot_be_decoded_does_not_replace_the_log() {
+    let address = free_address();
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = Config::new("documents", 1, [(1, &address)], dir.path().join("1"));
+    config.snapshot_every = 5;
+    let node = Node::start::<Documents>(&config).unwrap();
+    let cluster = Cluster::new([address]).with_timeout(TIMEOUT);
+    let documents = Client::<Documents>::new("documents", &cluster);
+    for number in 0..100 {
+        documents.write(number).await.unwrap();
+    }
+    node.shutdown().await.unwrap();
+
+    let _node = Node::start::<Documents>(&config).unwrap();
+    assert_eq!(documents.read(()).await.unwrap(), 100);
 }
 
 #[test]
