@@ -16,7 +16,7 @@
 
 use std::sync::Arc;
 
-use synod_cache_client::reply;
+use synod_cache_client::{Outcome, reply};
 
 use crate::{Bytes, Cluster, Error, ErrorKind};
 
@@ -67,7 +67,8 @@ impl Client {
     /// Runs a command, which is never sent twice.
     ///
     /// # Errors
-    /// If the reply is missing or an error. A script keeps the writes that it made before it failed.
+    /// If the reply is missing or an error. A script keeps the writes that it made before it failed,
+    /// so its outcome is then [unknown](ErrorKind::Unknown).
     pub async fn call(&self, command: &[impl AsRef<[u8]>]) -> Result<Reply, Error> {
         let words: Vec<&[u8]> = command.iter().map(AsRef::as_ref).collect();
         let Some(first) = words.first() else {
@@ -79,7 +80,16 @@ impl Client {
             return Err(Error::new(ErrorKind::Refused, reason));
         }
 
-        let encoded = self.0.call(&words).await.map_err(Error::of_request)?;
+        let is_script =
+            first.eq_ignore_ascii_case(b"EVAL") || first.eq_ignore_ascii_case(b"EVALSHA");
+        let encoded = self.0.call(&words).await.map_err(|mut error| {
+            // NOSCRIPT is the protocol's code for a script that was not found, and so did not run.
+            let may_have_written = is_script && !error.reason.starts_with("NOSCRIPT");
+            if may_have_written && error.outcome == Outcome::Refused {
+                error.outcome = Outcome::Unknown;
+            }
+            Error::of_request(error)
+        })?;
         Ok(decode(&encoded))
     }
 }
