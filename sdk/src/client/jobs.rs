@@ -77,12 +77,12 @@ impl Client {
     pub fn run(&self, spec: Spec, mut on_progress: impl FnMut(&Status)) -> Result<Status, Error> {
         // A cluster that is unreachable from the start has certainly not begun the job.
         self.0.workers().map_err(failure)?;
-        self.0.run(spec, &mut on_progress).map_err(failure_while_running)
+        follow(&mut on_progress, |watch| self.0.run(spec, watch))
     }
 
     /// Continues a failed job, or waits for a running one.
     pub fn resume(&self, id: &str, mut on_progress: impl FnMut(&Status)) -> Result<Status, Error> {
-        self.0.resume(id, &mut on_progress).map_err(failure_while_running)
+        follow(&mut on_progress, |watch| self.0.resume(id, watch))
     }
 
     /// The status of a job, if it exists.
@@ -99,6 +99,23 @@ impl Client {
     pub fn cancel(&self, id: &str) -> Result<(), Error> {
         self.0.cancel(id).map_err(failure)
     }
+}
+
+/// Makes a call that waits for a job, and passes its progress on.
+fn follow(
+    on_progress: &mut dyn FnMut(&Status),
+    call: impl FnOnce(&mut dyn FnMut(&Status)) -> Result<Status, ClusterError>,
+) -> Result<Status, Error> {
+    let mut has_begun = false;
+    let result = call(&mut |status: &Status| {
+        has_begun = true;
+        on_progress(status);
+    });
+    result.map_err(|error| match error {
+        // The job continues if a request for its progress is refused, for example for a revoked token.
+        ClusterError::Request(error) if has_begun => Error::new(ErrorKind::Unknown, error),
+        error => failure_while_running(error),
+    })
 }
 
 fn failure(error: ClusterError) -> Error {
