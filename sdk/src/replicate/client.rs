@@ -49,7 +49,8 @@ impl<S> Clone for Client<S> {
 
 impl<S: Service> Client<S> {
     /// A client of the group `name`, which connects on first use. It tries another node if one is
-    /// silent for a quarter of the cluster's timeout.
+    /// silent for a quarter of the cluster's timeout. It does not discover members, so at least one
+    /// of the cluster's addresses must remain that of a running member.
     #[must_use]
     pub fn new(name: &str, cluster: &Cluster) -> Self {
         let shared = Shared {

@@ -35,7 +35,7 @@ pub struct Config {
     /// The log. It is the same on all nodes, and cannot be changed later. Default: Raft.
     pub log: Log,
     /// Minimum time for which a node waits for a silent leader. The default of 1 s tolerates short
-    /// pauses of the disk and the network.
+    /// pauses of the disk and the network. It must be at least 100 ms.
     pub leader_timeout_ms: u64,
     /// Number of log entries after which a snapshot is due. A log that is large in bytes causes one
     /// earlier. The default of 100,000 bounds the commands that a restart applies.

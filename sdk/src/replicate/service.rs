@@ -32,7 +32,8 @@ pub trait Service: Clone + Default + Serialize + DeserializeOwned + Send + 'stat
     /// random number or order of a `HashMap`. A panic stops every node.
     fn apply(&mut self, command: Self::Command) -> Self::Response;
 
-    /// Answers a query.
+    /// Answers a query. A panic stops the leader, and the client then repeats the query at the next
+    /// leader, until no majority is left.
     fn read(&self, query: Self::Query) -> Self::Answer;
 }
 
