@@ -36,7 +36,7 @@ const STATEFUL: [&str; 12] = [
     "WATCH",
 ];
 
-/// A client of the cache. Concurrent calls use separate connections.
+/// A client of the cache. It keeps as many connections as it has had concurrent calls.
 #[derive(Clone)]
 pub struct Client(Arc<synod_cache_client::Client>);
 

@@ -105,7 +105,7 @@ impl Connections {
                 "a replicated service takes a client certificate, and no password or token";
             return Err(Error::new(Outcome::Refused, "", reason));
         }
-        let greeting = within(CONNECT_TIMEOUT, deadline, async {
+        let greeting = within(CONNECT_TIMEOUT.min(self.reply_timeout), deadline, async {
             let mut connection = Connection::new(self.connector.connect(address).await?);
             let welcome = exchange(&mut connection, &framed(&self.hello)).await?;
             Ok((connection, welcome))

@@ -3,6 +3,8 @@
 //! The types and limits here are part of the stored format. Nodes with different limits would drop
 //! different sessions, and then apply different commands.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use bytes::Bytes;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -128,7 +130,8 @@ impl Clone for Machine {
 impl StateMachine for Machine {
     type Response = Applied;
     type Query = Bytes;
-    type Answer = Result<Bytes, Malformed>;
+    /// Absent if the service panicked.
+    type Answer = Option<Result<Bytes, Malformed>>;
     type Frozen = Self;
 
     fn apply(&mut self, index: Index, entry: &[u8]) -> Applied {
@@ -142,7 +145,9 @@ impl StateMachine for Machine {
     }
 
     fn read(&self, query: &Bytes) -> Self::Answer {
-        self.service.read_encoded(query)
+        // A query changes nothing, so the node can continue. If it stopped, the client would repeat
+        // the query at each new leader, until no majority is left.
+        catch_unwind(AssertUnwindSafe(|| self.service.read_encoded(query))).ok()
     }
 
     fn freeze(&self) -> Self {

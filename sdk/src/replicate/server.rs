@@ -96,7 +96,9 @@ impl Server {
                 self.result(outcome).map(Reply::Applied)
             }
             Request::Read(query) => {
-                let answer = self.result(self.handle.query(query).await)?.map_err(malformed)?;
+                let answer = self.result(self.handle.query(query).await)?;
+                let panicked = || Declined::Refused("the service panicked on this query".into());
+                let answer = answer.ok_or_else(panicked)?.map_err(malformed)?;
                 Ok(Reply::Answer((answer.len() <= MAX_RESULT_BYTES).then_some(answer)))
             }
             Request::Change(change) => {

@@ -32,8 +32,7 @@ pub trait Service: Clone + Default + Serialize + DeserializeOwned + Send + 'stat
     /// random number or order of a `HashMap`. A panic stops every node.
     fn apply(&mut self, command: Self::Command) -> Self::Response;
 
-    /// Answers a query. A panic stops the leader, and the client then repeats the query at the next
-    /// leader, until no majority is left.
+    /// Answers a query. If it panics, the query is refused.
     fn read(&self, query: Self::Query) -> Self::Answer;
 }
 

@@ -189,8 +189,23 @@ impl Service for Documents {
     }
 
     fn read(&self, (): ()) -> usize {
+        assert!(!self.0.is_empty(), "an injected bug");
         self.0.len()
     }
+}
+
+#[tokio::test]
+async fn a_query_that_panics_is_refused_and_the_node_continues() {
+    let address = free_address();
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::new("documents", 1, [(1, &address)], dir.path().join("1"));
+    let _node = Node::start::<Documents>(&config).unwrap();
+    let cluster = Cluster::new([address]).with_timeout(TIMEOUT);
+    let documents = Client::<Documents>::new("documents", &cluster);
+
+    assert_eq!(documents.read(()).await.unwrap_err().kind(), ErrorKind::Refused);
+    documents.write(7).await.unwrap();
+    assert_eq!(documents.read(()).await.unwrap(), 1);
 }
 
 #[tokio::test]
