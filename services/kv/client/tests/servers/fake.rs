@@ -448,7 +448,7 @@ pub(crate) const NEVER: Duration = Duration::from_secs(3_600);
 
 /// Awaits a call that must end without waiting for its timeout of [`NEVER`].
 pub(crate) async fn promptly<T>(call: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), call).await.expect("the call waits for a timeout")
+    timeout(Duration::from_secs(60), call).await.expect("the call waits for a timeout")
 }
 
 /// Waits until `condition` holds; fails the test if it never does.
