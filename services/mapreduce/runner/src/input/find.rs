@@ -115,10 +115,12 @@ fn regular_file(path: &Path) -> io::Result<PathBuf> {
              file first",
         ));
     }
+    // `/dev/shm` holds ordinary files.
+    let is_device = path.starts_with("/dev") && !path.starts_with("/dev/shm");
     match (path.parent(), path.file_name()) {
         // A link keeps its own name, because mappers identify their inputs by name. Links such as
         // `/dev/stdin` are resolved, because they mean another file in a worker.
-        (Some(folder), Some(name)) if !path.starts_with("/dev") && !path.starts_with("/proc") => {
+        (Some(folder), Some(name)) if !is_device && !path.starts_with("/proc") => {
             Ok(fs::canonicalize(folder)?.join(name))
         }
         _ => fs::canonicalize(path),
