@@ -82,7 +82,5 @@ fn options(file: &Node) -> Options {
             [client, peer].map(|address| vec![format!("{scheme}://{address}")]);
         (NodeId(*id), MemberInfo { name: format!("node{id}"), peer_urls, client_urls })
     };
-    let mut options = Options::default();
-    options.members = file.nodes.iter().map(describe).collect();
-    options
+    Options { members: file.nodes.iter().map(describe).collect(), ..Options::default() }
 }
