@@ -340,7 +340,7 @@ impl Relay {
         }
     }
 
-    fn on_command(&mut self, command: Command, mut connection: Connection) {
+    fn on_command(&mut self, command: Command, connection: Connection) {
         let report = self.report();
         let reply = match command {
             Command::Attach => return self.console.attach(connection, Ok(report)),
@@ -350,7 +350,7 @@ impl Relay {
             }
             _ => self.mesh.command(&mut self.driver, command).map(|_| report),
         };
-        tokio::spawn(async move { connection.writer.send(&reply).await });
+        connection.answer(&reply);
     }
 
     fn report(&self) -> Report {

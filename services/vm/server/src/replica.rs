@@ -246,9 +246,10 @@ impl Replica {
             self.round();
         }
         match self.mesh.handle(&mut self.driver, event) {
-            Some((Hello::Command(command), mut connection)) => {
-                let reply = self.mesh.command(&mut self.driver, command);
-                tokio::spawn(async move { connection.writer.send(&reply).await });
+            Some((Hello::Command(command), connection)) => {
+                // The answer must leave before the command does: a backup that takes over kills
+                // this process.
+                connection.answer(&self.mesh.command(&mut self.driver, command));
             }
             Some((hello, connection)) => {
                 tokio::spawn(boot::welcome(self.context.clone(), hello, connection));

@@ -242,6 +242,14 @@ impl Connection {
     pub(crate) async fn greet(&mut self, key: u128, hello: Hello) -> io::Result<()> {
         self.writer.send(&(key, hello)).await
     }
+
+    /// Sends a last value. It reaches the socket before this returns, if the socket has room.
+    pub(crate) fn answer(self, value: &impl Serialize) {
+        let (mut outlet, mut drain) = Outlet::new(self.writer.0);
+        put(value, &mut outlet.batch);
+        outlet.flush();
+        tokio::spawn(async move { drain.write().await });
+    }
 }
 
 /// The address of another port on the same host. An IPv6 zone is kept.
@@ -342,6 +350,19 @@ impl Link {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn an_answer_is_sent_without_another_turn_of_the_runtime() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let caller = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
+        stream.writable().await.unwrap();
+        Connection::new(stream).unwrap().answer(&7_u64);
+
+        // This read blocks the runtime's only thread.
+        caller.set_read_timeout(Some(TIMEOUT)).unwrap();
+        assert!(caller.peek(&mut [0; 1]).unwrap() > 0);
+    }
 
     #[test]
     fn a_value_of_many_frames_comes_back_unless_it_is_beyond_the_bound() {
