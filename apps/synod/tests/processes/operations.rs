@@ -103,22 +103,36 @@ impl Scenario {
         let clients = Clients::connect(&self.site).await;
         let ring =
             async |site: &Site| site.json("store status --wait").await["ring"]["next"].take();
-        let before =
-            (self.chunk_files(), self.data.placement(&clients).await, ring(&self.site).await);
+        let ring_before = ring(&self.site).await;
+        let before = self.data.placement(&clients).await;
+        let files_before = self.chunk_files();
         for node in 1..=3 {
             self.site.stop(node).await;
             self.site.doctor_finds(&[&format!("node {node}"), "restart"]).await;
             if node == 1 {
+                let held = self.data.placement(&clients).await;
                 // An unplanned absence of this length would have started repairs.
                 tokio::time::sleep(SILENCE * 3 / 2).await;
+                let later = self.data.placement(&clients).await;
+                let mut chunks = held.values().flatten().zip(later.values().flatten());
+                let is_kept = chunks.all(|(held, later)| !held.contains(&node) || held == later);
+                assert!(is_kept, "a planned restart began repairs: {held:?} became {later:?}");
             }
             self.site.cluster.run(node);
             self.site.cluster.ready().await;
             self.site.doctor_finds_nothing().await;
         }
-        let after =
-            (self.chunk_files(), self.data.placement(&clients).await, ring(&self.site).await);
-        assert_eq!(before, after, "a planned restart moved data");
+        assert_eq!(ring_before, ring(&self.site).await, "a planned restart moved rows");
+
+        // New chunks are placed at random, and may move for balance at any time. No other move is allowed.
+        eventually(async || {
+            let after = self.data.placement(&clients).await;
+            let is_same = after == before && self.chunk_files().is_subset(&files_before);
+            ensure(is_same || Data::imbalance(&after) < Data::imbalance(&before), || {
+                format!("a planned restart moved chunks: {before:?} became {after:?}")
+            })
+        })
+        .await;
     }
 
     async fn add_node(&mut self) -> usize {

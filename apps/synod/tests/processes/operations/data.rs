@@ -271,6 +271,16 @@ impl Data {
         placement
     }
 
+    /// The sum of the squares of each node's bytes. Every move for balance lowers it.
+    pub(crate) fn imbalance(placement: &BTreeMap<String, Vec<BTreeSet<usize>>>) -> usize {
+        let lengths = [CHUNK_BYTES as usize, FILE_BYTES - CHUNK_BYTES as usize];
+        let mut used = BTreeMap::<usize, usize>::new();
+        for (holders, length) in placement.values().flat_map(|chunks| chunks.iter().zip(lengths)) {
+            holders.iter().for_each(|node| *used.entry(*node).or_default() += length);
+        }
+        used.values().map(|bytes| bytes * bytes).sum()
+    }
+
     /// Finds the data that has no copy outside `nodes`.
     pub(crate) async fn held_only_by(&self, site: &Site, nodes: &[usize]) -> Losses {
         let mut losses = Losses::default();
