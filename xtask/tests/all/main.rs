@@ -1,5 +1,6 @@
 //! Runs all checks on the repository.
 
+mod levels;
 mod lines;
 mod site;
 
