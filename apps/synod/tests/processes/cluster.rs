@@ -195,7 +195,8 @@ impl Cluster {
 
     /// Starts a node.
     pub(crate) fn run(&mut self, node: usize) {
-        self.run_program(node, Path::new(env!("CARGO_BIN_EXE_synod")));
+        let program = std::env::var("SYNOD_TEST_PROGRAM");
+        self.run_program(node, program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_synod")).as_ref());
     }
 
     /// Starts a node with another program than the one under test.
