@@ -96,7 +96,7 @@ where
     }
 
     /// Allows the workload to wipe nodes: see [`Wipe`]. A wiped node restarts with the
-    /// configuration that `newborn` returns. Without this, [`Outside::wipe`] does nothing.
+    /// configuration that `newborn` returns. Without this, [`crate::Outside::wipe`] does nothing.
     #[must_use]
     pub fn with_wipes(mut self, newborn: Newborn<E::Config>) -> Self {
         self.typed.newborn = Some(newborn);

@@ -23,7 +23,7 @@ use crate::world::World;
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct InFlight<E: Engine> {
-    /// The message's number in the [journal](Entry).
+    /// The message's number in the [journal](crate::Entry).
     pub id: u64,
     /// The sender.
     pub from: NodeId,
