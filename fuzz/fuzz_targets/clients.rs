@@ -31,6 +31,7 @@ fuzz_target!(|frames: Vec<(u8, Vec<u8>)>| {
                 apply(&mut store, index, &command);
             }
             Ask::Read(query) | Ask::Stale { query, .. } => drop(store.read(&query)),
+            Ask::Evaluate { read, .. } => drop(store.evaluate(&read)),
             Ask::Operate(_) | Ask::Watch(_) | Ask::Cancel | Ask::Status | Ask::Services => {}
         }
     }
