@@ -5,11 +5,12 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cluster::{Ran, run, synod, three_ports, until};
+use crate::signals;
 
 /// A folder, and a group that no other test uses.
 struct Place {
@@ -206,11 +207,11 @@ async fn a_receiver_that_answers_after_another_has_finished_is_served() {
     assert_eq!(run(&mut place.command(&["send", "file", "--receivers", "2"])).code, Some(0));
     place.write("next", 10);
     let slow = Pid::from_child(&receivers[1]);
-    kill_process(slow, Signal::STOP).unwrap();
+    signals::send(slow, Signal::STOP).unwrap();
     let mut sender = place.command(&["send", "next"]).stdout(Stdio::null()).spawn().unwrap();
     until("the first receiver has the file", async || place.read("a/next")).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
-    kill_process(slow, Signal::CONT).unwrap();
+    signals::send(slow, Signal::CONT).unwrap();
     let code = sender.wait().unwrap().code();
     for receiver in &mut receivers {
         receiver.kill().unwrap();

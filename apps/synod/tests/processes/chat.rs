@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::cluster::{Ran, run, synod, three_ports, until};
+use crate::signals;
 
 /// A delay of 0.2 s and three tenths of all datagrams lost.
 const BAD: [&str; 2] = ["0.2", "0.3"];
@@ -108,7 +109,7 @@ impl Talk {
 
     fn signal(&self, process: usize, signal: Signal) {
         let (child, _) = self.running[process].as_ref().unwrap();
-        kill_process(Pid::from_child(child), signal).unwrap();
+        signals::send(Pid::from_child(child), signal).unwrap();
     }
 
     /// Closes the input of a process and returns its report.

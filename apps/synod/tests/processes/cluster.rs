@@ -7,13 +7,14 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use synod::engines::EngineName;
 use synod_cluster::{config, ports};
 use synod_consensus::Role;
 use synod_kv_client::{Clerk, NodeReport, Options, Reads, status_of};
 use tempfile::TempDir;
 
+use crate::signals;
 use synod::network::Network;
 
 /// Longest wait for anything; far beyond what any of it takes.
@@ -255,7 +256,7 @@ impl Cluster {
 
     pub(crate) fn signal(&self, node: usize, signal: Signal) {
         let pid = Pid::from_raw(self.pid(node) as i32).unwrap();
-        kill_process(pid, signal).unwrap();
+        signals::send(pid, signal).unwrap();
     }
 
     /// kill -9.

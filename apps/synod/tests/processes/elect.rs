@@ -15,6 +15,7 @@ use synod::network::{LinkState, Network};
 use tempfile::TempDir;
 
 use crate::cluster::{run, synod, three_ports, until};
+use crate::signals;
 
 const NODES: usize = 5;
 
@@ -153,7 +154,7 @@ impl Nodes {
     }
 
     fn signal(&self, node: usize, signal: Signal) {
-        kill_process(Pid::from_child(&self.running[&node]), signal).unwrap();
+        signals::send(Pid::from_child(&self.running[&node]), signal).unwrap();
     }
 
     /// Cuts `part` off from the other nodes. An empty `part` heals the network.
@@ -254,9 +255,11 @@ async fn the_command_of_a_leader_that_is_killed_stopped_or_cut_off_ends_before_t
 async fn a_paused_command_has_a_lower_epoch_than_its_successor() {
     let nodes = Nodes::start("raft");
     let (old, sleeper, [watchdog, command]) = nodes.tenure(0).await;
-    nodes.signal(sleeper, Signal::STOP);
-    kill_process(watchdog, Signal::STOP).unwrap();
+    // The node and the watchdog react to each other's silence, so all get the signal before any wait.
     kill_process_group(command, Signal::STOP).unwrap();
+    kill_process(watchdog, Signal::STOP).unwrap();
+    nodes.signal(sleeper, Signal::STOP);
+    signals::send(watchdog, Signal::STOP).unwrap();
     let others: Vec<_> = (1..=NODES).filter(|node| *node != sleeper).collect();
     let (new, _) = nodes.active(&others, old).await;
 
@@ -383,7 +386,7 @@ async fn a_watchdog_that_is_killed_or_stands_still_takes_the_whole_command_along
     let (epoch, _, [watchdog, _]) = nodes.tenure(last).await;
     kill_process(watchdog, Signal::KILL).unwrap();
     let (epoch, leader, [watchdog, _]) = nodes.tenure(epoch).await;
-    kill_process(watchdog, Signal::STOP).unwrap();
+    signals::send(watchdog, Signal::STOP).unwrap();
     nodes.signal(leader, Signal::STOP);
     tokio::time::sleep(Duration::from_secs(2)).await;
     nodes.signal(leader, Signal::CONT);

@@ -5,10 +5,11 @@ use std::net::{SocketAddr, UdpSocket};
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 
 use crate::cluster::{Ran, run, synod};
+use crate::signals;
 
 /// A background command whose output goes to the files `out` and `err`.
 struct Running {
@@ -75,7 +76,7 @@ impl Running {
     }
 
     fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
+        signals::send(Pid::from_child(&self.child), signal).unwrap();
     }
 }
 

@@ -49,6 +49,7 @@ mod repair;
 mod sdk;
 mod secure;
 mod serving;
+mod signals;
 mod store;
 mod tasks;
 mod torture;

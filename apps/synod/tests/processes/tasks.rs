@@ -255,7 +255,7 @@ async fn many_who_read_logs_at_a_slow_agent_are_all_answered() {
     // Only the agent knows that there is no such log.
     let is_answered = || get(&cluster.https[0], &path).starts_with("HTTP/1.1 404");
     until("a hundred at once are answered", async || {
-        kill_process(pid, Signal::STOP).unwrap();
+        crate::signals::send(pid, Signal::STOP).unwrap();
         std::thread::scope(|scope| {
             let asked: Vec<_> = (0..100).map(|_| scope.spawn(is_answered)).collect();
             std::thread::sleep(Duration::from_millis(300));

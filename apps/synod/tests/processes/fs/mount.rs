@@ -14,9 +14,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 
 use crate::cluster::{AMPLE, Cluster, run, until};
+use crate::signals;
 
 /// Set in the process that runs one test alone.
 const IS_ALONE: &str = "SYNOD_TEST_IS_ALONE";
@@ -97,7 +98,7 @@ impl Mount {
     }
 
     fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.process), signal).unwrap();
+        signals::send(Pid::from_child(&self.process), signal).unwrap();
     }
 
     /// Waits until the process has ended and the directory is unmounted. Returns the exit code.

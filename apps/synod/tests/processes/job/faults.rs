@@ -3,14 +3,14 @@
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use serde_json::Value;
 
 use super::{SPLIT, SUM, Site};
 
 fn signal(pid: u64, signal: Signal) {
     // The process may have exited already.
-    kill_process(Pid::from_raw(pid as i32).unwrap(), signal).ok();
+    crate::signals::send(Pid::from_raw(pid as i32).unwrap(), signal).ok();
 }
 
 /// Starts to count words, slowly. It does not end before there is a file `go`, so that no fault comes too late.

@@ -11,4 +11,5 @@ mod relays;
 mod released;
 mod restart;
 mod sandbox;
+mod signals;
 mod store;

@@ -16,7 +16,9 @@ fn crash(sandbox: &Sandbox) {
         Some(sandbox.ps())
             .filter(|machine| machine["pid"].is_u64() && machine["primary"].is_object())
     });
-    let processes = [&machine, &machine["primary"], &machine["backup"]];
+    // Children come first. A stopped replica gets SIGHUP when its parent dies, and could be gone
+    // before its own SIGKILL.
+    let processes = [&machine["backup"], &machine["primary"], &machine];
     for kind in [Signal::STOP, Signal::KILL] {
         processes
             .iter()

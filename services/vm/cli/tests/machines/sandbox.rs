@@ -8,13 +8,15 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use serde_json::Value;
+
+use crate::signals;
 
 pub(crate) const COUNTER: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples/counter.wasm");
 pub(crate) const GUEST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/machines/guest.wasm");
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Sandbox {
     dir: tempfile::TempDir,
@@ -53,7 +55,7 @@ pub(crate) fn wait_for<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T
 
 /// Sends a signal to a process that `ps --json` shows.
 pub(crate) fn signal(process: &Value, signal: Signal) {
-    kill_process(Pid::from_raw(process["pid"].as_i64().unwrap() as i32).unwrap(), signal).unwrap();
+    signals::send(Pid::from_raw(process["pid"].as_i64().unwrap() as i32).unwrap(), signal).unwrap();
 }
 
 impl Sandbox {
@@ -133,14 +135,15 @@ impl Sandbox {
         // A replica may start another just before it is killed.
         for _ in 0..10 {
             let machine = self.ps();
-            let pids = ["relay", "primary", "backup"].map(|role| machine[role]["pid"].as_i64());
+            // Children come first: the death of its parent would wake a stopped replica.
+            let pids = ["backup", "primary", "relay"].map(|role| machine[role]["pid"].as_i64());
             let pids: Vec<_> =
                 pids.into_iter().flatten().filter_map(|pid| Pid::from_raw(pid as i32)).collect();
             if pids.is_empty() {
                 return;
             }
             for signal in [Signal::STOP, Signal::KILL] {
-                pids.iter().for_each(|pid| kill_process(*pid, signal).unwrap_or_default());
+                pids.iter().for_each(|pid| signals::send(*pid, signal).unwrap_or_default());
             }
         }
     }

@@ -8,10 +8,11 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::sandbox::wait_for;
+use crate::signals;
 
 /// A network namespace. Dropping it kills the processes in it.
 pub(super) struct Namespace {
@@ -63,7 +64,7 @@ impl Namespace {
         let names = fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.file_name());
         let pids = names.filter_map(|name| name.to_str()?.parse().ok());
         let inside = pids.filter(|pid: &i32| self.has(pid)).filter_map(Pid::from_raw);
-        inside.filter(|pid| kill_process(*pid, signal).is_ok()).count()
+        inside.filter(|pid| signals::send(*pid, signal).is_ok()).count()
     }
 }
 
