@@ -379,10 +379,10 @@ async fn a_watchdog_that_is_killed_or_stands_still_takes_the_whole_command_along
         nodes.signal(*node, Signal::KILL);
         nodes.running.remove(node).unwrap().wait().unwrap();
     }
+    let last = nodes.written().last().map_or(0, |(epoch, _)| *epoch);
     for node in &all {
         nodes.run(*node, &wrapped);
     }
-    let last = nodes.written().last().map_or(0, |(epoch, _)| *epoch);
     let (epoch, _, [watchdog, _]) = nodes.tenure(last).await;
     kill_process(watchdog, Signal::KILL).unwrap();
     let (epoch, leader, [watchdog, _]) = nodes.tenure(epoch).await;

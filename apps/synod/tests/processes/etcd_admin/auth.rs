@@ -145,6 +145,9 @@ async fn a_member_that_restarts_without_a_majority_keeps_the_keys_closed() {
         gateway::get(members.ports[0], "/kv/a?stale").await.filter(|(code, _)| *code == 403)
     };
     until("the keys are closed", async || is_closed(&members).await).await;
+    // The member writes this file in the background, after it has closed the keys.
+    let marker = members.dir.path().join("m0.etcd/synod/auth-enabled");
+    until("the marker is written", async || marker.exists().then_some(())).await;
     members.kill();
     members.spawn("");
     members.running[1..].iter_mut().for_each(|other| other.kill().unwrap());

@@ -32,15 +32,17 @@ async fn three_members_know_each_other_restart_move_the_leader_and_shrink() {
     assert_eq!(members.synod("kv get a").out, "1\n");
 
     let leader = async || client.call(&StatusRequest {}).await.unwrap().leader;
-    let target_id = leader().await % 3 + 1;
-    let follower = members.client(target_id as usize - 1).await;
-    assert_eq!(follower.call(&MoveLeaderRequest { target_id }).await, Err(Status::NOT_LEADER));
-    members
-        .client(leader().await as usize - 1)
-        .await
-        .call(&MoveLeaderRequest { target_id })
-        .await
-        .unwrap();
+    // An election can replace the leader between any two calls. The id is 0 during the election.
+    let target_id = until("a follower refuses the move, and the leader accepts it", async || {
+        let leader_id = leader().await;
+        let target_id = leader_id % 3 + 1;
+        let source = members.client(leader_id.checked_sub(1)? as usize).await;
+        let follower = members.client(target_id as usize - 1).await;
+        let request = MoveLeaderRequest { target_id };
+        assert_eq!(follower.call(&request).await.err()?, Status::NOT_LEADER);
+        source.call(&request).await.ok().map(|_| target_id)
+    })
+    .await;
     until("the leader has moved", async || (leader().await == target_id).then_some(())).await;
 
     let id = if target_id == 3 { 2 } else { 3 };

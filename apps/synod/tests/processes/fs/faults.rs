@@ -27,11 +27,11 @@ pub(super) fn chunk_files(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
     files.filter(|file| file.extension().is_some_and(|it| it == "chunk")).collect()
 }
 
-/// Waits until the only chunk on this node's disk has these contents.
+/// Waits until a chunk on this node's disk has these contents.
 async fn on_disk(cluster: &Cluster, node: usize, contents: &[u8]) {
     let look = async || {
-        (fs::read(chunk_files(cluster, node).first()?).ok()?.get(HEADER_BYTES..)? == contents)
-            .then_some(())
+        let mut chunks = chunk_files(cluster, node).into_iter().flat_map(fs::read);
+        chunks.any(|chunk| chunk.get(HEADER_BYTES..) == Some(contents)).then_some(())
     };
     until("the copy is repaired", look).await;
 }
@@ -230,7 +230,8 @@ async fn a_vanished_disk_is_noticed_and_chunks_lost_with_it_do_not_hold_up_repai
         .await
         .unwrap();
     put(&client, "/kept", SMALL, b"kept").await.unwrap();
-    fs::remove_dir_all(cluster.path("node2/chunks")).unwrap();
+    // A removal would fail if the running node created a file meanwhile.
+    fs::rename(cluster.path("node2/chunks"), cluster.path("unmounted")).unwrap();
     until("it counts as down", async || {
         (client.health().await.ok()?.unavailable > 0).then_some(())
     })

@@ -88,7 +88,8 @@ async fn a_drained_node_can_be_stopped_and_a_dead_one_names_what_it_takes_along(
     assert!(health.out.contains("lost: /single\n"), "{health:?}");
     assert!(health.out.contains("under-replicated: /triple\n"), "{health:?}");
     let gauge = |node| counter_of(&cluster, node, "synod_fs_files_lost");
-    assert_eq!(gauge(1).or_else(|| gauge(3)), Some(1));
+    let lost = until("a leader exports the gauge", async || gauge(1).or_else(|| gauge(3))).await;
+    assert_eq!(lost, 1);
 }
 
 #[tokio::test]
