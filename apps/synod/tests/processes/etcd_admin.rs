@@ -66,11 +66,13 @@ impl Members {
             |member: usize| format!("{}://127.0.0.1:{}", self.scheme, self.ports[member] + 1);
         let all: Vec<_> =
             (0..self.ports.len()).map(|member| format!("m{member}={}", peer(member))).collect();
+        // As in etcd, a change of leader fails the writes in flight. A busy machine must not cause one.
+        let timeout = if self.ports.len() > 1 { "--election-timeout 2000" } else { "" };
         let spawn = |member: usize| {
             let (url, peer) = (self.url(member), peer(member));
             let flags = format!(
                 "--name m{member} --listen-client-urls {url} --advertise-client-urls={url} \
-                 --listen-peer-urls {peer} -initial-advertise-peer-urls {peer} {flags}"
+                 --listen-peer-urls {peer} -initial-advertise-peer-urls {peer} {timeout} {flags}"
             );
             let log = File::create(self.dir.path().join(format!("m{member}.log"))).unwrap();
             self.etcd(&flags)

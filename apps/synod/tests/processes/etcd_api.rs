@@ -59,7 +59,8 @@ impl Watch {
 #[tokio::test]
 async fn followers_of_every_engine_answer_and_share_keys_with_the_native_protocol() {
     for engine in [EngineName::Raft, EngineName::Paxos, EngineName::Zab] {
-        let mut cluster = Cluster::start_on(engine, 3, SERVICES).await;
+        let mut cluster =
+            Cluster::start_on(engine, 3, &format!("{SERVICES}{}", steady(engine))).await;
         let follower = cluster.ready().await % 3;
         let client = Client::connect(&cluster.clients[follower]).await.unwrap();
         let header = client.call(&put("a", "by etcd")).await.unwrap().header.unwrap();
