@@ -184,12 +184,14 @@ impl Scenario {
     /// A node that runs a task loses its disk, and comes back under its id with an empty, small one.
     async fn lose_a_disk(&mut self) -> (usize, SmallDisk) {
         let node = *self.protected.values().next().unwrap();
-        let losses = self.give_last_copies_to(node).await;
+        let mut losses = self.give_last_copies_to(node).await;
         self.release_tasks(node);
         self.site.destroy(node).await;
         self.site.doctor_finds(&["problem", &format!("node {node}")]).await;
-        self.site.doctor_finds(&["problem", &losses.files[0]]).await;
         self.site.doctor_finds(&["problem", SINGLE]).await;
+        // Chunks could move for balance until the node died.
+        losses.files = self.data.files_held_only_by(&self.site, &[node]).await;
+        self.site.doctor_finds(&["problem", &losses.files[0]]).await;
 
         self.site.write_settings(node);
         let disk = SmallDisk::start_node(&mut self.site, node);
@@ -257,8 +259,9 @@ impl Scenario {
     async fn recover(&mut self) {
         self.give_last_copies_to(1).await;
         self.give_last_copies_to(2).await;
-        let losses = self.data.held_only_by(&self.site, &[2, 3]).await;
         self.wait_until_replicated().await;
+        // Chunks may move for balance at any time, so nothing slow may follow this lookup.
+        let losses = self.data.held_only_by(&self.site, &[2, 3]).await;
         self.site.destroy(2).await;
         self.site.destroy(3).await;
         self.site.doctor_finds(&["problem", "has no leader"]).await;

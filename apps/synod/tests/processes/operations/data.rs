@@ -284,18 +284,24 @@ impl Data {
     /// Finds the data that has no copy outside `nodes`.
     pub(crate) async fn held_only_by(&self, site: &Site, nodes: &[usize]) -> Losses {
         let mut losses = Losses::default();
-        for (name, chunks) in self.placement(&Clients::connect(site).await).await {
-            if chunks.iter().any(|holders| holders.iter().all(|node| nodes.contains(node))) {
-                losses.files.push(name);
-            }
-        }
         for (_, key) in self.rows.keys().filter(|(keyspace, _)| *keyspace == SINGLE) {
             let owners = site.json(&format!("store where {key} --keyspace {SINGLE}")).await;
             if nodes.iter().any(|node| owners["nodes"] == json!([node])) {
                 losses.rows.push(key.clone());
             }
         }
+        // The rows take seconds to look up, and chunks may move for balance meanwhile.
+        losses.files = self.files_held_only_by(site, nodes).await;
         losses
+    }
+
+    /// Finds the files with a chunk that has no copy outside `nodes`.
+    pub(crate) async fn files_held_only_by(&self, site: &Site, nodes: &[usize]) -> Vec<String> {
+        let mut placement = self.placement(&Clients::connect(site).await).await;
+        placement.retain(|_, chunks| {
+            chunks.iter().any(|holders| holders.iter().all(|node| nodes.contains(node)))
+        });
+        placement.into_keys().collect()
     }
 
     /// Stops expecting the lost rows, and deletes the lost files as `doctor` advises.
