@@ -19,6 +19,15 @@ async fn await_state(cluster: &Cluster, node: usize, is_expected: impl Fn(&Value
     .await;
 }
 
+/// Waits until `synod status` prints all of `parts`. The command leaves out nodes that answer late.
+async fn await_status(cluster: &Cluster, parts: &[&str]) {
+    until(&format!("status prints {parts:?}"), async || {
+        let status = cluster.synod_with_long_timeout(&["status"]).out;
+        parts.iter().all(|part| status.contains(part)).then_some(())
+    })
+    .await;
+}
+
 fn edit(cluster: &Cluster, node: usize, from: &str, to: &str) {
     let text = fs::read_to_string(cluster.config(node)).unwrap();
     fs::write(cluster.config(node), text.replacen(from, to, 1)).unwrap();
@@ -32,12 +41,7 @@ async fn the_level_rises_with_the_last_node_and_then_keeps_older_nodes_out() {
     cluster.ready().await;
     let refused = cluster.synod_with_long_timeout(&["members", "drain", "1"]);
     assert!(refused.code == Some(3) && refused.err.contains("feature level 1"), "{refused:?}");
-    assert!(
-        cluster
-            .synod_with_long_timeout(&["status"])
-            .out
-            .contains("the cluster is at feature level 0")
-    );
+    await_status(&cluster, &["the cluster is at feature level 0"]).await;
 
     cluster.kill(3);
     edit(&cluster, 3, "peer_version = 5", "");
@@ -52,8 +56,11 @@ async fn the_level_rises_with_the_last_node_and_then_keeps_older_nodes_out() {
 
     // A directory that has never seen the level learns of it only from the refusal.
     let old = cluster.join_with("[limits]\npeer_version = 5");
-    let added =
-        cluster.synod(&["members", "add", &cluster.clients[old - 1], "--timeout-ms", "3000"]);
+    let add = ["members", "add", &cluster.clients[old - 1], "--timeout-ms", "3000"];
+    // The time limit may cut the last attempt short, which leaves it unknown (4) or unsent (5).
+    let answered =
+        async || Some(cluster.synod(&add)).filter(|ran| !matches!(ran.code, Some(4 | 5)));
+    let added = until("the leader answers", answered).await;
     assert_eq!(added.code, Some(3), "{added:?}");
     assert_eq!(cluster.status(old).await.unwrap().log.last.0, 0);
 
@@ -73,8 +80,7 @@ async fn a_drain_is_shown_until_it_is_cancelled_and_never_takes_the_last_voter()
     await_state(&cluster, 1, |state| state["level"] == 3).await;
     assert_eq!(cluster.synod_with_long_timeout(&["members", "drain", "2"]).code, Some(0));
     await_state(&cluster, 2, |state| state["draining"][0] == 2).await;
-    let status = cluster.synod_with_long_timeout(&["status"]).out;
-    assert!(status.contains(", draining") && status.contains("drain 2 --cancel"), "{status}");
+    await_status(&cluster, &[", draining", "drain 2 --cancel"]).await;
     let metrics = get(&cluster.https[1], "/metrics");
     for series in
         ["synod_feature_level 3", "synod_problems{service=\"cluster\",severity=\"warning\"} 1"]
@@ -99,18 +105,13 @@ async fn a_node_announces_its_restart_and_status_gives_the_reason_for_a_low_disk
     cluster.signal(3, Signal::TERM);
     assert_eq!(cluster.ended(3).await, Some(0));
     await_state(&cluster, 1, |state| state["restarting"]["3"].is_u64()).await;
-    assert!(cluster.synod_with_long_timeout(&["status"]).out.contains("planned restart"));
+    await_status(&cluster, &["planned restart"]).await;
     cluster.run(3);
     await_state(&cluster, 1, |state| state["restarting"]["3"].is_null()).await;
 
     cluster.kill(3);
     edit(&cluster, 3, "[[node]]", "[limits]\ndisk_reserve_bytes = 1000000000000000000\n[[node]]");
     cluster.run(3);
-    until("status gives the reason", async || {
-        let status = cluster.synod_with_long_timeout(&["status"]).out;
-        let expected =
-            ["not ready: its disk is low", "PROBLEM  cluster: node 3 refuses all writes"];
-        expected.iter().all(|words| status.contains(words)).then_some(())
-    })
-    .await;
+    let reasons = ["not ready: its disk is low", "PROBLEM  cluster: node 3 refuses all writes"];
+    await_status(&cluster, &reasons).await;
 }
