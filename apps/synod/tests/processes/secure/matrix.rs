@@ -432,10 +432,10 @@ async fn a_watch_ends_when_its_right_is_taken_away_and_others_go_on() {
     .await;
     secure.done("kv put a/1 before");
     assert_eq!(a.next().await.unwrap().key(), "a/1");
+    assert_eq!(over_http.line_with("event").await["value"], "before");
     secure.done("roles revoke both watch kv a/");
     let ended = timeout(MINUTE, a.next()).await.unwrap().unwrap_err();
     assert!(ended.to_string().contains("ann lacks watch on kv from \"a/\""), "{ended}");
-    assert_eq!(over_http.line_with("event").await["value"], "before");
     assert!(over_http.line_with("error").await.to_string().contains("ann lacks watch on kv"));
     secure.done("kv put b/1 after");
     assert_eq!(b.next().await.unwrap().key(), "b/1");

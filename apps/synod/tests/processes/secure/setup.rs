@@ -36,7 +36,9 @@ async fn users_change_their_own_password_and_no_other() {
             secure.with(&variables, &format!("users password ann --cluster {address}"), pair[1]);
         assert_eq!(ran.code, Some(0), "{ran:?}");
     }
-    let ran = secure.with(&ann("fourth secret\r\n"), "users me", "");
+    // Only the node that was asked has confirmed the last change.
+    let variables = [&ann("fourth secret\r\n")[..], &[("SYNOD_CA", "certs/ca.pem")]].concat();
+    let ran = secure.with(&variables, &format!("users me --cluster {}", secure.0.https[2]), "");
     assert_eq!(ran.code, Some(0), "the line end is no part of a password: {ran:?}");
 
     let ran = secure.synod("roles grant shop read KV shop/");
