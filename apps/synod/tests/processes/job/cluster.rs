@@ -178,7 +178,9 @@ async fn a_worker_with_a_full_disk_or_without_the_interpreter_does_not_fail_the_
     site.write("words.awk", r#"{ for (i = 1; i <= NF; i++) print $i "\t1" }"#);
     site.program("map", "exec awk -f words.awk");
     let run = ["run", "--map", "./map words.awk", "--reduce", SUM, "--max-attempts", "1"];
-    assert_eq!(site.done(&[&run[..], &words("-i book-*.txt -o out")].concat()), site.counted());
+    // A backup attempt could finish before a slow worker has reported its failure.
+    let rest = words("--no-backups -i book-*.txt -o out");
+    assert_eq!(site.done(&[&run[..], &rest].concat()), site.counted());
     let failures = site.status()["failures"].to_string();
     assert!(failures.contains("exit code 127") && failures.contains("no room"), "{failures}");
 }
