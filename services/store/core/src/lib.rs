@@ -65,6 +65,7 @@ mod layout;
 mod message;
 mod node;
 mod proposer;
+mod recovery;
 mod replica;
 mod ring;
 mod row;

@@ -3,12 +3,13 @@
 //! The replica is the engine's task, and is equally pure: its disk is a map in the simulator and an
 //! embedded store in a server.
 //!
-//! Next: `disk` (the stored format), `jobs`, `hints`, `chores`.
+//! Next: `disk` (the stored format), `jobs`, `hints`, `chores`, `rejoin`.
 
 mod chores;
 mod disk;
 mod hints;
 mod jobs;
+mod rejoin;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -152,7 +153,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
     pub fn run(&mut self, batch: Batch) -> Result<Done, Fault> {
         let Batch { layout, is_disk_low, jobs } = batch;
         let is_foreign = layout.ring.contradicts(&self.meta.ring);
-        if layout.ring.epoch > self.meta.ring.epoch && !is_foreign {
+        if layout.ring.epoch > self.meta.ring.epoch && !is_foreign && self.rejoin(&layout.ring)? {
             self.adopt(layout)?;
         }
         let mut outcomes = Vec::with_capacity(jobs.len());
@@ -241,7 +242,9 @@ impl<D: Disk, R: Rules> Replica<D, R> {
     /// Deletions of rounds before this one are forgotten.
     fn horizon(&self) -> u64 {
         let grace = if self.config.rules.deletion_outlives_repair() { GRACE_ROUNDS } else { 0 };
-        (self.meta.ring.round + 1).saturating_sub(grace)
+        let ring = &self.meta.ring;
+        let round = ring.open_recovery().map_or(ring.round, |recovery| recovery.round);
+        (round + 1).saturating_sub(grace)
     }
 
     /// Replaces a row. Every change of a row goes through here. An expired tombstone is removed

@@ -6,7 +6,8 @@
 //! idempotent, so rows may be sent in any order, any number of times.
 //!
 //! A clock may also hold a *cutoff*, a wall-clock time. Versions with an earlier timestamp are
-//! deleted, seen or not. Only a weak deletion that cannot read every owner sets a cutoff.
+//! deleted, seen or not. A weak deletion that cannot read every owner sets a cutoff, and so does a
+//! write without a context after a recovery.
 
 use alloc::format;
 use alloc::string::String;

@@ -94,7 +94,7 @@ impl Lifecycle for StoreLifecycle {
     }
 
     /// Rows name their store by its ring, not by the cluster id. After `recover` the next ring
-    /// drops the other nodes.
+    /// drops the other nodes, and they hand their rows over when they join again.
     fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
         Ok(())
     }

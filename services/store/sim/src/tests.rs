@@ -2,6 +2,7 @@
 
 mod lab;
 mod operations;
+mod recovery;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -7,10 +7,12 @@
 use alloc::collections::BTreeSet;
 use core::time::Duration;
 
+use synod_engine::NodeId;
+
 use super::cluster::Cluster;
 use crate::{Conflicts, DEFAULT_KEYSPACE, Keyspace, Members, Ring, Rules};
 
-/// The step of the epoch when one node is left of the cluster. After `synod recover` the other
+/// The step of the epoch at a recovery. After `synod recover` the other
 /// nodes may return with rings that the survivor never saw, which must all count as older.
 const RECOVERY_EPOCHS: u64 = 1 << 20;
 
@@ -42,8 +44,13 @@ pub(super) fn next<R: Rules>(
             ring.lost.insert(*node);
         }
     }
-    if holders.len() + others.len() == 1 && ring.lost != old.lost {
+    // A second survivor may have joined before this node proposes its first ring. The loss of half
+    // of the nodes at once therefore counts as a recovery too.
+    let has_left = |node: &&NodeId| !holders.contains(*node) && !others.contains(*node);
+    let left = ring.lost.difference(&old.lost).filter(has_left).count();
+    if left > 0 && (holders.len() + others.len() == 1 || 2 * left >= old.nodes.len()) {
         ring.epoch += RECOVERY_EPOCHS;
+        ring.record_recovery(cluster.wall_us()?);
     }
     if (&ring.next, &ring.lost) != (&old.next, &old.lost) {
         return Some(ring);
@@ -54,10 +61,13 @@ pub(super) fn next<R: Rules>(
         true => is_repaired || !config.rules.move_waits_for_repair(),
         false => is_repaired && age >= Duration::from_millis(config.round_ms),
     };
-    ends.then(|| Ring {
-        round: old.round + 1,
-        nodes: ring.next.clone(),
-        lost: BTreeSet::new(),
-        ..ring
-    })
+    if !ends {
+        return None;
+    }
+
+    ring.round += 1;
+    ring.nodes = ring.next.clone();
+    ring.lost = BTreeSet::new();
+    ring.reserve_dropped_slots();
+    Some(ring)
 }

@@ -64,7 +64,7 @@ impl Writing {
         context: Option<&str>,
         spare: DiskIncarnation,
     ) -> Result<Self, Error> {
-        let replaces = match context {
+        let mut replaces = match context {
             None => Clock::default(),
             Some(context) => Clock::of_context(context, seal(&cluster.layout, &address))
                 .ok_or_else(|| {
@@ -78,7 +78,12 @@ impl Writing {
             )));
         }
         let is_blind = context.is_none() || is_by_clock;
-        let write = Write { value, replaces, is_blind, wall_us: cluster.wall_us().unwrap_or(0) };
+        let wall_us = cluster.wall_us().unwrap_or(0);
+        if is_blind && let Some(recovery) = cluster.layout.ring.open_recovery() {
+            // Phase 1 cannot read the versions on survivors that have yet to join.
+            replaces.cut_off(recovery.wall_us.min(wall_us));
+        }
+        let write = Write { value, replaces, is_blind, wall_us };
         Ok(Self { address, write, spare, phase: Phase::Peek, poll: Poll::default() })
     }
 

@@ -95,6 +95,37 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         }
     }
 
+    /// Adds `row` to the hint at `address`, for a handoff in `round`.
+    pub(super) fn hint_for_round(
+        &mut self,
+        address: &Address,
+        row: &Row,
+        round: u64,
+    ) -> Result<(), Fault> {
+        let mut hint = self.hint(address)?.unwrap_or_default();
+        hint.row.merge(row, self.config.rules);
+        self.set_hint(address, Some(Hint { round, ..hint }))
+    }
+
+    /// Renews the hints of the keyspaces that are kept for a handoff in `round`, and removes the rest.
+    pub(super) fn renew_hints(
+        &mut self,
+        is_kept: &dyn Fn(u8) -> bool,
+        round: u64,
+    ) -> Result<(), Fault> {
+        let mut from = Address::FIRST;
+        while from < Address::END {
+            let (hints, until) =
+                page(&self.disk, HINTS, &[from..Address::END], self.config.page_rows)?;
+            for (address, hint) in hints {
+                let hint = Hint { round, ..self.unless_expired(hint) };
+                self.set_hint(&address, is_kept(address.keyspace).then_some(hint))?;
+            }
+            from = until;
+        }
+        Ok(())
+    }
+
     fn hint(&self, address: &Address) -> Result<Option<Hint>, Fault> {
         Ok(load(&self.disk, &address.within(HINTS))?.map(|hint| self.unless_expired(hint)))
     }
@@ -114,7 +145,8 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         }
         let Some(hint) = hint else { return self.disk.set(&key, None) };
         let mut value = Vec::new();
-        synod_codec::encode(&Hint { round: self.meta.ring.round, ..hint }, &mut value);
+        let round = hint.round.max(self.meta.ring.round);
+        synod_codec::encode(&Hint { round, ..hint }, &mut value);
         let bytes = (key.len() + value.len()) as u64;
         self.holdings.hints += 1;
         self.hint_bytes += bytes;

@@ -21,7 +21,7 @@ impl Scenario {
         self.world.borrow().disks[&NodeId(node)].clone()
     }
 
-    fn change(&mut self, change: RingChange) {
+    pub(super) fn change(&mut self, change: RingChange) {
         self.world.borrow_mut().ring.change(change).unwrap();
         self.wait(5);
     }

@@ -1,0 +1,60 @@
+//! Brings the rows of a survivor into a cluster that was recovered without it.
+//!
+//! The rows become hints, which the handoff sends to their new owners before the round can end.
+
+use super::{Disk, Fault, Replica};
+use crate::{Address, Ring, Rules};
+
+impl<D: Disk, R: Rules> Replica<D, R> {
+    /// Saves the rows that adopting the ring `new` would discard because of a recovery. Returns
+    /// whether the ring may be adopted now.
+    pub(super) fn rejoin(&mut self, new: &Ring) -> Result<bool, Fault> {
+        let node = self.meta.node;
+        let incarnation = self.meta.incarnation;
+        let missed = new.recovery().filter(|recovery| Some(*recovery) != self.meta.ring.recovery());
+        let Some(recovery) = missed else { return Ok(true) };
+        let has_stayed = new.nodes.get(&node) == Some(&incarnation) && !new.lost.contains(&node);
+        if has_stayed || self.meta.held.is_empty() {
+            return Ok(true);
+        }
+        if !recovery.can_merge(self.meta.ring.round, new.round) {
+            let why = "its rows are from before `synod recover`, and so old that they could bring \
+                       deleted keys back";
+            return Err(Fault::Broken(why.into()));
+        }
+        // Rounds wait only for the nodes of the ring. Hints of any other node could expire unsent.
+        if new.incarnation(node) != Some(incarnation) {
+            return Ok(false);
+        }
+
+        self.turn_rows_into_hints(new)?;
+        Ok(true)
+    }
+
+    /// Safe to repeat after a crash, because the caller saves the new ring last.
+    fn turn_rows_into_hints(&mut self, new: &Ring) -> Result<(), Fault> {
+        // A keyspace may have been dropped since, or be unknown to the recovered log.
+        let old = self.meta.ring.keyspaces.clone();
+        let is_kept = |slot: u8| old.get(usize::from(slot)) == new.keyspaces.get(usize::from(slot));
+        self.renew_hints(&is_kept, new.round)?;
+
+        let mut from = Address::FIRST;
+        while from < Address::END {
+            self.read_bytes.set(0);
+            let (rows, until) = self.rows(&[from..Address::END])?;
+            for (address, row) in rows {
+                let partition = (address.keyspace, self.layout.partition(&address));
+                if is_kept(address.keyspace) && !self.meta.stale.contains(&partition) {
+                    self.hint_for_round(&address, &row, new.round)?;
+                }
+                // A crash keeps a prefix of the changes, so the row never goes without its hint.
+                self.replace(&address, Some(&row), None)?;
+            }
+            from = until;
+        }
+
+        self.meta.held.clear();
+        self.meta.stale.clear();
+        Ok(())
+    }
+}
