@@ -21,7 +21,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("drivers/runtime", &["drivers/tls", "drivers/wal"]),
     ("platform/*", &["core/*", "drivers/runtime", "drivers/tls", "platform/*"]),
     ("platform/engines", &["protocols/*"]),
-    ("platform/hosted-logs", &["protocols/raft"]),
+    ("platform/hosted-logs", &["protocols/paxos", "protocols/raft", "protocols/zab"]),
     ("services/*/core", &["core/*", "protocols/gossip"]),
     ("services/cache/core", &["protocols/election"]),
     ("services/cache/keyspace", &[]),

@@ -48,7 +48,7 @@ pub(crate) enum Command {
     Log(Box<LogArgs>),
     /// Reset a node whose log or snapshots are damaged, so that it can rejoin its cluster
     Repair(RepairArgs),
-    /// Start a new cluster from one node after a majority is permanently lost; may lose data
+    /// Start a new cluster from the survivors after a majority is permanently lost; may lose data
     Recover(RecoverArgs),
     #[cfg(feature = "ops")]
     #[command(flatten)]
@@ -90,8 +90,11 @@ pub(crate) struct RepairArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RecoverArgs {
-    /// The survivor's data directory; the node must be stopped
+    /// The data directory of the survivor that starts the new cluster; the node must be stopped
     pub(crate) dir: PathBuf,
+    /// Directories of the other survivors, or copies of their `identity.toml`, `groups.toml`, `log`
+    /// and `blobs`; each service continues with its most up-to-date log
+    pub(crate) others: Vec<PathBuf>,
     /// Confirm that writes known only to the lost nodes may be lost
     #[arg(long)]
     pub(crate) accept_data_loss: bool,

@@ -109,7 +109,7 @@ where
     Ok(identity)
 }
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> ForceError {
+pub(crate) fn failed(path: &Path) -> impl FnOnce(io::Error) -> ForceError {
     let path = path.to_owned();
     move |error| ForceError::Io { path, error }
 }

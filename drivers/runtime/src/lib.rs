@@ -77,6 +77,7 @@ mod snapshots;
 pub mod solo;
 mod stall;
 mod steps;
+pub mod survivor;
 mod sync;
 mod timers;
 mod transport;

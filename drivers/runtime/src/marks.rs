@@ -127,7 +127,7 @@ pub(crate) fn read(dir: &Path, incarnation: Incarnation) -> BTreeMap<GroupId, (I
     marks.into_iter().flat_map(|(_, marks)| marks).map(mark).collect()
 }
 
-fn file(dir: &Path) -> PathBuf {
+pub(crate) fn file(dir: &Path) -> PathBuf {
     dir.join("committed")
 }
 

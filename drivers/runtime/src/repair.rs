@@ -195,7 +195,7 @@ fn replay(
 }
 
 /// Verifies the file's size and checksum.
-fn check(path: &Path, blob: Blob) -> Result<(), String> {
+pub(crate) fn check(path: &Path, blob: Blob) -> Result<(), String> {
     let mut file = File::open(path).map_err(|error| error.to_string())?;
     let mut hash = Hash::default();
     let mut size = 0;

@@ -8,11 +8,15 @@ use std::sync::Arc;
 
 use synod_consensus::{Membership, Snapshot};
 use synod_engines::settings::LogSettings;
-use synod_engines::{EngineName, Raft, Restorable, Sound, Wired, with_engine};
+use synod_engines::{EngineName, Restorable, Sound, Wired, with_engine};
 use synod_log::Part;
-use synod_runtime::force::{ForceError, force};
 use synod_runtime::restore::{Restored, restore};
-use synod_runtime::{Identity, Lock, NodeConfig, SoundLog, StartError};
+use synod_runtime::{NodeConfig, SoundLog, StartError};
+
+mod history;
+mod recovery;
+
+pub use recovery::{Choice, LogEnd, Recovery};
 
 /// Creates the log of a node with this part in its group, for
 /// [`AnySeed::on_log`](synod_runtime::AnySeed::on_log).
@@ -35,19 +39,4 @@ pub fn restore_founder(
         let snapshot = Snapshot { index: state.index, epoch: state.epoch, blob };
         Log::restored(founders.clone(), snapshot)
     }))
-}
-
-/// Makes a stopped node, whose groups all run Raft, the only member of a new cluster. Returns its
-/// new identity.
-///
-/// # Errors
-/// As [`force`].
-pub fn force_raft_alone(lock: &Lock) -> Result<Identity, ForceError> {
-    let config = |identity: &Identity, _| {
-        let mut config = synod_raft::Config::new(identity.node, [identity.node]);
-        // The membership must come from the node's records alone.
-        config.part.initial_voters = None;
-        config
-    };
-    force::<Raft, _>(lock, config, Raft::force_alone)
 }

@@ -52,12 +52,6 @@ impl Kinds {
         self.groups.get(&group).map_or(self.engine, |(_, engine, _)| *engine)
     }
 
-    /// The first service that runs on a log other than `engine`.
-    pub(super) fn other_than(&self, engine: EngineName) -> Option<(&str, EngineName)> {
-        let other = self.groups.values().find(|(_, log, _)| *log != engine);
-        other.map(|(service, log, _)| (&**service, *log))
-    }
-
     /// Prints the groups, if there is more than one.
     pub(super) fn show(&self) {
         if self.groups.len() > 1 {

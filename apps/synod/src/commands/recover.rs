@@ -1,54 +1,61 @@
-//! `synod recover`: makes one survivor of a lost majority a cluster of its own.
+//! `synod recover`: starts a new cluster from the survivors of a lost majority.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
-use synod_cli::output::print_json;
-use synod_hosted_logs::force_raft_alone;
-use synod_runtime::Lock;
+use synod_cli::output::{print_json, table};
+use synod_cluster::config::STORE;
+use synod_hosted_logs::{Choice, LogEnd, Recovery};
 use synod_runtime::force::ForceError;
+use synod_runtime::survivor::Survivor;
 
 use crate::cli::RecoverArgs;
-use crate::commands::kinds::Kinds;
-use crate::engines::EngineName;
 
 /// The warning about data loss, printed before and after the recovery.
-const DATA_LOSS_WARNING: &str = "Writes that only the lost nodes had are permanently lost, even \
-    acknowledged ones. The old nodes can join this one only after `synod repair`.";
+const DATA_LOSS_WARNING: &str = "Log entries that are in none of the given directories are \
+    permanently lost, even acknowledged ones.";
 
 pub(crate) fn run(args: &RecoverArgs) -> Result<Exit> {
     recover(args).map_err(|failure| failure.in_json(args.json))
 }
 
 fn recover(args: &RecoverArgs) -> Result<Exit> {
+    let dir = args.dir.display();
     if !args.accept_data_loss {
-        let what = format!(
-            "this makes the node in {} a cluster of its own. {DATA_LOSS_WARNING} Do it only if a \
-             majority of the members will never come back, and on the survivor with the longest log \
-             (see `synod status`, or `synod repair --dry-run`). To continue, add --accept-data-loss. \
-             Nothing was changed",
-            args.dir.display()
-        );
-        return Err(Failure::usage(what));
+        return Err(Failure::usage(format!(
+            "this makes the node in {dir} a cluster of its own. {DATA_LOSS_WARNING} Do it only if a \
+             majority of the members will never come back, and name a copy of every other \
+             survivor's directory too. To continue, add --accept-data-loss. Nothing was changed"
+        )));
     }
+
+    // The new log must be as private as the node's own files.
+    synod_runtime::private::restrict_umask();
     let failed = |error: ForceError| Failure::new(Exit::Data, error);
-    let lock = Lock::take_existing(&args.dir).map_err(|error| failed(error.into()))?;
-    if let Some((service, engine)) = Kinds::of(&lock)?.other_than(EngineName::Raft) {
-        let what = format!(
-            "{service} in {} runs {engine}, which cannot recover from one survivor; nothing was \
-             changed; bring back a majority, or create a new cluster",
-            args.dir.display()
-        );
-        return Err(Failure::new(Exit::Data, what));
+    let mut survivors = Vec::<Survivor>::new();
+    for path in [&args.dir].into_iter().chain(&args.others) {
+        // The lock would refuse this too, but would blame a running node.
+        if survivors.iter().any(|known| known.dir().canonicalize().ok() == path.canonicalize().ok())
+        {
+            let what = format!("{} is named twice; nothing was changed", path.display());
+            return Err(Failure::usage(what));
+        }
+        survivors.push(Survivor::read(path).map_err(failed)?);
     }
-    let identity = force_raft_alone(&lock).map_err(failed)?;
-    synod_host::adopt_identity(&args.dir, &identity)
-        .map_err(|why| Failure::new(Exit::Data, format!("{why}; run this command again")))?;
-    let (node, cluster) = (identity.node.0, format!("{:016x}", identity.cluster.0));
+    let recovery = Recovery::plan(&survivors[0], &survivors[1..]).map_err(failed)?;
+    let identity = recovery.execute().map_err(failed)?;
+    synod_host::adopt_identity(&args.dir, &identity).map_err(|why| {
+        Failure::new(Exit::Data, format!("{why}; run this command again, with {dir} alone"))
+    })?;
+
+    let node = identity.node.0;
+    let cluster = format!("{:016x}", identity.cluster.0);
     if args.json {
-        print_json(&json!({ "node": node, "cluster": cluster }));
+        let logs: Value = recovery.choices.iter().map(as_json).collect();
+        print_json(&json!({ "node": node, "cluster": cluster, "logs": logs }));
         return Ok(Exit::Done);
     }
+    show(&recovery.choices);
     outln!("Node {node} is the only member of a new cluster, {cluster}. {DATA_LOSS_WARNING}");
     outln!("1. In its configuration and in cluster.toml, set: cluster = \"{cluster}\"");
     outln!("2. Start it. It leads at once.");
@@ -58,5 +65,32 @@ fn recover(args: &RecoverArgs) -> Result<Exit> {
     outln!(
         "   cluster id and `join = true` in its configuration, start it, and `synod members add` it."
     );
+    outln!("   Do this within a week. Its rows and chunks are missing until then.");
     Ok(Exit::Done)
+}
+
+fn service(choice: &Choice) -> &str {
+    choice.service.as_deref().unwrap_or(STORE)
+}
+
+fn show(choices: &[Choice]) {
+    let end = |end: &LogEnd| format!("{}@{}", end.index, end.epoch);
+    let mut rows = table(&["service", "last index@term", "recovered"]);
+    for choice in choices {
+        let copies =
+            choice.copies.iter().map(|copy| format!("node {}: {}", copy.node.0, end(copy)));
+        rows.add_row([
+            service(choice).to_owned(),
+            Vec::from_iter(copies).join(", "),
+            end(&choice.recovered),
+        ]);
+    }
+    outln!("{rows}");
+}
+
+fn as_json(choice: &Choice) -> Value {
+    let end =
+        |end: &LogEnd| json!({ "node": end.node.0, "term": end.epoch.0, "index": end.index.0 });
+    let copies: Value = choice.copies.iter().map(end).collect();
+    json!({ "service": service(choice), "copies": copies, "recovered": end(&choice.recovered) })
 }

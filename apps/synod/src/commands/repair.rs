@@ -110,7 +110,9 @@ fn give_up(args: &RepairArgs, lock: &Lock, report: &Value) -> Result<Exit> {
         "Node {node} is now incarnation {incarnation} and is not a member: it counts in no quorum,"
     );
     outln!("and the other nodes refuse it. Start it, then run");
-    outln!("`synod members replace {node} ADDRESS` with its client address.");
+    // A recovered cluster has no member that this node could replace.
+    let change = if args.cluster.is_some() { "add".into() } else { format!("replace {node}") };
+    outln!("`synod members {change} ADDRESS` with its client address.");
     Ok(Exit::Done)
 }
 

@@ -43,7 +43,7 @@ fn configure(cluster: &Cluster, node: usize, settings: &str) {
 }
 
 /// Waits until exactly `servers` servers are up, and no chunk lacks a copy.
-async fn healthy(client: &Client, servers: usize) {
+pub(crate) async fn healthy(client: &Client, servers: usize) {
     let look = async || {
         let health = client.health().await.ok()?;
         let up = health.servers.values().filter(|it| it.server.is_up).count();

@@ -1,6 +1,8 @@
 //! Recovery from the permanent loss of a majority: one survivor becomes the whole cluster, and the
 //! other nodes are fenced off.
 
+mod survivors;
+
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 
@@ -48,6 +50,7 @@ async fn a_survivor_becomes_the_cluster_and_the_old_members_are_fenced_off() {
     assert_eq!(repair(&["--cluster", new]).code, Some(2), "only with --force");
     let repaired = repair(&["--force", "--cluster", new]);
     assert_eq!(repaired.code, Some(0), "{repaired:?}");
+    assert!(repaired.out.contains("synod members add"), "{repaired:?}");
     let file = cluster.config(1);
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, format!("join = true\n{}", text.replace(OLD, new))).unwrap();
@@ -74,7 +77,11 @@ async fn recover_as_root_leaves_the_chunk_directory_to_its_user() {
     if chown(cluster.path("node1/chunks"), Some(USER), None).is_err() {
         return synod_skip::skipped("only root can give a directory to another user");
     }
+    chown(cluster.path("node1/log"), Some(USER), None).unwrap();
     let recovered = cluster.synod(&["recover", "node1", "--accept-data-loss"]);
     assert_eq!(recovered.code, Some(0), "{recovered:?}");
     assert_eq!(cluster.path("node1/chunks/owner").metadata().unwrap().uid(), USER);
+    for file in cluster.path("node1/log").read_dir().unwrap() {
+        assert_eq!(file.unwrap().metadata().unwrap().uid(), USER);
+    }
 }

@@ -141,10 +141,11 @@ async fn a_cluster_keeps_the_engine_that_it_was_made_with() {
     let recovery = ["recover", "cluster/node1", "--accept-data-loss"];
     gone(&up.pids).await;
     until("the nodes are gone", async || {
-        let printed = run(synod(dir.path()).args(recovery)).err;
-        printed.contains("runs zab, which cannot recover from one survivor").then_some(())
+        (run(synod(dir.path()).args(recovery)).code == Some(0)).then_some(())
     })
     .await;
+    let identity = std::fs::read_to_string(dir.path().join("cluster/node1/identity.toml")).unwrap();
+    assert!(identity.contains("zab"), "{identity}");
 }
 
 #[test]

@@ -1,0 +1,136 @@
+//! Recovery from a lost majority: one survivor becomes a cluster of its own, with the most
+//! up-to-date copy of each log that any survivor has.
+
+use std::collections::BTreeMap;
+
+use synod_consensus::{Epoch, Index, Member, MemberRole};
+use synod_engine::{GroupId, NodeId};
+use synod_engines::EngineName;
+use synod_runtime::Identity;
+use synod_runtime::force::ForceError;
+use synod_runtime::survivor::{NewLog, Survivor};
+
+use crate::history::History;
+
+/// A recovery that is worked out, and has changed nothing yet.
+#[derive(Debug)]
+pub struct Recovery<'a> {
+    founder: &'a Survivor,
+    logs: Vec<NewLog<'a>>,
+    /// The choice for each log.
+    pub choices: Vec<Choice>,
+}
+
+/// The copies of one log, and the result of comparing them.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Choice {
+    /// The name of the log's service. Directories of the first release name none.
+    pub service: Option<String>,
+    /// The copy of each survivor that has one.
+    pub copies: Vec<LogEnd>,
+    /// The recovered log, and the survivor that it is based on.
+    pub recovered: LogEnd,
+}
+
+/// The end of one node's log.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct LogEnd {
+    /// The node.
+    pub node: NodeId,
+    /// The last term, ballot or epoch.
+    pub epoch: Epoch,
+    /// The last index.
+    pub index: Index,
+}
+
+impl LogEnd {
+    fn of(survivor: &Survivor, history: &History) -> Self {
+        let (epoch, index) = history.end();
+        Self { node: survivor.identity().node, epoch, index }
+    }
+}
+
+impl<'a> Recovery<'a> {
+    /// Plans to make `founder` the only member of a new cluster. The `others` are only read.
+    ///
+    /// # Errors
+    /// If the survivors do not belong together, or one is unusable. Nothing was changed.
+    pub fn plan(founder: &'a Survivor, others: &'a [Survivor]) -> Result<Self, ForceError> {
+        let mut groups = BTreeMap::<_, (Vec<&Survivor>, Vec<History>)>::new();
+        for survivor in [founder].into_iter().chain(others) {
+            if survivor.cluster() != founder.cluster() {
+                let [found, expected] = [survivor, founder].map(|survivor| survivor.cluster().0);
+                let why = format!("belongs to cluster {found:016x}, not {expected:016x}");
+                return Err(refused(survivor, &why));
+            }
+            for (group, records) in survivor.logs() {
+                let history = History::read(engine(survivor, group)?, &records)
+                    .map_err(|why| refused(survivor, &format!("has a damaged record: {why}")))?;
+                let members = history.memberships.last();
+                if members.is_some_and(|members| members.is_arbiter(survivor.identity().node)) {
+                    return Err(refused(survivor, "belongs to an arbiter, which stores no log"));
+                }
+                let (holders, copies) = groups.entry(group).or_default();
+                holders.push(survivor);
+                copies.push(history);
+            }
+        }
+
+        let voter =
+            only_voter(founder, &Vec::from_iter(groups.values().flat_map(|(_, copies)| copies)))?;
+        let mut recovery = Self { founder, logs: Vec::new(), choices: Vec::new() };
+        for (group, (holders, copies)) in groups {
+            let engine = engine(holders[0], group)?;
+            let ends = holders.iter().zip(&copies).map(|(holder, copy)| LogEnd::of(holder, copy));
+            let ends = ends.collect();
+            let (position, history) = History::newest(engine, copies);
+            let source = holders[position];
+            recovery.choices.push(Choice {
+                service: source.kind(group).map(|kind| kind.service.clone()),
+                copies: ends,
+                recovered: LogEnd::of(source, &history),
+            });
+            let blob = history.snapshot.map(|snapshot| snapshot.blob);
+            let records = history.records(engine, &voter);
+            recovery.logs.push(NewLog { group, source, blob, records });
+        }
+        Ok(recovery)
+    }
+
+    /// Rewrites the founder's directory. Returns its new identity.
+    ///
+    /// # Errors
+    /// As [`Survivor::refound`].
+    pub fn execute(&self) -> Result<Identity, ForceError> {
+        self.founder.refound(&self.logs)
+    }
+}
+
+fn engine(survivor: &Survivor, group: GroupId) -> Result<EngineName, ForceError> {
+    let engine = match survivor.kind(group) {
+        Some(kind) => EngineName::named(&kind.log),
+        None => EngineName::read(survivor.identity().engine.as_deref()),
+    };
+    engine.ok_or_else(|| refused(survivor, "was written by an engine that this program lacks"))
+}
+
+/// The founder's entry in the new membership, with the addresses under which it was a member.
+fn only_voter(founder: &Survivor, histories: &[&History]) -> Result<Member, ForceError> {
+    let Identity { node, incarnation, .. } = *founder.identity();
+    let is_this_directory = |member: &&Member| match &member.contact {
+        Some(contact) => contact.incarnation == incarnation,
+        None => !incarnation.is_newcomer(),
+    };
+    let memberships = histories.iter().flat_map(|history| history.memberships.iter().rev());
+    let member = memberships.filter_map(|members| members.member(node)).find(is_this_directory);
+    let member = member.ok_or_else(|| refused(founder, "is in no log's list of members"))?;
+
+    // The node must be able to elect itself, even if it was a learner or had priority 0.
+    Ok(Member { seat: MemberRole::Voter, priority: member.priority.max(1), ..member.clone() })
+}
+
+fn refused(survivor: &Survivor, why: &str) -> ForceError {
+    ForceError::Refused(format!("{} {why}", survivor.dir().display()))
+}
