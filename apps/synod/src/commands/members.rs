@@ -59,6 +59,10 @@ impl Session {
         if self.args.timeout_ms.is_none() { operator.patient() } else { operator }
     }
 
+    fn remover(&self, accept_data_loss: bool) -> Operator {
+        if accept_data_loss { self.operator().accepting_data_loss() } else { self.operator() }
+    }
+
     /// Allows `more` time from now on, unless the user set a time limit.
     fn extend(&mut self, more: Duration) {
         if self.args.timeout_ms.is_none() {
@@ -92,13 +96,13 @@ impl Session {
                     note!("{what}");
                 }
                 self.prepare_leaving(NodeId(node), None, accept_data_loss).await?;
-                self.change(Change::Remove(NodeId(node))).await?;
+                self.remover(accept_data_loss).change(vec![Change::Remove(NodeId(node))]).await?;
             }
             MembersCommand::Replace { node, address, accept_data_loss } => {
                 let address = target::address(&address)?;
                 self.prepare_leaving(NodeId(node), Some(&address), accept_data_loss).await?;
                 self.forget_drain(&address).await?;
-                self.operator().replace(NodeId(node), &address).await?;
+                self.remover(accept_data_loss).replace(NodeId(node), &address).await?;
             }
             MembersCommand::Lead { node } => self.operator().lead(node.map(NodeId)).await?,
             MembersCommand::Promote { node } => self.change(Change::Promote(NodeId(node))).await?,

@@ -1,5 +1,7 @@
 //! Members come and go while clients write: `synod members`.
 
+mod guards;
+
 use std::time::Duration;
 
 use serde_json::{Value, json};

@@ -135,6 +135,9 @@ impl<R: Rules> Namespace<R> {
                 return None;
             }
         }
+        // A removed server that still runs may be switched off at any moment.
+        let members = &reports.roster.members;
+        running.retain(|id| members.is_empty() || members.contains(id));
         let (mut movable, mut only_copies) = (BTreeSet::new(), BTreeSet::new());
         for handle in leaving.iter().flat_map(|id| self.held_by(*id, Handle::default())) {
             let chunk = &self.chunks[&handle];

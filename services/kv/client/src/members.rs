@@ -67,6 +67,7 @@ pub struct Operator {
     pub(crate) deadline: Instant,
     /// Whether the deadline is extended while a catching-up node makes progress.
     is_patient: bool,
+    accepts_data_loss: bool,
     lacks: Box<dyn FnMut(NodeId, u64) + Send + Sync>,
 }
 
@@ -104,6 +105,7 @@ impl Operator {
             deadline: Instant::now() + bounded(Duration::from_millis(options.timeout_ms)),
             options,
             is_patient: false,
+            accepts_data_loss: false,
             lacks: Box::new(|_, _| {}),
         }
     }
@@ -125,6 +127,12 @@ impl Operator {
     #[must_use]
     pub fn patient(self) -> Self {
         Self { is_patient: true, ..self }
+    }
+
+    /// Lets removals drop the last copies of data. Otherwise the leader refuses them.
+    #[must_use]
+    pub fn accepting_data_loss(self) -> Self {
+        Self { accepts_data_loss: true, ..self }
     }
 
     /// Sets a callback that receives the lag of a catching-up node, in entries.
@@ -221,6 +229,12 @@ impl Operator {
     /// # Errors
     /// [`NotOperated`].
     pub async fn change(&mut self, changes: Vec<Change>) -> Result<(), NotOperated> {
+        // On the wire, a removal that is listed twice accepts the loss.
+        let repeated = |change: Change| {
+            let accepts_loss = self.accepts_data_loss && matches!(change, Change::Remove(_));
+            std::iter::repeat_n(change, 1 + usize::from(accepts_loss))
+        };
+        let changes = changes.into_iter().flat_map(repeated).collect();
         self.ask(Operation::Change(changes)).await
     }
 

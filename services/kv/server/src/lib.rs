@@ -35,6 +35,7 @@ mod mvcc;
 mod outbox;
 mod permit;
 mod queue;
+mod removal;
 mod requests;
 mod server;
 mod shown;

@@ -21,6 +21,7 @@ use crate::mvcc;
 use crate::outbox::{Outbox, ReplyTo};
 use crate::permit::Permit;
 use crate::queue::{Ask, Asked, Queue};
+use crate::removal;
 use crate::server::Shared;
 use crate::watched::{Question, Watched};
 use crate::watches::Watches;
@@ -92,14 +93,10 @@ pub(crate) fn submit(
             wire::Ask::Stale { query, at_least } => {
                 wait(id, Ask::Read { query: Question::Plain(query), at_least, is_local: true });
             }
-            wire::Ask::Operate(operation) => calls.push(operate(outbox, id, operation)),
-            wire::Ask::Watch(watch) => match permit.watch(&watch.keys) {
-                Ok(()) => watches.begin(id, watch, output),
-                Err(denial) => {
-                    let ended = WatchMessage::Ended(Ended::BadRequest(denial.to_string()));
-                    write_watch_message(id, &ended, output);
-                }
-            },
+            wire::Ask::Operate(operation) => {
+                calls.extend(operate(shared, outbox, permit, id, operation));
+            }
+            wire::Ask::Watch(watch) => begin_watch(permit, watches, id, watch, output),
             wire::Ask::Cancel => watches.cancel(id, output),
             wire::Ask::Status => others.push((id, Outcome::Status(shared.report()))),
             wire::Ask::Services => others.push((id, Outcome::Services(shared.services()))),
@@ -194,10 +191,37 @@ fn transact(shared: &Shared, command: Bytes, txn: Txn, reply: ReplyTo) -> Call<W
     Call::Consult { look: Box::new(look), reply }
 }
 
-fn operate(outbox: &Arc<Outbox>, id: u64, operation: wire::Operation) -> Call<Watched, ReplyTo> {
+/// Returns the call for an operation, unless a task must check it first.
+fn operate(
+    shared: &Shared,
+    outbox: &Arc<Outbox>,
+    permit: &Permit,
+    id: u64,
+    operation: wire::Operation,
+) -> Option<Call<Watched, ReplyTo>> {
     let operation = match operation {
+        wire::Operation::Change(changes) if !removal::guarded(&changes).is_empty() => {
+            removal::spawn(shared, outbox, &permit.caller, id, changes);
+            return None;
+        }
         wire::Operation::Change(changes) => Operation::Change(changes),
         wire::Operation::Transfer(to) => Operation::Transfer(to),
     };
-    Call::Operate { operation, reply: ReplyTo::client(outbox.clone(), id) }
+    Some(Call::Operate { operation, reply: ReplyTo::client(outbox.clone(), id) })
+}
+
+fn begin_watch(
+    permit: &Permit,
+    watches: &mut Watches,
+    id: u64,
+    watch: wire::Watch,
+    output: &mut Vec<u8>,
+) {
+    match permit.watch(&watch.keys) {
+        Ok(()) => watches.begin(id, watch, output),
+        Err(denial) => {
+            let ended = WatchMessage::Ended(Ended::BadRequest(denial.to_string()));
+            write_watch_message(id, &ended, output);
+        }
+    }
 }

@@ -132,6 +132,11 @@ impl Lifecycle for StoreLifecycle {
         // A linearizable read, so that a deposed leader does not answer from an old ring.
         let Outcome::Done(ring) = self.rings.query(()).await else { return None };
         let view = self.server.view().await.ok().filter(|view| view.ring == ring)?;
+        // The copies of a node that was just removed must not count.
+        let is_member = |id: &NodeId| members.holders.contains(id) || members.others.contains(id);
+        if !readable(&view).iter().all(is_member) {
+            return None;
+        }
         let history = self.server.mail.lock().history.clone();
         departure::of(node, &view, &history, members.holders.contains(&node))
     }
