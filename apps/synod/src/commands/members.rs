@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
 use synod_cli::target::{self, ClusterArgs, Target};
-use synod_consensus::Change;
+use synod_consensus::{Change, Membership};
 use synod_engine::NodeId;
 use synod_kv_client::{Joining, Operator};
 use synod_lifecycle::ClusterCommand;
@@ -16,10 +16,11 @@ mod departure;
 mod leave;
 mod list;
 mod progress;
+mod replace;
 
 use progress::Progress;
 
-/// Time limit of a step that follows a drain, unless `--timeout-ms` limits the whole command.
+/// Time limit of one step of a change, unless `--timeout-ms` limits the whole command.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The cluster that the command works on.
@@ -36,19 +37,34 @@ pub(crate) async fn run(MembersArgs { cluster: args, what }: MembersArgs) -> Res
             what,
             MembersCommand::List | MembersCommand::Lead { .. } | MembersCommand::Drain { .. }
         );
+        let mut tolerated = 0;
         if is_change {
             // A cluster without a leader is reported within the usual time limit.
-            session.operator().led().await?;
+            tolerated = tolerated_failures(&session.operator().led().await?.members);
+            // The change itself must outlast the failure of that leader.
+            session.extend(STEP_TIMEOUT);
         }
         session.execute(what).await?;
         let operator = session.operator();
         if is_change {
             operator.followed().await?;
         }
-        list::show(&operator.led().await?, &session.target, json);
+        let nodes = operator.led().await?;
+        list::show(&nodes, &session.target, json);
+        let left = tolerated_failures(&nodes.members);
+        if left < tolerated {
+            note!(
+                "the number of voters that may fail fell from {tolerated} to {left}; `synod members add` raises it"
+            );
+        }
         Ok(Exit::Done)
     };
     work.await.map_err(|failure: Failure| failure.in_json(json))
+}
+
+/// The number of voters that can fail without stopping the cluster.
+fn tolerated_failures(members: &Membership) -> usize {
+    members.quorum().incoming().len().saturating_sub(1) / 2
 }
 
 impl Session {
@@ -99,10 +115,7 @@ impl Session {
                 self.remover(accept_data_loss).change(vec![Change::Remove(NodeId(node))]).await?;
             }
             MembersCommand::Replace { node, address, accept_data_loss } => {
-                let address = target::address(&address)?;
-                self.prepare_leaving(NodeId(node), Some(&address), accept_data_loss).await?;
-                self.forget_drain(&address).await?;
-                self.remover(accept_data_loss).replace(NodeId(node), &address).await?;
+                self.replace(NodeId(node), &target::address(&address)?, accept_data_loss).await?;
             }
             MembersCommand::Lead { node } => self.operator().lead(node.map(NodeId)).await?,
             MembersCommand::Promote { node } => self.change(Change::Promote(NodeId(node))).await?,

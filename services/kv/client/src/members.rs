@@ -151,11 +151,16 @@ impl Operator {
     /// # Errors
     /// [`NotOperated`] if no node leads before the deadline.
     pub async fn led(&self) -> Result<Nodes, NotOperated> {
+        let mut reported = None;
         loop {
             let nodes = self.nodes(ANSWER).await;
             let Err(why) = nodes.led() else { return Ok(nodes) };
+            // The last attempt may be too short for any answer, although the cluster runs.
+            if nodes.iter().any(|node| node.report.is_ok()) {
+                reported = Some(why.clone());
+            }
             if Instant::now() + PAUSE >= self.deadline {
-                return Err(why.and("nothing was changed"));
+                return Err(reported.unwrap_or(why).and("nothing was changed"));
             }
             sleep(PAUSE).await;
         }
@@ -300,17 +305,21 @@ impl Operator {
     async fn ask(&mut self, operation: Operation) -> Result<(), NotOperated> {
         let (mut least, mut is_unknown, mut is_unreachable) = (Least::default(), false, false);
         let mut trouble = String::from("nobody answered");
+        let mut was_reached = false;
         while Instant::now() < self.deadline {
             let options = self.rest(ANSWER);
             let leader = match leader_of(self.addresses.clone(), &options).await {
                 Ok(leader) => leader,
                 Err(error) => {
-                    is_unreachable = matches!(error.0, Reason::Deadline(Trouble::Unreachable(_)));
+                    // The last attempt may be too short for any answer, although the cluster runs.
+                    is_unreachable = !was_reached
+                        && matches!(error.0, Reason::Deadline(Trouble::Unreachable(_)));
                     trouble = error.to_string();
                     sleep(PAUSE).await;
                     continue;
                 }
             };
+            was_reached = true;
             match operate(&leader, &operation, &options).await {
                 Ok(Operated::Done) => return Ok(()),
                 Ok(Operated::Refused { refusal, .. }) => match refusal {

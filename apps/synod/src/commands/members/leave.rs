@@ -7,7 +7,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
 use synod_consensus::Member;
 use synod_engine::NodeId;
-use synod_kv_client::{Joining, NodeReport, Nodes, status_of};
+use synod_kv_client::{Joining, NodeReport, status_of};
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand, ClusterState, FeatureLevel};
 use tokio::time::sleep;
 
@@ -67,7 +67,7 @@ impl Session {
         if departure.is_drained() {
             return Ok(());
         }
-        let can_drain = self.cluster_state(&nodes).await?.level >= FeatureLevel::LIFECYCLE;
+        let can_drain = self.cluster_state().await?.level >= FeatureLevel::LIFECYCLE;
         if !can_drain {
             // Before the upgrade is finished, only the tunable store can hand over its data.
             #[cfg(feature = "store")]
@@ -104,7 +104,7 @@ impl Session {
             .members
             .member(node)
             .is_some_and(|member| has_same_directory(member, &joining_node));
-        if !is_member && self.cluster_state(&nodes).await?.draining.contains(&node) {
+        if !is_member && self.cluster_state().await?.draining.contains(&node) {
             operator.change_cluster(ClusterCommand::CancelDrain(node)).await?;
         }
         Ok(())
@@ -209,27 +209,34 @@ impl Session {
     }
 
     /// The cluster's state at the leader. A leader of an older version is at the initial level.
-    async fn cluster_state(&self, nodes: &Nodes) -> Result<ClusterState> {
-        let leader = nodes.iter().find(|node| {
-            node.id.is_some() && node.id == nodes.leader().map(|leader| leader.log.node)
-        });
-        let address = &leader.expect("callers have waited for a leader").address;
-        match synod_kv_client::ask_admin(address, &AdminRequest::Cluster, &self.target.options)
-            .await
-        {
-            Ok(Some(AdminReply::Cluster(cluster))) => Ok(cluster),
-            Ok(Some(AdminReply::Refused(why))) => {
-                Err(Failure::new(Exit::NotDone, format!("{why}; nothing was changed")))
+    pub(super) async fn cluster_state(&self) -> Result<ClusterState> {
+        loop {
+            let nodes = self.operator().led().await?;
+            let leader = nodes.leader().map(|leader| leader.log.node);
+            let leader = nodes.iter().find(|node| node.id == leader && node.report.is_ok());
+            let address = &leader.expect("the leader has answered").address;
+            let mut options = self.target.options.clone();
+            options.timeout_ms = options.timeout_ms.min(ANSWER_TIMEOUT.as_millis() as u64);
+            match synod_kv_client::ask_admin(address, &AdminRequest::Cluster, &options).await {
+                Ok(Some(AdminReply::Cluster(cluster))) => return Ok(cluster),
+                Ok(Some(AdminReply::Refused(why))) => {
+                    return Err(Failure::new(Exit::NotDone, format!("{why}; nothing was changed")));
+                }
+                Ok(_) => return Ok(ClusterState::default()),
+                // The leader may just have failed, and another will be elected.
+                Err(_) if Instant::now() + POLL_INTERVAL < self.target.deadline => {
+                    sleep(POLL_INTERVAL).await;
+                }
+                Err(error) => {
+                    let what = format!("the leader at {address} does not answer: {error}");
+                    return Err(Failure::new(Exit::NotDone, what));
+                }
             }
-            Ok(_) => Ok(ClusterState::default()),
-            Err(error) => Err(Failure::unreachable(format!(
-                "the leader at {address} does not answer: {error}"
-            ))),
         }
     }
 
     /// The report of the node at `address`, which may just have been started.
-    async fn joining_node(&self, address: &str) -> Result<NodeReport> {
+    pub(super) async fn joining_node(&self, address: &str) -> Result<NodeReport> {
         let until = self.target.deadline.min(Instant::now() + START_TIMEOUT);
         loop {
             match status_of(address, &self.target.options).await {

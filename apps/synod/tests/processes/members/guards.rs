@@ -1,13 +1,16 @@
 //! Changes of members that would do harm, or that meet a failure.
 
+use rustix::process::Signal;
 use synod_consensus::Change;
 use synod_engine::NodeId;
 use synod_kv_client::{NotOperated, Operator, Options};
 use synod_kv_etcd::messages::MemberRemoveRequest;
 use synod_store_client::{Client, Conflicts, Keyspace, View};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 
-use super::{members, voters};
-use crate::cluster::{Cluster, TIMEOUT, until};
+use super::{members, up, voters};
+use crate::cluster::{Cluster, TIMEOUT, run, until};
 use crate::store::surely;
 
 /// Sends a bare removal, as the commands of older releases do, until it is refused with `words`.
@@ -35,7 +38,7 @@ async fn every_port_refuses_to_drop_last_rows_unless_the_loss_is_accepted() {
         is_refused(&cluster, &[3], "last copies of data in store").await;
     }
     let url = format!("http://{}", cluster.clients[0]);
-    let etcd = synod_kv_etcd::Client::connect(&url).await.unwrap();
+    let etcd = synod_kv_etcd::client::Client::connect(&url).await.unwrap();
     let refusal = etcd.call(&MemberRemoveRequest { id: 3 }).await.unwrap_err();
     assert!(format!("{refusal:?}").contains("synod members remove"), "{refusal:?}");
 
@@ -55,4 +58,61 @@ async fn the_leader_refuses_to_drop_last_chunks() {
     let put = cluster.synod_with_long_timeout(&["fs", "put", "--copies", "1", "file", "/file"]);
     assert_eq!(put.code, Some(0), "{put:?}");
     is_refused(&cluster, &[2], "last copies of data in fs").await;
+}
+
+#[tokio::test]
+async fn a_voter_is_a_successor_only_in_an_interrupted_replacement() {
+    let mut cluster = Cluster::start_with(3, r#"services = ["kv", "store"]"#).await;
+    Client::new(&cluster.https).within(TIMEOUT).until(View::is_settled).await.unwrap();
+    let new = cluster.join();
+    up(&cluster, new).await;
+    let address = cluster.clients[new - 1].clone();
+
+    // Rows move only while all nodes run, so the replacement cannot end.
+    cluster.kill(2);
+    cluster.led().await;
+    let mut replace = cluster
+        .command(&["members", "replace", "3", &address, "--timeout-ms", "60000"])
+        .spawn()
+        .unwrap();
+    until("the successor votes", async || (voters(&cluster).await.len() == 4).then_some(())).await;
+    replace.kill().unwrap();
+    replace.wait().unwrap();
+    cluster.run(2);
+
+    for (old, successor) in [("3", &cluster.clients[0]), ("1", &address)] {
+        let ran = cluster.synod_with_long_timeout(&["members", "replace", old, successor]);
+        assert!(ran.code == Some(3) && ran.err.contains("already votes"), "{ran:?}");
+    }
+    members(&cluster, &["replace", "3", &address]).await;
+    assert_eq!(voters(&cluster).await, [1, 2, 4]);
+    let ran = cluster.synod_with_long_timeout(&["members", "demote", "4"]);
+    assert!(ran.code == Some(0) && ran.err.contains("fell from 1 to 0"), "{ran:?}");
+}
+
+#[tokio::test]
+async fn an_addition_outlasts_a_leader_that_dies_at_its_start() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.ready().await;
+    let new = cluster.join();
+    up(&cluster, new).await;
+
+    // The command calls the new node once it has found the leader. A relay shows that moment.
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut add = cluster.command(&["members", "add", &relay.local_addr().unwrap().to_string()]);
+    let adding = tokio::task::spawn_blocking(move || run(&mut add));
+    let relaying = async {
+        loop {
+            let (mut caller, _) = relay.accept().await.unwrap();
+            // A stopped process, like a dead host, makes every call wait for its timeout.
+            cluster.signal(leader, Signal::STOP);
+            let mut node = TcpStream::connect(&cluster.clients[new - 1]).await.unwrap();
+            tokio::spawn(async move { copy_bidirectional(&mut caller, &mut node).await });
+        }
+    };
+    let ran = tokio::select! {
+        ran = adding => ran.unwrap(),
+        ran = relaying => ran,
+    };
+    assert_eq!(ran.code, Some(0), "{ran:?}");
 }
