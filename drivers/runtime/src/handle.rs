@@ -3,6 +3,7 @@
 //! Next: [`Reply`], which receives answers; [`Node`](crate::Node), which creates handles.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -125,6 +126,16 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         self.request_queue.published_state().status()
+    }
+
+    /// Whether this node knows that it is no member, from its log or from a peer's refusal.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        let log = self.status().log;
+        // A node that was down never receives its removal. A peer that refuses a node with a leader
+        // is merely behind.
+        let is_refused = log.leader.is_none() && self.contacts.is_refused.load(Ordering::Relaxed);
+        is_refused || !log.members.is_empty() && !log.members.contains(log.node)
     }
 
     /// Peers whose identity is used by two processes, because a directory was copied. Neither

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use synod_consensus::{Contact, MAX_ADDRESS_BYTES, MAX_MEMBERS};
@@ -24,6 +25,8 @@ pub(crate) struct Contacts {
     own: Contact,
     http_address: String,
     known: Mutex<BTreeMap<NodeId, Known>>,
+    /// Whether a peer has refused this node as removed since the last session began.
+    pub(crate) is_refused: AtomicBool,
 }
 
 #[derive(Default)]
@@ -49,7 +52,7 @@ pub(crate) enum Route {
 impl Contacts {
     /// Creates the table of node `me`, with its own addresses.
     pub(crate) fn new(me: NodeId, own: Contact, http_address: String) -> Self {
-        Self { me, own, http_address, known: Mutex::default() }
+        Self { me, own, http_address, known: Mutex::default(), is_refused: false.into() }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Known>> {
@@ -59,6 +62,7 @@ impl Contacts {
     /// A session with `peer` was made.
     pub(crate) fn linked(&self, peer: NodeId, route: Route) {
         self.lock().entry(peer).or_default().route = Some(route);
+        self.is_refused.store(false, Ordering::Relaxed);
     }
 
     /// The route of the latest session with `peer`.

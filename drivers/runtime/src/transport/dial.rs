@@ -7,6 +7,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -116,7 +117,12 @@ async fn reach(
                         Err(failure) => failures.push((address, failure)),
                     }
                 }
-                Ok((address, Err(failure))) => failures.push((address, failure)),
+                Ok((address, Err(failure))) => {
+                    if matches!(failure, Failure::Refused(Refusal::NoMember)) {
+                        net.contacts.is_refused.store(true, Ordering::Relaxed);
+                    }
+                    failures.push((address, failure));
+                }
                 Err(error) => warn!(%peer, "an attempt to connect panicked: {error}"),
             },
             () = sleep(STAGGER), if has_more => {}

@@ -18,6 +18,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) async fn run(server: &Server, rings: &Rings) {
     let mut logged = BTreeSet::new();
     loop {
+        server.mail.lock().is_removed = rings.is_removed();
         let wall_us = synod_io::clock::now_us();
         let is_disk_low = rings.status().disk == Disk::Low || server.mail.lock().condition.is_full;
         server.notify(Request::Surroundings { wall_us, is_disk_low });

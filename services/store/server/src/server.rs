@@ -119,6 +119,8 @@ pub(crate) struct Shared {
     metrics: Metrics,
     /// `None` until the node has caught up with the cluster's state.
     pub(crate) cluster: Option<ClusterState>,
+    /// Whether the node knows that it is no member.
+    pub(crate) is_removed: bool,
     pub(crate) condition: Condition,
     pub(crate) history: History,
 }
@@ -192,8 +194,13 @@ impl Server {
 
     /// The call begins at once, before its answer is awaited.
     pub(crate) fn call(&self, call: Call) -> impl Future<Output = Result<Answer, Error>> + use<> {
-        let answer = self.ask(Request::Call(call));
+        // No member would ever read a write to a removed node, or update its rows.
+        let is_removed = self.mail.lock().is_removed;
+        let answer = (!is_removed).then(|| self.ask(Request::Call(call)));
         async {
+            let Some(answer) = answer else {
+                return Err(Error::Unavailable("this node is no member of the cluster".into()));
+            };
             let Ok(Event::Answered(_, answer)) = answer.await else { return Err(overloaded()) };
             answer
         }

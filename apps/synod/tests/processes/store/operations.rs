@@ -63,6 +63,23 @@ async fn last_copies_keep_a_dead_node_from_removal_and_a_drain_moves_them() {
 }
 
 #[tokio::test]
+async fn a_removed_node_refuses_weak_writes_whether_it_was_down_or_running() {
+    let (mut cluster, _) = start().await;
+    cluster.kill(3);
+    crate::members::members(&cluster, &["remove", "3"]).await;
+    cluster.run(3);
+    crate::members::up(&cluster, 3).await;
+    crate::members::members(&cluster, &["remove", "2"]).await;
+    for address in &cluster.https[1..] {
+        until("the node refuses", async || {
+            let answer = request(address, "PUT", "store/keys/default/k?w=1", "v");
+            (answer.contains(" 503 ") && answer.contains("no member")).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn deleting_keys_and_dropping_a_keyspace_give_disk_space_back() {
     let cluster = Cluster::start_with(1, "services = [\"kv\", \"store\"]").await;
     let store = Client::new(&cluster.https).within(Duration::from_secs(60));
