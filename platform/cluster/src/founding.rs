@@ -2,7 +2,8 @@
 //!
 //! All nodes must found it with the same members, or two groups could form. One list is therefore
 //! stored under the key `synod/services/NAME`, and all nodes read it. It is written by the first
-//! node that sees that every member hosts the service and none has founded it.
+//! node that sees that every member hosts the service and none has founded it. The key is among those
+//! of users, because older releases look for it there, and is deleted when no founder needs it.
 
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
     let cluster = Some(config.cluster());
     let options = Options { cluster, timeout_ms: 2_000, ..Options::default() };
     let mut pause = FIRST_PAUSE;
+    // An earlier run or release may have left keys behind.
+    let mut may_have_keys = true;
     while !services.is_empty() {
         sleep(pause).await;
         pause = (2 * pause).min(MAX_PAUSE);
@@ -37,8 +40,15 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
             hosted.any(|service| service.name == *name && service.log.members.is_empty())
         };
         let waiting: Vec<_> = services.iter().filter(waits).collect();
-        if waiting.is_empty() {
-            return;
+        if may_have_keys && let Ok(clerk) = Clerk::connect(addresses.clone(), options.clone()).await
+        {
+            may_have_keys = delete_used_keys(&clerk, &nodes, services).await.is_none();
+            clerk.close().await;
+        }
+        match (waiting.is_empty(), may_have_keys) {
+            (true, false) => return,
+            (true, true) => continue,
+            (false, _) => {}
         }
         // Wait until another node hosts one of these services.
         let others = nodes.iter().filter(|node| node.id != own.id);
@@ -61,10 +71,45 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
             if let Some(founders) = founders.filter(|founders| founders.iter().any(is_me)) {
                 tracing::info!(service = name, members = %founders, "founding the service");
                 node.found(*group, founders);
+                may_have_keys = true;
+                pause = FIRST_PAUSE;
             }
         }
         clerk.close().await;
     }
+}
+
+fn key(service: &str) -> String {
+    format!("synod/services/{service}")
+}
+
+/// Deletes the lists of founders that have all begun their service. Returns `None` if one may be left.
+async fn delete_used_keys(
+    clerk: &Clerk,
+    nodes: &Nodes,
+    services: &[(&str, GroupId)],
+) -> Option<()> {
+    let mut are_all_gone = true;
+    for (name, _) in services {
+        let Some(entry) = clerk.get(key(name)).await.ok()? else { continue };
+        // Any other value is a user's.
+        let Ok(founders) = serde_json::from_slice::<Membership>(&entry.value) else { continue };
+        let has_begun = |id| {
+            let node = nodes.iter().filter(|node| node.id == Some(id));
+            let mut hosted = node.flat_map(|node| &node.services);
+            hosted.any(|service| service.name == *name && !service.log.members.is_empty())
+        };
+
+        // No new list is written while a member has begun, so a second group cannot form.
+        let mut remaining =
+            founders.iter().map(|founder| founder.node).filter(|id| nodes.members.contains(*id));
+        if nodes.members.iter().any(|member| has_begun(member.node)) && remaining.all(has_begun) {
+            clerk.delete(key(name)).await.ok()?;
+        } else {
+            are_all_gone = false;
+        }
+    }
+    are_all_gone.then_some(())
 }
 
 /// Reads the service's founding members, or stores them. A node stores them only if its file names
@@ -75,7 +120,7 @@ async fn founders(
     name: &str,
     is_configured: bool,
 ) -> Option<Membership> {
-    let key = format!("synod/services/{name}");
+    let key = key(name);
     let written = clerk.get(key.clone()).await.ok()?;
     let known =
         written.as_ref().and_then(|entry| serde_json::from_slice::<Membership>(&entry.value).ok());

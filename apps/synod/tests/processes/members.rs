@@ -257,6 +257,11 @@ pub(crate) async fn a_service_that_comes_later_begins_with_the_members_of_that_t
     queue_has(&cluster, &[3, 4, 5]).await;
     let pushed = queue(&cluster.https[4], "push", json!({ "work": "one" })).await;
     assert_eq!(pushed, json!({ "Pushed": 1 }));
+    let clerk = cluster.clerk(CALL).await;
+    until("the list of founders is gone from the keys", async || {
+        clerk.get("synod/services/queue").await.ok()?.is_none().then_some(())
+    })
+    .await;
 }
 
 pub(crate) async fn leadership_moves_under_load_and_nothing_is_lost(engine: EngineName) {
