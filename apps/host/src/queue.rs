@@ -4,9 +4,9 @@
 //! |---|---|---|
 //! | `/queue/push` | `{"work": "…"}` | `{"Pushed": 1}`, the task's number; `"Full"` |
 //! | `/queue/take` | `{"silence_ms": 30000}`: the worker's timeout; `wait_ms`: how long to wait for a task, by default 10,000 | `{"Offered": {"task", "attempt", "work", "silence_ms"}}`; `"Empty"` |
-//! | `/queue/working` | `{"attempt": 1}` | `"GoOn"`: the worker keeps the task for another `silence_ms`; `"Stop"` |
+//! | `/queue/working` | `{"attempt": …}` | `"GoOn"`: the worker keeps the task for another `silence_ms`; `"Stop"` |
 //! | `/queue/size` | | `{"Size": [2, 1]}`: waiting tasks, and tasks in progress |
-//! | `/queue/done` | `{"attempt": 1}` | `"Done"`; `"Over"`: another worker may have the task |
+//! | `/queue/done` | `{"attempt": …}` | `"Done"`; `"Over"`: another worker may have the task |
 //!
 //! An unanswered request can be repeated, and is applied once, if it has `client` (a random number)
 //! and `number` (which grows with each request). The timeout counts from when the worker sent the
@@ -16,10 +16,14 @@ use serde::Deserialize;
 use serde_json::json;
 use synod_auth_core::Kind;
 use synod_http::{Awaited, Calls, Hosted, JsonService, Needs, Page};
-use synod_queue::{Answer, Command, Query, Queue, Response, Take, Watch};
+use synod_queue::{Answer, Command, Done, Query, Queue, Response, Take, Watch};
 use synod_runtime::{Handle, Oneshot};
 use synod_service::backup::{Facts, StateBackup, load};
 use synod_service::{Profile, Service};
+
+use attempts::Attempts;
+
+mod attempts;
 
 pub(crate) static DECLARATION: Service = Service {
     shown: |node, group| Some(Hosted::new(shown(node.group(group)?)).with_page(PAGE)),
@@ -67,13 +71,26 @@ fn shown(handle: Handle<Queue, Oneshot<Queue>>) -> JsonService<Queue> {
         is_there: |queue| queue.waiting() > 0,
     };
     let take = |Wait { wait_ms, take }| (Command::Take(take), wait_ms.unwrap_or(WAIT_MS));
-    let working = |Attempt { attempt }| Query::Working(attempt);
+
+    let attempts = Attempts::default();
+    let present = {
+        let attempts = attempts.clone();
+        let handle = handle.clone();
+        move |response| attempts.present(response, &handle.status())
+    };
+    let working = {
+        let attempts = attempts.clone();
+        move |Attempt { attempt }| Query::Working(attempts.resolve(attempt))
+    };
+    let done =
+        move |done: Done| Command::Done(Done { attempt: attempts.resolve(done.attempt), ..done });
+
     JsonService::new("queue", handle, Query::Size)
         .shows(|queue| json!({ "waiting": queue.waiting(), "taken": queue.taken() }))
         .route("/push", calls.write(Command::Push))
-        .route("/take", calls.write_when(awaited, take))
+        .route("/take", calls.write_when_then(awaited, take, present))
         .route("/working", calls.read_of_leader(|answer| *answer == Answer::AskLeader, working))
         .route("/size", calls.read(|(): ()| Query::Size))
-        .route("/done", calls.write(Command::Done))
+        .route("/done", calls.write(done))
         .needs("/queue/size", Needs::Right(Kind::Read))
 }

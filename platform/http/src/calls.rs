@@ -111,6 +111,20 @@ where
         Q: DeserializeOwned + 'static,
         C: Serialize + 'static,
     {
+        self.write_when_then(awaited, command, |response| response)
+    }
+
+    /// Like `write_when`. `present` rewrites the response, at the node that proposed the command.
+    pub fn write_when_then<Q, C>(
+        &self,
+        awaited: Awaited<S>,
+        command: impl Fn(Q) -> (C, u64) + Clone + Send + Sync + 'static,
+        present: impl Fn(S::Response) -> S::Response + Clone + Send + Sync + 'static,
+    ) -> MethodRouter
+    where
+        Q: DeserializeOwned + 'static,
+        C: Serialize + 'static,
+    {
         let calls = self.clone();
         post(async move |request: JsonRequest| {
             let (command, deadline) = {
@@ -131,7 +145,7 @@ where
                 }
                 drop(turn);
             }
-            let mut answer = json(&response);
+            let mut answer = json(&present(response));
             answer.headers_mut().insert(WAITED, (waited.as_millis() as u64).into());
             Ok::<_, Response>(answer)
         })

@@ -97,8 +97,10 @@ async fn dispatch(cluster: &ClusterArgs, command: Command) -> Result<()> {
         false => outln!("{text}"),
     };
     let ended = |attempt| {
-        let what =
-            format!("there is no attempt {attempt}: it is done, has expired, or never began");
+        let what = format!(
+            "there is no attempt {attempt}: it is done, has expired, or never began; use the \
+             number that `take` printed, not the task's"
+        );
         Failure::new(Exit::No, what)
     };
     match command {

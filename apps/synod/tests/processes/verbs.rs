@@ -116,16 +116,16 @@ async fn the_queue_has_a_command_for_each_request() {
             ("queue take", 1, "no task is waiting"),
             ("queue push first", 0, "task 1\n"),
             ("queue put two\nlines", 0, "task 2\n"),
-            ("queue take --silence 10m", 0, "1\tfirst\n"),
+            ("queue take --silence 10m", 0, "1000000000001\tfirst\n"),
             ("queue status", 0, "1 waiting, 1 taken\n"),
-            ("queue working 1", 0, "extended"),
-            ("queue done 1", 0, "done"),
-            ("queue done 1", 1, "there is no attempt 1"),
-            ("queue working 1", 1, "there is no attempt 1"),
-            ("queue take --silence 1s --escape", 0, "2\ttwo\\nlines\n"),
+            ("queue working 1000000000001", 0, "extended"),
+            ("queue done 1000000000001", 0, "done"),
+            ("queue done 1000000000001", 1, "there is no attempt 1"),
+            ("queue working 1000000000001", 1, "there is no attempt 1"),
+            ("queue take --silence 1s --escape", 0, "1000000000002\ttwo\\nlines\n"),
         ],
     );
-    let again = json!({ "task": 2, "attempt": 3, "work": "two\nlines", "silence_ms": 600_000 });
+    let again = json!({ "task": 2, "attempt": 1_000_000_000_003_u64, "work": "two\nlines", "silence_ms": 600_000 });
     assert_eq!(objects(&cluster, "queue take --wait 1m --silence 10m", 0), [again]);
     assert_eq!(objects(&cluster, "queue take --wait 50ms", 1)[0]["kind"], "no");
 
@@ -136,7 +136,49 @@ async fn the_queue_has_a_command_for_each_request() {
         "task 3\n"
     );
     assert_eq!(objects(&cluster, "queue size", 0), [json!({ "waiting": 1, "taken": 1 })]);
-    assert_eq!(expect(&cluster, "queue take", 0).out, "4\tfrom a file\n");
+    assert_eq!(expect(&cluster, "queue take", 0).out, "1000000000004\tfrom a file\n");
+}
+
+#[tokio::test]
+async fn the_number_of_a_task_ends_no_attempt() {
+    expect_all(
+        &start("queue").await,
+        &[
+            ("queue push first", 0, "task 1\n"),
+            ("queue take --silence 1ms", 0, "first"),
+            ("queue take --wait 1m --silence 10m", 0, "1000000000002\tfirst"),
+            ("queue push second", 0, "task 2\n"),
+            ("queue take --silence 10m", 0, "second"),
+            ("queue done 2", 1, "not the task's"),
+            ("queue working 2", 1, "not the task's"),
+            ("queue status", 0, "0 waiting, 2 taken"),
+        ],
+    );
+}
+
+#[tokio::test]
+async fn a_task_that_was_taken_before_an_upgrade_is_finished_after_it() {
+    let older = "peer_version = 8";
+    let settings = format!("services = [\"kv\", \"queue\"]\n[limits]\n{older}");
+    let mut cluster = Cluster::start_with(2, &settings).await;
+    expect(&cluster, "queue push first", 0);
+    expect(&cluster, "queue push second", 0);
+    assert_eq!(expect(&cluster, "queue take --silence 10m", 0).out, "1\tfirst\n");
+
+    cluster.kill_all();
+    for file in [cluster.config(1), cluster.config(2)] {
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace(older, "")).unwrap();
+    }
+    cluster.run_all();
+    expect_all(
+        &cluster,
+        &[
+            ("queue take --silence 10m", 0, "1000000000002\tsecond"),
+            ("queue working 1", 0, "extended"),
+            ("queue done 1", 0, "done"),
+            ("queue done 1000000000002", 0, "done"),
+        ],
+    );
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@
 //! | 6 | the frames of 5; the program supports feature level 1 |
 //! | 7 | the frames of 5; the program supports feature level 2 |
 //! | 8 | the frames of 5; the program supports feature level 3 |
+//! | 9 | the frames of 5; the program accepts the long attempt numbers of the queue |
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -31,7 +32,7 @@ impl PeerVersion {
     /// The oldest that this program speaks.
     pub const OLDEST: Self = Self(2);
     /// The newest that this program speaks.
-    pub const NEWEST: Self = Self(8);
+    pub const NEWEST: Self = Self(9);
 
     /// The range of supported versions.
     pub const SPOKEN: RangeInclusive<Self> = Self::OLDEST..=Self::NEWEST;
