@@ -37,6 +37,13 @@ export default async function ({ page, cluster }) {
   await page.getByRole("heading", { name: "Keys", exact: true }).waitFor();
   assert.equal((await fetch(`${cluster.url}/kv?key=shop/a%20b%2B%C3%BC`)).status, 404);
 
+  const { lease } = JSON.parse(await cluster.run("kv", "put", "leased", "v", "--ttl", "1h", "--json"));
+  await page.goto(`${cluster.url}/#/kv?key=leased`);
+  await value.fill("edited");
+  await press(page, "Save");
+  await version(2);
+  await page.getByText(lease).waitFor();
+
   await fetch(`${cluster.url}/kv/raw/%ff`, { method: "PUT", body: new Uint8Array([0xff, 0, 1]) });
   await page.goto(`${cluster.url}/#/kv?prefix=raw/`);
   await page.getByRole("link", { name: "raw/\\xff" }).click();

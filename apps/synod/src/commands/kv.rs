@@ -122,17 +122,20 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
                     return Ok(if count > 0 { Exit::Done } else { Exit::No });
                 }
             };
-            let entry = match reads.revision {
-                None if key.len() <= MAX_KEY_BYTES => clerk.get(key.clone()).await?,
-                revision => {
-                    let found = clerk.get_at(key.clone(), revision.unwrap_or(0)).await?;
-                    found.as_ref().map(KeyValue::entry)
-                }
+            // Only JSON shows the lease.
+            let needs_mvcc = reads.revision.is_some()
+                || key.len() > MAX_KEY_BYTES
+                || json && !key.is_empty() && clerk.supports_leases().await?;
+            let found = if needs_mvcc {
+                clerk.get_at(key.clone(), reads.revision.unwrap_or(0)).await?
+            } else {
+                let entry = clerk.get(key.clone()).await?;
+                entry.map(|entry| KeyValue::new(key.clone().into(), entry, NO_LEASE))
             };
-            match &entry {
-                Some(entry) if raw => write_raw(&entry.value),
-                Some(entry) if escape.escape => escape.print(&[&entry.value]),
-                _ => return Ok(show_entry(&key, entry.as_ref(), json)),
+            match &found {
+                Some(found) if raw => write_raw(found.value()),
+                Some(found) if escape.escape => escape.print(&[found.value()]),
+                _ => return Ok(show_entry(&key, found.as_ref(), json)),
             }
             Ok(Exit::Done)
         }
@@ -149,11 +152,7 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
             },
         },
         Operation::Cas { key, value, expect } => {
-            let swap = clerk.cas(key.clone(), expected(expect), value).await?;
-            Ok(match swap {
-                Swap::Stored { revision } => show_revision(revision, json),
-                Swap::Differs { revision } => show_difference(&key, revision, json),
-            })
+            cas(clerk, key, expected(expect), value, json).await
         }
         Operation::Txn { txn, escape, .. } => txn::run(clerk, txn, escape, json).await,
         Operation::Watch(args) => watch::run(clerk, args, json).await,
@@ -213,6 +212,17 @@ async fn put(
         outln!("revision {revision}, lease {lease} for {ttl_s} s");
     }
     Ok(Exit::Done)
+}
+
+async fn cas(clerk: &Clerk, key: String, expect: Expect, value: Bytes, json: bool) -> Result<Exit> {
+    let swap = match clerk.supports_leases().await? {
+        true => clerk.cas_keeping_lease(key.clone().into(), expect, value).await?,
+        false => clerk.cas(key.clone(), expect, value).await?,
+    };
+    Ok(match swap {
+        Swap::Stored { revision } => show_revision(revision, json),
+        Swap::Differs { revision } => show_difference(&key, revision, json),
+    })
 }
 
 /// Deletes one key. Returns the revision, or `None` if the key did not exist.
@@ -337,10 +347,16 @@ fn show_revision(revision: u64, json: bool) -> Exit {
     Exit::Done
 }
 
-fn show_entry(key: &str, entry: Option<&Entry>, json: bool) -> Exit {
+fn show_entry(key: &str, entry: Option<&KeyValue>, json: bool) -> Exit {
     match entry {
-        Some(entry) if json => print_json(&entry_as_json(key.as_bytes(), entry)),
-        Some(entry) => write_bytes(&entry.value),
+        Some(entry) if json => {
+            let mut object = entry_as_json(key.as_bytes(), &entry.entry());
+            if entry.lease() != NO_LEASE {
+                object["lease"] = lease::format_id(entry.lease()).into();
+            }
+            print_json(&object);
+        }
+        Some(entry) => write_bytes(entry.value()),
         None if json => {
             let error = not_found(key).what;
             print_json(&json!({ "key": key, "value": null, "error": error, "kind": "no" }));

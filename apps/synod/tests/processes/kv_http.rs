@@ -8,6 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
 use crate::cluster::{Cluster, TIMEOUT, steady, until};
+use crate::verbs::{expect, objects};
 
 /// A response whose body is not read yet.
 pub(crate) struct Reply {
@@ -90,6 +91,39 @@ impl Node {
         let reply = self.send(&format!("PUT /kv/{key}"), "", value).await.json().await;
         reply["revision"].as_u64().unwrap_or_else(|| panic!("{reply}"))
     }
+}
+
+#[tokio::test]
+async fn an_edit_keeps_the_lease_and_a_read_shows_it() {
+    let cluster = Cluster::start(1).await;
+    let node = Node::of(&cluster, 1);
+    let put = objects(&cluster, "kv put k a --ttl 1h", 0).remove(0);
+    for tag in [put["revision"].to_string(), "*".into()] {
+        assert_eq!(node.send("PUT /kv/k", &format!("if-match: {tag}"), b"b").await.code, 200);
+        assert_eq!(node.get("/kv/k").await.header("synod-lease"), put["lease"]);
+    }
+
+    let get = || objects(&cluster, "kv get k", 0).remove(0);
+    let by_revision = format!("kv cas k c --revision {}", get()["mod_revision"]);
+    for edit in [by_revision.as_str(), "kv cas k d --expect c", "kv append k e"] {
+        expect(&cluster, edit, 0);
+        assert_eq!(get()["lease"], put["lease"], "{edit}");
+    }
+    assert_eq!(objects(&cluster, &by_revision, 1)[0]["mod_revision"], get()["mod_revision"]);
+    expect(&cluster, "kv cas absent v --revision 0", 1);
+
+    node.put("k", b"permanent").await;
+    assert_eq!(get().get("lease"), None);
+}
+
+#[tokio::test]
+async fn keys_are_edited_in_a_cluster_that_has_no_leases_yet() {
+    let cluster = Cluster::start_with(1, "[limits]\npeer_version = 5").await;
+    let node = Node::of(&cluster, 1);
+    expect(&cluster, "kv cas k a --absent", 0);
+    assert_eq!(node.send("PUT /kv/k", "if-match: *", b"b").await.code, 200);
+    assert_eq!(node.get("/kv/k").await.text().await, "b");
+    assert_eq!(objects(&cluster, "kv get k", 0)[0]["value"], "b");
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@
 //! clerk finds the leader and retries within its session, so a request is applied at most once,
 //! even across a leader change. Watches and counts are served from this node's copy of the store.
 
+mod leased;
 mod range;
 mod request;
 mod response;
@@ -111,11 +112,11 @@ impl Gateway {
                 self.get(key, reads, &conditions).await
             }
             Operation::Put { key, conditions } => {
-                let put = |value| Action::Put { key: key.clone(), value, prev: false };
+                let put = Action::Put { key: key.clone(), value: Bytes::new(), prev: false };
                 // The body is read only for a caller who may write it.
-                permit.operation(&Op::Txn(conditional(&key, put(Bytes::new()), &conditions)))?;
+                permit.operation(&Op::Txn(conditional(&key, put, &conditions)))?;
                 let value = read_value(body).await?;
-                let revision = self.write(conditional(&key, put(value), &conditions)).await?;
+                let revision = self.put(key, value, &conditions).await?;
                 let body = json_response(&json!({ "revision": revision }));
                 Ok(([(ETAG, etag(revision))], body).into_response())
             }
@@ -138,8 +139,7 @@ impl Gateway {
         reads: Reads,
         conditions: &Conditions,
     ) -> Result<Response, Refusal> {
-        let entry = self.clerk().await?.with_reads(reads).get(key).await?;
-        let entry = entry.ok_or_else(Refusal::no_such_key)?;
+        let (entry, lease) = self.read(key, reads).await?;
         if conditions.if_match.is_some_and(|tag| !tag.matches(entry.mod_revision)) {
             return Err(Refusal::differs());
         }
@@ -147,7 +147,7 @@ impl Gateway {
             let headers = [(ETAG, etag(entry.mod_revision))];
             return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
         }
-        Ok(value_response(entry))
+        Ok(value_response(entry, lease))
     }
 
     /// Applies a [`conditional`] write. Returns the new revision.

@@ -109,7 +109,8 @@ async function showKey(page, key) {
   if (!response.ok) return page.show(header(title), card(null, empty("No such key", "It may have been deleted.")));
   const bytes = new Uint8Array(await response.arrayBuffer());
   const version = response.headers.get("etag") ?? "";
-  // Every change applies only to the version that is shown.
+  const lease = response.headers.get("synod-lease");
+  // Every change applies only to the version that is shown. Such a write also keeps the lease.
   const unchanged = { headers: { "if-match": version }, allow: [412] };
 
   const save = async (/** @type {Blob} */ body) => {
@@ -157,7 +158,9 @@ async function showKey(page, key) {
           ["Version", response.headers.get("synod-version")],
           ["Changed at revision", version.replaceAll('"', "")],
           ["Created at revision", response.headers.get("synod-create-revision")],
+          ["Lease", lease ?? "None"],
         ]),
+        lease && h("p", { class: "muted" }, "This key is deleted when its lease ends, also after you save it."),
       ),
       card("Value", valueEditor({ name: visible(key), version: `${version} ${encodeKey(key)}`, bytes, save })),
       key === visible(key) && hint(`synod kv get ${shellQuote(key)}`),

@@ -77,7 +77,7 @@ pub(crate) enum Operation {
         #[command(flatten)]
         absent: AbsentArgs,
     },
-    /// Compare and swap: set a key if it is as expected; exit code 1 if it is not
+    /// Compare and swap: set a key if it is as expected, and keep its lease; exit code 1 if it is not
     Cas {
         #[arg(allow_negative_numbers = true)]
         key: String,

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_kv_core::message::{Revision, Span};
-use synod_kv_core::mvcc::{self, Done, KeyValue, Output, Page, Read, Write};
+use synod_kv_core::message::{Expect, Relation, Revision, Span};
+use synod_kv_core::mvcc::{
+    self, Compare, Done, KeyValue, Op, Output, Page, Put, Read, Target, Write,
+};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-use super::{Clerk, MISFIT, Reads};
+use super::{Clerk, MISFIT, Reads, Swap};
 use crate::call::{Request, Work};
 use crate::error::{Reason, RequestError};
 
@@ -59,6 +61,42 @@ impl Clerk {
         Ok(self.page(range).await?.0.keys.pop())
     }
 
+    /// Like [`cas`](Self::cas), but the key keeps its lease. A key that was absent has none.
+    ///
+    /// # Errors
+    /// [`RequestError`]
+    pub async fn cas_keeping_lease(
+        &self,
+        key: Bytes,
+        expect: Expect,
+        value: Bytes,
+    ) -> Result<Swap, RequestError> {
+        let keys = Span::One(key.clone());
+        let compare = |relation, target| Compare { keys: keys.clone(), relation, target };
+        let lease = matches!(expect, Expect::Absent).then_some(mvcc::NO_LEASE);
+        let compares = match expect {
+            Expect::Absent => vec![compare(Relation::Equal, Target::Version(0))],
+            Expect::Value(value) => vec![compare(Relation::Equal, Target::Value(value))],
+            // An absent key compares as revision 0, and must not match.
+            Expect::Revision(revision) => vec![
+                compare(Relation::Greater, Target::Version(0)),
+                compare(Relation::Equal, Target::Modified(revision.cast_signed())),
+            ],
+        };
+        let success = vec![Op::Put(Put { lease, ..Put::new(key, value) })];
+        let failure = vec![Op::Range(mvcc::Range { keys_only: true, ..mvcc::Range::new(keys) })];
+
+        let done = self.execute(Write::Txn(mvcc::Txn { compares, success, failure })).await?;
+        let Output::Txn { results, .. } = done.output else { return Err(RequestError::mismatch()) };
+        match results.first().map(|result| &result.output) {
+            Some(Output::Put { .. }) => Ok(Swap::Stored { revision: done.revision }),
+            Some(Output::Range(page)) => {
+                Ok(Swap::Differs { revision: page.keys.first().map(KeyValue::mod_revision) })
+            }
+            _ => Err(RequestError::mismatch()),
+        }
+    }
+
     /// Reads about 1 MiB of a range at most. Also returns the store's current revision. To read a
     /// longer range consistently, request the later pages at the revision of the first.
     ///
@@ -79,15 +117,35 @@ impl Clerk {
         self.execute(Write::Compact { revision }).await.map(drop)
     }
 
+    /// Whether keys can have leases now. Unlike the other requests, this one does not wait for an
+    /// upgrade of the cluster.
+    ///
+    /// # Errors
+    /// [`RequestError::NotDone`] if no answer comes in time.
+    pub async fn supports_leases(&self) -> Result<bool, RequestError> {
+        let at_least = (self.reads == Reads::Stale).then(|| self.seen());
+        match self.request_once(Request::Read(Read::Stats, at_least)).await {
+            Err(RequestError::OldServer | RequestError::Store(mvcc::Error::NotUpgraded)) => {
+                Ok(false)
+            }
+            Err(late @ RequestError::NotDone(Reason::Deadline(_))) => Err(late),
+            // The caller's next request reports a refusal better, because it names a key.
+            Ok(_) | Err(_) => Ok(true),
+        }
+    }
+
+    async fn request_once(&self, request: Request) -> Result<Done, RequestError> {
+        let (result, answer) = oneshot::channel();
+        self.ask(Work::Mvcc { request, result }).await.map_err(RequestError::NotDone)?;
+        answer.await.unwrap_or(Err(RequestError::Unknown(Reason::Closed)))
+    }
+
     async fn request(&self, request: Request) -> Result<Done, RequestError> {
         let deadline = self.limit.ends_at();
         let clerk = self.with_deadline(deadline.into_std());
         let retry_until = deadline.min(Instant::now() + UPGRADE_WAIT);
         loop {
-            let (result, answer) = oneshot::channel();
-            let work = Work::Mvcc { request: request.clone(), result };
-            clerk.ask(work).await.map_err(RequestError::NotDone)?;
-            match answer.await.unwrap_or(Err(RequestError::Unknown(Reason::Closed))) {
+            match clerk.request_once(request.clone()).await {
                 Err(RequestError::Store(mvcc::Error::NotUpgraded))
                     if Instant::now() + 4 * UPGRADE_POLL_INTERVAL < retry_until =>
                 {

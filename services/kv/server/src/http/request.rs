@@ -212,6 +212,16 @@ impl Tag {
 impl Conditions {
     /// The conditions as comparisons of a transaction.
     pub(super) fn compares(&self, key: &Bytes) -> Vec<Compare> {
+        let compare = |(relation, revision)| Compare {
+            keys: Span::One(key.clone()),
+            relation,
+            target: Target::Modified(revision),
+        };
+        self.revisions().map(compare).collect()
+    }
+
+    /// The conditions on the key's modification revision.
+    pub(super) fn revisions(&self) -> impl Iterator<Item = (Relation, Revision)> {
         // An absent key compares as revision 0, and matches no tag.
         let if_match = self.if_match.map(|tag| match tag {
             Tag::Any => (Relation::Greater, 0),
@@ -223,11 +233,6 @@ impl Conditions {
             Tag::Revision(0) => None,
             Tag::Revision(revision) => Some((Relation::NotEqual, revision)),
         });
-        let compare = |(relation, revision)| Compare {
-            keys: Span::One(key.clone()),
-            relation,
-            target: Target::Modified(revision),
-        };
-        if_match.into_iter().chain(if_none_match).map(compare).collect()
+        if_match.into_iter().chain(if_none_match)
     }
 }

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use synod_http::{Denial, refuse};
 use synod_kv_client::{ReadError, Reason, WriteError};
 use synod_kv_core::message::{Entry, Revision};
+use synod_kv_core::mvcc::{LeaseId, NO_LEASE};
 
 /// A request that failed.
 #[derive(Debug)]
@@ -98,13 +99,14 @@ pub(super) fn etag(revision: Revision) -> String {
     format!("\"{revision}\"")
 }
 
-pub(super) fn value_response(entry: Entry) -> Response {
+pub(super) fn value_response(entry: Entry, lease: LeaseId) -> Response {
     let metadata = [
         (ETAG, etag(entry.mod_revision)),
         (HeaderName::from_static("synod-create-revision"), entry.create_revision.to_string()),
         (HeaderName::from_static("synod-version"), entry.version.to_string()),
     ];
-    (data_headers("application/octet-stream"), metadata, entry.value).into_response()
+    let lease = (lease != NO_LEASE).then(|| [("synod-lease", format!("{lease:016x}"))]);
+    (data_headers("application/octet-stream"), metadata, lease, entry.value).into_response()
 }
 
 pub(super) fn json_response(value: &Value) -> Response {

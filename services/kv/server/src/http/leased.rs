@@ -1,0 +1,66 @@
+//! Reads and edits a key together with its lease.
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use synod_kv_client::{Clerk, Reads, RequestError, WriteError};
+use synod_kv_core::message::{Action, Entry, Revision, Span};
+use synod_kv_core::mvcc::{Compare, LeaseId, NO_LEASE, Op, Output, Put, Target, Txn, Write};
+
+use super::request::Conditions;
+use super::response::Refusal;
+use super::{Gateway, conditional};
+
+impl Gateway {
+    /// Reads a key and its lease.
+    pub(super) async fn read(&self, key: Bytes, reads: Reads) -> Result<(Entry, LeaseId), Refusal> {
+        let clerk = self.clerk().await?.with_reads(reads);
+        let found = match self.supports_leases(&clerk).await? {
+            true => clerk.get_at(key, 0).await?.map(|found| (found.entry(), found.lease())),
+            false => clerk.get(key).await?.map(|entry| (entry, NO_LEASE)),
+        };
+        found.ok_or_else(Refusal::no_such_key)
+    }
+
+    /// Sets a key if it meets the conditions. Returns the new revision.
+    pub(super) async fn put(
+        &self,
+        key: Bytes,
+        value: Bytes,
+        conditions: &Conditions,
+    ) -> Result<Revision, Refusal> {
+        let clerk = self.clerk().await?;
+        if conditions.if_match.is_none() || !self.supports_leases(clerk).await? {
+            let put = Action::Put { key: key.clone(), value, prev: false };
+            return self.write(conditional(&key, put, conditions)).await;
+        }
+
+        // `If-Match` edits an existing key. Without its lease, a lock would outlive its holder.
+        let compares = conditions.revisions().map(|(relation, revision)| Compare {
+            keys: Span::One(key.clone()),
+            relation,
+            target: Target::Modified(revision.cast_signed()),
+        });
+        let compares = compares.collect();
+        let success = vec![Op::Put(Put { lease: None, ..Put::new(key, value) })];
+        let done = clerk.execute(Write::Txn(Txn { compares, success, failure: vec![] })).await?;
+        match done.output {
+            Output::Txn { succeeded: true, .. } => Ok(done.revision),
+            _ => Err(Refusal::differs()),
+        }
+    }
+
+    async fn supports_leases(&self, clerk: &Clerk) -> Result<bool, Refusal> {
+        // A node that is catching up may not have applied the upgrade yet.
+        Ok(self.feed.is_upgraded() || clerk.supports_leases().await?)
+    }
+}
+
+impl From<RequestError> for Refusal {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::NotDone(reason) => WriteError::NotDone(reason).into(),
+            RequestError::Unknown(reason) => WriteError::Unknown(reason).into(),
+            other => Self::new(StatusCode::SERVICE_UNAVAILABLE, other),
+        }
+    }
+}
