@@ -104,7 +104,7 @@ pub(crate) fn cannot(dir: &Path, error: &std::io::Error) -> Error {
 }
 
 /// Reads the existing cluster and checks it against `options`.
-fn existing(dir: &Path, options: &LocalOptions) -> Result<Cluster> {
+pub(crate) fn existing(dir: &Path, options: &LocalOptions) -> Result<Cluster> {
     let cluster = Cluster::read(&dir.join(CLUSTER_FILE))?;
     let refuse = |is: String, flag: &str| {
         let dir = dir.display();

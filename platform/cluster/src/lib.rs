@@ -24,6 +24,7 @@
 //! | `nodeN.log`, `nodeN.log.1` | its log, and the rotated older part |
 //! | `nodeN/` | its data |
 //! | `up.lock` | the process that runs the nodes ([`lock`]) |
+//! | `nodeN.start` | a request to that process to start the node again ([`running`]) |
 //!
 //! Read on: [`config`], [`layout`], [`lock`], [`processes`], [`discovery`], [`ports`]; for the node
 //! itself [`listening`], [`distance`], [`founding`] and [`notify`].
@@ -43,6 +44,7 @@ pub mod lock;
 pub mod notify;
 pub mod ports;
 pub mod processes;
+pub mod running;
 
 pub use background::Background;
 #[allow(deprecated)]

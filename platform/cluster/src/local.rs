@@ -1,5 +1,6 @@
 //! Runs a whole local cluster: locks its directory and starts its nodes.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -70,32 +71,40 @@ impl Local {
     /// Waits until every service has a leader and every reachable node is ready. Returns the leader
     /// of the key-value store. Other processes at these addresses are ignored.
     pub fn ready(&self) -> impl Future<Output = u64> + use<> {
-        let addresses: Vec<_> =
-            self.described.nodes.iter().map(|node| node.client.clone()).collect();
-        let (pids, services) = (self.nodes.pids(), self.services.clone());
-        let needs_health = services.profiles().any(|profile| profile.reports_readiness);
-        let cluster = Some(ClusterId(self.described.cluster));
-        let options = Options { cluster, open_timeout_ms: 500, ..Options::default() };
-        self.connector.clone().scope(async move {
-            let begin = Instant::now();
-            loop {
-                let mut nodes = survey(addresses.clone(), &options).await;
-                nodes.retain(|node| {
-                    let report = node.report.as_ref();
-                    report.is_ok_and(|report| pids.get(&report.log.node.0) == Some(&report.pid))
-                });
-                let reports = || nodes.iter().flat_map(|node| &node.report);
-                let is_late = begin.elapsed() > READY_TIMEOUT;
-                let is_ready = (is_late || reports().all(|report| report.is_ready))
-                    && services.names().all(|name| serves(name, &nodes, is_late))
-                    && (is_late || !needs_health || are_services_ready(&nodes, &options).await);
-                match reports().find(|report| report.log.role == Role::Leader) {
-                    Some(leader) if is_ready => return leader.log.node.0,
-                    _ => sleep(POLL_INTERVAL).await,
-                }
-            }
-        })
+        ready(&self.described, self.nodes.pids(), self.services.clone(), &self.connector)
     }
+}
+
+/// Waits as [`Local::ready`] does, for the nodes with these processes.
+pub(crate) fn ready(
+    described: &Cluster,
+    pids: BTreeMap<u64, u32>,
+    services: Services,
+    connector: &Connector,
+) -> impl Future<Output = u64> + use<> {
+    let addresses: Vec<_> = described.nodes.iter().map(|node| node.client.clone()).collect();
+    let needs_health = services.profiles().any(|profile| profile.reports_readiness);
+    let cluster = Some(ClusterId(described.cluster));
+    let options = Options { cluster, open_timeout_ms: 500, ..Options::default() };
+    connector.clone().scope(async move {
+        let begin = Instant::now();
+        loop {
+            let mut nodes = survey(addresses.clone(), &options).await;
+            nodes.retain(|node| {
+                let report = node.report.as_ref();
+                report.is_ok_and(|report| pids.get(&report.log.node.0) == Some(&report.pid))
+            });
+            let reports = || nodes.iter().flat_map(|node| &node.report);
+            let is_late = begin.elapsed() > READY_TIMEOUT;
+            let is_ready = (is_late || reports().all(|report| report.is_ready))
+                && services.names().all(|name| serves(name, &nodes, is_late))
+                && (is_late || !needs_health || are_services_ready(&nodes, &options).await);
+            match reports().find(|report| report.log.role == Role::Leader) {
+                Some(leader) if is_ready => return leader.log.node.0,
+                _ => sleep(POLL_INTERVAL).await,
+            }
+        }
+    })
 }
 
 /// Whether no node reports a service that is not ready.

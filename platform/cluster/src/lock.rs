@@ -10,7 +10,7 @@ use rustix::process::{Pid, test_kill_process};
 #[allow(deprecated)]
 pub use crate::deprecated::{Hold, hold};
 use crate::error::{Error, Kind, Result};
-use crate::layout::cannot;
+use crate::layout::{cannot, node_dir};
 
 /// The lock file. It holds the pid of the process that runs the cluster.
 pub(crate) const LOCK_FILE: &str = "up.lock";
@@ -78,7 +78,17 @@ pub struct Holder {
 /// The `synod up` that runs the cluster in `dir`, if any.
 #[must_use]
 pub fn holder(dir: &Path) -> Option<Holder> {
-    let mut file = File::open(dir.join(LOCK_FILE)).ok()?;
+    holder_of(&dir.join(LOCK_FILE))
+}
+
+/// The process that uses the data of a node of the cluster in `dir`, whoever has started it.
+#[must_use]
+pub fn node_process(dir: &Path, node: u64) -> Option<Pid> {
+    holder_of(&node_dir(dir, node).join("lock")).map(|holder| holder.pid)
+}
+
+fn holder_of(lock_file: &Path) -> Option<Holder> {
+    let mut file = File::open(lock_file).ok()?;
     let mut text = String::new();
     file.read_to_string(&mut text).ok()?;
     let mut text = text.split_whitespace();

@@ -107,7 +107,7 @@ impl Processes {
         Ok(())
     }
 
-    fn spawn(&mut self, node: u64) -> Result<()> {
+    pub(crate) fn spawn(&mut self, node: u64) -> Result<()> {
         let log = layout::log_file(&self.dir, node);
         let cannot = |what: &str, error: io::Error| {
             Error::new(Kind::Data, format!("cannot {what}: {error}; node {node} was not started"))

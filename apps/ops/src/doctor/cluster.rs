@@ -50,7 +50,8 @@ fn member(Examined { survey, healths, .. }: &Examined, member: &Member) -> Optio
             ),
             false => Finding::problem(
                 what,
-                "start it; if it is lost for good, `synod members replace` it",
+                "start it, in a local cluster with `synod up`; if it is lost for good, \
+                 `synod members replace` it",
             ),
         });
     };

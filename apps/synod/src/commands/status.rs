@@ -1,13 +1,16 @@
 //! `synod status`: the status of a cluster's nodes.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use comfy_table::{Cell, Color, Table};
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
+use synod_cli::program::{program, shell_quote};
 use synod_cli::{note, outln};
+use synod_cluster::discovery;
 use synod_consensus::Role;
 use synod_engine::NodeId;
 use synod_kv_client::{Node, NodeReport, Nodes, Service, ServiceReport, State};
@@ -50,6 +53,10 @@ pub(crate) async fn run(args: StatusArgs) -> Result<Exit> {
             outln!("\n{}", services_as_table(&services, &problems));
         }
         show_problems(&problems);
+        let is_missing = |node: &Node| node.report.is_err() && !nodes.is_removed(node);
+        if target.runner.is_some() && nodes.iter().any(is_missing) {
+            show_how_to_start(args.cluster.cluster.as_deref());
+        }
     }
     warn_of_certificates(&nodes);
     // The cluster may have a leader that is too busy to answer.
@@ -61,6 +68,14 @@ pub(crate) async fn run(args: StatusArgs) -> Result<Exit> {
             Ok(Exit::Done)
         }
         led => led.map(|()| Exit::Done).map_err(|why| Failure::from(why).in_json(json)),
+    }
+}
+
+/// Prints the command that starts the missing nodes of a local cluster. `named` is `--cluster`.
+fn show_how_to_start(named: Option<&str>) {
+    let file = named.and_then(|name| Path::new(name).canonicalize().ok()).or_else(discovery::local);
+    if let Some(dir) = file.as_deref().and_then(Path::parent) {
+        note!("\n`{} up --dir {}` starts the nodes that are down.", program(), shell_quote(dir));
     }
 }
 

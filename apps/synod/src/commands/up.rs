@@ -15,6 +15,7 @@ use synod_cli::{LogFormat, note, outln};
 use synod_cluster::config::{AUTH, Cluster, Profile};
 use synod_cluster::discovery::DiscoveryFile;
 use synod_cluster::layout::CLUSTER_FILE;
+use synod_cluster::lock::holder;
 use synod_cluster::processes::{Ended, Program};
 use synod_cluster::{Local, LocalOptions};
 use synod_host::SERVICES;
@@ -32,8 +33,8 @@ const ALL: &str = "all";
 
 #[derive(Args, Debug)]
 pub(crate) struct UpArgs {
-    /// Services to host in addition to the current ones: `store fs`, `store,fs` or `all`
-    /// [default: kv]
+    /// Services to host in addition to the current ones: `store fs`, `store,fs` or `all`. A running
+    /// cluster must be stopped first [default: kv]
     #[arg(value_name = "SERVICE", value_parser = service(), value_delimiter = ',')]
     services: Vec<String>,
     /// Number of nodes [default: 3]; an existing cluster keeps its own
@@ -113,9 +114,10 @@ fn service() -> PossibleValuesParser {
 
 pub(crate) async fn run(args: UpArgs, log_format: LogFormat) -> Result<Exit> {
     args.flags.prepare(&args.dir, &args.options()).map_err(|failure| failure.in_json(args.json))?;
-    let ended = match args.detach {
-        true => background::start(&args, log_format).await,
-        false => serve(&args, log_format).await,
+    let ended = match holder(&args.dir) {
+        Some(holder) => background::complete(&args, holder).await,
+        None if args.detach => background::start(&args, log_format).await,
+        None => serve(&args, log_format).await,
     };
     ended.map_err(|failure| failure.in_json(args.json))
 }
@@ -151,6 +153,10 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
                     outln!("Ctrl-C stops the cluster; the same command starts it again with its data.");
                 }
             }
+            node = cluster.start_requested(&args.dir) => match cluster.start_again(&args.dir, node) {
+                Ok(pid) => output::show_restarted(node, pid, args.json),
+                Err(error) => note!("{error}"),
+            },
             ended = cluster.nodes.ended() => {
                 let event = output::ended_as_json(&ended, &cluster.nodes);
                 if args.json { print_json(&event) } else { output::show_ended(&event) }

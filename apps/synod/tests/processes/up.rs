@@ -206,6 +206,53 @@ async fn a_killed_node_is_restarted_only_on_request() {
     assert_eq!(kv(dir.path(), &["get", "k"]).out, "v\n");
 }
 
+#[tokio::test]
+async fn another_up_starts_a_killed_node_and_down_stops_one_that_was_started_by_hand() {
+    let dir = tempfile::tempdir().unwrap();
+    let command = |words: &str| run(synod(dir.path()).args(words.split(' ')));
+    let up = Up::start(dir.path(), &[]);
+    send(up.pids[2], Signal::KILL);
+    up.event("ended");
+    assert!(command("status").err.contains("/synod-data` starts the nodes"));
+    let again = command("up");
+    assert!(again.code == Some(0) && again.out.contains("node 3 runs again"), "{again:?}");
+    send(up.event("restarted")["pid"].as_i64().unwrap() as i32, Signal::KILL);
+    up.event("ended");
+
+    let taken = std::net::TcpListener::bind(up.started["nodes"][2]["peer"].as_str().unwrap());
+    let failed = command("up -d");
+    assert!(failed.code == Some(6) && failed.err.contains("node 3 does not start"), "{failed:?}");
+    drop(taken);
+
+    let mut node = synod(dir.path());
+    node.args(["node", "--config", "synod-data/node3.toml", "--parent"]);
+    let mut node = node.arg(std::process::id().to_string()).stderr(Stdio::null()).spawn().unwrap();
+    let data = dir.path().join("synod-data");
+    until("node 3 runs", async || synod_cluster::lock::node_process(&data, 3)).await;
+    assert!(command("up -d").out.contains("already running"));
+    assert!(command("down").out.contains("3 nodes"));
+    assert_eq!(synod_cluster::lock::node_process(&data, 3), None);
+    node.wait().unwrap();
+}
+
+#[test]
+fn a_running_cluster_refuses_what_it_does_not_have() {
+    let dir = tempfile::tempdir().unwrap();
+    let _up = Up::start(dir.path(), &["--nodes", "1", "cache"]);
+    for (words, code, part) in [
+        ("cache", 0, ""),
+        ("fs", 6, "without fs; nothing was changed; stop it with `synod down"),
+        ("--restart", 6, "without --restart"),
+        ("cache --safe", 6, "without --safe"),
+        ("--secure", 6, "synod down"),
+        ("--nodes 2", 2, "not 2"),
+        ("--engine zab", 2, "not on zab"),
+    ] {
+        let ran = run(synod(dir.path()).args(["up", "-d"]).args(words.split(' ')));
+        assert!(ran.code == Some(code) && ran.err.contains(part), "{words}: {ran:?}");
+    }
+}
+
 #[test]
 fn a_second_cluster_in_the_same_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,6 +1,7 @@
 //! `synod up --detach`: starts another `synod up`, relays its events until the cluster is ready,
-//! and leaves it running.
+//! and leaves it running. If one runs already, has it start its missing nodes.
 
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::json;
@@ -9,8 +10,8 @@ use synod_cli::interrupt::Stop;
 use synod_cli::output::print_json;
 use synod_cli::{LogFormat, outln};
 use synod_cluster::config::Cluster;
-use synod_cluster::lock::{Holder, holder};
-use synod_cluster::{Background, layout};
+use synod_cluster::lock::Holder;
+use synod_cluster::{Background, layout, running};
 use tokio::time::{sleep, timeout};
 
 use super::output::{self, Pids};
@@ -22,17 +23,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) async fn start(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
     let dir = &args.dir;
-    if let Some(Holder { pid, .. }) = holder(dir) {
-        if args.json {
-            print_json(&json!({ "event": "running", "pid": pid.as_raw_pid(), "dir": dir }));
-        } else {
-            outln!(
-                "the cluster in {} is already running, pid {pid}; nothing was changed",
-                dir.display()
-            );
-        }
-        return Ok(Exit::Done);
-    }
     // The files are created here, so that this process reports any errors in them.
     let (cluster, lock) = layout::prepare_with(dir, &args.options(), &args.flags.settings())?;
     drop(lock);
@@ -45,19 +35,54 @@ pub(super) async fn start(args: &UpArgs, log_format: LogFormat) -> Result<Exit> 
         Failure::new(Exit::Data, what)
     })?;
     tokio::select! {
-        ready = timeout(READY_TIMEOUT, until_ready(&mut detached, args, &cluster)) => ready.unwrap_or_else(|_| {
-            let what = format!(
-                "the cluster in {} is running, but not ready after {} s: see its logs; `synod down` stops it",
-                dir.display(),
-                READY_TIMEOUT.as_secs()
-            );
-            Err(Failure::new(Exit::Unknown, what))
-        }),
+        ready = timeout(READY_TIMEOUT, until_ready(&mut detached, args, &cluster)) => {
+            ready.unwrap_or_else(|_| Err(not_ready(dir)))
+        }
         () = stop.requested() => {
             down::stop(dir).await?;
-            Ok(Exit::Done)
+            Err(Failure::new(Exit::NotDone, "interrupted before the cluster was ready"))
         }
     }
+}
+
+/// Starts the missing nodes of a cluster that `holder` runs.
+pub(super) async fn complete(args: &UpArgs, holder: Holder) -> Result<Exit> {
+    let dir = &args.dir;
+    let cluster = running::check(dir, holder, &args.options(), &args.flags.settings())?;
+    args.warn_of_ignored_port(&cluster);
+    let mut stop = Stop::listen()?;
+    let started = tokio::select! {
+        started = timeout(READY_TIMEOUT, running::start_missing(dir, &cluster)) => {
+            started.map_err(|_| not_ready(dir))??
+        }
+        () = stop.requested() => return Err(not_ready(dir)),
+    };
+
+    let pid = holder.pid;
+    let unchanged = format!("is already running, pid {pid}; nothing was changed");
+    if started.is_empty() && !args.detach {
+        let what = format!(
+            "{} is in use: its cluster {unchanged}; stop it with `synod down`, or choose another \
+             directory with --dir",
+            dir.display()
+        );
+        return Err(Failure::new(Exit::Data, what));
+    }
+    started.iter().for_each(|(node, pid)| output::show_restarted(*node, *pid, args.json));
+    if args.json {
+        print_json(&json!({ "event": "running", "pid": pid.as_raw_pid(), "dir": dir }));
+    } else if started.is_empty() {
+        outln!("the cluster in {} {unchanged}", dir.display());
+    }
+    Ok(Exit::Done)
+}
+
+fn not_ready(dir: &Path) -> Failure {
+    let what = format!(
+        "the cluster in {} is running, but not ready yet: see its logs; `synod down` stops it",
+        dir.display()
+    );
+    Failure::new(Exit::Unknown, what)
 }
 
 /// Prints events until the cluster is ready.
@@ -93,7 +118,12 @@ async fn until_ready(detached: &mut Background, args: &UpArgs, cluster: &Cluster
             }
         }
         if let Some(status) = ended {
-            return Err(Failure::new(Exit::of_node(status.code()), why));
+            return Err(match Exit::of_node(status.code()) {
+                Exit::Done => {
+                    Failure::new(Exit::NotDone, "the cluster was stopped before it was ready")
+                }
+                exit => Failure::new(exit, why),
+            });
         }
         sleep(POLL_INTERVAL).await;
     }

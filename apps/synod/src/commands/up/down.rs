@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use rustix::process::{Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
@@ -12,7 +12,7 @@ use synod_cli::output::print_json;
 use synod_cluster::config::Cluster;
 use synod_cluster::discovery::local_dir;
 use synod_cluster::layout::{CLUSTER_FILE, node_dir};
-use synod_cluster::lock::{Holder, holder};
+use synod_cluster::lock::{holder, node_process};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -43,29 +43,37 @@ async fn stop_and_report(args: &DownArgs) -> Result<Exit> {
         Some(dir) => Some(Cluster::read(&dir.join(CLUSTER_FILE))?),
         None => dir.as_ref().and_then(|dir| Cluster::read(&dir.join(CLUSTER_FILE)).ok()),
     };
-    let stopped = match &dir {
-        Some(dir) => stop(dir).await?,
-        None => None,
-    };
-    let ended_tasks = match (&dir, &cluster, stopped) {
-        (Some(dir), Some(cluster), None) => end_tasks(dir, cluster).await,
-        _ => 0,
-    };
+    let mut stopped = None;
+    let mut nodes = 0;
+    let mut ended_tasks = 0;
+    if let Some(dir) = &dir {
+        let ids = || cluster.iter().flat_map(|cluster| &cluster.nodes).map(|node| node.id);
+        nodes = ids().filter_map(|node| node_process(dir, node)).count();
+        stopped = stop(dir).await?;
+        // A node that was started by hand is no child of `synod up`.
+        for node in ids() {
+            terminate(&node_dir(dir, node), &|| node_process(dir, node)).await?;
+        }
+        if let Some(cluster) = &cluster {
+            ended_tasks = end_tasks(dir, cluster).await;
+        }
+    }
+
     let id = cluster.as_ref().map(|cluster| format!("{:016x}", cluster.cluster));
-    let nodes = cluster.as_ref().map(|cluster| cluster.nodes.len());
     if args.json {
-        let pid = stopped.map(|holder| holder.pid.as_raw_pid());
-        print_json(&json!({ "stopped": pid.is_some(), "cluster": id, "dir": dir, "pid": pid }));
+        let pid = stopped.map(Pid::as_raw_pid);
+        let has_stopped = pid.is_some() || nodes > 0;
+        print_json(&json!({ "stopped": has_stopped, "cluster": id, "dir": dir, "pid": pid }));
         return Ok(Exit::Done);
     }
     let location =
         dir.as_deref().map_or_else(|| "here".into(), |dir| format!("in {}", dir.display()));
     match stopped {
-        Some(Holder { pid, .. }) => outln!(
-            "stopped cluster {} {location}: {} nodes, and the `synod up` that ran them, pid {pid}",
-            id.unwrap_or_default(),
-            nodes.unwrap_or(0)
+        Some(pid) => outln!(
+            "stopped cluster {} {location}: {nodes} nodes, and the `synod up` that ran them, pid {pid}",
+            id.unwrap_or_default()
         ),
+        None if nodes > 0 => outln!("stopped {nodes} nodes {location}, which were started by hand"),
         None if ended_tasks > 0 => {
             outln!(
                 "no `synod up` runs a cluster {location}; ended {ended_tasks} tasks that it had left"
@@ -91,9 +99,13 @@ pub(super) async fn end_tasks(dir: &Path, cluster: &Cluster) -> usize {
 
 /// Stops the `synod up` that runs the cluster in `dir`, and waits for it. Returns that process, if
 /// there was one.
-pub(super) async fn stop(dir: &Path) -> Result<Option<Holder>> {
-    let Some(running) = holder(dir) else { return Ok(None) };
-    let pid = running.pid;
+pub(super) async fn stop(dir: &Path) -> Result<Option<Pid>> {
+    terminate(dir, &|| holder(dir).map(|holder| holder.pid)).await
+}
+
+/// Stops the process that `find` names as the user of `dir`, and waits for it.
+async fn terminate(dir: &Path, find: &dyn Fn() -> Option<Pid>) -> Result<Option<Pid>> {
+    let Some(pid) = find() else { return Ok(None) };
     match kill_process(pid, Signal::TERM) {
         // The process may have exited meanwhile.
         Ok(()) | Err(rustix::io::Errno::SRCH) => {}
@@ -104,7 +116,7 @@ pub(super) async fn stop(dir: &Path) -> Result<Option<Holder>> {
         }
     }
     let deadline = Instant::now() + STOP_TIMEOUT;
-    while holder(dir) == Some(running) {
+    while find() == Some(pid) {
         if Instant::now() > deadline {
             let what = format!(
                 "process {pid}, which runs {}, has not stopped after {} s; `kill -9 {pid}` ends it \
@@ -116,5 +128,5 @@ pub(super) async fn stop(dir: &Path) -> Result<Option<Holder>> {
         }
         sleep(POLL_INTERVAL).await;
     }
-    Ok(Some(running))
+    Ok(Some(pid))
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use synod_cli::outln;
+use synod_cli::output::print_json;
 use synod_cli::program::{program, shell_quote};
 use synod_cluster::config::{AUTH, Cluster, Node};
 use synod_cluster::processes::{Ended, Processes};
@@ -147,7 +148,19 @@ pub(super) fn show_ended(event: &Value) {
     outln!("{yellow}node {node} (pid {pid}) ended: {how}{yellow:#}");
     match event["restarted"].as_u64() {
         Some(pid) => outln!("node {node} runs again, pid {pid}"),
-        None => outln!("{} of {} nodes run", event["running"], event["nodes"]),
+        None => outln!(
+            "{} of {} nodes run; another `up` starts the rest",
+            event["running"],
+            event["nodes"]
+        ),
+    }
+}
+
+/// Reports a node that was started again on request.
+pub(super) fn show_restarted(node: u64, pid: u32, json: bool) {
+    match json {
+        true => print_json(&json!({ "event": "restarted", "node": node, "pid": pid })),
+        false => outln!("node {node} runs again, pid {pid}"),
     }
 }
 
