@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Stdio;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use synod_kv_client::{Action, Txn};
 
@@ -104,6 +105,19 @@ async fn both_stores_take_the_same_verbs_and_flags() {
     {
         let ran = expect(&cluster, &format!("kv range --prefix many/ --limit {limit}"), 0);
         assert_eq!((ran.out.lines().count(), ran.err.contains("more keys")), (lines, has_more));
+    }
+}
+
+#[tokio::test]
+async fn waiting_does_not_trust_the_last_report_of_a_node() {
+    let cluster = Cluster::start_with(3, r#"services = ["kv", "cache", "store"]"#).await;
+    for service in ["cache", "store"] {
+        expect(&cluster, &format!("{service} status --wait --cluster {}", cluster.https[0]), 0);
+        // A paused node keeps its connections, so its peers notice nothing at first.
+        cluster.signal(3, Signal::STOP);
+        let ran = cluster.synod(&[service, "status", "--wait", "--timeout-ms", "500"]);
+        assert_ne!(ran.code, Some(0), "{ran:?}");
+        cluster.signal(3, Signal::CONT);
     }
 }
 

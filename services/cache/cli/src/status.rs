@@ -17,7 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) async fn show(cache: &Client, wait: Option<Duration>, json: bool) -> Result<Exit> {
     let deadline = wait.map(|wait| Instant::now() + wait);
     let status = loop {
-        let status = cache.status().await;
+        // The last report of a node that has just restarted still shows its copies as complete.
+        let status = if wait.is_some() { cache.fresh_status().await } else { cache.status().await };
         let is_final = match &status {
             Ok(status) => is_settled(status),
             Err(error) => matches!(error.outcome, Outcome::Denied | Outcome::Refused),

@@ -60,9 +60,22 @@ impl Client {
     /// # Errors
     /// The most telling failure, if no node answers.
     pub async fn status(&self) -> Result<Status, Error> {
+        self.first_status("/cache/status", ATTEMPT_TIMEOUT.min(self.timeout)).await
+    }
+
+    /// Like [`status`](Self::status), but only from reports that the hosts send after this call.
+    /// The node collects them for 600 ms.
+    ///
+    /// # Errors
+    /// As [`status`](Self::status).
+    pub async fn fresh_status(&self) -> Result<Status, Error> {
+        self.first_status("/cache/status?fresh", ATTEMPT_TIMEOUT).await
+    }
+
+    async fn first_status(&self, path: &'static str, limit: Duration) -> Result<Status, Error> {
         let mut failure = Error::new(Outcome::NotSent, "", "no HTTP address of a node is known");
         for node in &self.nodes {
-            match self.status_of(node).await {
+            match self.status_of(node, path, limit).await {
                 Ok(status) => return Ok(status),
                 Err(error) if failure.outcome == Outcome::NotSent => failure = error,
                 Err(_) => {}
@@ -71,15 +84,19 @@ impl Client {
         Err(failure)
     }
 
-    async fn status_of(&self, node: &str) -> Result<Status, Error> {
-        let limit = ATTEMPT_TIMEOUT.min(self.timeout);
+    async fn status_of(
+        &self,
+        node: &str,
+        path: &'static str,
+        limit: Duration,
+    ) -> Result<Status, Error> {
         let http = http::Client::new(self.connector.clone(), Timeouts::new(limit, limit));
         // A read changes nothing, so a missing response is as harmless as a missing connection.
         let harmless = |error: Error| match error.outcome {
             Outcome::Unknown => Error::new(Outcome::NotSent, node, error.reason),
             _ => error,
         };
-        let response = http.send(node, &Request::get("/cache/status")).await.map_err(harmless)?;
+        let response = http.send(node, &Request::get(path)).await.map_err(harmless)?;
         if response.status() == StatusCode::NOT_FOUND {
             let why = "the node does not run the cache, as `synod up cache` would";
             return Err(Error::new(Outcome::Refused, node, why));

@@ -118,6 +118,14 @@ impl Survey {
         self.0.retain(|_, (at, _)| now.since(*at) < MAX_AGE);
     }
 
+    /// The hosts whose status has arrived at `start` or later.
+    #[must_use]
+    pub fn since(&self, start: Instant) -> Self {
+        let mut recent = self.clone();
+        recent.0.retain(|_, (at, _)| *at >= start);
+        recent
+    }
+
     /// The status of `node`, if it is up.
     #[must_use]
     pub fn host(&self, node: NodeId) -> Option<&HostStatus> {

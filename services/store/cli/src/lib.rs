@@ -54,7 +54,7 @@ pub async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> 
         Command::Status { wait } => {
             let timeout =
                 wait.then(|| cluster.timeout_ms.map_or(Duration::MAX, Duration::from_millis));
-            ring::status(&store, addresses(&target), timeout, json).await
+            ring::status(&store, &target, timeout, json).await
         }
         Command::Keyspace(command) => ring::keyspaces(&store, command, json).await,
     };

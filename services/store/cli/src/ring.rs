@@ -22,13 +22,19 @@ const OWN_REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) async fn status(
     store: &Client,
-    addresses: Vec<String>,
+    target: &Target,
     timeout: Option<Duration>,
     json: bool,
 ) -> Result<Exit, Error> {
     let mut view = store.status().await?;
+    let mut addresses = crate::addresses(target);
     if let Some(timeout) = timeout {
-        view = store.within(timeout).until(View::is_settled).await?;
+        // The user may have named only some nodes, and each has to answer for itself.
+        let nodes = target.operator().nodes(OWN_REPORT_TIMEOUT).await;
+        let answering = nodes.iter().filter(|node| node.report.is_ok());
+        let others = answering.filter(|node| !target.addresses.contains(&node.address));
+        addresses.extend(others.map(|node| node.address.clone()));
+        view = Client::new(addresses.clone()).within(timeout).until_settled().await?;
     }
     add_own_reports(&mut view, addresses).await;
     if json {

@@ -21,6 +21,7 @@
 
 mod node;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -30,12 +31,16 @@ use synod_net::{Failover, Outcome, Retry};
 pub use synod_store_core::{
     Answer, Call, Conflicts, Entry, Error, Guarantee, Keyspace, Level, Operation, Tuning, View,
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use node::{DROP_PATH, Node};
 
 /// Pause after all nodes have failed once.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Time that a node has to confirm that the store is settled.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time after which the peers of a dead node have dropped its reports.
+const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A client, for any number of calls at a time. Clones share their connections.
 #[derive(Clone)]
@@ -172,6 +177,39 @@ impl Client {
             }
         })
         .await
+    }
+
+    /// Waits until the store is [settled](View::is_settled) in the view of every node. One view is
+    /// not enough, because its reports of the other nodes may be older than this call.
+    ///
+    /// Takes at least ten seconds if a node of the ring answers at none of the client's addresses.
+    pub async fn until_settled(&self) -> Result<View, Error> {
+        let begin = Instant::now();
+        loop {
+            let are_reports_new = begin.elapsed() >= REPORT_LIFETIME;
+            let rest = self.timeout.saturating_sub(begin.elapsed());
+            let view = self.within(rest).until(View::is_settled).await?;
+
+            let mut unconfirmed = BTreeSet::from_iter(view.nodes.iter().map(|node| node.node));
+            for node in self.nodes.iter() {
+                let own =
+                    timeout(CONFIRM_TIMEOUT, node.clone().json::<View>("/store/status", None))
+                        .await;
+                if let Ok(Ok(own)) = own
+                    && own.is_settled()
+                {
+                    unconfirmed.remove(&own.node);
+                }
+            }
+            let Some(node) = unconfirmed.first().filter(|_| !are_reports_new) else {
+                return Ok(view);
+            };
+            if begin.elapsed() + PAUSE >= self.timeout {
+                let why = format!("node {} has not confirmed that the store is settled", node.0);
+                return Err(Error::Unavailable(why));
+            }
+            sleep(PAUSE).await;
+        }
     }
 
     /// Tries one node after the other, until one succeeds, the call may have changed something, or time is over.

@@ -22,7 +22,7 @@ use crate::clock;
 use crate::host::Host;
 
 /// Interval between the statuses of a host.
-const STATUS_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 /// Delay before a request that failed is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum time for which a stopping node waits until its primaries have handed over.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
+use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
@@ -12,8 +13,11 @@ use synod_cache_core::Status;
 use synod_engine::NodeId;
 use synod_http::{Hosted, Needs, ReadinessProbe, Service};
 use synod_runtime::{NodeStatus, Outcome};
+use tokio::time::sleep;
 
 use super::Control;
+use super::control::STATUS_INTERVAL;
+use crate::clock;
 
 pub(super) fn shown(control: &Arc<Control>) -> Hosted {
     Hosted::new(CacheService(control.clone()))
@@ -58,8 +62,16 @@ impl Service for CacheService {
     }
 }
 
-async fn status(State(control): State<Arc<Control>>) -> impl IntoResponse {
-    let picture = control.picture();
-    let status = Status::new(&picture.map, &control.state().survey);
+/// With the query `fresh`, a host counts as up only if it reports after the request.
+async fn status(State(control): State<Arc<Control>>, uri: Uri) -> impl IntoResponse {
+    let survey = if uri.query() == Some("fresh") {
+        // A status that arrives during the first interval may have been sent before the request.
+        let start = clock::now() + STATUS_INTERVAL;
+        sleep(3 * STATUS_INTERVAL).await;
+        control.state().survey.since(start)
+    } else {
+        control.state().survey.clone()
+    };
+    let status = Status::new(&control.picture().map, &survey);
     ([(CONTENT_TYPE, "application/json")], format!("{}\n", json!(status)))
 }
