@@ -42,6 +42,29 @@ async fn explanation(master: &mut Master, name: &str) -> Result<String> {
     Ok(list(&master.about("explain", name).await?).iter().map(text).collect::<Vec<_>>().join("\n"))
 }
 
+/// Whether the master has no connection to the task's agent. Older masters send only the state.
+fn is_away(task: &Value) -> bool {
+    task["is_connected"] == false || task["state"] == "unreachable"
+}
+
+/// Describes the live tasks that should have ended, or whose agent is away.
+fn unfinished(overview: &Value, instances: u64) -> Vec<String> {
+    let live = list(&overview["tasks"]).iter().filter(|task| task["has_ended"] != true);
+    let describe = |task: &Value| {
+        let id = text(&task["id"]);
+        let agent = show::text_or(task, "agent_name", "agent");
+        match (is_away(task), is_wanted(task, instances)) {
+            (true, true) => Some(format!("{id} may have ended: agent {agent} is not connected")),
+            (true, false) => Some(format!(
+                "{id} may still run: agent {agent} is not connected, and stops it on its return"
+            )),
+            (false, false) => Some(format!("{id} is still stopping on agent {agent}")),
+            (false, true) => None,
+        }
+    };
+    live.filter_map(describe).collect()
+}
+
 /// Waits until each instance has started and all others have ended, and shows them.
 pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Result<Exit> {
     let (begin, mut explained) = (Instant::now(), None);
@@ -51,7 +74,9 @@ pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Resul
         let (wanted, others): (Vec<_>, Vec<_>) =
             latest(&overview).into_iter().partition(|task| is_wanted(task, instances));
         let have_started = wanted.iter().all(|task| {
-            task["state"] == "running" || task["has_ended"] == true && task["state"] != "dropped"
+            // The last report of a disconnected agent may be older than this command.
+            task["state"] == "running" && !is_away(task)
+                || task["has_ended"] == true && task["state"] != "dropped"
         });
         // A replaced task of a surplus instance is not among the latest, and must end too.
         let mut surplus =
@@ -68,12 +93,19 @@ pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Resul
             return Ok(if has_failed { Exit::No } else { Exit::Done });
         }
         if begin.elapsed() > master.timeout {
-            let why = explanation(master, name).await?;
-            let why = if explained.as_ref() == Some(&why) { "timed out" } else { &why };
-            return Err(Failure::new(
-                Exit::Unknown,
-                format!("{why}\nthe cluster keeps trying; `synod tasks stop {name}` ends that"),
-            ));
+            let mut lines = unfinished(&overview, instances);
+            // The master explains missing instances, and a stopped app has none.
+            if instances > 0 {
+                let why = explanation(master, name).await?;
+                lines.push(if explained.as_ref() == Some(&why) { "timed out".into() } else { why });
+                lines
+                    .push(format!("the cluster keeps trying; `synod tasks stop {name}` ends that"));
+            } else {
+                lines.push(format!(
+                    "{name} starts no more tasks; `synod tasks agents` shows the agents"
+                ));
+            }
+            return Err(Failure::new(Exit::Unknown, lines.join("\n")));
         }
         let is_overdue = begin.elapsed() > EXPLAIN_AFTER && (wanted.len() as u64) < instances;
         if is_overdue && !json && explained.is_none() {
@@ -91,7 +123,7 @@ pub(crate) async fn wait(
     passes_code: bool,
     json: bool,
 ) -> Result<Exit> {
-    let overview = logs(master, name, true, json).await?;
+    let Copied { overview, .. } = copy_logs(master, name, true, json).await?;
     let tasks = latest(&overview);
     if tasks.is_empty() {
         return Err(Failure::new(Exit::No, format!("{name} was stopped before it ran")));
@@ -123,15 +155,32 @@ fn exit_code(message: &str) -> Option<u8> {
     }
 }
 
-/// Copies the tasks' stdout and stderr to the matching streams. Returns the last overview.
+/// Prints the output of an app or a task. Fails if none of it could be read.
 pub(crate) async fn logs(
     master: &mut Master,
     name: &str,
     follow: bool,
     json: bool,
-) -> Result<Value> {
+) -> Result<Exit> {
+    match copy_logs(master, name, follow, json).await?.is_unread {
+        true => Err(Failure::new(Exit::NotDone, format!("no log of {name} could be read"))),
+        false => Ok(Exit::Done),
+    }
+}
+
+/// The result of [`copy_logs`].
+struct Copied {
+    /// The last overview.
+    overview: Value,
+    /// Whether there are tasks, and no agent has answered for any of them.
+    is_unread: bool,
+}
+
+/// Copies the tasks' stdout and stderr to the matching streams.
+async fn copy_logs(master: &mut Master, name: &str, follow: bool, json: bool) -> Result<Copied> {
     let (begin, mut offsets, mut last, mut is_explained) =
         (Instant::now(), BTreeMap::new(), String::new(), false);
+    let mut has_read = false;
     loop {
         let overview = master.overview(Some(name)).await?;
         let (tasks, app) = (latest(&overview), &overview["apps"][0]);
@@ -150,6 +199,10 @@ pub(crate) async fn logs(
             let id = text(&task["id"]);
             let offset = offsets.entry((text(&task["container"]), file)).or_insert(0);
             while let Some(bytes) = piece(master, task, file, offset, is_last).await {
+                has_read = true;
+                if bytes.is_empty() {
+                    break;
+                }
                 if json {
                     print_json(
                         &json!({ "task": id, "stream": file, "data": bytes_as_json(&bytes) }),
@@ -163,7 +216,8 @@ pub(crate) async fn logs(
             }
         }
         if is_last || is_lost() {
-            return Ok(overview);
+            let is_unread = !has_read && !tasks.is_empty();
+            return Ok(Copied { overview, is_unread });
         }
         pause(begin).await;
     }
@@ -175,8 +229,8 @@ pub(crate) fn log_route(task: &Value, file: &str, offset: impl Display) -> Strin
     format!("log?agent={agent}&container={container}&file={file}&offset={offset}")
 }
 
-/// The next piece of a log, if any. On the last poll, waits for the agent, which may only be
-/// registering with a new master.
+/// The next piece of a log: empty at its end, and `None` if it cannot be read. On the last poll,
+/// waits for the agent, which may only be registering with a new master.
 async fn piece(
     master: &mut Master,
     task: &Value,
@@ -196,7 +250,7 @@ async fn piece(
                     note!("{file} of {id}: {dropped} older bytes were dropped from the log");
                 }
                 *offset = next?;
-                return Some(bytes).filter(|bytes| !bytes.is_empty());
+                return Some(bytes);
             }
             Err(_) if !is_last => return None,
             Err(failure)

@@ -79,9 +79,7 @@ async fn dispatch(
             absent.apply(scale(master()?, &name, 0, json).await, json)
         }
         Command::Scale { name, instances } => scale(master()?, &name, instances, json).await,
-        Command::Logs { name, follow } => {
-            apps::logs(&mut master()?, &name, follow, json).await.map(|_| Exit::Done)
-        }
+        Command::Logs { name, follow } => apps::logs(&mut master()?, &name, follow, json).await,
         Command::Ps { name, all } => {
             Ok(show::ps(&master()?.overview(name.as_deref()).await?, all, json))
         }

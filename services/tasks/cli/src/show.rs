@@ -44,7 +44,7 @@ fn age(seconds: &Value) -> String {
 }
 
 /// The value at `key`, or at `older_key` if the master predates `key`.
-fn text_or(object: &Value, key: &str, older_key: &str) -> String {
+pub(crate) fn text_or(object: &Value, key: &str, older_key: &str) -> String {
     text(object.get(key).unwrap_or(&object[older_key]))
 }
 

@@ -40,6 +40,16 @@ impl Cluster {
         self.agents.get(&slot.agent)?.tasks.get(&slot.task.key)
     }
 
+    /// The number of an app's instances whose task runs on a connected agent.
+    #[must_use]
+    pub fn running_instances(&self, app: &App) -> usize {
+        let is_running = |slot: &Slot| {
+            self.agents.get(&slot.agent).is_some_and(|agent| agent.link.is_some())
+                && self.report_of(slot).is_some_and(|report| report.status.state == State::Running)
+        };
+        (0..app.instances).filter(|instance| app.tasks_of(*instance).any(is_running)).count()
+    }
+
     /// Whether the slot's task is reported healthy.
     pub(crate) fn is_serving(&self, slot: &Slot) -> bool {
         self.report_of(slot).is_some_and(Report::is_healthy)

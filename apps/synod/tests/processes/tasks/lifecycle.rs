@@ -37,6 +37,36 @@ async fn a_task_outlives_sigterm_of_its_node_and_is_taken_over() {
 }
 
 #[tokio::test]
+async fn commands_name_a_dead_agent_and_do_not_trust_its_last_report() {
+    let mut cluster = start(3, "").await;
+    // The master must survive, because a new one has no report of the task.
+    let status = crate::verbs::objects(&cluster, "status", 0).remove(0);
+    let mut services = status["services"].as_array().unwrap().iter();
+    let master = &services.find(|service| service["service"] == "tasks").unwrap()["leader"];
+    let node = if master == 3 { 2 } else { 3 };
+    done(&cluster, &format!("run --name web --on synod.node={node}"), SERVER);
+    cluster.kill(node);
+    let away = async || json(&cluster, "ps web").pop().filter(|task| task["is_connected"] == false);
+    let task = until("the agent is disconnected", away).await;
+    let reason = format!("agent {} is not connected", task["agent_name"].as_str().unwrap());
+
+    for (words, code, part) in [
+        ("logs web", 3, "no log of web could be read"),
+        ("scale web 1", 4, reason.as_str()),
+        ("stop web", 4, reason.as_str()),
+    ] {
+        // On a busy machine, the short time limit may also end a request.
+        let ran = until(words, async || {
+            let ran = tasks(&cluster, &format!("{words} --timeout-ms 700"), "");
+            assert_ne!(ran.code, Some(0), "{ran:?}");
+            (ran.code == Some(code) && ran.err.contains(part)).then_some(ran)
+        })
+        .await;
+        assert!(!ran.err.contains(&format!("tasks {words}")), "{ran:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_task_may_print_more_than_its_disk_limit() {
     let cluster = start(1, "").await;
     let script = "yes | head -c 3000000; until [ $(du -k stdout | cut -f1) -lt 1024 ]; do sleep 0.1; done; echo end";
