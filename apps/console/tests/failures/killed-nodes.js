@@ -1,6 +1,8 @@
 // A killed node turns red. The overview outlives the majority, and then its own node.
+// The pages of services show what is left, and a dash for what is unknown.
 
 import assert from "node:assert/strict";
+import { until } from "../harness.js";
 
 /** Requests fail without a status once the serving node is dead. */
 export const expected = [0, 503];
@@ -8,6 +10,10 @@ export const expected = [0, 503];
 export default async function ({ page, cluster }) {
   const kill = (node) => process.kill(cluster.nodes[node - 1].pid, "SIGKILL");
   const down = (node) => page.getByRole("row", { name: `Node ${node}` }).getByText("Down", { exact: true });
+  const open = (name) => page.goto(`${cluster.urls[2]}/#/${name}`);
+  await cluster.feed("x".repeat(1 << 20), "fs", "put", "-", "/short/file", "--copies", "3");
+  const app = "--name stranded --on synod.node=1 --cpus 0.01 --mem 16M --timeout 60s -- sleep 600";
+  await cluster.run("tasks", "run", ...app.split(" "));
   await page.goto(cluster.urls[2]);
   await page.getByText("3 of 3").waitFor();
 
@@ -18,7 +24,19 @@ export default async function ({ page, cluster }) {
   await page.getByText("Node 1 does not answer at").waitFor();
   await page.getByText("Degraded").waitFor();
 
+  await open("tasks");
+  await page.getByRole("row", { name: "stranded" }).getByText("0 of 1").waitFor();
+  await open("fs?path=/short");
+  await until("the file lacks a copy", async () => {
+    await page.reload();
+    const copies = page.getByRole("cell", { name: /\d of 3/ });
+    return (await copies.innerText({ timeout: 5000 }).catch(() => "")) === "2 of 3";
+  });
+
   kill(2);
+  await open("cache");
+  await until("the keys are unknown", async () => /Keys\s+–/i.test(await page.locator(".stats").innerText()));
+  await page.getByRole("link", { name: "Overview" }).click();
   await page.reload();
   await down(2).waitFor();
   await page.getByText("Unavailable").waitFor();

@@ -28,9 +28,9 @@ function shardRow(shard) {
     shard.id,
     primary ? `node ${primary.host}` : badge("none", "bad"),
     replicas.map((copy) => h("div", {}, state(copy))),
-    primary && lags.length > 0 ? formatBytes(Math.max(...lags)) : "",
+    primary && lags.length > 0 ? formatBytes(Math.max(...lags)) : "–",
     formatCount(shard.slots),
-    primary ? formatCount(primary.keys) : "",
+    primary ? formatCount(primary.keys) : "–",
   ];
 }
 
@@ -62,12 +62,13 @@ export default async function (page) {
     const keys = shards.reduce((sum, shard) => sum + (primaryOf(shard)?.keys ?? 0), 0);
     const bytes = hosts.reduce((sum, host) => sum + host.used_bytes, 0);
     const isPartlyDown = shards.some((shard) => shard.slots > 0 && !primaryOf(shard)?.up);
+    const isKnown = shards.length > 0 && !isPartlyDown;
     page.show(
       header("Cache"),
       isPartlyDown ? notice("bad", "A shard has no working primary. Commands on its keys wait.") : null,
       stats([
-        ["Keys", formatCount(keys), "in memory only"],
-        ["Memory", formatBytes(bytes), "with replicas"],
+        ["Keys", isKnown ? formatCount(keys) : "–", "in memory only"],
+        ["Memory", isKnown ? formatBytes(bytes) : "–", "with replicas"],
         ["Mode", safe ? "Safe" : "Fast", safe ? "writes wait for the replica" : "a failover can lose writes"],
       ]),
       card("Shards", table(shardColumns, shards.map(shardRow), empty("The cache is starting"))),

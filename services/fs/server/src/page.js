@@ -4,22 +4,25 @@
 import { MAX_PREVIEW_BYTES, RequestError, button, card, chooseFiles, crumbs, describe, dialog } from "/console/kit.js";
 import { empty, facts, field, form, formatBytes, formatTime, h, header, hint, icon, iconButton } from "/console/kit.js";
 import { meter, pager, plural, preview, shellQuote, submitButton, table, toast, upload } from "/console/kit.js";
-import { visible } from "/console/kit.js";
+import { badge, visible } from "/console/kit.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /**
  * @typedef {object} Status
  * @property {string} pathSuffix
- * @property {"FILE" | "DIRECTORY"} type
+ * @property {"FILE" | "DIRECTORY" | "SYMLINK"} type
+ * @property {string} [symlink]
  * @property {number} length
  * @property {number} childrenNum
  * @property {number} modificationTime
  * @property {number} replication
+ * @property {number | null} [live] The result of `fetchCopies`.
  * @property {string} owner
  */
 /** @typedef {{partialListing: {FileStatuses: {FileStatus: Status[]}}, remainingEntries: number}} Listing */
 
 const PAGE_ENTRIES = 100;
+const PARALLEL_REQUESTS = 4;
 
 /** The uploads of this tab. They go on while the user browses. @type {Set<{path: string, size: number, sent: number}>} */
 const uploads = new Set();
@@ -105,10 +108,37 @@ function confirmDelete(page, path, status, afterwards) {
   );
 }
 
+/**
+ * The live copies of the file's least replicated chunk. Null if unknown, or if it has no chunks.
+ * @param {Page} page
+ * @param {string} path
+ * @param {Status} status
+ */
+async function fetchCopies(page, path, { length, replication }) {
+  if (length === 0) return null;
+  const response = await page.request(url(path, "GETFILEBLOCKLOCATIONS")).catch(() => null);
+  /** @type {{names: string[]}[]} */
+  const chunks = (await response?.json().catch(() => null))?.BlockLocations.BlockLocation ?? [];
+  if (chunks.length === 0) return null;
+  return chunks.reduce((least, chunk) => Math.min(least, chunk.names.length), replication);
+}
+
+/** @param {Status} status */
+function copies({ live, replication }) {
+  if (typeof live !== "number") return "–";
+  const text = `${live} of ${replication}`;
+  return live === replication ? text : badge(text, live === 0 ? "bad" : "warn");
+}
+
 /** @param {Page} page @param {string} path @param {Status} status */
 async function showFile(page, path, status) {
   const parent = path.slice(0, path.lastIndexOf("/")) || "/";
   const remove = () => confirmDelete(page, path, status, () => page.go({ path: parent }));
+  if (status.type === "SYMLINK")
+    return page.show(
+      header(trail(page, path), button([icon("trash"), "Delete"], remove, "danger")),
+      card("Symbolic link", facts([["Target", h("code", null, visible(status.symlink ?? ""))]])),
+    );
   const draw = (/** @type {import("/console/kit.js").Child} */ contents) =>
     page.show(
       header(trail(page, path), button([icon("trash"), "Delete"], remove, "danger"), downloadLink(path, true)),
@@ -116,7 +146,7 @@ async function showFile(page, path, status) {
         null,
         facts([
           ["Size", formatBytes(status.length)],
-          ["Copies", status.replication],
+          ["Copies", copies(status)],
           ["Modified", formatTime(status.modificationTime)],
           ["Owner", visible(status.owner)],
         ]),
@@ -127,6 +157,8 @@ async function showFile(page, path, status) {
   const note = (/** @type {string} */ text) => draw(h("p", { class: "muted" }, text));
   if (status.length === 0) return note("The file is empty.");
   note("Loading…");
+  status.live = await fetchCopies(page, path, status);
+  if (status.live === 0) return note("A part of this file has no copy on a running server.");
   try {
     const response = await page.request(url(path, "OPEN", { data: "true", length: String(MAX_PREVIEW_BYTES) }));
     draw(preview(new Uint8Array(await response.arrayBuffer()), status.length));
@@ -210,19 +242,30 @@ async function showFolder(page, path, status) {
   uploadEvents.addEventListener("end", () => (document.querySelector("dialog") ? draw() : page.reload()), { signal });
   acceptDrops(page, path);
   draw();
+  // Few requests at a time leave the browser's connections free for the user's actions.
+  const files = entries.filter((entry) => entry.type === "FILE");
+  while (files.length > 0 && !signal.aborted) {
+    const count = async (/** @type {Status} */ file) => {
+      file.live = await fetchCopies(page, join(path, file.pathSuffix), file);
+    };
+    await Promise.all(files.splice(0, PARALLEL_REQUESTS).map(count));
+    draw();
+  }
 }
 
 /** @param {Page} page @param {string} folder @param {Status} entry */
 function entryCells(page, folder, entry) {
   const [path, name] = [join(folder, entry.pathSuffix), visible(entry.pathSuffix)];
   const isFolder = entry.type === "DIRECTORY";
+  const isFile = entry.type === "FILE";
+  const summary = isFolder ? plural(entry.childrenNum, "entry", "entries") : "symbolic link";
   const remove = iconButton("trash", `Delete ${name}`, () => confirmDelete(page, path, entry, page.reload));
   return [
     h("a", { class: "with-icon", href: page.link({ path }) }, icon(isFolder ? "fs" : "file"), name),
-    isFolder ? h("span", { class: "muted" }, plural(entry.childrenNum, "entry", "entries")) : formatBytes(entry.length),
-    isFolder ? null : entry.replication,
+    isFile ? formatBytes(entry.length) : h("span", { class: "muted" }, summary),
+    isFile ? copies(entry) : null,
     h("span", { class: "muted" }, formatTime(entry.modificationTime)),
-    h("div", { class: "row end" }, !isFolder && downloadLink(path, false), remove),
+    h("div", { class: "row end" }, isFile && downloadLink(path, false), remove),
   ];
 }
 

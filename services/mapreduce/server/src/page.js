@@ -5,6 +5,7 @@ import {
   button,
   card,
   crumbs,
+  dialog,
   empty,
   facts,
   formatBytes,
@@ -131,8 +132,15 @@ async function showJob(page, id) {
   const cancel = async () => {
     /** @type {{refused?: string}} */
     const response = await page.json("/jobs/cancel", { json: { job: id } });
-    toast(response.refused ?? `Job ${id} is cancelled`);
+    if (response.refused) throw new Error(response.refused);
+    toast(`Job ${id} is cancelled`);
   };
+  const verb = job.stage === "running" ? "Stop" : "Discard";
+  const confirm = () =>
+    dialog(
+      { title: `${verb} job ${id}?`, action: `${verb} job`, kind: "danger", submit: cancel },
+      h("p", null, "The results of its finished tasks are deleted, and it cannot be resumed."),
+    );
   const canCancel = job.stage !== "done" && !job.is_released;
   const decoder = new TextDecoder();
   const attempts = job.running.map((attempt) => [
@@ -141,7 +149,7 @@ async function showJob(page, id) {
     formatDuration(attempt.elapsed_ms),
   ]);
   page.show(
-    header(title, canCancel ? button("Cancel", cancel, "danger") : null),
+    header(title, canCancel ? button(`${verb} job`, confirm, "danger") : null),
     job.why === null ? null : notice("bad", job.why),
     card(null, summary(job)),
     listing("Running attempts", ["Attempt", "Progress", "Time"], attempts),

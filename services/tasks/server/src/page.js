@@ -7,7 +7,7 @@ import { stack, stats, table, toast } from "/console/kit.js";
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {{cpus?: number, mem?: number}} Resources */
 /** @typedef {{state: string, version: number, updated: number, reason: string | null, failed_task: string | null, can_roll_back: boolean}} Rollout */
-/** @typedef {{name: string, role: string, instances: number, tasks: number, is_over: boolean, version: number, rollout: Rollout | null}} App */
+/** @typedef {{name: string, role: string, instances: number, tasks: number, running?: number, is_over: boolean, version: number, rollout: Rollout | null}} App */
 /**
  * @typedef {object} Task
  * @property {string} id
@@ -16,6 +16,7 @@ import { stack, stats, table, toast } from "/console/kit.js";
  * @property {string} agent_name
  * @property {number | null} version
  * @property {boolean} is_stopping
+ * @property {boolean} [is_connected]
  * @property {string} container
  * @property {string} state
  * @property {boolean} has_ended
@@ -70,7 +71,7 @@ const TONES = [
   ["good", ["running", "connected"]],
   ["idle", ["finished", "killed", "ended", "drained", "deactivated"]],
   ["warn", ["staging", "starting", "stopping", "killing", "waiting", "disconnected", "unknown"]],
-  ["warn", ["updating", "rolling_back", "rolled_back", "draining"]],
+  ["warn", ["updating", "rolling_back", "rolled_back", "draining", "degraded"]],
 ];
 
 /** @param {string} state */
@@ -80,16 +81,21 @@ function stateBadge(state) {
 }
 
 /** @param {Task} task */
-function taskBadge({ state, is_stopping, healthy }) {
+function taskBadge({ state, is_stopping, is_connected, healthy }) {
   if (state !== "running") return stateBadge(state);
+  if (is_connected === false) return stateBadge("unknown");
   return stateBadge(is_stopping ? "stopping" : healthy === false ? "unhealthy" : state);
 }
 
+/** A master of an earlier release counts only tasks, also unreachable ones. @param {App} app */
+const running = (app) => app.running ?? app.tasks;
+
 /** @param {App} app */
-function appState({ is_over, tasks, instances, version, rollout }) {
+function appState(app) {
+  const { is_over, tasks, instances, version, rollout } = app;
   if (is_over) return stateBadge("ended");
   if (!rollout || ["done", "paused"].includes(rollout.state))
-    return stateBadge(tasks < instances ? "waiting" : "running");
+    return stateBadge(tasks < instances ? "waiting" : running(app) < instances ? "degraded" : "running");
   return stack(stateBadge(rollout.state), `${rollout.updated} of ${instances} ready on version ${version}`);
 }
 
@@ -134,7 +140,7 @@ async function showAll(page) {
     h("a", { href: page.link({ app: app.name }) }, app.name),
     appState(app),
     app.version,
-    `${app.tasks} of ${app.instances}`,
+    `${running(app)} of ${app.instances}`,
     h("div", { class: "row end" }, appActions(page, app, "quiet")),
   ];
   const noApps = empty(
@@ -151,7 +157,7 @@ async function showAll(page) {
     stats([
       [
         "Live tasks",
-        agents.reduce((total, agent) => total + agent.tasks, 0),
+        connected.reduce((total, agent) => total + agent.tasks, 0),
         `in ${plural(apps.filter((app) => !app.is_over).length, "app")}`,
       ],
       ["Agents", connected.length, `of ${agents.length} connected`],
@@ -226,7 +232,7 @@ function agentCard(page, agents) {
       : stack(stateBadge(agent.mode), agent.progress ?? agent.state),
     usage(agent, "cpus", cores),
     usage(agent, "mem", memory),
-    agent.tasks,
+    agent.state === "connected" ? agent.tasks : "–",
     h("div", { class: "row end" }, drainButton(page, agent)),
   ];
   const columns = ["Agent", "State", wide("CPUs"), wide("Memory"), { ...wide("Tasks"), numeric: true }, ""];
@@ -276,7 +282,7 @@ async function showApp(page, name) {
   const [app] = selection.apps;
   if (!app) return page.show(header(title), card(null, empty("No such app")));
   /** @type {string[]} */
-  const reasons = !app.is_over && app.tasks < app.instances ? await page.json(`/tasks/explain?${query}`) : [];
+  const reasons = !app.is_over && running(app) < app.instances ? await page.json(`/tasks/explain?${query}`) : [];
   page.show(
     header(title, appActions(page, app)),
     card(
@@ -284,7 +290,7 @@ async function showApp(page, name) {
       facts([
         ["State", appState(app)],
         ["Version", app.version],
-        ["Instances", `${app.tasks} of ${app.instances}`],
+        ["Instances", `${running(app)} of ${app.instances}`],
         ["Role", app.role],
       ]),
     ),
