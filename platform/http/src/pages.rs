@@ -26,6 +26,7 @@ use synod_runtime::{Disk, NodeStatus};
 use crate::Caller;
 use crate::exposition::Format;
 use crate::http::HttpServer;
+use crate::ports::AnnouncedPort;
 use crate::readiness::Unready;
 
 pub(crate) fn routes(server: &HttpServer) -> Router {
@@ -156,6 +157,9 @@ pub(crate) struct Member {
     peer: Option<String>,
     pub(crate) client: Option<String>,
     pub(crate) http: Option<String>,
+    /// The ports of services. A node knows only its own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ports: Vec<AnnouncedPort>,
     hidden: bool,
     incarnation: Option<String>,
 }
@@ -241,6 +245,10 @@ pub(crate) fn list_members(server: &HttpServer) -> Vec<Member> {
                 None => located.client,
             },
             http: first.http_address(member.node).or(located.http),
+            ports: match member.node == server.common.node {
+                true => server.present().flat_map(|hosted| (hosted.ports)()).collect(),
+                false => Vec::new(),
+            },
             hidden,
             incarnation: contact.map(|contact| format!("{:016x}", contact.incarnation.0)),
         }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::lifecycle::DynLifecycle;
-use crate::{Lifecycle, Neutral, Page, Service};
+use crate::{AnnouncedPort, Lifecycle, Neutral, Page, Service};
 
 /// Timeout of a probe. HTTP health checkers often time out after one second.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
@@ -57,6 +57,7 @@ pub struct Hosted {
     pub(crate) service: Arc<dyn Service>,
     pub(crate) lifecycle: Arc<dyn DynLifecycle>,
     pub(crate) page: Option<Page>,
+    pub(crate) ports: Arc<dyn Fn() -> Vec<AnnouncedPort> + Send + Sync>,
     readiness: Readiness,
 }
 
@@ -67,6 +68,7 @@ impl Hosted {
             service: Arc::new(service),
             lifecycle: Arc::new(Neutral),
             page: None,
+            ports: Arc::new(Vec::new),
             readiness: Readiness::default(),
         }
     }
@@ -81,6 +83,16 @@ impl Hosted {
     #[must_use]
     pub fn with_page(self, page: Page) -> Self {
         Self { page: Some(page), ..self }
+    }
+
+    /// Sets the function that lists the service's own open ports. `synod doctor` has the other nodes
+    /// connect to them.
+    #[must_use]
+    pub fn with_ports(
+        self,
+        ports: impl Fn() -> Vec<AnnouncedPort> + Send + Sync + 'static,
+    ) -> Self {
+        Self { ports: Arc::new(ports), ..self }
     }
 
     /// Whether the service has answered a linearizable read since the node started.

@@ -11,29 +11,29 @@ use crate::finding::Finding;
 /// The name under which a node reports problems that belong to no service.
 const CLUSTER: &str = "cluster";
 
-/// Members that run can reach each other's client and HTTP ports.
+/// Members that run can reach each other's ports.
 pub(super) fn connections(Examined { survey, unreachable, .. }: &Examined) -> Vec<Finding> {
     let mut sources = BTreeMap::<_, (Vec<String>, &str)>::new();
-    for (from, Unreachable { node, port, address, error, .. }) in unreachable {
+    for (from, Unreachable { node, port, address, error, only_for_clients, .. }) in unreachable {
         let mut peers = survey.nodes.iter().flat_map(|node| &node.status.peers);
         // The check of the members reports a node that is down.
         if survey.node(*node).is_some() || peers.any(|peer| peer.node == *node && peer.connected) {
             sources
-                .entry((node, port, address))
+                .entry((node, port, address, *only_for_clients))
                 .or_insert((Vec::new(), error))
                 .0
                 .push(from.to_string());
         }
     }
-    let findings = sources.into_iter().map(|((node, port, address), (sources, error))| {
+    let findings = sources.into_iter().map(|((node, port, address, only_for_clients), (sources, error))| {
         let what = format!(
             "the `{port}` port of node {node}, {address}, cannot be reached from node {}: {error}",
             sources.join(", ")
         );
-        Finding::problem(
-            what,
-            "nodes need each other's client, peer and http ports: open it in the firewall",
-        )
+        match only_for_clients {
+            true => Finding::warning(what, "only clients need this port: check that they reach it"),
+            false => Finding::problem(what, "nodes need this port: open it in the firewall"),
+        }
     });
     findings.collect()
 }

@@ -43,6 +43,7 @@ mod operations;
 mod operators;
 mod partitions;
 mod paxos;
+mod ports;
 mod recover;
 mod reference;
 mod repair;

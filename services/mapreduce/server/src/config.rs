@@ -17,7 +17,7 @@ pub struct Config {
     pub worker: bool,
     /// Maximum number of attempts at a time. The default is one per core.
     pub slots: Option<NonZeroU16>,
-    /// The port at which other workers fetch map output. The default, 0, takes any free port.
+    /// The port at which other workers fetch map output. With the default, 0, the node chooses.
     pub port: u16,
 }
 

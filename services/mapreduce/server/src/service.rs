@@ -1,15 +1,16 @@
 //! MapReduce in a node: the coordinator, and a worker on a thread of its own.
 
-use std::sync::Mutex;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_engine::NodeId;
-use synod_http::Hosted;
+use synod_http::{AnnouncedPort, Hosted};
 use synod_io::sync::lock;
 use synod_mapreduce_core::cluster::{Duty, Jobs};
 use synod_runtime::{AnySeed, Handle, Oneshot};
 use synod_service::backup::{StateBackup, load};
-use synod_service::{Base, Front, Offline, Profile, Service};
+use synod_service::{Base, Front, Node, Offline, Profile, Service};
 use synod_tls::Connector;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
@@ -19,6 +20,10 @@ use crate::{Config, JobsLifecycle, SERVICE};
 
 /// Pause before a worker that has failed is started again.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// Distance from a node's client port to the default port of its worker: 7601 for 7101.
+const PORT_OFFSET: u16 = 500;
+/// Distance from the client port to the peer port in the usual layout.
+const PEER_OFFSET: u16 = 100;
 
 /// MapReduce as a service of a node.
 pub static DECLARATION: Service = Service {
@@ -54,12 +59,14 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         (options.port, options.slots, options.near) = (config.port, config.slots, Some(id));
         (options.reserve, options.tls) = (reserve, Connector::current().tls().cloned());
         let ((stop, stopped), (running, ended)) = (watch::channel(()), oneshot::channel::<()>());
+        let announced = Arc::new(Mutex::new(None));
         if config.worker {
+            let port = Port { default: default_port(file), announced: announced.clone() };
             let (error, mut runtime) =
                 (lifecycle.worker_error(), tokio::runtime::Builder::new_current_thread());
             let runtime = runtime.enable_all().build().map_err(|error| error.to_string())?;
             let thread = std::thread::Builder::new().name("job-worker".into()).spawn(move || {
-                runtime.block_on(run_worker(jobs, options, &error, stopped));
+                runtime.block_on(run_worker(jobs, options, &port, &error, stopped));
                 drop(running);
             });
             thread.map_err(|error| format!("cannot start the worker: {error}"))?;
@@ -69,9 +76,40 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
             ended.await.ok();
         };
         let shown = Hosted::new(shown).with_lifecycle(lifecycle);
+        let shown = shown.with_ports(move || Vec::from_iter(lock(&announced).clone()));
         Ok(Front { shown: Some(shown), stop: Some(Box::pin(stop)), attach: None })
     });
     Ok(vec![seed])
+}
+
+/// The port at which the node's worker serves map output.
+struct Port {
+    /// The port to try if `jobs.toml` names none.
+    default: Option<u16>,
+    /// The open port, while the worker runs.
+    announced: Arc<Mutex<Option<AnnouncedPort>>>,
+}
+
+/// `None` unless the node's ports have the usual layout. In another layout, the port at the offset
+/// may belong to a node that has not started yet.
+fn default_port(file: &Node) -> Option<u16> {
+    let port_of = |address: &str| address.rsplit_once(':')?.1.parse::<u16>().ok();
+    let client = port_of(&file.me().client)?;
+    let is_usual = client.checked_add(PEER_OFFSET) == port_of(&file.me().peer);
+    client.checked_add(PORT_OFFSET).filter(|_| is_usual)
+}
+
+async fn open_worker(options: &Options, default_port: Option<u16>) -> io::Result<Worker> {
+    if let Some(port) = default_port.filter(|_| options.port == 0) {
+        match Worker::open(Options { port, ..options.clone() }).await {
+            // Any port works without a firewall, and `synod doctor` reports one that is blocked.
+            Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                tracing::warn!(port, "the worker's default port is in use; it takes a free one");
+            }
+            opened => return opened,
+        }
+    }
+    Worker::open(options.clone()).await
 }
 
 /// Runs the worker until the sender of `stopped` is dropped. It starts once the cluster is known to
@@ -79,6 +117,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
 async fn run_worker(
     jobs: Handle<Jobs, Oneshot<Jobs>>,
     options: Options,
+    port: &Port,
     error: &Mutex<Option<String>>,
     mut stopped: watch::Receiver<()>,
 ) {
@@ -88,9 +127,11 @@ async fn run_worker(
         _ = stopped.changed() => return,
     }
     loop {
-        let why = match Worker::open(options.clone()).await {
+        let why = match open_worker(&options, port.default).await {
             Ok(worker) => {
                 *lock(error) = None;
+                let address = worker.info().address.clone();
+                *lock(&port.announced) = Some(AnnouncedPort::for_nodes(SERVICE, address));
                 let stop = async { stopped.changed().await.unwrap_or_default() };
                 let Err(refusal) = worker.run(stop).await else { return };
                 refusal.to_string()
@@ -98,6 +139,7 @@ async fn run_worker(
             Err(error) => error.to_string(),
         };
         tracing::error!(error = why, "this node runs no worker for jobs");
+        *lock(&port.announced) = None;
         *lock(error) = Some(why);
         if timeout(RETRY_PAUSE, stopped.changed()).await.is_ok() {
             return;

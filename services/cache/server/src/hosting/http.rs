@@ -11,7 +11,7 @@ use axum::routing::get;
 use serde_json::json;
 use synod_cache_core::Status;
 use synod_engine::NodeId;
-use synod_http::{Hosted, Needs, ReadinessProbe, Service};
+use synod_http::{AnnouncedPort, Hosted, Needs, ReadinessProbe, Service};
 use synod_runtime::{NodeStatus, Outcome};
 use tokio::time::sleep;
 
@@ -20,7 +20,15 @@ use super::control::STATUS_INTERVAL;
 use crate::clock;
 
 pub(super) fn shown(control: &Arc<Control>) -> Hosted {
-    Hosted::new(CacheService(control.clone()))
+    let control = control.clone();
+    Hosted::new(CacheService(control.clone())).with_ports(move || {
+        let state = control.state();
+        let Some(host) = state.survey.host(control.me) else { return Vec::new() };
+        vec![
+            AnnouncedPort::for_nodes("cache cluster", host.addresses.cluster.clone()),
+            AnnouncedPort::for_clients("cache plain", host.addresses.plain.clone()),
+        ]
+    })
 }
 
 struct CacheService(Arc<Control>);
