@@ -20,7 +20,7 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 30s
   healthcheck:
-    test: [CMD, synod, status]
+    test: [CMD, synod, status, --ready]
     interval: 10s
     timeout: 10s
     start_period: 30s

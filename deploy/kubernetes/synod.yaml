@@ -121,8 +121,12 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           # /readyz succeeds once the node has caught up with the leader of every service.
+          # The volumes fill together, so the header keeps nodes with low disks in service for reads.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet:
+              path: /readyz
+              port: http
+              httpHeaders: [{name: synod-ready-for, value: reads}]
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

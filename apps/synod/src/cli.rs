@@ -111,6 +111,9 @@ fn cluster_id(text: &str) -> Result<ClusterId, String> {
 
 #[derive(Args, Debug)]
 pub(crate) struct StatusArgs {
+    /// Only check that each node in --cluster is itself ready; exit code 1 if one is not
+    #[arg(long)]
+    pub(crate) ready: bool,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
 }

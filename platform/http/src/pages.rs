@@ -48,8 +48,14 @@ async fn healthz(State(server): State<HttpServer>) -> (StatusCode, String) {
     }
 }
 
-async fn readyz(State(server): State<HttpServer>) -> (StatusCode, String) {
-    match server.check_readiness().await {
+/// The option is a header because a protocol that shares the port may claim `/readyz?…`.
+async fn readyz(State(server): State<HttpServer>, headers: HeaderMap) -> (StatusCode, String) {
+    let traffic = match headers.get("synod-ready-for") {
+        None => Traffic::All,
+        Some(value) if value == "reads" => Traffic::Reads,
+        Some(_) => return (StatusCode::BAD_REQUEST, "synod-ready-for must be `reads`\n".into()),
+    };
+    match server.check_readiness_for(traffic).await {
         None => (StatusCode::OK, "ready\n".to_owned()),
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
     }
@@ -264,15 +270,30 @@ pub(crate) fn json(value: &impl Serialize) -> Response {
     }
 }
 
+/// The requests that a node must be able to serve.
+#[derive(Clone, Copy)]
+enum Traffic {
+    All,
+    Reads,
+}
+
 impl HttpServer {
     /// Checks readiness now. Returns the first reason why any service is not ready.
     pub(crate) async fn check_readiness(&self) -> Option<String> {
+        self.check_readiness_for(Traffic::All).await
+    }
+
+    async fn check_readiness_for(&self, traffic: Traffic) -> Option<String> {
         if !self.serves().await {
             return Some(Unready::Stuck.to_string());
         }
         let (mut reason, is_alone) = (None, self.present().count() == 1);
         for hosted in self.present() {
-            if let Some(why) = hosted.check_readiness().await {
+            let unready = match traffic {
+                Traffic::All => hosted.check_readiness().await,
+                Traffic::Reads => hosted.check_reads().await,
+            };
+            if let Some(why) = unready {
                 let name = hosted.service.name();
                 reason.get_or_insert(if is_alone {
                     why.to_string()

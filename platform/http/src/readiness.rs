@@ -144,6 +144,16 @@ impl Hosted {
         self.unready()
     }
 
+    /// Probes now. Unlike readiness, the result does not depend on room for writes.
+    pub(crate) async fn check_reads(&self) -> Option<Unready> {
+        match self.check_readiness().await? {
+            Unready::DiskLow if self.readiness.0.borrow().answers(Instant::now()) => {
+                self.service.is_full().map(Unready::Full)
+            }
+            why => Some(why),
+        }
+    }
+
     /// Probes until one is answered or the timeout passes.
     async fn settled(&self) {
         let mut state = self.readiness.0.subscribe();

@@ -38,7 +38,7 @@ mod watch;
 pub(crate) async fn run(args: KvArgs) -> Result<Exit> {
     let KvArgs { cluster, mut operation } = args;
     if matches!(operation, Operation::Status) {
-        return super::status::run(StatusArgs { cluster }).await;
+        return super::status::run(StatusArgs { ready: false, cluster }).await;
     }
     let json = cluster.json;
     #[cfg(feature = "etcd")]

@@ -9,11 +9,12 @@ use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::program::{program, shell_quote};
+use synod_cli::target::Target;
 use synod_cli::{note, outln};
 use synod_cluster::discovery;
 use synod_consensus::Role;
 use synod_engine::NodeId;
-use synod_kv_client::{Node, NodeReport, Nodes, Service, ServiceReport, State};
+use synod_kv_client::{Node, NodeReport, Nodes, Service, ServiceReport, State, ask_admin};
 use synod_lifecycle::{AdminReply, AdminRequest, NodeHealth, Problem, Severity};
 use synod_tls::{Connector, Tls};
 
@@ -28,6 +29,9 @@ type Healths = BTreeMap<NodeId, NodeHealth>;
 pub(crate) async fn run(args: StatusArgs) -> Result<Exit> {
     let json = args.cluster.json;
     let target = args.cluster.target()?;
+    if args.ready {
+        return check_ready(&target, json).await.map_err(|failure| failure.in_json(json));
+    }
     let nodes = target.operator().nodes(Duration::MAX).await;
     let replies = target.operator().ask_all(&nodes, &AdminRequest::Health, HEALTH_TIMEOUT).await;
     let healths = replies.into_iter().filter_map(|(node, reply)| match reply {
@@ -69,6 +73,26 @@ pub(crate) async fn run(args: StatusArgs) -> Result<Exit> {
         }
         led => led.map(|()| Exit::Done).map_err(|why| Failure::from(why).in_json(json)),
     }
+}
+
+/// Asks only the named nodes, because a healthy cluster says nothing about a node that it refuses.
+async fn check_ready(target: &Target, json: bool) -> Result<Exit> {
+    for address in &target.addresses {
+        let reason = match ask_admin(address, &AdminRequest::Health, &target.options).await {
+            Ok(Some(AdminReply::Health(health))) => health.not_ready,
+            Ok(Some(AdminReply::Refused(why))) => Some(why),
+            Ok(_) => Some("the node does not report its health".into()),
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(reason) = reason {
+            return Err(Failure::new(Exit::No, format!("{address} is not ready: {reason}")));
+        }
+    }
+    match json {
+        true => print_json(&json!({ "ready": true })),
+        false => outln!("ready"),
+    }
+    Ok(Exit::Done)
 }
 
 /// Prints the command that starts the missing nodes of a local cluster. `named` is `--cluster`.

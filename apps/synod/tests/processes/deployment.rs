@@ -84,6 +84,35 @@ async fn http_writes_never_reach_another_cluster_at_a_members_address() {
     assert_eq!(Reply::open(&plain, &cluster.https[0], "PUT /kv/k", "", b"v").await.code, 503);
 }
 
+#[tokio::test]
+async fn a_node_with_a_low_disk_is_ready_for_reads_while_it_has_a_majority() {
+    let mut cluster = Cluster::start(2).await;
+    until("both are ready", async || {
+        cluster.synod(&["status", "--ready"]).code.filter(|code| *code == 0)
+    })
+    .await;
+    cluster.kill_all();
+    for file in [cluster.config(1), cluster.config(2)] {
+        let low = "[limits]\ndisk_reserve_bytes = 9000000000000000000";
+        fs::write(&file, fs::read_to_string(&file).unwrap() + low).unwrap();
+    }
+    cluster.run_all();
+    cluster.led().await;
+
+    let address = cluster.https[0].clone();
+    let answers = async |header: &str, code: u16| {
+        let reply = Reply::open(&Connector::default(), &address, "GET /readyz", header, b"").await;
+        (reply.code == code).then_some(())
+    };
+    let reads = "synod-ready-for: reads\r\n";
+    until("the node is not ready for writes", async || answers("", 503).await).await;
+    until("the node is ready for reads", async || answers(reads, 200).await).await;
+    assert!(answers("synod-ready-for: tea\r\n", 400).await.is_some());
+    assert_eq!(cluster.synod(&["status", "--ready"]).code, Some(1));
+    cluster.kill(2);
+    until("the node is not ready for reads", async || answers(reads, 503).await).await;
+}
+
 #[test]
 fn an_unknown_variable_is_refused_and_nothing_is_created() {
     let dir = tempfile::tempdir().unwrap();
