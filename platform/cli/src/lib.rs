@@ -7,6 +7,7 @@
 //! | [`absent`], [`listing`] | the flags shared by commands that delete, and by those that list keys |
 //! | [`input`] | bounded reads of files and standard input |
 //! | [`interrupt`] | Ctrl-C and other stop signals |
+//! | [`oom`] | the kernel's choice of a process to kill for memory |
 //! | [`target`] | selection of the cluster |
 //! | [`program`] | printing commands that can be pasted into a shell |
 //!
@@ -19,6 +20,7 @@ pub mod exit;
 pub mod input;
 pub mod interrupt;
 pub mod listing;
+pub mod oom;
 pub mod output;
 pub mod program;
 pub mod target;

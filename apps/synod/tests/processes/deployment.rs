@@ -123,6 +123,26 @@ fn an_unknown_variable_is_refused_and_nothing_is_created() {
     assert!(!dir.path().join("data").exists());
 }
 
+#[tokio::test]
+async fn systemd_restarts_a_node_whose_certificate_is_out_of_date() {
+    let dir = tempfile::tempdir().unwrap();
+    for words in ["certs init", "certs node any 127.0.0.1 --valid 0s"] {
+        assert_eq!(run(synod(dir.path()).args(words.split(' '))).code, Some(0));
+    }
+    // The last second of a certificate still counts.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    let mut command = synod(dir.path());
+    configure(&mut command, "kv");
+    command.env("SYNOD_NODE_TLS_CA", "certs/ca.pem").env("SYNOD_NODE_TLS_CERT", "certs/any.pem");
+    let ran = run(command.stderr(Stdio::piped()));
+    assert!(ran.err.contains("has expired"), "{ran:?}");
+
+    let unit = fs::read_to_string(root().join("deploy/systemd/synod.service")).unwrap();
+    let codes = unit.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
+    assert!(codes.unwrap().split(' ').all(|code| code.parse().ok() != ran.code));
+    assert!(unit.contains("\nStartLimitIntervalSec=0\n"));
+}
+
 fn children(pid: &str) -> Vec<String> {
     let list = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
     list.split_whitespace().map(Into::into).collect()

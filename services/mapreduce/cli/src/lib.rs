@@ -123,7 +123,10 @@ pub fn run(args: JobArgs) -> Result<Exit> {
     match &job {
         Job::Worker(_) if Launch::is_worker() => Launch::serve(),
         Job::Worker(args) => return worker::run(&place, args),
-        Job::ClusterStep => synod_mapreduce_runner::cluster::run_step(),
+        Job::ClusterStep => {
+            synod_cli::oom::yield_to_parent();
+            synod_mapreduce_runner::cluster::run_step()
+        }
         Job::Hadoop(_) | Job::SparkAttempt => return run_locally(job),
         _ => {}
     }

@@ -48,6 +48,7 @@ pub fn run(args: TasksArgs, log_format: LogFormat) -> Result<Exit> {
 /// command line is parsed.
 #[must_use]
 pub fn execute() -> ExitCode {
+    synod_cli::oom::yield_to_parent();
     let done = block_on(async {
         synod_tasks_agent::execute().await.map_err(|error| Failure::new(Exit::Fatal, error))
     });

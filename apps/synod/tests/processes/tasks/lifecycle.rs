@@ -80,6 +80,16 @@ async fn a_task_may_print_more_than_its_disk_limit() {
 }
 
 #[tokio::test]
+async fn the_kernel_kills_a_task_for_memory_before_its_node() {
+    let Ok(own) = fs::read_to_string("/proc/self/oom_score_adj") else {
+        return synod_skip::skipped("this system has no oom_score_adj");
+    };
+    let of_task = done(&start(1, "").await, "run --wait", "cat /proc/self/oom_score_adj");
+    let [own, of_task] = [own, of_task].map(|text| text.trim().parse::<i32>().unwrap());
+    assert_eq!(of_task, (own + 500).min(1_000));
+}
+
+#[tokio::test]
 async fn apps_and_agents_follow_when_the_only_original_node_is_removed() {
     let mut cluster = start(1, "").await;
     fs::create_dir(cluster.path("outside")).unwrap();
