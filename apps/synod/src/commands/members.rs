@@ -101,6 +101,10 @@ impl Session {
             }
             MembersCommand::Drain { node, cancel: false } => self.drain(NodeId(node)).await?,
             MembersCommand::Drain { node, cancel: true } => {
+                if !self.operator().led().await?.members.contains(NodeId(node)) {
+                    let what = format!("node {node} is not a member; nothing was changed");
+                    return Err(Failure::new(Exit::NotDone, what));
+                }
                 self.operator().change_cluster(ClusterCommand::CancelDrain(NodeId(node))).await?;
             }
             MembersCommand::Remove { node, must_exist, accept_data_loss } => {

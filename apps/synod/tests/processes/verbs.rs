@@ -86,6 +86,7 @@ async fn both_stores_take_the_same_verbs_and_flags() {
             ("store delete nope", 0, "deleted"),
             ("store keyspace rm nope", 1, "there is no keyspace"),
             ("store keyspace rm nope --if-exists", 0, "default"),
+            ("members drain 9 --cancel", 3, "not a member"),
             ("queue status", 3, "hosts no queue"),
         ],
     );

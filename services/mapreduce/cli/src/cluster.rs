@@ -30,8 +30,11 @@ pub(crate) fn run(place: &PlaceArgs, job: Job) -> Result<Exit> {
         }
         Job::Logs { id, task } => {
             let cluster = connect(false)?;
-            let mut logs =
-                cluster.logs(&find(&cluster, id.as_deref(), false)?.id).map_err(failure(false))?;
+            let status = find(&cluster, id.as_deref(), false)?;
+            if let Some(task) = &task {
+                show::require_task(&status, task)?;
+            }
+            let mut logs = cluster.logs(&status.id).map_err(failure(false))?;
             logs.retain(|(name, _)| {
                 task.as_ref()
                     .is_none_or(|task| name == task || name.starts_with(&format!("{task}.")))

@@ -1,6 +1,6 @@
 //! The commands that print the list, status and logs of jobs.
 
-use synod_cli::exit::{Exit, Result};
+use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::{table, write_raw};
 use synod_mapreduce_runner::status::{duration, size};
@@ -98,7 +98,24 @@ pub(super) fn place_flag(status: &Status) -> &'static str {
 }
 
 pub(super) fn logs(job: &Job, task: Option<&str>) -> Result<Exit> {
+    if let Some(task) = task {
+        require_task(&job.status().map_err(failure)?, task)?;
+    }
     Ok(print_logs(job.logs(task).map_err(failure)?))
+}
+
+/// Fails unless the job has the task of this name, which may go on with `.` and an attempt. Empty
+/// output would suggest that the task has printed nothing.
+pub(super) fn require_task(status: &Status, name: &str) -> Result<()> {
+    let is_in = |prefix: &str, tasks: u64| {
+        let number = name.strip_prefix(prefix).and_then(|rest| rest.split('.').next());
+        number.and_then(|number| number.parse::<u64>().ok()).is_some_and(|number| number < tasks)
+    };
+    if is_in("map-", status.maps.tasks) || is_in("reduce-", status.reduces.tasks) {
+        return Ok(());
+    }
+    let what = format!("job {} has no task {name}; tasks have names such as map-0", status.id);
+    Err(Failure::new(Exit::No, what))
 }
 
 pub(super) fn print_logs(logs: Vec<(String, Vec<u8>)>) -> Exit {

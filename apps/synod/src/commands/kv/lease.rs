@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::json;
-use synod_cli::exit::{Exit, Result};
+use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::listing::EscapeArgs;
 use synod_cli::output::{bytes_as_json, print_json};
@@ -80,7 +80,9 @@ pub(super) async fn run(clerk: &Clerk, command: LeaseCommand, json: bool) -> Res
             let mut stop = Stop::listen()?;
             tokio::select! {
                 renewed = keep_alive(clerk, id, once, json) => renewed?,
-                () = stop.requested() => {}
+                () = stop.requested() => if once {
+                    return Err(Failure::new(Exit::Unknown, "interrupted before the renewal was confirmed"));
+                },
             }
         }
         LeaseCommand::Revoke { id } => {

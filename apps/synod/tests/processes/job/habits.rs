@@ -58,6 +58,17 @@ fn results_are_json_without_an_output_folder() {
 }
 
 #[test]
+fn a_task_that_does_not_exist_has_no_log() {
+    let site = Site::new();
+    assert!(
+        site.run(&["count", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")]).status.success()
+    );
+    for (task, code) in [("map-0", 0), ("map-99", 1), ("nonsense", 1)] {
+        assert_eq!(site.run(&["logs", "1", task]).status.code(), Some(code), "{task}");
+    }
+}
+
+#[test]
 fn a_job_that_does_not_exist_is_not_found() {
     let site = Site::new();
     for verb in ["status", "logs", "log", "cancel", "stop", "kill", "resume"] {
