@@ -70,6 +70,22 @@ async fn a_secure_node_starts_from_variables_and_exports_every_metric_of_the_ale
 }
 
 #[tokio::test]
+async fn founding_members_still_lead_once_all_are_set_to_join() {
+    let mut cluster = Cluster::start(2).await;
+    cluster.kill_all();
+    for file in [cluster.config(1), cluster.config(2)] {
+        fs::write(&file, format!("join = true\n{}", fs::read_to_string(&file).unwrap())).unwrap();
+    }
+    cluster.run_all();
+    cluster.ready().await;
+    crate::verbs::expect(&cluster, "kv put k v", 0);
+    // A node that joins hosts every service, and must not found those that its cluster lacks.
+    for node in crate::verbs::objects(&cluster, "status", 0) {
+        assert_eq!(node["services"].as_array().unwrap().len(), 1, "{node}");
+    }
+}
+
+#[tokio::test]
 async fn http_writes_never_reach_another_cluster_at_a_members_address() {
     let mut cluster = Cluster::make(2, "");
     let (dir, port) = (tempfile::tempdir().unwrap(), three_ports());

@@ -39,7 +39,10 @@ impl Node {
     /// The node's part in its group, under the directory's current incarnation.
     #[must_use]
     pub fn part_as(&self, identity: &Identity) -> Part {
-        let part = self.part(Some(identity.incarnation));
+        // `join` applies only to a new directory. Containers share their settings, and a founding
+        // member that took itself for a newcomer could never lead again.
+        let join = self.join && identity.incarnation.is_newcomer();
+        let part = Self { join, ..self.clone() }.part(Some(identity.incarnation));
         // A repaired node may have lost its promises.
         if identity.is_repaired() { part.reborn(identity.incarnation) } else { part }
     }
