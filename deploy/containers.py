@@ -54,8 +54,8 @@ class Spec:
     dns_name: str
     image: Image
     mount_path: str
-    # A path and port to GET, or a command to run inside.
-    readiness: tuple[str, int] | list[str]
+    # A path, port and headers to GET, or a command to run inside.
+    readiness: tuple[str, int, dict[str, str]] | list[str]
     liveness: tuple[str, int] = ("/healthz", 7301)
 
 
