@@ -122,7 +122,9 @@ pub(crate) async fn admit(
         (None, path) if path.starts_with("/console/") => (CLUSTER, Needs::User),
         (None, "/metrics") => (CLUSTER, Needs::Right(Kind::Read)),
         // A backup holds all data and all password hashes.
-        (None, "/backup") => ("*", Needs::Right(Kind::Admin)),
+        (None, "/backup" | "/backup/settings") => {
+            (synod_auth_core::BACKUP, Needs::Right(Kind::Admin))
+        }
         (None, _) => (CLUSTER, Needs::Right(Kind::Admin)),
     };
     let caller = match context.identify(request.headers()).await {

@@ -20,16 +20,17 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use bytes::Bytes;
 use hyper::body::Frame;
-use serde_json::{Map, Value};
-use synod_auth_core::AUTH;
+use serde_json::{Map, Value, json};
+use synod_auth_core::{AUTH, BACKUP, Kind, Names, Need};
 use synod_io::clock;
+use synod_lifecycle::{Health, ServiceHealth};
 use synod_runtime::{Freezer, Frozen};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
 use crate::HttpServer;
 use crate::request::{RequestContext, refuse};
-use format::{Encoder, Held, LeftOut, Manifest};
+use format::{Encoder, Held, LeftOut, Manifest, NodeSettings};
 
 /// Maximum number of concurrent backups. Each keeps data in memory that is overwritten meanwhile.
 pub const MAX_CONCURRENT: usize = 2;
@@ -41,6 +42,39 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The fact that marks users which the cluster has only for the etcd API. A cluster that is
 /// restored from them needs no `[tls]`.
 pub const WITHOUT_TLS: &str = "without_tls";
+
+/// The permission to take backups. A service with [external data](external) allows the requests of
+/// its transfer to a caller who has it.
+pub const PERMISSION: Need<'static> =
+    Need { kind: Kind::Admin, service: BACKUP, names: Names::All };
+
+/// Reports on a node's scheduled backups. It must not block.
+pub type ScheduleHealth = Box<dyn Fn() -> Health + Send + Sync>;
+
+/// The parts of backups that come from the node's configuration.
+pub(crate) struct Configured {
+    settings: NodeSettings,
+    schedule: Option<ScheduleHealth>,
+}
+
+impl HttpServer {
+    /// Adds the node's settings to its backups, and its schedule to its health. Call it before serving.
+    pub fn configure_backups(&self, settings: NodeSettings, schedule: Option<ScheduleHealth>) {
+        self.common.backups.get_or_init(|| Configured { settings, schedule });
+    }
+
+    /// The report on scheduled backups, under the name that it has among the services.
+    pub(crate) fn backup_health(&self) -> Option<(String, ServiceHealth)> {
+        let schedule = self.common.backups.get()?.schedule.as_ref()?;
+        let mut report = ServiceHealth::default();
+        report.health = schedule();
+        Some((BACKUP.to_owned(), report))
+    }
+
+    fn node_settings(&self) -> Option<&NodeSettings> {
+        Some(&self.common.backups.get()?.settings)
+    }
+}
 
 /// The inputs for a backup of this node.
 pub struct Sources {
@@ -55,7 +89,7 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// The route, for [`HttpServer::operated`].
+    /// The routes, for [`HttpServer::operated`].
     pub fn routes(self) -> Router {
         let (sources, slots) = (Arc::new(self), Arc::new(Semaphore::new(MAX_CONCURRENT)));
         let backup = async move |Extension(context): Extension<RequestContext>| match sources
@@ -68,7 +102,11 @@ impl Sources {
             }
             Err((status, why)) => refuse(status, why),
         };
-        Router::new().route("/backup", get(backup))
+        let settings = async |Extension(context): Extension<RequestContext>| {
+            let page = json!(context.server.node_settings()).to_string();
+            ([(CONTENT_TYPE, "application/json")], page)
+        };
+        Router::new().route("/backup", get(backup)).route("/backup/settings", get(settings))
     }
 
     /// Starts a backup, and returns its bytes. The backup holds one of the `slots` until it ends.
@@ -148,6 +186,8 @@ impl Sources {
             services: Vec::new(),
             copied: Vec::new(),
             left_out: self.left_out.iter().filter(|service| !is_absent(service)).cloned().collect(),
+            settings: Vec::from_iter(server.node_settings().cloned()),
+            is_from_stopped_node: false,
         }
     }
 }

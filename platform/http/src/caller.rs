@@ -224,7 +224,9 @@ impl Caller {
             // Anonymous callers may not add users, who would remain after anonymous access ends.
             Identity::Anonymous { .. } if self.is_closed_administration(need) => false,
             Identity::Anonymous { may_use_keys, .. } => {
-                need.service != AUTH && (*may_use_keys || ![KV, "*"].contains(&need.service))
+                need.service != AUTH
+                    && (*may_use_keys
+                        || ![KV, synod_auth_core::BACKUP, "*"].contains(&need.service))
             }
             Identity::Superuser(_) => true,
             Identity::User(user) => {

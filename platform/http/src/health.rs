@@ -127,7 +127,7 @@ impl HttpServer {
         let mut own = ServiceHealth::default();
         own.health.problems = self.cluster_problems();
         own.health.problems.extend(self.disk_problem());
-        reports.into_iter().chain([(CLUSTER.to_owned(), own)]).collect()
+        reports.into_iter().chain([(CLUSTER.to_owned(), own)]).chain(self.backup_health()).collect()
     }
 
     fn cluster_problems(&self) -> Vec<Problem> {

@@ -48,6 +48,18 @@ pub trait Sink {
     /// Adds a chunk of at most 64 MiB. Its format must stay readable for later versions.
     fn chunk(&mut self, chunk: &[u8]) -> Result<(), String>;
 
+    /// Like [`chunk`](Self::chunk), with the ascending offsets at which the chunk divides into parts
+    /// that change independently. A folder of backups does not store a part that it already has.
+    fn chunk_in_parts(&mut self, chunk: &[u8], cuts: &[usize]) -> Result<(), String> {
+        let _ = cuts;
+        self.chunk(chunk)
+    }
+
+    /// Shows the operator a remark that does not make the backup incomplete.
+    fn note(&mut self, remark: &str) {
+        let _ = remark;
+    }
+
     /// Records that the item `name` could not be read in full. The backup is then incomplete.
     fn missing(&mut self, name: &str, why: &str) -> Result<(), String>;
 }

@@ -12,6 +12,7 @@
 //! An incomplete backup has one more frame for each item that could not be read. Readers that do not know that
 //! frame refuse the file, so none of them takes a part of a file for the whole.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -61,6 +62,26 @@ pub struct Manifest {
     pub copied: Vec<String>,
     /// The cluster's services that the backup leaves out.
     pub left_out: Vec<LeftOut>,
+    /// The settings of the nodes that answered. Older programs saved none.
+    #[serde(default)]
+    pub settings: Vec<NodeSettings>,
+    /// Whether the backup was read from a node's directory, which may lack acknowledged writes.
+    #[serde(default)]
+    pub is_from_stopped_node: bool,
+}
+
+/// The configuration of one node.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NodeSettings {
+    /// The node's id.
+    pub node: u64,
+    /// The services that the node's file names. Empty if that file was not available.
+    pub services: Vec<String>,
+    /// The sections of the node's file, as TOML.
+    pub sections: String,
+    /// The text of each `SERVICE.toml` in the node's directory, by service.
+    pub files: BTreeMap<String, String>,
 }
 
 /// A service in a backup.

@@ -44,6 +44,10 @@ pub const NODE: &str = "node";
 /// The name of this service. Its administrators can grant any right to any user.
 pub const AUTH: &str = "auth";
 
+/// Backups, as a service. `admin` on it allows taking them. `read` is not used, because `read` on
+/// `*` must not reveal password hashes.
+pub const BACKUP: &str = "backup";
+
 /// The name of the key-value store, the only service with rights to ranges.
 pub const KV: &str = "kv";
 

@@ -3,20 +3,22 @@
 //! The node that is asked checks them, not the state machine: logs of earlier releases may hold such grants, and every
 //! node must apply those alike.
 
-use synod_auth_core::{AUTH, CLUSTER, Kind, Permission};
+use synod_auth_core::{AUTH, BACKUP, CLUSTER, Kind, Permission};
 
 /// Built-in services whose requests name no key or path, and so always need a right to the whole service.
-const WITHOUT_NAMES: [&str; 5] = ["queue", "tasks", "jobs", CLUSTER, AUTH];
+const WITHOUT_NAMES: [&str; 6] = ["queue", "tasks", "jobs", BACKUP, CLUSTER, AUTH];
 
 /// Checks the permissions of one grant. `services` are the names that this program has, if they are known.
 pub(crate) fn check(permissions: &[Permission], services: Option<&[&str]>) -> Result<(), String> {
     for Permission { service, prefix, kind } in permissions {
         let service = service.as_str();
-        if let Some(services) = services.filter(|_| ![CLUSTER, "*"].contains(&service))
+        if let Some(services) = services.filter(|_| ![BACKUP, CLUSTER, "*"].contains(&service))
             && !services.contains(&service)
         {
             let known = services.join(", ");
-            return Err(format!("there is no service {service:?}, but {known}, {CLUSTER} and *"));
+            return Err(format!(
+                "there is no service {service:?}, but {known}, {BACKUP}, {CLUSTER} and *"
+            ));
         }
         if !prefix.is_empty() && WITHOUT_NAMES.contains(&service) {
             return Err(format!("rights on {service} cover all of it; leave out the prefix"));
@@ -35,6 +37,7 @@ pub(crate) fn check(permissions: &[Permission], services: Option<&[&str]>) -> Re
 
 fn applies(kind: Kind, service: &str) -> bool {
     match kind {
+        _ if service == BACKUP => kind == Kind::Admin,
         Kind::Read | Kind::Admin => true,
         Kind::Write => ![CLUSTER, AUTH].contains(&service),
         Kind::Watch => {
@@ -66,6 +69,7 @@ mod tests {
             ("read KV", "no service \"KV\""),
             ("write tasks web", "leave out the prefix"),
             ("read fs data/", "begins with /"),
+            ("read backup", "no request to backup needs read"),
             ("watch fs", "no request to fs needs watch"),
             ("write cluster", "no request to cluster needs write"),
         ] {

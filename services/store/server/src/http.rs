@@ -80,6 +80,7 @@ fn invalid(why: String) -> Refused {
 fn permit(caller: &Caller, call: &Call) -> Result<(), Denial> {
     let (kind, key) = match &call.operation {
         _ if !caller.is_restricted() => return Ok(()),
+        Operation::Scan { .. } if caller.has(synod_http::backup::PERMISSION) => return Ok(()),
         Operation::Get(key) | Operation::Scan { prefix: key, .. } => (Kind::Read, key),
         Operation::Put { key, .. } => (Kind::Write, key),
     };
