@@ -1,10 +1,11 @@
-//! Creates a founding member's directory from the states in a backup.
+//! Creates a founding member's directory from the states in a backup, and reads a stopped node's
+//! records for one.
 //!
 //! The directory looks as if the node had just installed a snapshot, so startup needs no special
 //! case. Its identity does not record that a log was begun. Groups that are not restored are
 //! therefore founded at the first start, as in any new cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
@@ -87,6 +88,19 @@ fn restore_encoded(
 
     kinds.settle(&groups, &BTreeSet::new()).map_err(failed(dir))?;
     log.sync(&mut batch).map_err(|error| unwritten(error.to_string()))
+}
+
+/// The live records of each group in the locked directory, in order. Changes nothing.
+///
+/// # Errors
+/// If the log is unreadable or damaged.
+pub fn stored_records(lock: &Lock) -> Result<BTreeMap<GroupId, Vec<Vec<u8>>>, StartError> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    let found = Log::examine(&lock.dir().join("log"))?;
+    for entry in found.into_iter().flat_map(|found| found.entries) {
+        groups.entry(entry.group).or_default().push(entry.payload);
+    }
+    Ok(groups)
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> StartError {

@@ -4,6 +4,8 @@
 //! crate alone. A crate that passes a log's type to the runtime compiles that log once more.
 //! This crate determines the speed of consensus, so a release must optimise it fully.
 
+pub mod stored;
+
 use std::sync::Arc;
 
 use synod_consensus::{Membership, Snapshot};

@@ -1,8 +1,11 @@
-//! Reads a service's replicated state back from a backup.
+//! Reads a service's data from a backup, or from a stopped node.
+
+use std::path::Path;
 
 use bytes::Bytes;
 use serde_json::{Map, Value};
 use synod_consensus::{Epoch, Index, RestoreError};
+use synod_http::backup::external::{Sink, Step};
 use synod_runtime::{Frozen, HostedState};
 
 /// The chunks of one service.
@@ -10,6 +13,10 @@ pub type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
 
 /// Summary figures of a state, such as its number of keys.
 pub type Facts = Map<String, Value>;
+
+/// Copies the external data in a stopped node's directory, given the service's replicated state.
+/// The chunks have the format of the service's `Transfer`.
+pub type SaveStopped = for<'a> fn(&'a Path, &'a Frozen, &'a mut dyn Sink) -> Step<'a>;
 
 /// The functions that read back and describe a service's replicated state.
 #[derive(Clone, Copy, Debug)]

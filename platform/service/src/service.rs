@@ -1,10 +1,11 @@
 //! The declaration of a service that a node can host.
 
 use synod_engine::GroupId;
+use synod_hosted_logs::stored::StoredLog;
 use synod_http::{Hosted, Neutral, Setup};
-use synod_runtime::{AnyNode, AnySeed, HostedState};
+use synod_runtime::{AnyNode, AnySeed, Frozen, HostedState};
 
-use crate::backup::StateBackup;
+use crate::backup::{SaveStopped, StateBackup};
 use crate::{Base, Node, Offline, Profile, Startup};
 
 type SeedFn = fn(&mut Base<'_>, &Service) -> Result<Vec<AnySeed>, String>;
@@ -34,6 +35,10 @@ pub struct Service {
     pub offline: Offline,
     /// Reads the state back from a backup. Unused if the lifecycle has external data.
     pub backup: StateBackup,
+    /// Computes the state from a stopped node's log.
+    pub replay: fn(&StoredLog) -> Result<Frozen, String>,
+    /// Copies a stopped node's external data. Without it, backups of such a node are incomplete.
+    pub save_stopped: Option<SaveStopped>,
     /// The reason why backups leave the service out, if they do.
     pub without_backup: Option<&'static str>,
     /// Returns a paragraph that `synod up` prints, such as the addresses for clients.
@@ -48,7 +53,11 @@ pub struct Service {
 impl Service {
     /// A service whose log replicates the state `S`.
     pub const fn new<S: HostedState + Default>(profile: Profile, group: u32, seed: SeedFn) -> Self {
-        Self { backup: StateBackup::unchanged::<S>(), ..Self::front_end(profile, group, seed) }
+        Self {
+            backup: StateBackup::unchanged::<S>(),
+            replay: StoredLog::replay::<S>,
+            ..Self::front_end(profile, group, seed)
+        }
     }
 
     /// A service that serves the state of another one. Its group is reserved, and never started.
@@ -63,6 +72,8 @@ impl Service {
             shares_client_port: false,
             offline: Offline::of::<Neutral>(),
             backup: StateBackup::STATELESS,
+            replay: |_| Err("the service has no state of its own".into()),
+            save_stopped: None,
             without_backup: None,
             startup_text: None,
             tries: &[],

@@ -82,6 +82,7 @@ pub use layout::Layout;
 pub use message::{Hello, Message};
 pub use node::Store;
 pub use proposer::RingProposer;
+pub use replica::export;
 pub use replica::{Backlog, Disk, Fault, Replica, Space, Visitor};
 #[doc(hidden)]
 pub use ring::DiskIncarnation as Life;

@@ -7,6 +7,7 @@
 
 mod chores;
 mod disk;
+pub mod export;
 mod hints;
 mod jobs;
 mod rejoin;

@@ -1,6 +1,7 @@
 //! The tunable store's part in a backup: a scan of each keyspace, with all siblings.
 
 use std::cmp::max_by_key;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,8 +9,13 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 use synod_http::backup::external::{ExternalData, Sink, Source, Step, Transfer};
+use synod_runtime::Frozen;
 use synod_store_client::{Client, Error, Keyspace};
+use synod_store_core::Ring;
+use synod_store_core::export::Share;
 use synod_tls::DENIED;
+
+use crate::tables::Tables;
 
 /// The functions that back up and restore rows.
 pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
@@ -26,6 +32,8 @@ pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
 const PARALLEL: usize = 256;
 /// Maximum retries of a write whose outcome is unknown, as after one slow sync.
 const REPEATS: usize = 5;
+/// Average size of the runs of rows that a folder of backups stores again if one row has changed.
+const PART_BYTES: u64 = 4 << 10;
 
 /// One chunk of a backup: some keys of one keyspace, each with its values. The fields are part of the
 /// backup format.
@@ -43,8 +51,67 @@ impl Page {
     fn save(&self, sink: &mut dyn Sink) -> Result<(), String> {
         let mut chunk = Vec::new();
         synod_codec::encode(self, &mut chunk);
-        sink.chunk(&chunk)
+
+        // The rows are the end of the chunk. Each decides alone whether a part begins with it, so
+        // an added or deleted row leaves the other parts unchanged.
+        let mut cuts = Vec::new();
+        let mut offset = chunk.len();
+        let mut encoded = Vec::new();
+        for row in self.rows.iter().rev() {
+            encoded.clear();
+            synod_codec::encode(row, &mut encoded);
+            offset -= encoded.len();
+            if synod_codec::hash(&row.0) % PART_BYTES < encoded.len() as u64 {
+                cuts.push(offset);
+            }
+        }
+        cuts.reverse();
+        sink.chunk_in_parts(&chunk, &cuts)
     }
+}
+
+/// Copies the rows in the directory of a stopped node.
+pub(crate) fn save_stopped<'a>(
+    dir: &'a Path,
+    state: &'a Frozen,
+    sink: &'a mut dyn Sink,
+) -> Step<'a> {
+    let ring = state.state::<Ring>().expect("the store's log holds its ring");
+    Box::pin(async move { save_tables(&dir.join("store"), ring, sink) })
+}
+
+fn save_tables(dir: &Path, ring: &Ring, sink: &mut dyn Sink) -> Result<(), String> {
+    // Opening would create an empty database.
+    if !dir.exists() {
+        return Err(format!("{} does not exist", dir.display()));
+    }
+    let tables = Tables::open(dir).map_err(|fault| fault.to_string())?;
+    let mut shares = Share::all(&tables).map_err(|fault| fault.to_string())?;
+
+    // The log may know of keyspaces that the replica has not learned of.
+    for keyspace in ring.keyspaces.iter().filter(|keyspace| !keyspace.is_dropped()) {
+        if !shares.iter().any(|share| share.keyspace.name == keyspace.name) {
+            sink.missing(&format!("keyspace {}", keyspace.name), "this node has none of its rows")?;
+        }
+    }
+
+    for share in &mut shares {
+        let name = format!("keyspace {}", share.keyspace.name);
+        if !share.is_whole {
+            sink.missing(&name, "this node has only a part of its rows")?;
+        }
+        loop {
+            match share.next_page(&tables) {
+                Ok(Some(rows)) => Page { keyspace: share.keyspace.clone(), rows }.save(sink)?,
+                Ok(None) => break,
+                Err(fault) => {
+                    sink.missing(&name, &fault.to_string())?;
+                    break;
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The state of one backup or restore.
@@ -120,6 +187,8 @@ impl Rows {
                         .extend(answer.entries.into_iter().map(|entry| (entry.key, entry.values)));
                 }
                 Err(Error::Unavailable(why)) => sink.missing(&name, &why)?,
+                // The keyspace was dropped during the scan.
+                Err(Error::Invalid(why)) if !why.contains(DENIED) => sink.missing(&name, &why)?,
                 Err(error) => return Err(format!("{name}: {error}")),
             }
             page.save(sink)?;

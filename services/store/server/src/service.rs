@@ -14,6 +14,7 @@ const ENGINE: GroupId = GroupId(5);
 pub static DECLARATION: Service = Service {
     other_groups: &[ENGINE],
     offline: Offline::of::<StoreLifecycle>(),
+    save_stopped: Some(crate::backup::save_stopped),
     hints: &["{synod} store put cart milk{cluster}", "{synod} store get cart{cluster}"],
     ..Service::new::<Ring>(Profile::new("store"), 2, seed)
 };
