@@ -13,6 +13,8 @@ use crate::Error;
 /// further snapshots leave it out.
 pub const SNAPSHOTS: &str = ".snapshot";
 
+pub(crate) const MAX_PATH_BYTES: usize = 8_000;
+
 /// An absolute path of at most 8,000 bytes. A name is any text of at most 255 bytes without `/` and NUL,
 /// except `.` and `..`. Repeated and trailing slashes are dropped.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -77,7 +79,7 @@ impl FromStr for Path {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        if !text.starts_with('/') || text.len() > 8_000 {
+        if !text.starts_with('/') || text.len() > MAX_PATH_BYTES {
             return Err(Error::BadPath);
         }
         names(text).try_for_each(Self::check_name)?;

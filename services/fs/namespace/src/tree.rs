@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use synod_fs_chunks::Rules;
 
 use crate::command::DEFAULT_GROUP;
+use crate::path::MAX_PATH_BYTES;
 use crate::{Access, Attribute, Error, InodeId, Layout, Namespace, Path, SNAPSHOTS};
 
 pub(crate) const ROOT: InodeId = InodeId(1);
@@ -19,6 +20,8 @@ const MAX_INODES: usize = 20_000_000;
 /// Limits the size of a snapshot, which is one command and blocks all others.
 const MAX_SNAPSHOT_ROWS: usize = 1_000_000;
 const MAX_INTERNED: usize = 4_096;
+/// Limits the search for long paths before a rename, which blocks all commands.
+const MAX_MEASURED_PATHS: usize = 10_000;
 
 /// See [`Status`](crate::Status).
 #[derive(Clone, Serialize, Deserialize)]
@@ -159,6 +162,24 @@ impl<R: Rules> Namespace<R> {
         self.unlink(old);
         self.link(new, id);
         Ok(id)
+    }
+
+    /// Whether the tree at `from` would have a path beyond the limit if it were at `to`. Only the
+    /// first entries of a large tree are examined.
+    #[must_use]
+    pub fn is_too_deep_at(&self, from: &Path, to: &Path) -> bool {
+        let mut stack = Vec::from_iter(self.find(from).map(|root| (root, to.as_str().len())));
+        let mut remaining = MAX_MEASURED_PATHS;
+        while let Some((id, path_bytes)) = stack.pop() {
+            if path_bytes > MAX_PATH_BYTES {
+                return true;
+            }
+            for (name, child) in self.visible(id, "").take(remaining) {
+                remaining -= 1;
+                stack.push((child, path_bytes + 1 + name.len()));
+            }
+        }
+        false
     }
 
     pub(crate) fn snapshot(&mut self, from: &Path, to: &Path) -> Result<InodeId, Error> {

@@ -110,6 +110,9 @@ impl Master {
     pub(crate) async fn command(&self, command: Command) -> Result<Response, Declined> {
         match command {
             Command::Duty(..) => return Ok(Err(Error::Malformed)),
+            Command::Change(..) if self.makes_long_path(&command).await => {
+                return Ok(Err(Error::BadPath));
+            }
             Command::Inode(..) if !self.await_extension().await? => {
                 return Ok(Ok(Done::Inode(Err(InodeError::NotUpgraded))));
             }
@@ -143,6 +146,21 @@ impl Master {
             }
             outcome => self.done(outcome),
         }
+    }
+
+    /// Whether the command is a rename that would push a path beyond the limit.
+    async fn makes_long_path(&self, command: &Command) -> bool {
+        let Command::Change(_, from, synod_fs_namespace::Change::Rename { to, .. }) = command
+        else {
+            return false;
+        };
+        // A shorter name is the way to repair a tree that is too deep already.
+        if to.as_str().len() <= from.as_str().len() {
+            return false;
+        }
+        let from = from.clone();
+        let to = to.clone();
+        self.group.look(move |state| state.is_too_deep_at(&from, &to)).await == Some(true)
     }
 
     async fn is_reclaiming(&self) -> bool {

@@ -57,6 +57,9 @@ impl Master {
         request: &Request,
         within: Option<Path>,
     ) -> Verdict {
+        if let Some(verdict) = self.authorize_backup(caller, request).await {
+            return verdict;
+        }
         let kind = match request {
             Request::Read(..)
             | Request::Query(Query::Chunks(..))

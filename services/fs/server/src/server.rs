@@ -110,6 +110,8 @@ impl FileServer {
     #[must_use]
     pub fn shown(&self) -> JsonService<Namespace> {
         JsonService::new("fs", self.master.group.clone(), Query::Servers)
+            .route("/backup", crate::backup::view::route(self.master.clone()))
+            .needs(crate::backup::view::ROUTE, Needs::User)
             .shows(|state| json!({ "inodes": state.inode_count(), "chunks": state.chunk_count() }))
             .needs(ROUTE, Needs::User)
             .streaming(

@@ -11,6 +11,7 @@ use crate::{Config, FileLifecycle, FileServer, Store};
 /// The file system as a service of a node.
 pub static DECLARATION: Service = Service {
     offline: Offline::of::<FileLifecycle>(),
+    save_stopped: Some(crate::backup::save_stopped),
     hints: &[
         "echo hello | {synod} fs put - /hello.txt{cluster}",
         "{synod} fs cat /hello.txt{cluster}",

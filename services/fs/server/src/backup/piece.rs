@@ -13,6 +13,26 @@ use synod_http::backup::external::Sink;
 
 use super::Done;
 
+/// Size of the parts of a file that a folder of backups stores again if one byte has changed.
+const PART_BYTES: usize = 1 << 20;
+/// Smaller contents stay in one part with their metadata, since each part costs an index entry.
+const MIN_PART_BYTES: usize = 4 << 10;
+
+/// Whether the inode's [`Status`] has all its attributes.
+pub(super) fn is_plain(stat: &Stat) -> bool {
+    let status = &stat.status;
+    let times = [status.accessed_ms, status.modified_ms].map(Time::from_ms);
+    matches!(stat.kind, Kind::File | Kind::Directory)
+        && (stat.uid, stat.gid, stat.mode) == (None, None, status.access.mode)
+        && [stat.accessed, stat.modified] == times
+        && !stat.has_attributes
+}
+
+/// Whether the inode is a file with several names.
+pub(super) fn is_hard_linked(stat: &Stat) -> bool {
+    stat.links > 1 && !stat.status.is_directory()
+}
+
 /// A part of a file, or a directory. A directory follows its entries, since creating them changes
 /// its time. The fields are part of the backup format.
 #[derive(Clone, Serialize, Deserialize)]
@@ -71,11 +91,8 @@ impl Piece {
 
     /// Like `of`, with an extension if the status is incomplete.
     pub(super) fn of_inode(path: Path, stat: Stat, attributes: BTreeMap<String, Bytes>) -> Self {
+        let is_plain = is_plain(&stat);
         let Stat { status, kind, uid, gid, mode, accessed, modified, .. } = stat;
-        let is_plain = matches!(kind, Kind::File | Kind::Directory)
-            && (uid, gid, mode) == (None, None, status.access.mode)
-            && [accessed, modified] == [status.accessed_ms, status.modified_ms].map(Time::from_ms)
-            && attributes.is_empty();
         let details = Details { kind, uid, gid, mode, accessed, modified, attributes };
         let extension = (!is_plain).then(|| Extension::Details(details.into()));
         Self { extension, ..Self::of(path, &status) }
@@ -92,10 +109,18 @@ impl Piece {
     pub(super) fn save(&self, sink: &mut dyn Sink) -> Result<(), String> {
         let mut chunk = Vec::new();
         synod_codec::encode(self, &mut chunk);
+
+        // The contents are the piece's last field. As parts of their own, they stay equal when the
+        // file gets another name or time.
+        let mut cuts = Vec::new();
+        if self.bytes.len() >= MIN_PART_BYTES {
+            cuts.extend((chunk.len() - self.bytes.len()..chunk.len()).step_by(PART_BYTES));
+            cuts.push(chunk.len());
+        }
         if let Some(extension) = self.extension.as_ref().filter(|_| self.is_last) {
             synod_codec::encode(extension, &mut chunk);
         }
-        sink.chunk(&chunk)
+        sink.chunk_in_parts(&chunk, &cuts)
     }
 
     /// Whether the piece is a whole file, and so independent of all other files.

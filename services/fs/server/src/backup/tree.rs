@@ -1,0 +1,173 @@
+//! The unchanging trees that a backup reads. Inodes are addressed by number, so that the length of a
+//! path does not matter.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use synod_consensus::StateMachine;
+use synod_fs_client::inode::{InodeAnswer, InodeQuery, Stat};
+use synod_fs_client::wire::Request;
+use synod_fs_client::{Chunk, Error, InodeId, Path, Refusal, Status};
+use synod_fs_namespace::{Answer, Namespace, PAGE, Query};
+
+use super::piece::Piece;
+use super::view::View;
+use super::{Done, Files};
+use crate::Store;
+use crate::master::Answered;
+
+#[derive(Clone, Copy)]
+pub(super) enum Tree<'a> {
+    Snapshot(&'a Files),
+    /// A snapshot below feature level 3. It is read by path, since older nodes know no other way.
+    PlainSnapshot(&'a Files),
+    View(&'a Files, &'a View),
+    Stopped(&'a Namespace, &'a Store),
+}
+
+/// A file or directory in a tree.
+pub(super) struct Inode {
+    pub(super) status: Status,
+    /// `None` in a plain snapshot.
+    pub(super) stat: Option<Stat>,
+}
+
+impl Inode {
+    fn of(stat: Stat) -> Self {
+        Self { status: stat.status.clone(), stat: Some(stat) }
+    }
+}
+
+/// Some bytes of a file that lie in one chunk, or in a hole.
+pub(super) struct Extent {
+    /// The default chunk stands for a hole.
+    pub(super) chunk: Chunk,
+    /// The file offset at which the chunk begins.
+    pub(super) chunk_offset: u64,
+    /// The file offsets of the bytes.
+    pub(super) range: Range<u64>,
+}
+
+impl Tree<'_> {
+    pub(super) async fn root(self) -> Done<Inode> {
+        let path = match self {
+            Self::PlainSnapshot(files) => {
+                return Ok(Inode {
+                    status: files.client.status(&files.snapshot).await?,
+                    stat: None,
+                });
+            }
+            Self::Snapshot(files) => files.snapshot.clone(),
+            Self::View(..) | Self::Stopped(..) => Path::root(),
+        };
+        match self.query_inode(InodeQuery::Stat((&path).into())).await? {
+            InodeAnswer::Stat(stat) => Ok(Inode::of(stat)),
+            _ => Err(Error::unexpected()),
+        }
+    }
+
+    /// A page of a directory's entries.
+    pub(super) async fn list(
+        self,
+        path: &Path,
+        id: InodeId,
+        after: &str,
+    ) -> Done<Vec<(String, Inode)>> {
+        if let Self::PlainSnapshot(files) = self {
+            let page = files.client.list_after(&files.inside(path)?, after).await?.into_iter();
+            return Ok(page.map(|(name, status)| (name, Inode { status, stat: None })).collect());
+        }
+        match self.query_inode(InodeQuery::Entries(id.into(), after.into())).await? {
+            InodeAnswer::Entries((_, page)) => {
+                Ok(page.into_iter().map(|(name, stat)| (name, Inode::of(stat))).collect())
+            }
+            _ => Err(Error::unexpected()),
+        }
+    }
+
+    /// The inode's piece, without contents. Only extended attributes cost a request.
+    pub(super) async fn describe(self, path: Path, inode: &Inode) -> Done<Piece> {
+        let Some(stat) = inode.stat.clone() else { return Ok(Piece::of(path, &inode.status)) };
+        if !stat.has_attributes {
+            return Ok(Piece::of_inode(path, stat, BTreeMap::new()));
+        }
+        match self.query_inode(InodeQuery::Attributes(inode.status.id.into())).await? {
+            InodeAnswer::Attributes(attributes) => Ok(Piece::of_inode(path, stat, attributes)),
+            _ => Err(Error::unexpected()),
+        }
+    }
+
+    /// The chunks of a file, by index.
+    pub(super) async fn chunks(self, file: InodeId) -> Done<BTreeMap<u32, Chunk>> {
+        let mut chunks = BTreeMap::new();
+        let mut next = Some(0);
+        while let Some(from) = next {
+            let Answer::Chunks((_, page)) = self.query(Query::Chunks(file, from)).await? else {
+                return Err(Error::unexpected());
+            };
+            next = page.keys().nth(PAGE - 1).and_then(|last| last.checked_add(1));
+            chunks.extend(page);
+        }
+        Ok(chunks)
+    }
+
+    pub(super) async fn read(self, path: &Path, inode: &Inode, extent: &Extent) -> Done<Bytes> {
+        let Extent { chunk, range, .. } = extent;
+        if chunk.length == 0 {
+            return Ok(vec![0; (range.end - range.start) as usize].into());
+        }
+        let files = match self {
+            Self::Stopped(state, store) => return read_stored(state, store, extent),
+            Self::Snapshot(files) | Self::PlainSnapshot(files) | Self::View(files, _) => files,
+        };
+        let file = match &inode.stat {
+            Some(stat) => files.client.file(&Path::root(), stat)?,
+            None => files.client.open(&files.inside(path)?).await?,
+        };
+        files.detector.check(&file, range.clone()).await?;
+        file.read_in(chunk.clone(), range.clone()).await
+    }
+
+    /// Whether the error of a read concerns only one file, so that the others are worth trying.
+    pub(super) async fn is_loss(self, error: &Error) -> bool {
+        match (self, error) {
+            (Self::Stopped(..), _)
+            | (Self::PlainSnapshot(_), Error::Refused(Refusal::BadPath))
+            | (Self::View(..), Error::Refused(Refusal::NotFound) | Error::Truncated) => true,
+            (Self::Snapshot(files) | Self::PlainSnapshot(files) | Self::View(files, _), _) => {
+                files.detector.is_loss(error).await
+            }
+        }
+    }
+
+    async fn query_inode(self, query: InodeQuery) -> Done<InodeAnswer> {
+        match self.query(Query::Inode(query)).await? {
+            Answer::Inode(answer) => Ok(*answer?),
+            _ => Err(Error::unexpected()),
+        }
+    }
+
+    async fn query(self, query: Query) -> Done<Answer> {
+        match self {
+            Self::Snapshot(files) | Self::PlainSnapshot(files) => {
+                let request = Request::Query(query);
+                Ok(files.client.links().master::<Answered>(&request, files.timeout).await??)
+            }
+            Self::View(_, view) => view.query(query).await,
+            Self::Stopped(state, _) => Ok(state.read(&query)?),
+        }
+    }
+}
+
+fn read_stored(state: &Namespace, store: &Store, extent: &Extent) -> Done<Bytes> {
+    let Extent { chunk, chunk_offset, range } = extent;
+    let start = (range.start - chunk_offset) as u32;
+    let end = (range.end - chunk_offset) as u32;
+    match state.logged(chunk.handle, chunk.stamp) {
+        Some(contents) => Ok(contents.slice(start as usize..end as usize)),
+        None => store.read(chunk.handle, chunk.stamp, start..end).map_err(|fault| {
+            Error::Unavailable(format!("this node cannot supply byte {}: {fault}", range.start))
+        }),
+    }
+}

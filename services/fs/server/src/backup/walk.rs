@@ -1,0 +1,178 @@
+//! Walks a tree and saves its pieces. An entry that cannot be saved is reported, and the walk goes on.
+//!
+//! No request is in flight while the sink is called, since a slow sink would make it time out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use synod_fs_client::{Chunk, Error, InodeId, Path, Refusal, Status};
+use synod_http::backup::external::Sink;
+
+use super::piece::{Extension, Piece, is_hard_linked};
+use super::tree::{Extent, Inode, Tree};
+use super::{Done, PARALLEL, about, linked_to, named};
+
+const PIECE_BYTES: u64 = 4 << 20;
+const TOO_LONG: &str = "the path is too long; give a directory above it a shorter path";
+
+/// A name in the tree, with its piece that has no contents yet.
+struct Entry {
+    piece: Piece,
+    inode: Inode,
+}
+
+struct Walk<'a> {
+    tree: Tree<'a>,
+    sink: &'a mut dyn Sink,
+    /// The first name of each file that has several.
+    originals: BTreeMap<InodeId, Path>,
+    /// The files that could not be read.
+    lost: BTreeSet<Path>,
+}
+
+pub(super) async fn save(tree: Tree<'_>, sink: &mut dyn Sink) -> Result<(), String> {
+    let inode = about(Path::root(), tree.root()).await?;
+    let piece = about(Path::root(), tree.describe(Path::root(), &inode)).await?;
+    let mut walk = Walk { tree, sink, originals: BTreeMap::new(), lost: BTreeSet::new() };
+
+    // Directories, each with the name after which its listing resumes.
+    let mut stack = vec![(Entry { piece, inode }, String::new())];
+    while let Some((directory, after)) = stack.pop() {
+        let path = &directory.piece.path;
+        let page = match tree.list(path, directory.inode.status.id, &after).await {
+            Err(Error::Refused(Refusal::BadPath)) => {
+                walk.sink.missing(path.as_str(), TOO_LONG)?;
+                continue;
+            }
+            page => page.map_err(|error| named(path, &error))?,
+        };
+        let Some(last) = page.last().map(|(name, _)| name.clone()) else {
+            directory.piece.save(walk.sink)?;
+            continue;
+        };
+
+        let entries = walk.describe(path, page).await?;
+        let (directories, files): (Vec<_>, Vec<_>) =
+            entries.into_iter().partition(|entry| entry.inode.status.is_directory());
+        stack.push((directory, last));
+        stack.extend(directories.into_iter().map(|entry| (entry, String::new())));
+        walk.save_files(files).await?;
+    }
+    Ok(())
+}
+
+impl Walk<'_> {
+    async fn describe(
+        &mut self,
+        directory: &Path,
+        page: Vec<(String, Inode)>,
+    ) -> Result<Vec<Entry>, String> {
+        let tree = self.tree;
+        let mut entries = Vec::new();
+        for (name, inode) in page {
+            // A rename can push entries beyond the longest path that a restore can create.
+            let Ok(path) = directory.join(&name) else {
+                self.sink.missing(&format!("{directory}/{name}"), TOO_LONG)?;
+                continue;
+            };
+            let original = inode
+                .stat
+                .as_ref()
+                .is_some_and(is_hard_linked)
+                .then(|| self.originals.entry(inode.status.id).or_insert(path.clone()).clone())
+                .filter(|original| *original != path);
+            entries.push(about(path.clone(), async move {
+                let Some(original) = original else {
+                    return Ok(Entry { piece: tree.describe(path, &inode).await?, inode });
+                };
+                let mut piece = Piece::of(path, &inode.status);
+                piece.extension = Some(Extension::HardLink(original));
+                Ok(Entry { piece, inode })
+            }));
+        }
+        stream::iter(entries).buffered(PARALLEL).try_collect().await
+    }
+
+    async fn save_files(&mut self, files: Vec<Entry>) -> Result<(), String> {
+        // A hard link must follow its original.
+        let (without_contents, regular): (Vec<_>, Vec<_>) = files
+            .into_iter()
+            .partition(|file| file.piece.original().is_some() || file.piece.special().is_some());
+        self.save_contents(&regular).await?;
+
+        for Entry { piece, .. } in without_contents {
+            match piece.original().filter(|original| self.lost.contains(original)) {
+                Some(original) => self.sink.missing(piece.path.as_str(), &linked_to(original))?,
+                None => piece.save(self.sink)?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn save_contents(&mut self, files: &[Entry]) -> Result<(), String> {
+        let tree = self.tree;
+        let cuts = files
+            .iter()
+            .map(|file| about(file.piece.path.clone(), extents(tree, &file.inode.status)));
+        let cuts: Vec<Vec<Extent>> = stream::iter(cuts).buffered(PARALLEL).try_collect().await?;
+        let mut unread = files.iter().zip(&cuts).flat_map(|(file, extents)| {
+            extents.iter().enumerate().map(move |(number, extent)| (file, number, extent))
+        });
+        loop {
+            let wanted = unread.by_ref().filter(|(file, ..)| !self.lost.contains(&file.piece.path));
+            let batch = Vec::from_iter(wanted.take(PARALLEL));
+            if batch.is_empty() {
+                return Ok(());
+            }
+            let reads = batch
+                .iter()
+                .map(|&(file, _, extent)| tree.read(&file.piece.path, &file.inode, extent));
+            let read = join_all(reads).await;
+
+            for ((file, number, extent), bytes) in batch.into_iter().zip(read) {
+                let mut piece = file.piece.clone();
+                match bytes {
+                    _ if self.lost.contains(&piece.path) => {}
+                    Ok(bytes) => {
+                        piece.is_first = number == 0;
+                        piece.is_last = extent.range.end == file.inode.status.size;
+                        piece.offset = extent.range.start;
+                        piece.bytes = bytes;
+                        piece.save(self.sink)?;
+                    }
+                    Err(error) => {
+                        // The earlier pieces must not pass for the file, even if the walk ends here.
+                        self.sink.missing(piece.path.as_str(), &error.to_string())?;
+                        if !tree.is_loss(&error).await {
+                            return Err(named(&piece.path, &error));
+                        }
+                        self.lost.insert(piece.path);
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The parts of a file that are copied: one at least, and the last one ends where the file does.
+/// Holes stay holes.
+async fn extents(tree: Tree<'_>, file: &Status) -> Done<Vec<Extent>> {
+    let chunk_bytes = u64::from(file.layout.expect("a file has a layout").chunk_bytes);
+    let mut extents = Vec::new();
+    for (index, chunk) in tree.chunks(file.id).await? {
+        let chunk_offset = u64::from(index) * chunk_bytes;
+        let end = file.size.min(chunk_offset + u64::from(chunk.length));
+        for start in (chunk_offset..end).step_by(PIECE_BYTES as usize) {
+            let range = start..end.min(start + PIECE_BYTES);
+            extents.push(Extent { chunk: chunk.clone(), chunk_offset, range });
+        }
+    }
+
+    // The last byte of a final hole gives the restored file its length.
+    if extents.last().is_none_or(|last| last.range.end < file.size) {
+        let range = file.size.saturating_sub(1)..file.size;
+        extents.push(Extent { chunk: Chunk::default(), chunk_offset: range.start, range });
+    }
+    Ok(extents)
+}
