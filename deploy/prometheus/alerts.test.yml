@@ -19,6 +19,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'synod_backup_age_seconds{job="synod",instance="a"}', values: 0+60x30}
+      - {series: 'synod_backup_interval_seconds{job="synod",instance="a"}', values: 600x30}
+    alert_rule_test:
+      - {alertname: SynodBackupOverdue, eval_time: 20m, exp_alerts: []}
+      - alertname: SynodBackupOverdue
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: synod, instance: a}
+            exp_annotations:
+              summary: a has had no complete backup for two intervals.
+              description: Run synod doctor.
+
+  - interval: 1m
+    input_series:
       - {series: 'up{job="synod",instance="a"}', values: 1x20}
       - {series: 'up{job="synod",instance="b"}', values: 1x20}
       - {series: 'up{job="synod",instance="c"}', values: 0x20}

@@ -36,6 +36,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready."
           description: Its /readyz gives the reason.
+      # Only nodes with a [backup] table export these series.
+      - alert: SynodBackupOverdue
+        expr: synod_backup_age_seconds > 2 * synod_backup_interval_seconds
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has had no complete backup for two intervals."
+          description: Run synod doctor.
       - alert: SynodFrequentElections
         expr: >-
           max by (job, group) (changes(synod_group_epoch[15m])) > 3

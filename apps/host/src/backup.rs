@@ -26,22 +26,23 @@ use crate::{SERVICES, Service};
 /// The services that a backup of this node includes or leaves out.
 #[must_use]
 pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sources {
-    let (mut held, mut left_out) = (Vec::new(), Vec::new());
-    for service @ &Service { name, group, .. } in services {
-        if let Some(why) = service.declaration.without_backup {
-            left_out.push(LeftOut { name: name.into(), instead: why.into() });
-            continue;
+    let held = services.iter().filter(|service| left_out(service).is_none());
+    let held = held.filter_map(|service| Some((service.name, node.freezer(service.group)?)));
+    let left_out = services.iter().filter_map(left_out).collect();
+    Sources { engine: engine.name(), held: held.collect(), left_out, facts }
+}
+
+/// The manifest's entry for a service whose replicated state is not saved.
+#[must_use]
+pub fn left_out(service: &Service) -> Option<LeftOut> {
+    let instead = match service.declaration.without_backup {
+        Some(why) => why.into(),
+        None => {
+            let ExternalData { items, .. } = service.external_data()?;
+            format!("`synod backup` copies its {items}, unless --without excludes them")
         }
-        match service.external_data() {
-            None => held.extend(node.freezer(group).map(|freezer| (name, freezer))),
-            Some(ExternalData { items, .. }) => {
-                let instead =
-                    format!("`synod backup` copies its {items}, unless --without excludes them");
-                left_out.push(LeftOut { name: name.into(), instead });
-            }
-        }
-    }
-    Sources { engine: engine.name(), held, left_out, facts }
+    };
+    Some(LeftOut { name: service.name.into(), instead })
 }
 
 /// Returns summary figures of a state, such as its number of keys.

@@ -1,5 +1,6 @@
 //! The command-line arguments of the operator commands.
 
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ const EXAMPLES: &str = "\
 Examples:
   synod backup monday.backup
   synod backup - | zstd > monday.backup.zst
+  synod backup /mnt/backups --keep 7
+  synod backup last.backup --from node1.toml
   synod backup monday.backup --verify
   synod restore monday.backup --dir restored && synod up --dir restored
   synod restore monday.backup --into restored/cluster.toml    # then the rows of store, and the files of fs";
@@ -55,6 +58,12 @@ pub struct BackupArgs {
     /// Take no backup: read FILE as a restore would, and print its contents
     #[arg(long)]
     pub(crate) verify: bool,
+    /// FILE is a folder: add a backup that stores only what has changed, and keep this many
+    #[arg(long, value_name = "COUNT", conflicts_with = "verify")]
+    pub(crate) keep: Option<NonZeroUsize>,
+    /// Use no cluster: read a stopped node, named by its configuration file or its data directory
+    #[arg(long, value_name = "FILE|DIR", conflicts_with_all = ["verify", "keep", "node"])]
+    pub(crate) from: Option<PathBuf>,
     /// Leave out the data that this service keeps outside the log, such as rows or files
     #[arg(long, value_name = "SERVICE", value_parser = PossibleValuesParser::new(ServiceCopy::names()), value_delimiter = ',', conflicts_with = "verify")]
     pub(crate) without: Vec<String>,
@@ -69,12 +78,15 @@ pub struct BackupArgs {
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct RestoreArgs {
-    /// A file written by `synod backup`; - is standard input
+    /// A file written by `synod backup`, or a folder for its newest complete backup; - is standard input
     #[arg(required_unless_present = "abandon")]
-    file: Option<PathBuf>,
+    pub(crate) file: Option<PathBuf>,
     /// The new cluster's data directory, which must be missing or empty
     #[arg(long, required_unless_present_any = ["into", "abandon"])]
     pub(crate) dir: Option<PathBuf>,
+    /// With --dir: give the nodes the default settings instead of the saved ones
+    #[arg(long, conflicts_with_all = ["into", "abandon"])]
+    pub(crate) default_settings: bool,
     /// Create no cluster: write the rows and files to a running cluster, named by its cluster.toml or addresses
     #[arg(long, value_name = "FILE|ADDRESSES", conflicts_with_all = ["dir", "nodes", "engine", "port"])]
     pub(crate) into: Option<String>,

@@ -8,21 +8,21 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::note;
 use synod_cli::target::Target;
-use synod_http::backup::external::{Sink, Transfer};
-use synod_http::backup::format::{Decoder, Encoder, Manifest, Missing};
+use synod_http::backup::external::Transfer;
+use synod_http::backup::format::{Decoder, Manifest, NodeSettings};
 use synod_net::http::StatusCode;
 
 use crate::args::{BackupArgs, node_timeout};
 use crate::destination::Destination;
-use crate::external::ServiceCopy;
+use crate::draft::{Draft, Plan};
 use crate::http::{failure_reason, get};
 use crate::saved::{self, Saved};
 use crate::survey::{Node, Survey};
+use crate::{folder, settings, stopped};
 
 /// Pause after all nodes were tried without success.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -37,18 +37,39 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
                     --json; nothing was changed";
         return Err(Failure::usage(what));
     }
-    // Only a file must be cleared away; a write to a pipe may block, and then a signal must still end the program.
-    let stop = (!is_piped).then(Stop::listen).transpose()?;
+    if is_piped && args.keep.is_some() {
+        return Err(Failure::usage("--keep needs a folder; nothing was changed"));
+    }
+    // Only a file must be cleared away. Writing to a pipe and reading a stopped node block this
+    // thread, and then a signal must still end the program.
+    let stop = (!is_piped && args.from.is_none()).then(Stop::listen).transpose()?;
     let asked = async {
         match stop {
             Some(mut stop) => stop.requested().await,
             None => std::future::pending().await,
         }
     };
-    let mut out = Destination::open(path, is_piped).map_err(|error| unwritten(path, &error))?;
+    let plan = Plan {
+        path,
+        without: &args.without,
+        node: args.node,
+        skips_failed_services: args.keep.is_some() || args.from.is_some(),
+        is_scheduled: false,
+    };
+    let out = match args.keep {
+        Some(keep) => folder::Writer::open(path, keep, None).map(Destination::folder),
+        None => Destination::open(path, is_piped),
+    };
+    let mut out = out.map_err(|error| unwritten(path, &error))?;
     let mut transfers = Vec::new();
+    let saving = async {
+        match &args.from {
+            Some(node) => stopped::save(plan, node, &mut out).await,
+            None => save(plan, &args.nodes.target()?, &mut out, &mut transfers).await,
+        }
+    };
     let saved = tokio::select! {
-        saved = save(args, &mut out, &mut transfers) => saved,
+        saved = saving => saved,
         () = asked => Err(not_taken("the command was interrupted")),
     };
     for transfer in transfers {
@@ -56,16 +77,19 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
     }
     let saved = saved?;
     let is_complete = saved.missing.is_empty();
-    if is_complete && !is_piped {
+    if is_complete && matches!(out, Destination::File(_)) {
         set_aside(path, &saved.manifest).map_err(|error| unwritten(path, &error))?;
     }
-    let name = out.keep(path, is_complete).map_err(|error| unwritten(path, &error))?;
+    let name = out.keep(path, &saved).map_err(|error| unwritten(path, &error))?;
     let word = if is_complete { "saved" } else { "INCOMPLETE" };
     match is_piped {
         true => saved.lines(word).iter().for_each(|line| note!("{line}")),
         false => saved.print(word, json),
     }
-    if name != path {
+    if args.keep.is_some() {
+        note!("the backup is {}", name.display());
+        folder::damage(path).iter().for_each(|what| note!("{what}"));
+    } else if name != path {
         note!("{} is unchanged; the incomplete backup is in {}", path.display(), name.display());
     }
     Ok(if is_complete { Exit::Done } else { Exit::Unknown })
@@ -73,9 +97,13 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
 
 /// Renames the backup at `path` if the `new` one does not supersede it: the old one has a service
 /// more, or is of another cluster, as after `synod recover`. It may hold the last copy of some data.
+/// A stopped node supersedes nothing, since it may have stopped before the old backup was taken.
 fn set_aside(path: &Path, new: &Manifest) -> io::Result<()> {
     let Some(old) = saved::manifest(path) else { return Ok(()) };
-    if old.cluster == new.cluster && old.copied.iter().all(|name| new.copied.contains(name)) {
+    if !new.is_from_stopped_node
+        && old.cluster == new.cluster
+        && old.copied.iter().all(|name| new.copied.contains(name))
+    {
         return Ok(());
     }
     let mut kept = path.to_owned();
@@ -95,74 +123,36 @@ pub(crate) fn verify(args: &BackupArgs) -> Result<Exit> {
 
 /// Writes all of a backup: what a node sends, then the copies, then the end. The caller releases the
 /// `transfers`, also if this is cancelled.
-async fn save(
-    args: &BackupArgs,
+pub(crate) async fn save(
+    plan: Plan<'_>,
+    target: &Target,
     out: &mut Destination,
     transfers: &mut Vec<Box<dyn Transfer>>,
 ) -> Result<Saved> {
-    let target = args.nodes.target()?;
-    let (mut draft, survey) = fetch_with_retries(args, &target, out).await?;
-    let (manifest, mut missing) = (draft.manifest.clone(), Vec::new());
-    let mut copies: Vec<_> =
-        manifest.copied.iter().filter_map(|name| ServiceCopy::named(name)).collect();
-    for (index, copy) in (manifest.services.len()..).zip(&mut copies) {
-        transfers.push(copy.connect(&target, &survey));
-        let (name, transfer) = (copy.name, transfers.last().expect("one was just added"));
-        let mut sink =
-            CopySink { draft: &mut draft, out, index, copy, missing: &mut missing, failure: None };
-        let saved = transfer.save(&mut sink).await;
-        if let Some(error) = sink.failure {
-            return Err(unwritten(&args.file, &error));
-        }
-        saved
-            .map_err(|why| not_taken(&format!("{name}: {why} (--without {name} leaves it out)")))?;
+    let (mut draft, survey) = fetch_with_retries(plan, target, out).await?;
+    while let Some(mut sink) = draft.next_copy(plan, out) {
+        transfers.push(sink.copy.connect(target, &survey));
+        let copied = transfers.last().expect("one was just added").save(&mut sink).await;
+        sink.end(copied)?;
     }
-    let size_bytes = draft.end(out).map_err(|error| unwritten(&args.file, &error))?;
-    Ok(Saved { manifest, copies, missing, size_bytes })
-}
-
-/// Adds one service's copy to a backup.
-struct CopySink<'a> {
-    draft: &'a mut Draft,
-    out: &'a mut Destination,
-    /// The service's place in the manifest.
-    index: usize,
-    copy: &'a mut ServiceCopy,
-    missing: &'a mut Vec<Missing>,
-    /// Set if the destination failed, rather than the service.
-    failure: Option<io::Error>,
-}
-
-impl Sink for CopySink<'_> {
-    fn chunk(&mut self, chunk: &[u8]) -> std::result::Result<(), String> {
-        self.copy.count(chunk)?;
-        let added = self.draft.add(self.index, chunk, self.out);
-        added.map_err(|error| self.failure.insert(error).to_string())
-    }
-
-    fn missing(&mut self, name: &str, why: &str) -> std::result::Result<(), String> {
-        let missing = Missing::new(self.copy.name, name, why);
-        let frame = self.draft.encoder.missing(&missing);
-        self.missing.push(missing);
-        let written = write(&frame, self.out, &self.draft.progress);
-        written.map_err(|error| self.failure.insert(error).to_string())
-    }
+    draft.end(out).map_err(|error| unwritten(plan.path, &error))
 }
 
 /// Tries the nodes in turn until one has sent a whole backup, or none has sent anything within the
 /// timeout.
 async fn fetch_with_retries(
-    args: &BackupArgs,
+    plan: Plan<'_>,
     target: &Target,
     out: &mut Destination,
 ) -> Result<(Draft, Survey)> {
     let (mut deadline, mut broken) = (Instant::now() + node_timeout(target), 0);
     loop {
         let survey = Survey::of(target).await?;
+        let settings = settings::collect(target, &survey).await;
         let mut whys = Vec::new();
-        for node in candidates(&survey, args.node)? {
+        for node in candidates(&survey, plan.node)? {
             let mut decoder = Decoder::default();
-            let why = match fetch(target, node, &args.without, &mut decoder, out).await {
+            let why = match fetch(plan, target, node, &settings, &mut decoder, out).await {
                 Ok(draft) => {
                     match survey.services().iter().copied().find(|name| !draft.names(name)) {
                         Some(service) => format!("its backup lacks the service {service}"),
@@ -172,16 +162,16 @@ async fn fetch_with_retries(
                 Err(FetchError::Denied(why)) => return Err(Failure::new(Exit::NotDone, why)),
                 Err(FetchError::Node(why)) => why,
                 Err(FetchError::Refused(why)) => return Err(not_taken(&why)),
-                Err(FetchError::Out(error)) => return Err(unwritten(&args.file, &error)),
+                Err(FetchError::Out(error)) => return Err(unwritten(plan.path, &error)),
             };
             let why = format!("node {}: {why}", node.status.node);
             if decoder.size_bytes() > 0 {
                 (deadline, broken) = (Instant::now() + node_timeout(target), broken + 1);
-                let is_cleared = out.clear().map_err(|error| unwritten(&args.file, &error))?;
+                let is_cleared = out.clear().map_err(|error| unwritten(plan.path, &error))?;
                 if !is_cleared || broken == MAX_BROKEN {
                     return Err(not_taken(&why));
                 }
-                note!("{why}; starting again");
+                plan.note(&format!("{why}; starting again"));
             }
             whys.push(why);
         }
@@ -221,9 +211,10 @@ enum FetchError {
 }
 
 async fn fetch(
+    plan: Plan<'_>,
     target: &Target,
     node: &Node,
-    without: &[String],
+    settings: &[NodeSettings],
     decoder: &mut Decoder,
     out: &mut Destination,
 ) -> std::result::Result<Draft, FetchError> {
@@ -247,72 +238,21 @@ async fn fetch(
         loop {
             let chunk = decoder.chunk().map_err(flawed)?;
             if let (None, Some(manifest)) = (&draft, decoder.manifest()) {
-                draft =
-                    Some(Draft::begin(manifest.clone(), without, out).map_err(FetchError::Out)?);
+                let manifest = Manifest { settings: settings.to_vec(), ..manifest.clone() };
+                draft = Some(Draft::begin(manifest, plan, out).map_err(FetchError::Out)?);
             }
             let (Some(draft), Some((service, chunk))) = (&mut draft, chunk) else { break };
-            draft.add(service, &chunk, out).map_err(FetchError::Out)?;
+            draft.add(service, &chunk, &[], out).map_err(FetchError::Out)?;
         }
     }
     decoder.end().map(|_| draft.expect("a whole backup has a manifest")).map_err(flawed)
 }
 
-/// A backup that is being written.
-struct Draft {
-    manifest: Manifest,
-    encoder: Encoder,
-    /// Counts the bytes.
-    progress: ProgressBar,
-}
-
-impl Draft {
-    /// Begins with the manifest of a node, and takes on what that leaves out.
-    fn begin(
-        mut manifest: Manifest,
-        without: &[String],
-        out: &mut Destination,
-    ) -> io::Result<Self> {
-        let copied = manifest.left_out.extract_if(.., |service| {
-            ServiceCopy::named(&service.name).is_some() && !without.contains(&service.name)
-        });
-        manifest.copied = copied.map(|service| service.name).collect();
-        let (encoder, head) = Encoder::new(&manifest);
-        let style = ProgressStyle::with_template("{bytes} at {bytes_per_sec}");
-        let progress = ProgressBar::no_length().with_style(style.expect("the template is right"));
-        write(&head, out, &progress)?;
-        Ok(Self { manifest, encoder, progress })
-    }
-
-    /// Whether the manifest lists this service, as included or as left out.
-    fn names(&self, service: &str) -> bool {
-        let Manifest { services, copied, left_out, .. } = &self.manifest;
-        let names = services
-            .iter()
-            .map(|service| &service.name)
-            .chain(left_out.iter().map(|service| &service.name));
-        names.chain(copied).any(|name| name == service)
-    }
-
-    fn add(&mut self, service: usize, chunk: &[u8], out: &mut Destination) -> io::Result<()> {
-        write(&self.encoder.chunk(service as u32, chunk), out, &self.progress)
-    }
-
-    /// Finishes the backup and returns its size in bytes.
-    fn end(self, out: &mut Destination) -> io::Result<u64> {
-        write(&self.encoder.end(), out, &self.progress).map(|()| self.progress.position())
-    }
-}
-
-fn write(bytes: &[u8], out: &mut Destination, progress: &ProgressBar) -> io::Result<()> {
-    progress.inc(bytes.len() as u64);
-    out.write(bytes)
-}
-
-fn not_taken(why: &str) -> Failure {
+pub(crate) fn not_taken(why: &str) -> Failure {
     Failure::new(Exit::NotDone, format!("no backup was taken: {why}; nothing was changed"))
 }
 
-fn unwritten(path: &Path, error: &io::Error) -> Failure {
+pub(crate) fn unwritten(path: &Path, error: &io::Error) -> Failure {
     let what = format!("cannot write {}: {error}; no backup was taken", path.display());
     Failure::new(Exit::Data, what)
 }

@@ -52,7 +52,9 @@ fn services(node: &Node) -> Vec<Finding> {
         let advice = format!("correct the settings of {}", service.name);
         Some(Finding::problem(service.check(node).err()?, &advice))
     };
-    services.iter().filter_map(check).collect()
+    let backups = crate::Backups::of(node).err();
+    let backups = backups.map(|failure| Finding::problem(failure.what, "correct that setting"));
+    services.iter().filter_map(check).chain(backups).collect()
 }
 
 fn listen(node: &Node) -> Vec<Finding> {

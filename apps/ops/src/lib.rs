@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `args` | the command-line arguments |
 //! | `backup`, `restore` | take a backup, and create a cluster from one; `destination` stores one, `saved` reads and describes one |
+//! | `draft`, `stopped`, `settings` | encode a backup; take one from a node's directory; save and restore the nodes' settings |
+//! | `folder`, `schedule` | a folder of backups that share their unchanged parts; the thread with which a node fills one |
 //! | `external`, `refill` | copy the services whose data is not in their log, and write that data back |
 //! | `doctor`, `check` | examine a running cluster, and a node's file; both report `finding`s |
 //! | `survey`, `http` | find the nodes of a cluster, and query them |
@@ -13,12 +15,17 @@ mod backup;
 mod check;
 mod destination;
 mod doctor;
+mod draft;
 mod external;
 mod finding;
+mod folder;
 mod http;
 mod refill;
 mod restore;
 mod saved;
+mod schedule;
+mod settings;
+mod stopped;
 mod survey;
 
 use synod_cli::block_on;
@@ -27,9 +34,17 @@ use synod_cli::exit::{Exit, Result};
 pub use args::{BackupArgs, Command, NodesArgs, RestoreArgs};
 pub use check::check;
 pub use doctor::console::diagnose;
+pub use schedule::{BACKUP_TABLE, Backups};
 
 /// Runs the command.
-pub fn run(command: Command) -> Result<Exit> {
+pub fn run(mut command: Command) -> Result<Exit> {
+    // The choice is made once, since the folder may get a newer backup while the command runs.
+    if let Command::Backup(BackupArgs { file, verify: true, nodes: NodesArgs { json, .. }, .. })
+    | Command::Restore(RestoreArgs { file: Some(file), json, .. }) = &mut command
+        && file.is_dir()
+    {
+        *file = saved::choose(file).map_err(|failure| failure.in_json(*json))?;
+    }
     let (json, ended) = match command {
         Command::Backup(args) if args.verify => (args.nodes.json, backup::verify(&args)),
         Command::Backup(args) => (args.nodes.json, block_on(backup::take(&args))),

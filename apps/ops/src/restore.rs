@@ -20,11 +20,11 @@ use synod_engines::EngineName;
 use synod_host::Service;
 use synod_host::backup::{Loaded, facts, found};
 use synod_http::backup::WITHOUT_TLS;
-use synod_http::backup::format::Manifest;
+use synod_http::backup::format::{Manifest, NodeSettings};
 use synod_io::file::sync_dir;
 
 use crate::args::RestoreArgs;
-use crate::saved;
+use crate::{saved, settings};
 
 /// Maximum number of members of a group.
 pub(crate) const MAX_NODES: u64 = 64;
@@ -35,7 +35,9 @@ pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
     is_empty(dir).map_err(|error| unusable(dir, &error))?;
     let mut loaded = Vec::new();
     let saved = saved::read(args.file(), |service| loaded.push(service))?;
-    let cluster = make(dir, &cluster_options(args, &saved.manifest, &loaded)?, &loaded)?;
+    let options = cluster_options(args, &saved.manifest, &loaded)?;
+    let settings = (!args.default_settings).then_some(&saved.manifest.settings[..]);
+    let (cluster, notes) = make(dir, &options, &loaded, settings)?;
     let (id, nodes, engine) = (cluster.cluster, cluster.nodes.len(), cluster.engine);
     let revision = loaded.iter().find_map(|loaded| facts(&loaded.state).remove("revision"));
     let revision = revision.unwrap_or_default();
@@ -54,6 +56,7 @@ pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
         );
         outln!("Start it: {} up --dir {}", program(), shell_quote(dir));
     }
+    notes.iter().for_each(|line| note!("{}", line.replace(char::is_control, " ")));
     for hint in loaded.iter().filter_map(Loaded::hint) {
         note!("{}", hint.replace("{synod}", program()));
     }
@@ -103,10 +106,12 @@ fn cluster_options(
         )));
     }
     let empty = manifest.copied.iter().chain(manifest.left_out.iter().map(|service| &service.name));
+    // A service without a state, such as the etcd API, appears only in the nodes' settings.
+    let named = manifest.settings.iter().flat_map(|node| &node.services);
     let services = loaded
         .iter()
         .map(|entry| entry.service)
-        .chain(empty.filter_map(|entry| Service::named(entry)));
+        .chain(empty.chain(named).filter_map(|entry| Service::named(entry)));
     // Users that a cluster has only for the etcd API come with that service, and need no TLS.
     let is_plain = manifest.services.iter().any(|held| held.facts.contains_key(WITHOUT_TLS));
     let implying = Profile::declared().into_iter().find(|profile| profile.implies == Some(AUTH));
@@ -123,15 +128,20 @@ fn cluster_options(
     })
 }
 
-/// Creates the cluster, and cleans up on failure.
-fn make(dir: &Path, options: &LocalOptions, loaded: &[Loaded]) -> Result<Cluster> {
+/// Creates the cluster, and cleans up on failure. Also returns lines about its settings.
+fn make(
+    dir: &Path,
+    options: &LocalOptions,
+    loaded: &[Loaded],
+    saved: Option<&[NodeSettings]>,
+) -> Result<(Cluster, Vec<String>)> {
     let failed = |error| unusable(dir, &error);
     let missing: Vec<_> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
     let unfinished = dir.join(UNFINISHED);
     fs::create_dir_all(dir).and_then(|()| fs::create_dir(&unfinished)).map_err(failed)?;
-    let made = build(&unfinished, options, loaded);
-    let made = made
-        .and_then(|cluster| move_up(&unfinished, dir, &cluster).map(|()| cluster).map_err(failed));
+    let made = build(&unfinished, options, loaded, saved);
+    let made =
+        made.and_then(|made| move_up(&unfinished, dir, &made.0).map(|()| made).map_err(failed));
     // Errors are ignored: leftovers are harmless, or keep the next attempt from starting.
     fs::remove_dir_all(&unfinished).ok();
     if made.is_err() {
@@ -140,12 +150,19 @@ fn make(dir: &Path, options: &LocalOptions, loaded: &[Loaded]) -> Result<Cluster
     made
 }
 
-fn build(dir: &Path, options: &LocalOptions, loaded: &[Loaded]) -> Result<Cluster> {
+fn build(
+    dir: &Path,
+    options: &LocalOptions,
+    loaded: &[Loaded],
+    saved: Option<&[NodeSettings]>,
+) -> Result<(Cluster, Vec<String>)> {
     let (cluster, _hold) = prepare(dir, options)?;
     for member in &cluster.nodes {
         found(&Node::read(&node_file(dir, member.id))?, loaded)?;
     }
-    Ok(cluster)
+    let notes = saved.map(|saved| settings::restore(saved, dir, cluster.nodes.len() as u64));
+    let notes = notes.transpose().map_err(|error| unusable(dir, &error))?;
+    Ok((cluster, notes.unwrap_or_default()))
 }
 
 /// Moves each file only after everything that it refers to. A node that found no data would start

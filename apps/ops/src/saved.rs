@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use bytes::{Buf, Bytes};
@@ -16,8 +16,11 @@ use synod_http::backup::format::{Decoder, Held, LeftOut, MAGIC, Manifest, Missin
 use synod_io::clock;
 
 use crate::external::ServiceCopy;
+use crate::folder;
 
 const READ_BYTES: usize = 256 << 10;
+const STOPPED: &str =
+    "This backup is of a stopped node, and lacks the writes that did not reach it.";
 
 /// A backup whose file is intact.
 pub(crate) struct Saved {
@@ -80,10 +83,11 @@ impl Saved {
     }
 
     pub(crate) fn missing_lines(&self) -> impl Iterator<Item = String> {
-        self.missing.iter().map(|Missing { service, name, why, .. }| {
+        let missing = self.missing.iter().map(|Missing { service, name, why, .. }| {
             format!("MISSING from this backup: {service} {name:?}: {why}")
                 .replace(char::is_control, " ")
-        })
+        });
+        missing.chain(self.manifest.is_from_stopped_node.then(|| STOPPED.to_owned()))
     }
 }
 
@@ -121,6 +125,24 @@ pub(crate) fn read(path: &Path, each: impl FnMut(Loaded)) -> Result<Saved> {
     saved.map_err(|why| {
         Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", path.display()))
     })
+}
+
+/// The newest complete backup in a folder or, if there is none, the newest.
+pub(crate) fn choose(dir: &Path) -> Result<PathBuf> {
+    let refused = |why: String| {
+        Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", dir.display()))
+    };
+    let contents = folder::Contents::read(dir).map_err(|error| refused(error.to_string()))?;
+    contents.damage.iter().for_each(|what| note!("{what}"));
+    let newest =
+        contents.backups.first().ok_or_else(|| refused("the folder has no backup".into()))?;
+    let complete = contents.backups.iter().find(|backup| backup.summary.is_complete());
+    let chosen = complete.unwrap_or(newest);
+    note!("reading {}", chosen.path.display());
+    if chosen.path != newest.path {
+        note!("{} is newer, but incomplete", newest.path.display());
+    }
+    Ok(chosen.path.clone())
 }
 
 /// The manifest of the backup at `path`, if there is one.
@@ -173,9 +195,14 @@ impl Reader {
             })?),
         };
         let mut input = BufReader::with_capacity(READ_BYTES, input);
-        let is_snapshot = skip_etcd_database(&mut input).map_err(|why| {
+        let unreadable = |why: io::Error| {
             Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", path.display()))
-        })?;
+        };
+        if input.fill_buf().map_err(unreadable)?.starts_with(folder::MAGIC) {
+            let parts: Box<dyn Read> = Box::new(folder::Reader::open(path).map_err(unreadable)?);
+            input = BufReader::with_capacity(READ_BYTES, parts);
+        }
+        let is_snapshot = skip_etcd_database(&mut input).map_err(unreadable)?;
         let mut reader =
             Self { input, decoder: Decoder::default(), is_snapshot, ahead: None, failure: None };
         reader.advance();

@@ -41,6 +41,8 @@ pub fn main() -> ExitCode {
 
 fn run() -> ExitCode {
     synod_host::declare_services();
+    #[cfg(feature = "ops")]
+    synod_ops::BACKUP_TABLE.declare();
     if let Some(code) = commands::DECLARED.iter().find_map(|service| (service.intercept)()) {
         return code;
     }

@@ -14,6 +14,7 @@ use synod_cluster::notify;
 use synod_cluster::processes::die_with;
 use synod_engine::NodeId;
 use synod_host::{Attachment, Front, Fronts, Service, backup};
+use synod_http::backup::Sources;
 use synod_http::{HttpServer, NodeAddresses};
 use synod_kv_server::{ReplyTo, Server, Watched};
 use synod_runtime::{AnyNode, DiskReserve, PeerVersion, Reserved, Resolver, StopReason};
@@ -94,6 +95,8 @@ fn prepare(config: &Node, connector: Option<Connector>) -> Result<Vec<Service>> 
         .iter()
         .try_for_each(|service| service.check(config))
         .map_err(|why| Failure::new(Exit::Data, why))?;
+    #[cfg(feature = "ops")]
+    synod_ops::Backups::of(config)?;
     Ok(services)
 }
 
@@ -132,8 +135,8 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
     let others = fronts.iter_mut().filter_map(|front| front.shown.take());
     let http_server =
         others.fold(http_server.with_console(synod_console::routes()), HttpServer::with);
-    let http_server =
-        http_server.operated(backup::sources(&node, config.engine, &services).routes());
+    let sources = backup::sources(&node, config.engine, &services);
+    let http_server = with_backups(http_server, sources, config, &reserve)?;
     overrides.secure.take().unwrap_or(Box::new(secure))(&http_server)?;
     http_server.attach(cluster.clone(), reserve, config.dir.clone());
     node.share_peer_port(http_server.security().ports().clone());
@@ -176,6 +179,19 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
     serving.iter().for_each(JoinHandle::abort);
     observing.iter().for_each(JoinHandle::abort);
     exit(config, reason)
+}
+
+/// Adds the routes for backups, and starts the node's schedule.
+#[allow(unused_variables, reason = "the schedule is a feature")]
+fn with_backups(
+    http: HttpServer,
+    sources: Sources,
+    config: &Node,
+    reserve: &DiskReserve,
+) -> Result<HttpServer> {
+    #[cfg(feature = "ops")]
+    synod_ops::Backups::of(config)?.start(&http, reserve.clone())?;
+    Ok(http.operated(sources.routes()))
 }
 
 /// Serves clients with the TLS of the node's file, if it has any.

@@ -1,7 +1,11 @@
 //! Backups of clusters that serve and fail, and the clusters that are made of them.
 
+mod folder;
 mod inodes;
+mod limits;
 mod outside;
+mod settings;
+mod stopped;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

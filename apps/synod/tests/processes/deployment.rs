@@ -50,6 +50,7 @@ async fn a_secure_node_starts_from_variables_and_exports_every_metric_of_the_ale
     let mut command = synod(dir.path());
     let address = configure(&mut command, "kv,fs,tasks");
     command.env("SYNOD_NODE_TLS_CA", "certs/ca.pem").env("SYNOD_NODE_TLS_CERT", "overridden.pem");
+    command.env("SYNOD_NODE_BACKUP_DIR", dir.path().join("backups"));
     command.args(["--set", "tls.cert=certs/any.pem", "--dir", "flag"]);
     let _node = Running(command.spawn().unwrap());
     let file = |name: &str| dir.path().join("certs").join(name);

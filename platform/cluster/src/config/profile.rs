@@ -20,6 +20,8 @@ pub struct Profile {
     pub name: &'static str,
     /// The type of that table. `None` if the service has no settings there.
     pub table: Option<TableType>,
+    /// Whether the table applies to every node, without being named in `services`.
+    pub is_always_on: bool,
     /// The service's own ports. Their keys must be fields of the table.
     pub ports: &'static [OwnPort],
     /// A service that the node's file must name too. `synod up` adds it.
@@ -41,6 +43,7 @@ impl Profile {
         Self {
             name,
             table: None,
+            is_always_on: false,
             ports: &[],
             requires: None,
             implies: None,

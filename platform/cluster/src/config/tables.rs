@@ -109,7 +109,7 @@ impl Node {
 
             let is_hosted =
                 self.joins_all_services() || self.services.hosted().any(|hosted| hosted == name);
-            if !is_hosted && !self.table(name).is_empty() {
+            if !is_hosted && !profile.is_always_on && !self.table(name).is_empty() {
                 return Err(format!(
                     "[{name}] has settings, but `services` does not name {name:?}"
                 ));

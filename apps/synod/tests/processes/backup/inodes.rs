@@ -5,7 +5,7 @@ use std::fs;
 
 use bytes::Bytes;
 use synod_fs_client::inode::{Kind, Make, Op, Owner, Stat, Time, Update};
-use synod_fs_client::{Client, InodeId, Layout, Options, Path};
+use synod_fs_client::{Change, Client, Error, InodeId, Layout, Options, Path};
 
 use super::{json_output, words};
 use crate::cluster::{Cluster, until};
@@ -102,4 +102,25 @@ async fn links_owners_and_attributes_survive_and_only_they_need_feature_level_3(
         json_output(&new.synod_with_long_timeout(&words(restore)));
         assert!(tree(&restored).await == expected, "{:?}", tree(&restored).await.keys());
     }
+}
+
+/// Before feature level 3, `synod backup` took such a snapshot and listed it by path.
+#[tokio::test]
+async fn an_older_command_cannot_list_what_it_would_save_wrongly() {
+    let (_cluster, files) = start(SERVICES).await;
+    until("the level is 3", async || files.is_extended().await.ok()?.then_some(())).await;
+    for name in ["/d/f", "/plain/f"] {
+        files.create(&path(name), Layout::default()).await.unwrap();
+    }
+    add_inodes(&files).await;
+    let snapshot = "/.snapshot/backup-1798000000-0123abcd";
+    files.make_directory(&path("/.snapshot")).await.unwrap();
+    files.change(&Path::root(), Change::Snapshot(path(snapshot))).await.unwrap();
+
+    for directory in ["", "/d", "/links", "/links/only"] {
+        let error = files.list(&path(&format!("{snapshot}{directory}"))).await.unwrap_err();
+        let is_final = matches!(&error, Error::Denied(why) if why.contains("upgrade the program"));
+        assert!(is_final, "{directory}: {error}");
+    }
+    assert_eq!(files.list(&path(&format!("{snapshot}/plain"))).await.unwrap().len(), 1);
 }

@@ -13,18 +13,23 @@ use crate::cluster::{Cluster, Ran, until};
 use crate::serving::get;
 use crate::store::surely;
 
+pub(super) const SERVICES: &str = r#"services = ["kv", "store", "fs"]"#;
 /// An offset so large that copying the zeros before it would never finish.
 const BEYOND_A_HOLE: u64 = 1 << 40;
 
-struct Both {
-    cluster: Cluster,
-    store: synod_store_client::Client,
-    files: synod_fs_client::Client,
+pub(super) struct Both {
+    pub(super) cluster: Cluster,
+    pub(super) store: synod_store_client::Client,
+    pub(super) files: synod_fs_client::Client,
 }
 
 impl Both {
-    async fn start(nodes: usize) -> Self {
-        let cluster = Cluster::start_with(nodes, r#"services = ["kv", "store", "fs"]"#).await;
+    pub(super) async fn start(nodes: usize) -> Self {
+        Self::of(Cluster::start_with(nodes, SERVICES).await).await
+    }
+
+    pub(super) async fn of(cluster: Cluster) -> Self {
+        let nodes = cluster.https.len();
         let store = synod_store_client::Client::new(&cluster.https).within(TIMEOUT);
         let mut options = synod_fs_client::Options::default();
         options.timeout_ms = 60_000;
@@ -36,11 +41,26 @@ impl Both {
         both
     }
 
-    async fn synod(&self, command: &str) -> Ran {
+    pub(super) async fn synod(&self, command: &str) -> Ran {
         self.cluster.synod_aside(&words(&format!("{command} --timeout-ms 60000"))).await
     }
 
-    async fn fill(&self) {
+    /// Replaces the cluster by one that is restored from `backup`.
+    pub(super) async fn restored(mut self, backup: &str) -> Self {
+        self.cluster.kill_all();
+        let backup = self.cluster.path(backup).display().to_string();
+        let dir = tempfile::tempdir().unwrap();
+        let options = format!("--dir {} --port 0 --default-settings --json", dir.path().display());
+        json_output(&self.synod(&format!("restore {backup} {options}")).await);
+        let mut cluster = Cluster::adopt(dir);
+        cluster.run_all();
+        cluster.led().await;
+        let new = Self::of(cluster).await;
+        json_output(&new.synod(&format!("restore {backup} --into cluster.toml --json")).await);
+        new
+    }
+
+    pub(super) async fn fill(&self) {
         for (name, conflicts) in
             [("clock", Conflicts::LastWriterWins), ("idle", Conflicts::Siblings)]
         {
@@ -72,7 +92,7 @@ impl Both {
         self.files.change(&path("/a/b"), Change::Set(times)).await.unwrap();
     }
 
-    async fn rows(&self) -> Vec<(Keyspace, BTreeMap<Bytes, Vec<Bytes>>)> {
+    pub(super) async fn rows(&self) -> Vec<(Keyspace, BTreeMap<Bytes, Vec<Bytes>>)> {
         let mut all = Vec::new();
         for keyspace in self.store.status().await.unwrap().ring.keyspaces.clone() {
             let (mut rows, mut cursor) = (BTreeMap::new(), Some(0));
@@ -88,7 +108,7 @@ impl Both {
     }
 
     /// Everything below the root: each status without its id, and the last bytes of each file.
-    async fn tree(&self) -> BTreeMap<Path, (Status, Vec<u8>)> {
+    pub(super) async fn tree(&self) -> BTreeMap<Path, (Status, Vec<u8>)> {
         let (mut tree, mut stack) = (BTreeMap::new(), vec![Path::root()]);
         let id = self.files.status(&Path::root()).await.unwrap().id;
         while let Some(directory) = stack.pop() {
@@ -107,7 +127,7 @@ impl Both {
     }
 }
 
-fn path(text: &str) -> Path {
+pub(super) fn path(text: &str) -> Path {
     text.parse().unwrap()
 }
 
@@ -116,7 +136,7 @@ async fn rows_and_files_are_copied_while_a_node_is_dead_and_written_to_another_c
     let mut old = Both::start(3).await;
     old.fill().await;
     let (rows, tree) = (old.rows().await, old.tree().await);
-    let (snapshots, abandoned) = (path("/.snapshot"), path("/.snapshot/backup-1-0"));
+    let (snapshots, abandoned) = (path("/.snapshot"), path("/.snapshot/backup-1-00000000"));
     old.files.make_directory(&abandoned).await.unwrap();
     let leader = old.cluster.ready().await;
     old.cluster.kill(leader);

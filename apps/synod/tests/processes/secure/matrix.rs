@@ -55,7 +55,9 @@ const ROWS: &[(&str, &str)] = &[
     ("synod members drain 1 --cancel", "admin cluster"),
     ("GET /metrics", "read cluster"),
     ("GET /machine", "admin cluster"),
-    ("synod backup all.backup", "admin *"),
+    ("synod backup all.backup", "admin backup"),
+    ("GET /backup/settings", "admin backup"),
+    ("POST /fs/backup => 400", "admin backup"),
     ("POST /auth/me", ""),
     ("POST /auth/list", "read auth"),
     (r#"POST /auth/change {"grant":["other",[]]}"#, "admin auth"),
@@ -346,6 +348,7 @@ fn permission(need: &str) -> (Value, Vec<Value>) {
         .filter(|it| *it != kind && (kind != "see" || *it == "watch"));
     // Grants that can never apply are refused.
     let others = others.filter(|other| match *other {
+        _ if service == "backup" => false,
         "write" => !["cluster", "auth"].contains(&service),
         "watch" => ["kv", "*"].contains(&service),
         _ => true,

@@ -1,0 +1,118 @@
+//! Sharing, retention and damage, with arbitrary bytes as backups.
+
+use super::*;
+
+const A: &[u8] = &[1; 10_000];
+const B: &[u8] = &[2; 10_000];
+
+fn summary(taken_ms: u64, missing: u64) -> Summary {
+    Summary { cluster: "c1".into(), taken_ms, copied: vec!["fs".into()], missing }
+}
+
+fn open(dir: &Path) -> io::Result<Writer> {
+    Writer::open(dir, 2_usize.try_into().unwrap(), None)
+}
+
+fn add(dir: &Path, summary: Summary, parts: &[&[u8]]) -> PathBuf {
+    let mut writer = open(dir).unwrap();
+    parts.iter().for_each(|part| writer.add(part).unwrap());
+    writer.commit(summary).unwrap()
+}
+
+fn read(list: &Path) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    Reader::open(list).unwrap().read_to_end(&mut bytes).unwrap();
+    bytes
+}
+
+fn times(dir: &Path) -> Vec<u64> {
+    Contents::read(dir).unwrap().backups.iter().map(|backup| backup.summary.taken_ms).collect()
+}
+
+fn packs(dir: &Path) -> Vec<PathBuf> {
+    fs::read_dir(dir.join("packs")).unwrap().map(|entry| entry.unwrap().path()).collect()
+}
+
+fn stored_kb(dir: &Path) -> u64 {
+    packs(dir).iter().map(|pack| pack.metadata().unwrap().len()).sum::<u64>() / 1_000
+}
+
+#[test]
+fn a_part_is_stored_once_and_outlives_the_backup_that_stored_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let lists = [1, 2, 3].map(|time| add(dir.path(), summary(time, 0), &[A, &[time as u8], B]));
+    assert_eq!((times(dir.path()), stored_kb(dir.path())), (vec![3, 2], 20));
+    assert!(read(&lists[2]) == [A, &[3], B].concat());
+}
+
+#[test]
+fn a_small_part_does_not_keep_a_large_pack_for_ever() {
+    let dir = tempfile::tempdir().unwrap();
+    add(dir.path(), summary(1, 0), &[A, b"small"]);
+    let lists = [2, 3, 4, 5].map(|time| add(dir.path(), summary(time, 0), &[b"small"]));
+    assert_eq!((read(&lists[3]), stored_kb(dir.path())), (b"small".to_vec(), 0));
+}
+
+#[test]
+fn incomplete_backups_never_displace_the_newest_complete_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let complete = add(dir.path(), summary(1, 0), &[A]);
+    for time in 2..6 {
+        add(dir.path(), summary(time, 1), &[B]);
+    }
+    assert_eq!(times(dir.path()), [5, 4, 1]);
+    assert_eq!(crate::saved::choose(dir.path()).unwrap(), complete);
+    assert!(read(&complete) == A);
+
+    // The clock has jumped back.
+    add(dir.path(), summary(0, 0), &[B]);
+    assert_eq!((times(dir.path()), stored_kb(dir.path())), (vec![5, 0], 10));
+}
+
+#[test]
+fn backups_of_another_cluster_or_with_more_services_are_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    add(dir.path(), Summary { cluster: "c2".into(), ..summary(1, 0) }, &[A]);
+    add(dir.path(), Summary { copied: vec!["store".into()], ..summary(2, 0) }, &[A]);
+    for time in 3..6 {
+        add(dir.path(), summary(time, 0), &[B]);
+    }
+    assert_eq!(times(dir.path()), [5, 4, 2, 1]);
+}
+
+#[test]
+fn a_damaged_pack_does_not_damage_later_backups() {
+    let dir = tempfile::tempdir().unwrap();
+    add(dir.path(), summary(1, 0), &[A, B]);
+    let pack = packs(dir.path()).remove(0);
+    let mut bytes = fs::read(&pack).unwrap();
+    bytes[5] ^= 1;
+    fs::write(pack, bytes).unwrap();
+    for time in [2, 3] {
+        assert!(read(&add(dir.path(), summary(time, 0), &[A, B])) == [A, B].concat());
+        assert_eq!(stored_kb(dir.path()), 30);
+    }
+}
+
+#[test]
+fn an_unreadable_list_keeps_all_packs() {
+    let dir = tempfile::tempdir().unwrap();
+    let list = add(dir.path(), summary(1, 0), &[A]);
+    let bytes = fs::read(&list).unwrap();
+    fs::write(&list, &bytes[1..]).unwrap();
+    add(dir.path(), summary(2, 0), &[B]);
+    assert_eq!(damage(dir.path()).len(), 1);
+    fs::write(&list, bytes).unwrap();
+    assert!(read(&list) == A);
+}
+
+#[test]
+fn a_folder_has_one_writer_and_a_failed_backup_leaves_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut writer = open(dir.path()).unwrap();
+    writer.add(&vec![0; 16 << 20]).unwrap();
+    assert_eq!(open(dir.path()).err().unwrap().kind(), ErrorKind::WouldBlock);
+    assert_eq!(packs(dir.path()).len(), 1);
+    drop(writer);
+    assert!(packs(dir.path()).is_empty());
+}

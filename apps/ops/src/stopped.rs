@@ -1,0 +1,116 @@
+//! `synod backup --from`: a backup of a stopped node, which needs no majority.
+
+use std::path::Path;
+
+use synod_auth_core::AUTH;
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_cluster::config::Node;
+use synod_engines::EngineName;
+use synod_host::backup::{facts, left_out};
+use synod_host::{SERVICES, Service};
+use synod_hosted_logs::stored::StoredLog;
+use synod_http::backup::WITHOUT_TLS;
+use synod_http::backup::format::{Held, LeftOut, Manifest};
+use synod_io::clock;
+use synod_kv_core::Store;
+use synod_runtime::{Frozen, Lock};
+
+use crate::backup::unwritten;
+use crate::destination::Destination;
+use crate::draft::{Draft, Plan};
+use crate::saved::Saved;
+use crate::settings;
+
+/// The replicated states in a node's directory.
+struct States {
+    manifest: Manifest,
+    /// The states that the backup holds, in the order of the manifest.
+    held: Vec<Frozen>,
+    /// The logs of the other services.
+    others: Vec<(Service, StoredLog)>,
+}
+
+/// Writes a backup of the node whose file or directory is `node`.
+pub(crate) async fn save(plan: Plan<'_>, node: &Path, out: &mut Destination) -> Result<Saved> {
+    let file = (!node.is_dir()).then(|| Node::read(node)).transpose()?;
+    let dir = file.as_ref().map_or(node, |file| file.dir.as_path());
+    // The lock refuses a running node, and keeps this one from starting.
+    let lock = Lock::take_existing(dir).map_err(|error| Failure::new(Exit::Data, error))?;
+    let States { manifest, held, others } = read(&lock, file.as_ref()).map_err(|why| {
+        Failure::new(Exit::Data, format!("{}: {why}; no backup was taken", dir.display()))
+    })?;
+
+    let failed = |error| unwritten(plan.path, &error);
+    let mut draft = Draft::begin(manifest, plan, out).map_err(failed)?;
+    for (service, state) in held.into_iter().enumerate() {
+        for chunk in state.chunks().filter(|chunk| !chunk.is_empty()) {
+            draft.add(service, &chunk, &[], out).map_err(failed)?;
+        }
+    }
+    while let Some(mut sink) = draft.next_copy(plan, out) {
+        let found = others.iter().find(|(service, _)| service.name == sink.copy.name);
+        let (service, log) = found.expect("the manifest lists the services that have a log");
+        let declaration = service.declaration();
+        let copied = match (declaration.save_stopped, (declaration.replay)(log)) {
+            (Some(save), Ok(state)) => save(dir, &state, &mut sink).await,
+            (None, _) => Err("the service can be copied only while it runs".into()),
+            (_, Err(why)) => Err(why),
+        };
+        sink.end(copied)?;
+    }
+    draft.end(out).map_err(failed)
+}
+
+fn read(lock: &Lock, file: Option<&Node>) -> std::result::Result<States, String> {
+    let identity = lock.read().map_err(|error| error.to_string())?.ok_or("it has no identity")?;
+    let engine = EngineName::read(identity.engine.as_deref()).ok_or("its engine is unknown")?;
+    let mut logs = StoredLog::read_all(lock, identity.node, engine)?;
+    let members = logs.get(&SERVICES[0].group).map(|log| log.members.clone());
+    let members = members.filter(|members| !members.is_arbiter(identity.node));
+    let members = members.ok_or("the node has no data: it is an arbiter, or not a member yet")?;
+    let settings = match file {
+        Some(file) => settings::of_node(file)?,
+        None => settings::of_directory(identity.node.0, lock.dir(), SERVICES)?,
+    };
+    let mut manifest = Manifest {
+        cluster: format!("{:016x}", identity.cluster.0),
+        node: identity.node.0,
+        taken_ms: clock::now_ms(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        engine: engine.name().to_owned(),
+        voters: members.quorum().iter().count() as u64,
+        settings: vec![settings],
+        is_from_stopped_node: true,
+        ..Manifest::default()
+    };
+
+    let mut held = Vec::new();
+    let mut others = Vec::new();
+    for service in SERVICES {
+        let Some(log) = logs.remove(&service.group) else { continue };
+        if let Some(left_out) = left_out(service) {
+            manifest.left_out.push(left_out);
+            others.push((*service, log));
+            continue;
+        }
+        let name = service.name.to_owned();
+        let state = (service.declaration().replay)(&log).map_err(|why| format!("{name}: {why}"))?;
+        if state.state::<Store>().is_some_and(|store| !store.cluster().unrestored.is_empty()) {
+            return Err("the restore of its cluster is unfinished".into());
+        }
+
+        // Without the node's file, users count as those of a secure cluster, which is the safe guess.
+        let mut facts = facts(&state);
+        if name == AUTH && file.is_some_and(|file| file.tls.is_none()) {
+            facts.insert(WITHOUT_TLS.into(), true.into());
+        }
+        manifest.services.push(Held { name, index: state.index.0, epoch: state.epoch.0, facts });
+        held.push(state);
+    }
+
+    let instead = "this program does not include its service";
+    manifest.left_out.extend(
+        logs.keys().map(|group| LeftOut { name: group.to_string(), instead: instead.into() }),
+    );
+    Ok(States { manifest, held, others })
+}

@@ -1,0 +1,133 @@
+//! Folders of backups, and the schedule that fills them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use futures_util::future::join_all;
+use synod_fs_client::Change;
+
+use super::outside::{Both, path};
+use super::{json_output, words};
+use crate::cluster::{Cluster, until};
+use crate::secure::Secure;
+use crate::serving::get;
+use crate::store::surely;
+
+fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
+}
+
+fn schedule(dir: &Path) -> String {
+    format!("[backup]\ndir = {dir:?}\nevery = \"1s\"\nkeep = 2\n")
+}
+
+#[tokio::test]
+async fn unchanged_files_and_rows_are_not_stored_again() {
+    let both = Both::start(1).await;
+    both.fill().await;
+    let put = async |key: u32| {
+        surely(async || both.store.put(key.to_string(), vec![key as u8; 1_000]).await).await;
+    };
+    join_all((0..500).map(&put)).await;
+    let back_up = async || {
+        json_output(&both.synod("backup folder --keep 1 --json").await);
+        let packs = files(&both.cluster.path("folder/packs"), "pack");
+        packs.iter().map(|pack| pack.metadata().unwrap().len()).sum::<u64>()
+    };
+    let first_bytes = back_up().await;
+
+    put(500).await;
+    surely(async || both.store.delete("7").await).await;
+    let rename = Change::Rename { to: path("/moved"), replace: false };
+    both.files.change(&path("/a"), rename).await.unwrap();
+    let added_bytes = back_up().await - first_bytes;
+    assert!(added_bytes < first_bytes / 30, "{added_bytes} after {first_bytes}");
+    assert_eq!(files(&both.cluster.path("folder"), "list").len(), 1);
+
+    let expected = (both.rows().await, both.tree().await);
+    let new = both.restored("folder").await;
+    assert!((new.rows().await, new.tree().await) == expected);
+}
+
+#[tokio::test]
+async fn scheduled_backups_report_a_missing_volume_and_go_on_without_the_leader() {
+    let outside = tempfile::tempdir().unwrap();
+    let folder = outside.path().join("volume/backups");
+    let mut cluster = Cluster::start_with(3, &schedule(&folder)).await;
+    let reports = |address: &str, kind: &str| get(address, "/metrics").contains(kind);
+    let is_reported = |kind| reports(&cluster.https[0], kind);
+    until("the backup is overdue", async || {
+        (is_reported("backup_failed") && is_reported("backup_overdue")).then_some(())
+    })
+    .await;
+    let doctor = cluster.synod_with_long_timeout(&["doctor"]);
+    assert!(doctor.code == Some(1) && doctor.out.contains("no complete backup"), "{doctor:?}");
+
+    fs::create_dir(outside.path().join("volume")).unwrap();
+    until("a backup is there", async || files(&folder, "list").pop()).await;
+    let leader = cluster.ready().await;
+    cluster.kill(leader);
+    assert_eq!(cluster.synod_with_long_timeout(&words("kv put later value")).code, Some(0));
+    let verify = ["backup", folder.to_str().unwrap(), "--verify"];
+    until("the key is saved", async || cluster.synod(&verify).out.contains("keys 1").then_some(()))
+        .await;
+    until("no problem is reported, and two backups are kept", async || {
+        let is_healthy = !reports(&cluster.https[leader % 3], "kind=\"backup_");
+        (is_healthy && files(&folder, "list").len() == 2).then_some(())
+    })
+    .await;
+}
+
+#[test]
+fn an_invalid_schedule_keeps_the_node_from_starting() {
+    for (table, why) in [
+        ("keep = 3", "full path"),
+        ("dir = 'relative'", "full path"),
+        ("dir = '/absent/b'\nkeep = 0", "nonzero"),
+        ("dir = '/absent/b'\nevery = 'daily'", "every: expected a duration"),
+        ("dir = '/absent/b'\nwithout = ['kv']", "none of store, fs"),
+    ] {
+        let cluster = Cluster::make(1, &format!("[backup]\n{table}"));
+        for command in ["node --check --config node1.toml", "node --config node1.toml"] {
+            let ran = cluster.synod(&words(command));
+            assert!(ran.code == Some(2) && format!("{ran:?}").contains(why), "{table}: {ran:?}");
+        }
+        assert!(!cluster.path("node1").exists());
+    }
+}
+
+#[tokio::test]
+async fn a_secure_cluster_is_saved_by_its_node_and_by_a_user_who_may_do_nothing_else() {
+    let mut secure = Secure::start(1, r#""kv", "store", "fs""#).await;
+    for command in [
+        "fs put cluster.toml /file",
+        "store put cart milk",
+        "roles grant nightly admin backup",
+        "users add ann --role nightly",
+    ] {
+        secure.done(command);
+    }
+    let ann = |command| secure.with(&[("SYNOD_CERT", "certs/ann.pem")], command, "");
+    let ran = ann("backup saved --json");
+    let copied = json_output(&ran)["copied"].take();
+    assert!(
+        copied["fs"]["files"] == 1 && copied["store"]["keys"] == 1 && ran.err.is_empty(),
+        "{ran:?}"
+    );
+    for command in ["kv get a", "fs cat /file", "fs mkdir /d", "store put a b", "users list"] {
+        let ran = ann(command);
+        assert!(ran.err.contains("ann lacks"), "{command}: {ran:?}");
+    }
+
+    let cluster = &mut secure.0;
+    cluster.kill_all();
+    let config = fs::read_to_string(cluster.config(1)).unwrap();
+    fs::write(cluster.config(1), config + &schedule(&cluster.path("folder"))).unwrap();
+    cluster.run(1);
+    let verified = until("a complete backup is there", async || {
+        Some(cluster.synod(&words("backup folder --verify --json")))
+            .filter(|ran| ran.code == Some(0))
+    });
+    assert_eq!(json_output(&verified.await)["copied"], copied);
+}
