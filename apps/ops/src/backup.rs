@@ -96,11 +96,16 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
 }
 
 /// Renames the backup at `path` if the `new` one does not supersede it: the old one has a service
-/// more, or is of another cluster, as after `synod recover`. It may hold the last copy of some data.
+/// more or a later state, or is of another cluster. It may hold the last copy of some data.
 /// A stopped node supersedes nothing, since it may have stopped before the old backup was taken.
 fn set_aside(path: &Path, new: &Manifest) -> io::Result<()> {
     let Some(old) = saved::manifest(path) else { return Ok(()) };
+    // Nodes that have lost all their disks start empty, under the same cluster id.
+    let has_all_states = old.services.iter().all(|earlier| {
+        new.services.iter().any(|held| held.name == earlier.name && held.index >= earlier.index)
+    });
     if !new.is_from_stopped_node
+        && has_all_states
         && old.cluster == new.cluster
         && old.copied.iter().all(|name| new.copied.contains(name))
     {

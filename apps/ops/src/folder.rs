@@ -35,6 +35,8 @@ const EXTENSION: &str = "list";
 pub(crate) struct Summary {
     pub(crate) cluster: String,
     pub(crate) taken_ms: u64,
+    /// The last log index of each service whose replicated state the backup has.
+    indexes: BTreeMap<String, u64>,
     /// The services whose external data the backup has.
     copied: Vec<String>,
     /// The number of items that could not be read.
@@ -43,9 +45,11 @@ pub(crate) struct Summary {
 
 impl Summary {
     pub(crate) fn of(saved: &Saved) -> Self {
+        let services = saved.manifest.services.iter();
         Self {
             cluster: saved.manifest.cluster.clone(),
             taken_ms: saved.manifest.taken_ms,
+            indexes: services.map(|held| (held.name.clone(), held.index)).collect(),
             copied: saved.manifest.copied.clone(),
             missing: saved.missing.len() as u64,
         }
@@ -57,7 +61,15 @@ impl Summary {
 
     /// Whether this backup is of the same cluster as `other`, and leaves out no service that it has.
     fn covers(&self, other: &Self) -> bool {
-        self.cluster == other.cluster && other.copied.iter().all(|name| self.copied.contains(name))
+        self.cluster == other.cluster
+            && other.indexes.keys().all(|name| self.indexes.contains_key(name))
+            && other.copied.iter().all(|name| self.copied.contains(name))
+    }
+
+    /// Whether `other` has a later state of some service, under the same cluster id.
+    fn is_behind(&self, other: &Self) -> bool {
+        self.cluster == other.cluster
+            && self.indexes.iter().any(|(name, index)| other.indexes.get(name) > Some(index))
     }
 }
 

@@ -6,7 +6,8 @@ const A: &[u8] = &[1; 10_000];
 const B: &[u8] = &[2; 10_000];
 
 fn summary(taken_ms: u64, missing: u64) -> Summary {
-    Summary { cluster: "c1".into(), taken_ms, copied: vec!["fs".into()], missing }
+    let indexes = BTreeMap::from([("kv".to_owned(), 10)]);
+    Summary { cluster: "c1".into(), taken_ms, indexes, copied: vec!["fs".into()], missing }
 }
 
 fn open(dir: &Path) -> io::Result<Writer> {
@@ -74,10 +75,12 @@ fn backups_of_another_cluster_or_with_more_services_are_kept() {
     let dir = tempfile::tempdir().unwrap();
     add(dir.path(), Summary { cluster: "c2".into(), ..summary(1, 0) }, &[A]);
     add(dir.path(), Summary { copied: vec!["store".into()], ..summary(2, 0) }, &[A]);
+    let indexes = BTreeMap::from([("queue".to_owned(), 10)]);
+    add(dir.path(), Summary { indexes, ..summary(0, 0) }, &[A]);
     for time in 3..6 {
         add(dir.path(), summary(time, 0), &[B]);
     }
-    assert_eq!(times(dir.path()), [5, 4, 2, 1]);
+    assert_eq!(times(dir.path()), [5, 4, 2, 1, 0]);
 }
 
 #[test]

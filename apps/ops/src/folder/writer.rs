@@ -167,8 +167,17 @@ impl Writer {
 
     /// Makes the backup durable, deletes the oldest ones, and returns the path of its list.
     pub(crate) fn commit(mut self, summary: Summary) -> io::Result<PathBuf> {
-        self.write_pack()?;
+        // Nodes that have lost all their disks start empty, under the id in their configuration.
+        // Their backups must not displace the last copies of the data.
         let earlier = Contents::read(&self.dir)?.backups;
+        if let Some(ahead) = earlier.iter().find(|old| summary.is_behind(&old.summary)) {
+            return Err(io::Error::other(format!(
+                "the cluster has lost writes that {} has; restore that backup, or use another folder",
+                ahead.path.display()
+            )));
+        }
+
+        self.write_pack()?;
         let taken = SystemTime::UNIX_EPOCH + Duration::from_millis(summary.taken_ms);
         // Some network file systems refuse a colon.
         let time = humantime::format_rfc3339_millis(taken).to_string().replace(':', "");

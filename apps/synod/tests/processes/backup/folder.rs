@@ -79,6 +79,24 @@ async fn scheduled_backups_report_a_missing_volume_and_go_on_without_the_leader(
     .await;
 }
 
+#[tokio::test]
+async fn a_cluster_that_starts_empty_under_its_old_id_displaces_no_backup() {
+    let mut cluster = Cluster::start(1).await;
+    let backups = ["backup folder --keep 1", "backup saved"];
+    for command in ["kv put key value"; 5].into_iter().chain(backups) {
+        assert_eq!(cluster.synod_with_long_timeout(&words(command)).code, Some(0), "{command}");
+    }
+    cluster.kill_all();
+    fs::remove_dir_all(cluster.path("node1")).unwrap();
+    cluster.run(1);
+    cluster.ready().await;
+
+    let [folder, file] = backups.map(|command| cluster.synod_with_long_timeout(&words(command)));
+    assert!(folder.code == Some(6) && folder.err.contains("has lost writes"), "{folder:?}");
+    assert!(cluster.synod(&words("backup folder --verify")).out.contains("keys 1,"));
+    assert!(file.code == Some(0) && file.err.contains("it is now saved."), "{file:?}");
+}
+
 #[test]
 fn an_invalid_schedule_keeps_the_node_from_starting() {
     for (table, why) in [
