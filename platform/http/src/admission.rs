@@ -9,7 +9,7 @@ use axum::http::header::{AUTHORIZATION, HeaderName, UPGRADE, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use synod_auth_core::{CLUSTER, Kind, Names};
+use synod_auth_core::{AUTH, CLUSTER, Kind, Names};
 use synod_io::sync::lock;
 use synod_tls::Credential;
 
@@ -128,7 +128,7 @@ pub(crate) async fn admit(
         (None, _) => (CLUSTER, Needs::Right(Kind::Admin)),
     };
     let caller = match context.identify(request.headers()).await {
-        Ok(caller) => caller,
+        Ok(caller) => caller.for_request(),
         Err(unidentified) => {
             let mut response = unidentified.into_response();
             // The challenge would open the browser's own login dialog over the console's.
@@ -142,6 +142,10 @@ pub(crate) async fn admit(
         && let Err(denial) = caller.may(kind.on(name, Names::All))
     {
         return denial.into_response();
+    }
+    // A change of users may end its own caller's access, and must still be answered.
+    if caller.can_change() && name != AUTH {
+        return crate::revocable::run(caller, request, next).await;
     }
     request.extensions_mut().insert(caller);
     next.run(request).await

@@ -1,17 +1,26 @@
 //! The identity and permissions of a caller. Each caller has a copy of its permissions, so requests
 //! are checked without a lock. One atomic load detects changes.
 
+mod revocation;
+
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use synod_auth_core::{AUTH, Digest, KV, Kind, NODE, Need, Permission, Proof, Rights, Standing};
 use synod_io::clock;
+use synod_io::sync::lock;
 use synod_tls::DENIED;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::{Gate, Origin, Security, Unidentified};
+use revocation::Grants;
+
+/// Longest wait for a token's expiry before the clock, which may be set meanwhile, is read again.
+const MAX_EXPIRY_WAIT: Duration = Duration::from_secs(60);
 
 /// An identified caller. HTTP routes receive it as an `Extension`.
 #[derive(Clone)]
@@ -20,6 +29,8 @@ pub struct Caller {
     address: IpAddr,
     is_secure: bool,
     identity: Identity,
+    /// Exists in the caller [of a request](Self::for_request).
+    grants: Option<Arc<Mutex<Grants>>>,
 }
 
 #[derive(Clone)]
@@ -61,6 +72,7 @@ impl Caller {
             address: origin.address,
             is_secure: origin.is_secure,
             identity,
+            grants: None,
         }
     }
 
@@ -202,17 +214,25 @@ impl Caller {
         true
     }
 
-    /// Waits until there is something to [refresh](Self::refresh). Safe to cancel.
+    /// Whether the caller can ever lose a right. A revoked certificate ends its connection instead.
+    pub(crate) fn can_change(&self) -> bool {
+        !matches!(
+            self.identity,
+            Identity::Superuser(_) | Identity::Anonymous { enforced: None, .. }
+        )
+    }
+
+    /// Waits until there may be something to [refresh](Self::refresh): a change of rights, or the
+    /// expiry of the caller's token. Safe to cancel.
     pub async fn changed(&mut self) {
-        if let Identity::User(User { rights, standing: Some(_), .. }) = &mut self.identity
-            && rights.changed().await.is_ok()
-        {
-            return rights.mark_changed();
+        if let Identity::User(User { rights, standing: Some(standing), .. }) = &mut self.identity {
+            let Some(expires_s) = standing.expires_s else { return next_change(rights).await };
+            let remaining = Duration::from_secs(expires_s).saturating_sub(clock::now());
+            timeout(remaining.min(MAX_EXPIRY_WAIT), next_change(rights)).await.ok();
+            return;
         }
-        if let Identity::Anonymous { enforced: Some(enforced), .. } = &mut self.identity
-            && enforced.changed().await.is_ok()
-        {
-            return enforced.mark_changed();
+        if let Identity::Anonymous { enforced: Some(enforced), .. } = &mut self.identity {
+            return next_change(enforced).await;
         }
         std::future::pending::<()>().await;
     }
@@ -245,6 +265,9 @@ impl Caller {
     /// [`Denial`], which leaves a line in the audit log.
     pub fn may(&self, need: Need<'_>) -> Result<(), Denial> {
         if self.has(need) {
+            if let Some(grants) = &self.grants {
+                lock(grants).record(need);
+            }
             return Ok(());
         }
         Err(self.deny(match self.name() {
@@ -257,10 +280,13 @@ impl Caller {
             None => "managing users and roles needs a certificate, a password or a token, over TLS"
                 .into(),
             Some(name) if self.is_valid() => format!("{name} lacks {need}"),
-            Some(name) => {
-                format!("{name} was removed, or the password or token is no longer valid")
-            }
+            Some(_) => self.why_invalid(),
         }))
+    }
+
+    fn why_invalid(&self) -> String {
+        let name = self.name().unwrap_or_default();
+        format!("{name} was removed, or the password or token is no longer valid")
     }
 
     /// Denies a request for another reason, and leaves a line in the audit log.
@@ -279,6 +305,14 @@ impl Caller {
             key: user.standing.as_ref()?.key?,
         })
     }
+}
+
+/// Waits for a new value, and leaves it unseen for [`Caller::refresh`].
+async fn next_change<T>(receiver: &mut watch::Receiver<T>) {
+    if receiver.changed().await.is_err() {
+        std::future::pending::<()>().await;
+    }
+    receiver.mark_changed();
 }
 
 /// Whether anonymous callers have access to keys now.

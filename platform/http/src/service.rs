@@ -49,7 +49,8 @@ pub trait Service: Send + Sync + 'static {
     }
 
     /// Routes that move bulk bytes, or upgrade their connection. Their paths get no prefix. They
-    /// have no timeout, so each must detect a silent client itself.
+    /// have no timeout, so each must detect a silent client itself. Their responses end with the
+    /// caller's permissions, as do the connections of [`serve_upgraded`](crate::serve_upgraded).
     fn streams(&self) -> Router {
         Router::new()
     }

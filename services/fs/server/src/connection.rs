@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, UPGRADE};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use hyper::upgrade::OnUpgrade;
+use hyper::upgrade::Upgraded;
 use synod_fs_chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
 use synod_fs_client::wire::{
     Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, Verdict, within,
@@ -65,8 +65,7 @@ impl Node {
             let why = "all connections of the file system are taken";
             return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
         };
-        let upgraded = hyper::upgrade::on(request);
-        tokio::spawn(async move {
+        synod_http::serve_upgraded(request, move |upgraded| async move {
             if let Err(error) = self.serve(upgraded, from, permit).await {
                 tracing::debug!(%error, "a connection of the file system has ended");
             }
@@ -76,12 +75,12 @@ impl Node {
 
     async fn serve(
         self: Arc<Self>,
-        upgraded: OnUpgrade,
+        upgraded: Upgraded,
         mut from: Requester,
         permit: OwnedSemaphorePermit,
     ) -> io::Result<()> {
         let mut permit = Some(permit);
-        let stream = synod_net::http::upgraded(upgraded.await.map_err(io::Error::other)?)?;
+        let stream = synod_net::http::upgraded(upgraded)?;
         let (mut connection, mut stopping) = (Connection::from(stream), self.stopping.subscribe());
         let hello = Hello { cluster: self.cluster.0, node: self.id, leader: self.leader() };
         connection.send(&hello).await?;

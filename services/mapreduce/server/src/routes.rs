@@ -180,10 +180,9 @@ async fn upgrade(
     let Ok(permit) = front.link_permits.clone().try_acquire_owned() else {
         return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, "the cluster has too many workers"));
     };
-    let (upgraded, stopping) = (hyper::upgrade::on(request), context.stopping());
-    tokio::spawn(async move {
-        let upgraded = upgraded.await.map_err(std::io::Error::other);
-        let Ok(link) = upgraded.and_then(synod_net::http::upgraded) else { return };
+    let stopping = context.stopping();
+    synod_http::serve_upgraded(request, move |upgraded| async move {
+        let Ok(link) = synod_net::http::upgraded(upgraded) else { return };
         tokio::select! {
             ended = front.serve_link(&run, link) => tracing::debug!(?ended, "a worker's link has ended"),
             () = stopping => {}

@@ -11,7 +11,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, UPGRADE};
 use axum::response::{IntoResponse, Response};
-use synod_http::{Caller, refuse};
+use synod_http::{Caller, refuse, serve_upgraded};
 use synod_io::random;
 use synod_io::sync::lock;
 use synod_tasks_client::link::{
@@ -39,7 +39,22 @@ type Reply = oneshot::Sender<Result<Piece, String>>;
 #[derive(Default)]
 pub(crate) struct Readers(Mutex<HashMap<u64, mpsc::Sender<(Read, Reply)>>>);
 
+/// Removes a link from the [`Readers`] when dropped.
+struct Registration<'a>(&'a Readers, Link);
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        let Self(readers, link) = self;
+        lock(&readers.0).remove(&link.0);
+    }
+}
+
 impl Readers {
+    fn register(&self, link: Link, reads: mpsc::Sender<(Read, Reply)>) -> Registration<'_> {
+        lock(&self.0).insert(link.0, reads);
+        Registration(self, link)
+    }
+
     /// `None` if the agent does not answer.
     pub(crate) async fn read(&self, link: Link, read: Read) -> Option<Result<Piece, String>> {
         let (sender, (reply, answer)) = (lock(&self.0).get(&link.0)?.clone(), oneshot::channel());
@@ -123,20 +138,18 @@ pub(crate) async fn upgrade(
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "the master has too many agents");
     };
     let follows = request.uri().query() == Some(FOLLOWS_MASTERS);
-    let (upgraded, stopping) = (hyper::upgrade::on(request), visit.stopping());
-    synod_io::task::spawn(async move {
-        let Ok(upgraded) = upgraded.await else { return };
+    let stopping = visit.stopping();
+    serve_upgraded(request, move |upgraded| async move {
         let ((reader, writer), mut session) = (halves(upgraded), front.open(true));
         let (link, pending, (sender, reads)) =
             (session.link, PendingReads::default(), mpsc::channel(1));
-        lock(&front.readers.0).insert(link.0, sender);
+        let _registration = front.readers.register(link, sender);
         let ended = tokio::select! {
             ended = receive_frames(&front, link, caller.address(), reader, &pending) => ended,
             ended = send_frames(&mut session, writer, reads, &pending, front.masters.subscribe(), follows) => ended,
             () = stopping => Ok(()),
         };
         tracing::debug!(?ended, "the link of an agent has ended");
-        lock(&front.readers.0).remove(&link.0);
         drop(permit);
     });
     (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()

@@ -25,7 +25,6 @@ use super::Gateway;
 use super::response::{Refusal, bytes_json, data_headers, entry_json};
 use crate::outbox::ReplyTo;
 use crate::permit::Permit;
-use crate::requests::follow_rights;
 use crate::watched::Watched;
 use crate::watches::Watches;
 
@@ -46,7 +45,6 @@ pub(super) async fn serve(
     watch.seen = gateway.revision(Reads::Linearizable).await?;
     let mut stream = Stream {
         watches: Watches::new(gateway.feed.clone(), gateway.limits),
-        permit,
         handle: gateway.handle.clone(),
         stopping: Box::pin(context.stopping()),
         lines: String::new(),
@@ -66,7 +64,6 @@ pub(super) async fn serve(
 
 struct Stream {
     watches: Watches,
-    permit: Permit,
     handle: Handle<Watched, ReplyTo>,
     stopping: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// Output that is not sent yet.
@@ -96,7 +93,6 @@ impl Stream {
         let heartbeat = Instant::now() + HEARTBEAT;
         while self.lines.is_empty() {
             let mut frames = Vec::new();
-            follow_rights(&mut self.permit, &mut self.watches, &mut frames);
             self.watches.write_updates(&mut frames);
             self.translate(&frames)?;
             tokio::select! {
@@ -104,7 +100,6 @@ impl Stream {
                 () = &mut self.stopping => return Err(resume_elsewhere("the node is stopping")),
                 () = std::future::ready(()), if !self.lines.is_empty() => {}
                 () = sleep_until(heartbeat) => self.beat()?,
-                () = self.permit.caller.changed() => {}
                 () = self.watches.filled() => {}
             }
         }

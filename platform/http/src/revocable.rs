@@ -1,0 +1,98 @@
+//! Ends HTTP requests, their responses and upgraded connections when their caller's access is
+//! [revoked](Caller::revoked).
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use hyper::body::Frame;
+use hyper::upgrade::Upgraded;
+use serde_json::json;
+
+use crate::{Caller, Denial, refuse};
+
+/// Runs a route and sends its response, for as long as `caller` keeps the permissions that it uses.
+pub(crate) async fn run(caller: Caller, mut request: Request, next: Next) -> Response {
+    let is_read = request.method().is_safe();
+    let mut revoked = caller.revoked();
+    request.extensions_mut().insert(caller.clone());
+    let response = tokio::select! {
+        biased;
+        denial = &mut revoked => {
+            if is_read {
+                return denial.into_response();
+            }
+            // Clients take status 403 to mean that nothing was changed.
+            let why = format!("{denial}; the request may or may not take effect");
+            return refuse(StatusCode::GATEWAY_TIMEOUT, why);
+        }
+        response = next.run(request) => response,
+    };
+    caller.stop_recording();
+
+    // A body of known size was produced while the caller had access.
+    if response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    let content_type = response.headers().get(CONTENT_TYPE);
+    let is_lines = content_type.is_some_and(|value| value == "application/x-ndjson");
+    response.map(|body| Body::new(RevocableBody { body: Some(body), revoked, is_lines }))
+}
+
+/// Runs `serve` as a task on the connection of `request`, once the route has answered with status
+/// 101. The task is dropped when the [`Caller`] loses a permission that the route required.
+pub fn serve_upgraded<F: Future<Output = ()> + Send>(
+    request: Request,
+    serve: impl FnOnce(Upgraded) -> F + Send + 'static,
+) {
+    let revoked = request.extensions().get::<Caller>().map(Caller::revoked);
+    let upgrade = hyper::upgrade::on(request);
+    synod_io::task::spawn(async move {
+        // An error means that the client has left.
+        let Ok(connection) = upgrade.await else { return };
+        // A standalone server knows no users. Its routes ask a member about each request.
+        let Some(revoked) = revoked else { return serve(connection).await };
+        tokio::select! {
+            biased;
+            _ = revoked => {}
+            () = serve(connection) => {}
+        }
+    });
+}
+
+struct RevocableBody<F> {
+    /// `None` after the revocation.
+    body: Option<Body>,
+    revoked: F,
+    /// Whether the body consists of JSON lines, the last of which can be an error.
+    is_lines: bool,
+}
+
+impl<F: Future<Output = Denial> + Unpin> HttpBody for RevocableBody<F> {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let Some(body) = &mut self.body else { return Poll::Ready(None) };
+        // The check comes second, so that no frame is newer than the rights that allowed it.
+        let frame = Pin::new(body).poll_frame(context);
+        let Poll::Ready(denial) = Pin::new(&mut self.revoked).poll(context) else { return frame };
+
+        self.body = None;
+        let why = denial.to_string();
+        Poll::Ready(Some(match self.is_lines {
+            true => Ok(Frame::data(format!("{}\n", json!({ "error": why })).into())),
+            // The error breaks the connection, so that a part cannot pass for the whole.
+            false => Err(axum::Error::new(why)),
+        }))
+    }
+}
