@@ -41,6 +41,12 @@ enum Identity {
         enforced: Option<watch::Receiver<bool>>,
         may_use_keys: bool,
     },
+    /// A caller of a protocol whose login is [disabled](Security::without_login).
+    Unchecked {
+        rights: watch::Receiver<Option<Rights>>,
+        /// `false` once the login is enabled.
+        is_valid: bool,
+    },
     /// Root or a node, identified by a certificate. This needs no log, so it works without a majority.
     Superuser(Arc<str>),
     User(User),
@@ -89,6 +95,16 @@ impl Caller {
         Self::new(security, origin, Identity::Superuser(name.into()))
     }
 
+    /// Returns `None` unless the login is known to be disabled.
+    pub(crate) fn unchecked(
+        security: &Arc<Security>,
+        origin: &Origin,
+        mut rights: watch::Receiver<Option<Rights>>,
+    ) -> Option<Self> {
+        is_login_disabled(&mut rights)
+            .then(|| Self::new(security, origin, Identity::Unchecked { rights, is_valid: true }))
+    }
+
     /// Returns `None` if the proof is not valid.
     pub(crate) fn user(
         security: &Arc<Security>,
@@ -132,7 +148,7 @@ impl Caller {
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         match &self.identity {
-            Identity::Anonymous { .. } => None,
+            Identity::Anonymous { .. } | Identity::Unchecked { .. } => None,
             Identity::Superuser(name) | Identity::User(User { name, .. }) => Some(name),
         }
     }
@@ -163,6 +179,7 @@ impl Caller {
             Identity::Anonymous { may_use_keys, .. } => {
                 !may_use_keys || self.security.is_administration_closed.load(Ordering::Relaxed)
             }
+            Identity::Unchecked { is_valid, .. } => !is_valid,
             Identity::Superuser(_) => false,
             Identity::User(_) => true,
         }
@@ -171,14 +188,21 @@ impl Caller {
     /// Whether the caller's credential is still valid.
     #[must_use]
     pub fn is_valid(&self) -> bool {
-        !matches!(self.identity, Identity::User(User { standing: None, .. }))
+        !matches!(
+            self.identity,
+            Identity::User(User { standing: None, .. })
+                | Identity::Unchecked { is_valid: false, .. }
+        )
     }
 
     /// The caller's permissions.
     #[must_use]
     pub fn permissions(&self) -> Vec<Permission> {
         match &self.identity {
-            Identity::Anonymous { .. } | Identity::Superuser(_) => vec![Permission::everything()],
+            Identity::Unchecked { is_valid: false, .. } => Vec::new(),
+            Identity::Anonymous { .. } | Identity::Unchecked { .. } | Identity::Superuser(_) => {
+                vec![Permission::everything()]
+            }
             Identity::User(user) => {
                 user.standing.iter().flat_map(|standing| standing.permissions.clone()).collect()
             }
@@ -193,6 +217,12 @@ impl Caller {
             && enforced.has_changed().unwrap_or(false)
         {
             *may = may_use_keys(&self.security, Some(enforced));
+            return true;
+        }
+        if let Identity::Unchecked { rights, is_valid } = &mut self.identity
+            && rights.has_changed().unwrap_or(false)
+        {
+            *is_valid &= is_login_disabled(rights);
             return true;
         }
         let Identity::User(user) = &mut self.identity else { return false };
@@ -234,6 +264,9 @@ impl Caller {
         if let Identity::Anonymous { enforced: Some(enforced), .. } = &mut self.identity {
             return next_change(enforced).await;
         }
+        if let Identity::Unchecked { rights, .. } = &mut self.identity {
+            return next_change(rights).await;
+        }
         std::future::pending::<()>().await;
     }
 
@@ -248,6 +281,7 @@ impl Caller {
                     && (*may_use_keys
                         || ![KV, synod_auth_core::BACKUP, "*"].contains(&need.service))
             }
+            Identity::Unchecked { is_valid, .. } => *is_valid,
             Identity::Superuser(_) => true,
             Identity::User(user) => {
                 user.standing.as_ref().is_some_and(|standing| standing.allows(need))
@@ -271,6 +305,7 @@ impl Caller {
             return Ok(());
         }
         Err(self.deny(match self.name() {
+            _ if !self.is_valid() => self.why_invalid(),
             None if self.is_closed_administration(need) => format!("{need} needs a certificate"),
             None if need.service != AUTH => {
                 "the etcd API protects the keys, so anonymous callers of other \
@@ -279,13 +314,12 @@ impl Caller {
             }
             None => "managing users and roles needs a certificate, a password or a token, over TLS"
                 .into(),
-            Some(name) if self.is_valid() => format!("{name} lacks {need}"),
-            Some(_) => self.why_invalid(),
+            Some(name) => format!("{name} lacks {need}"),
         }))
     }
 
     fn why_invalid(&self) -> String {
-        let name = self.name().unwrap_or_default();
+        let Some(name) = self.name() else { return "authentication was enabled".into() };
         format!("{name} was removed, or the password or token is no longer valid")
     }
 
@@ -305,6 +339,10 @@ impl Caller {
             key: user.standing.as_ref()?.key?,
         })
     }
+}
+
+fn is_login_disabled(rights: &mut watch::Receiver<Option<Rights>>) -> bool {
+    rights.borrow_and_update().as_ref().is_some_and(|rights| rights.enforced_since().is_none())
 }
 
 /// Waits for a new value, and leaves it unseen for [`Caller::refresh`].

@@ -355,6 +355,26 @@ impl Security {
         caller.ok_or_else(|| deny(&claimed, &why))
     }
 
+    /// The caller of a protocol with [its own login](Accounts), while that login is disabled. It
+    /// may do everything, including enabling the login. A secure cluster has no such caller.
+    #[must_use]
+    pub fn without_login(self: &Arc<Self>, origin: &Origin) -> Option<Caller> {
+        let gate = self.gate().filter(|_| !self.has_node_certificate())?;
+        Caller::unchecked(self, origin, gate.rights())
+    }
+
+    /// The caller whose proof a protocol with [its own login](Accounts) has verified. `None` if the
+    /// user or the proof has ended.
+    #[must_use]
+    pub fn logged_in(
+        self: &Arc<Self>,
+        origin: &Origin,
+        user: &str,
+        proof: Proof,
+    ) -> Option<Caller> {
+        Caller::user(self, origin, user, proof, self.gate()?.rights())
+    }
+
     /// Writes a denial to the audit log.
     pub fn audit(&self, user: &str, address: IpAddr, why: &str) {
         self.denied.inc();

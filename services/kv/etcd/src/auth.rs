@@ -1,4 +1,4 @@
-//! Identifies the caller, and checks its permissions against synod's users and roles.
+//! Turns etcd's credentials into a [`Caller`], and that caller's denials into etcd's errors.
 //!
 //! | the node | a call without a token or certificate |
 //! |---|---|
@@ -8,14 +8,12 @@
 //!
 //! Next: `tokens`, and `manage`, which has the methods of the Auth service.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_auth_core::{AUTH, KV, Kind, NODE, Names, Need, Proof, ROOT, Rights, Standing};
-use synod_http::{Accounts, Gate, Security};
+use synod_auth_core::{AUTH, KV, Kind, Names, Need, Proof, Rights};
+use synod_http::{Accounts, Caller, Gate};
 use synod_tls::{Connector, Credential, Mode};
-use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::call::{Api, Call};
@@ -36,22 +34,16 @@ const INVALID_TOKEN: Status =
     Status::constant(Code::Unauthenticated, "etcdserver: invalid auth token");
 
 /// The permissions of a caller at one moment.
-pub(crate) enum Permissions {
-    Everything,
-    /// Everything except the management of users.
-    Anonymous,
-    User(Box<User>),
-}
+#[derive(Clone)]
+pub(crate) struct Permissions(Caller);
 
-pub(crate) struct User {
-    name: String,
-    standing: Standing,
-    /// The audit log, and the caller's address for it.
-    audit: (Arc<Security>, IpAddr),
-}
-
-/// Identifies the caller. Every handler calls this before it acts.
+/// The caller's current permissions. Every handler checks them before it acts.
 pub(crate) async fn permissions(call: &Call) -> Result<Permissions, Status> {
+    if let Some(mut known) = call.permissions.clone()
+        && !known.0.refresh()
+    {
+        return Ok(known);
+    }
     match identify(call, true).await {
         // The token may be newer than this node's rights.
         Err(status) if status == INVALID_TOKEN && accounts(&call.api)?.catch_up().await => {
@@ -64,26 +56,37 @@ pub(crate) async fn permissions(call: &Call) -> Result<Permissions, Status> {
 /// Follows the permissions of a call that stays open, such as a watch.
 pub(crate) struct OpenCall {
     call: Call,
-    rights: watch::Receiver<Option<Rights>>,
+    pub(crate) permissions: Permissions,
 }
 
 impl OpenCall {
-    pub(crate) fn new(call: &Call) -> Result<Self, Status> {
-        let mut rights = gate(&call.api)?.rights();
-        rights.mark_unchanged();
-        Ok(Self { call: call.clone(), rights })
+    pub(crate) async fn new(call: &Call) -> Result<Self, Status> {
+        Ok(Self { call: call.clone(), permissions: identify(call, false).await? })
     }
 
-    /// Waits until users or roles change. Cancel safe.
+    /// Waits until there may be something to refresh. Cancel safe.
     pub(crate) async fn changed(&mut self) {
-        if self.rights.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
+        self.permissions.0.changed().await;
     }
 
-    /// The caller's current permissions. The age of its token does not count.
-    pub(crate) async fn permissions(&self) -> Result<Permissions, Status> {
-        identify(&self.call, false).await
+    /// Returns whether the permissions may have changed. An open call counts as a use of a login's
+    /// token, so the idle time of that token is not checked.
+    pub(crate) async fn refresh(&mut self) -> Result<bool, Status> {
+        let has_changed = self.permissions.0.refresh();
+        if has_changed {
+            // Enabling or disabling authentication changes which credential counts.
+            self.permissions = identify(&self.call, false).await?;
+        }
+        Ok(has_changed)
+    }
+}
+
+/// Fails when the call's user or credential ends. Never succeeds.
+pub(crate) async fn follow(call: &Call) -> Result<(), Status> {
+    let mut open = OpenCall::new(call).await?;
+    loop {
+        open.changed().await;
+        open.refresh().await?;
     }
 }
 
@@ -95,40 +98,41 @@ async fn identify(call: &Call, checks_age: bool) -> Result<Permissions, Status> 
         let loaded = timeout(START_TIMEOUT, rights.wait_for(Option::is_some)).await;
         loaded.ok().and_then(Result::ok).ok_or(Status::NO_LEADER)?;
     }
-    let is_secure_cluster = security.has_node_certificate();
-    let is_required = rights.borrow().as_ref().is_none_or(|rights| is_enabled(api, rights));
-    if !is_required && !is_secure_cluster {
-        return Ok(Permissions::Everything);
+    let origin = &call.peer.origin;
+    if let Some(caller) = security.without_login(origin) {
+        return Ok(Permissions(caller));
     }
+
+    let is_secure_cluster = security.has_node_certificate();
     let rights = rights.borrow().clone().ok_or(Status::NO_LEADER)?;
     let names_user = is_secure_cluster || api.options.admission == Admission::CertificateAsUser;
-    let takes_token = !is_secure_cluster || call.peer.origin.is_secure();
+    let takes_token = !is_secure_cluster || origin.is_secure();
     let token = call.token.as_ref().filter(|token| takes_token && !token.is_empty());
-    let (name, proof) = match (token, call.peer.common_name.as_deref().filter(|_| names_user)) {
+    let caller = match (token, origin.certificate_name().filter(|_| names_user)) {
         (Some(token), _) => {
             let token = token.to_str().map_err(|_| INVALID_TOKEN)?;
             let token = token.strip_prefix("Bearer ").unwrap_or(token);
-            match api.tokens.verify(api, &rights, token, checks_age) {
+            let (name, proof) = match api.tokens.verify(api, &rights, token, checks_age) {
                 Some(verified) => verified,
                 None => {
                     gate(api)?.verify(Credential::Token(token.into())).await.ok_or(INVALID_TOKEN)?
                 }
-            }
+            };
+            security.logged_in(origin, &name, proof).ok_or(INVALID_TOKEN)?
         }
-        (None, Some(ROOT | NODE)) if is_secure_cluster => return Ok(Permissions::Everything),
-        (None, Some(name)) => (name.to_owned(), Proof::Certificate),
-        (None, None) if is_required => return Err(USER_EMPTY),
-        (None, None) => return Ok(Permissions::Anonymous),
+        (None, None) if is_enabled(api, &rights) => return Err(USER_EMPTY),
+        // Under etcd's command line, no name in a certificate has rights of its own.
+        (None, Some(name)) if !is_secure_cluster => {
+            security.logged_in(origin, name, Proof::Certificate).ok_or_else(|| {
+                audit(call, name, "there is no such user");
+                Status::PERMISSION_DENIED
+            })?
+        }
+        (None, _) => {
+            security.identify(origin, None).await.map_err(|_| Status::PERMISSION_DENIED)?
+        }
     };
-    let Some(standing) = rights.standing(&name, &proof) else {
-        audit(call, &name, "there is no such user");
-        return Err(Status::PERMISSION_DENIED);
-    };
-    if standing.expires_s.is_some_and(|expires_s| expires_s <= synod_io::clock::now_s()) {
-        return Err(INVALID_TOKEN);
-    }
-    let audit = (security.clone(), call.peer.origin.address());
-    Ok(Permissions::User(Box::new(User { name, standing, audit })))
+    Ok(Permissions(caller))
 }
 
 /// Tells the operator what authentication does not protect, at each start and whenever it is enabled.
@@ -147,11 +151,11 @@ pub(crate) async fn warn_of_open_ports(api: &Api) {
 }
 
 /// Refuses a connection that lacks the TLS or the certificate that the command line demands.
-fn check_admission(call: &Call) -> Result<(), Status> {
+pub(crate) fn check_admission(call: &Call) -> Result<(), Status> {
     let admission = call.api.options.admission;
     let missing = if admission >= Admission::Tls && !call.peer.origin.is_secure() {
         "synod: this member serves clients over TLS only"
-    } else if admission >= Admission::Certificate && call.peer.common_name.is_none() {
+    } else if admission >= Admission::Certificate && call.peer.origin.certificate_name().is_none() {
         "synod: this member requires a client certificate"
     } else {
         return Ok(());
@@ -174,7 +178,7 @@ fn gate(api: &Api) -> Result<&Arc<dyn Gate>, Status> {
     api.http.security().gate().ok_or(Status::NOT_CAPABLE)
 }
 
-fn accounts(api: &Api) -> Result<Arc<dyn Accounts>, Status> {
+pub(crate) fn accounts(api: &Api) -> Result<Arc<dyn Accounts>, Status> {
     gate(api)?.accounts().ok_or(Status::NOT_CAPABLE)
 }
 
@@ -185,7 +189,7 @@ fn audit(call: &Call, user: &str, why: &str) {
 impl Permissions {
     /// Whether every check of keys passes.
     pub(crate) fn is_root(&self) -> bool {
-        self.has(Kind::Admin.on(KV, Names::All))
+        self.0.has(Kind::Admin.on(KV, Names::All))
     }
 
     /// Checks a read of a range in etcd's notation.
@@ -205,30 +209,30 @@ impl Permissions {
     }
 
     fn name(&self) -> Option<&str> {
-        match self {
-            Self::Everything | Self::Anonymous => None,
-            Self::User(user) => Some(&user.name),
-        }
-    }
-
-    fn has(&self, need: Need<'_>) -> bool {
-        match self {
-            Self::Everything => true,
-            // A snapshot holds all services, including the users.
-            Self::Anonymous => ![AUTH, "*"].contains(&need.service),
-            Self::User(user) => user.standing.allows(need),
-        }
+        self.0.name()
     }
 
     fn check(&self, need: Need<'_>) -> Result<(), Status> {
-        if self.has(need) {
-            return Ok(());
+        self.0.may(need).map_err(|_| Status::PERMISSION_DENIED)
+    }
+
+    /// Checks the permission for a snapshot, and runs `send` for as long as the caller keeps it.
+    pub(crate) async fn allow_snapshot(
+        self,
+        send: impl Future<Output = Result<(), Status>>,
+    ) -> Result<(), Status> {
+        let permissions = Self(self.0.for_request());
+        // A snapshot holds all services. Its password hashes are not for anonymous callers, even
+        // where those may use all other data.
+        permissions.check_admin("*")?;
+        if permissions.name().is_none() {
+            permissions.check_admin(AUTH)?;
         }
-        if let Self::User(user) = self {
-            let User { name, audit: (security, address), .. } = &**user;
-            security.audit(name, *address, &format!("{name} lacks {need}"));
+        tokio::select! {
+            biased;
+            _ = permissions.0.revoked() => Err(Status::PERMISSION_DENIED),
+            outcome = send => outcome,
         }
-        Err(Status::PERMISSION_DENIED)
     }
 }
 

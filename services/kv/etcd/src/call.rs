@@ -12,7 +12,7 @@ use synod_tls::Stream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::auth::Tokens;
+use crate::auth::{self, Permissions, Tokens};
 use crate::grpc::headers::{HAS_LEADER, TOKEN};
 use crate::limits::RESPONSE_BUDGET_KEYS;
 use crate::maintenance::snapshot::Backups;
@@ -72,17 +72,14 @@ impl Api {
 /// The other side of a connection.
 pub(crate) struct Peer {
     pub(crate) origin: Origin,
-    /// The common name of the client's certificate.
-    pub(crate) common_name: Option<String>,
     /// Keys that unsent responses may still hold.
     pub(crate) response_budget: Arc<Semaphore>,
 }
 
 impl Peer {
     pub(crate) fn of(stream: &Stream) -> Self {
-        let common_name = stream.certificate().map(|certificate| certificate.name.clone());
         let response_budget = Arc::new(Semaphore::new(RESPONSE_BUDGET_KEYS));
-        Self { origin: Origin::of(stream), common_name, response_budget }
+        Self { origin: Origin::of(stream), response_budget }
     }
 }
 
@@ -93,6 +90,8 @@ pub(crate) struct Call {
     pub(crate) peer: Arc<Peer>,
     /// The value of the metadata `token`, or else of `authorization`.
     pub(crate) token: Option<HeaderValue>,
+    /// The permissions with which a unary call was admitted.
+    pub(crate) permissions: Option<Permissions>,
     /// Whether the client wants the call to fail while the node knows no leader.
     pub(crate) requires_leader: bool,
 }
@@ -101,7 +100,7 @@ impl Call {
     pub(crate) fn new(api: Arc<Api>, peer: Arc<Peer>, headers: &HeaderMap) -> Self {
         let token = headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION)).cloned();
         let requires_leader = headers.get(HAS_LEADER).is_some_and(|value| value == "true");
-        Self { api, peer, token, requires_leader }
+        Self { api, peer, token, permissions: None, requires_leader }
     }
 
     pub(crate) fn check_leader(&self) -> Result<(), Status> {
@@ -111,15 +110,19 @@ impl Call {
         }
     }
 
-    /// Runs a streaming handler until it ends, the node stops, or a required leader is lost.
+    /// Runs a streaming handler until it ends, the node stops, a required leader is lost, or the
+    /// caller's user or credential ends.
     pub(crate) async fn run_stream(
         self,
         handler: impl Future<Output = Result<(), Status>>,
     ) -> Result<(), Status> {
         tokio::select! {
-            outcome = handler => outcome,
+            biased;
             () = self.api.http.stopping() => Err(Status::STOPPED),
             () = self.api.leader_lost(), if self.requires_leader => Err(Status::NO_LEADER),
+            // The handler comes first, so that a watch can report why it is cancelled.
+            outcome = handler => outcome,
+            outcome = auth::follow(&self) => outcome,
         }
     }
 }

@@ -114,9 +114,11 @@ pub(crate) async fn serve(mut call: Call, request: Request<Incoming>) -> Respons
     call.token = call.token.or_else(|| head.headers.get("grpc-metadata-token").cloned());
     call.requires_leader |=
         head.headers.get("grpc-metadata-hasleader").is_some_and(|value| value == "true");
-    let requests = requests::messages(body, method.request, call.api.receive_budget.clone());
+    let receive_budget = call.api.receive_budget.clone();
+    let split =
+        |body, max_bytes| requests::messages(body, method.request, max_bytes, receive_budget);
     let budget = call.api.gateway_budget.clone();
-    let responses = match method.call(call, requests).await {
+    let responses = match method.call(call, body, split).await {
         Ok(outbound) => outbound.messages(),
         Err(status) => return failure(&status),
     };

@@ -6,6 +6,9 @@ pub(crate) const MAX_REQUEST_BYTES: usize = 3 << 19;
 /// Maximum size of any request message. etcd allows 512 KiB beyond the size of a write.
 pub(crate) const MAX_MESSAGE_BYTES: usize = MAX_REQUEST_BYTES + (512 << 10);
 
+/// Maximum size of a login, the only message that is decoded for an unidentified caller.
+pub(crate) const MAX_LOGIN_BYTES: usize = 16 << 10;
+
 /// Maximum total size of the incomplete request messages on a node.
 pub(crate) const RECEIVE_BUDGET_BYTES: usize = 256 << 20;
 

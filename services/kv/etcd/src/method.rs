@@ -1,17 +1,26 @@
 //! A method of the API: a typed handler behind an interface of encoded messages, so that gRPC and
-//! the gateway share it.
+//! the gateway share it. The caller is identified before any of its request is read.
 
 use std::future::ready;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use tokio::time::timeout;
 
-use crate::Status;
 use crate::call::Call;
 use crate::grpc::framing::decode;
-use crate::messages::{Message, Rpc, Schema};
+use crate::limits::{MAX_LOGIN_BYTES, MAX_MESSAGE_BYTES};
+use crate::messages::{AuthenticateRequest, Message, Rpc, Schema, WatchRequest};
+use crate::queue::without_code;
 use crate::streams::{Inbound, NOT_ONE_REQUEST, Outbound, Requests, Responses};
+use crate::{Code, Status, auth, watch};
+
+/// Time for which the request of a refused caller is received and discarded.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Method {
     pub(crate) path: &'static str,
@@ -69,14 +78,21 @@ impl Method {
         matches!(self.handler, Handler::Streaming(_))
     }
 
-    /// Starts a call. Dropping the future or its result cancels the handler.
-    pub(crate) async fn call(
+    /// Starts a call. `split` cuts the body into messages of at most the given size. Dropping the
+    /// future or its result cancels the handler.
+    pub(crate) async fn call<S: Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static>(
         &self,
-        call: Call,
-        mut requests: impl Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static,
+        mut call: Call,
+        body: Incoming,
+        split: impl FnOnce(Incoming, usize) -> S,
     ) -> Result<Outbound, Status> {
         call.api.metrics.calls.inc();
         call.check_leader()?;
+        let mut requests = match self.admit(&mut call).await {
+            Ok(max_bytes) => split(body, max_bytes),
+            Err(status) => return self.refuse(&call, body, status).await,
+        };
+
         let handler = match &self.handler {
             Handler::Streaming(handler) => return Ok(handler(call, Box::pin(requests))),
             Handler::Unary(handler) => handler,
@@ -87,5 +103,48 @@ impl Method {
             return Err(NOT_ONE_REQUEST);
         }
         handler(call, request).await
+    }
+
+    /// Identifies the caller, and returns the maximum size of its messages.
+    async fn admit(&self, call: &mut Call) -> Result<usize, Status> {
+        if self.path == AuthenticateRequest::PATH {
+            return auth::check_admission(call).map(|()| MAX_LOGIN_BYTES);
+        }
+        let mut permissions = auth::permissions(call).await;
+        // The Auth service sees all earlier changes, also those that concern its caller.
+        if permissions.is_err()
+            && self.path.starts_with("/etcdserverpb.Auth/")
+            && auth::accounts(&call.api)?.catch_up().await
+        {
+            permissions = auth::permissions(call).await;
+        }
+        // A stream identifies its caller for each message, which keeps a login's token valid.
+        call.permissions = Some(permissions?).filter(|_| !self.is_streaming());
+        Ok(MAX_MESSAGE_BYTES)
+    }
+
+    /// Answers a caller who is not identified, in the form that etcd uses for this method.
+    async fn refuse(
+        &self,
+        call: &Call,
+        mut body: Incoming,
+        status: Status,
+    ) -> Result<Outbound, Status> {
+        // A client that is still sending would see a reset instead of the reason, and would not
+        // log in again. The requests of a stream have no end, so only their start is awaited.
+        let discard =
+            async { while matches!(body.frame().await, Some(Ok(_))) && !self.is_streaming() {} };
+        timeout(DISCARD_TIMEOUT, discard).await.ok();
+
+        // A cancelled watch is final, whereas `Unavailable` makes the client try another member.
+        if self.path == WatchRequest::PATH && status.code != Code::Unavailable {
+            return Ok(watch::refuse(call, status));
+        }
+        let is_lock_or_election = self.path.starts_with("/v3");
+        let status = if is_lock_or_election { without_code(status) } else { status };
+        match self.is_streaming() {
+            true => Ok(Outbound::spawn(|_: Responses<()>| ready(Err(status)))),
+            false => Err(status),
+        }
     }
 }

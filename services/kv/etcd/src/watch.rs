@@ -75,7 +75,7 @@ pub(crate) async fn watch(
     let mut notifications = interval_at(Instant::now() + period, period);
     notifications.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stream = Stream {
-        caller: OpenCall::new(&call)?,
+        caller: OpenCall::new(&call).await?,
         subscription: call.api.hub.subscribe(),
         call,
         responses,
@@ -88,11 +88,8 @@ pub(crate) async fn watch(
     loop {
         let mut is_notification_due = false;
         tokio::select! {
-            // A lost permission takes effect before further events are sent.
             biased;
-            () = stream.caller.changed() => {
-                stream.check_permissions().await;
-            }
+            () = stream.caller.changed() => {}
             request = requests.next(), if is_open => match request? {
                 Some(request) => stream.handle(request).await,
                 None => is_open = false,
@@ -100,10 +97,30 @@ pub(crate) async fn watch(
             _ = notifications.tick() => is_notification_due = true,
             () = stream.subscription.changed() => {}
         }
+        // A lost permission takes effect before further events are sent.
+        if let Err(status) = stream.check_permissions().await {
+            stream.responses.flush(&mut stream.out).await?;
+            return Err(status);
+        }
         let through = stream.deliver().await?;
         stream.report_progress(through, is_notification_due);
         stream.responses.flush(&mut stream.out).await?;
     }
+}
+
+/// Answers a caller who is not identified. Clients expect the reason in a cancelled watch.
+pub(crate) fn refuse(call: &Call, status: Status) -> Outbound {
+    let response = WatchResponse {
+        header: call.api.current_header(),
+        watch_id: NO_WATCH,
+        created: true,
+        canceled: true,
+        cancel_reason: status.to_string(),
+        ..WatchResponse::default()
+    };
+    Outbound::spawn(|responses: Responses<WatchResponse>| async move {
+        responses.send(&response).await.and(Err(status))
+    })
 }
 
 /// Waits for the first events of a watch, on behalf of another handler's caller.
@@ -210,20 +227,25 @@ impl Stream {
         }
     }
 
-    /// Cancels the watches that the caller may no longer read.
-    async fn check_permissions(&mut self) {
-        let permissions = self.caller.permissions().await;
+    /// Cancels the watches that the caller may no longer read. Fails if the caller has ended.
+    async fn check_permissions(&mut self) -> Result<(), Status> {
+        let refreshed = self.caller.refresh().await;
+        if refreshed == Ok(false) {
+            return Ok(());
+        }
+
         let denied = self.watches.iter().filter_map(|(id, Watch { keys, .. })| {
             let (key, range_end): (_, &[u8]) = match keys {
                 Span::One(key) => (key, &[]),
                 Span::Range { start, end } => (start, end.as_deref().unwrap_or(&[0])),
             };
-            let permissions = permissions.as_ref().map_err(Status::clone);
+            let permissions = refreshed.clone().map(|_| &self.caller.permissions);
             Some((*id, permissions.and_then(|granted| granted.check_read(key, range_end)).err()?))
         });
         for (id, status) in Vec::from_iter(denied) {
             self.cancel(id, status.to_string());
         }
+        refreshed.map(drop)
     }
 
     /// Sends the pending events of all watches. Returns the revision up to which they are complete.

@@ -48,7 +48,6 @@ pub(crate) async fn authenticate(
     call: Call,
     request: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Status> {
-    super::check_admission(&call)?;
     let (api, rights) = (&call.api, current_rights(&call.api).await?);
     require(is_enabled(api, &rights) || api.http.security().has_node_certificate(), NOT_ENABLED)?;
     let credential = Credential::password(&request.name, &request.password);

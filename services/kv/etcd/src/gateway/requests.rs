@@ -9,23 +9,20 @@ use hyper::body::Incoming;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::json;
-use crate::limits::MAX_MESSAGE_BYTES;
 use crate::messages::Schema;
 use crate::{Code, Status};
-
-/// Maximum size of one object. Base64 makes it a third larger than its message.
-const MAX_OBJECT_BYTES: usize = 2 * MAX_MESSAGE_BYTES;
 
 /// The messages in a body. An empty body counts as one empty message.
 pub(super) fn messages(
     body: Incoming,
     schema: &'static Schema,
+    max_bytes: usize,
     budget: Arc<Semaphore>,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static {
-    let objects = Objects { body, chunk: Bytes::new(), budget };
+    let objects = Objects { body, chunk: Bytes::new(), max_bytes, budget };
     Box::pin(stream::try_unfold((objects, true), move |(mut objects, is_first)| async move {
         let message = match objects.next().await? {
-            Some(object) => encode(schema, &object)?,
+            Some(object) => encode(schema, &object, max_bytes)?,
             None if is_first => Bytes::new(),
             None => return Ok(None),
         };
@@ -33,18 +30,18 @@ pub(super) fn messages(
     }))
 }
 
-fn encode(schema: &Schema, object: &[u8]) -> Result<Bytes, Status> {
+fn encode(schema: &Schema, object: &[u8], max_bytes: usize) -> Result<Bytes, Status> {
     let value = serde_json::from_slice(object).map_err(|error| invalid(error.to_string()))?;
     let message = json::to_message(schema, &value).map_err(invalid)?;
-    if message.len() > MAX_MESSAGE_BYTES { Err(too_large()) } else { Ok(message.into()) }
+    if message.len() > max_bytes { Err(too_large(max_bytes)) } else { Ok(message.into()) }
 }
 
 fn invalid(why: String) -> Status {
     Status::new(Code::InvalidArgument, why)
 }
 
-fn too_large() -> Status {
-    let why = format!("grpc: received message larger than max ({MAX_MESSAGE_BYTES})");
+fn too_large(max_bytes: usize) -> Status {
+    let why = format!("grpc: received message larger than max ({max_bytes})");
     Status::new(Code::ResourceExhausted, why)
 }
 
@@ -52,6 +49,8 @@ struct Objects {
     body: Incoming,
     /// Bytes that were received and not scanned yet.
     chunk: Bytes,
+    /// Maximum size of an encoded message.
+    max_bytes: usize,
     /// The node's budget for incomplete requests.
     budget: Arc<Semaphore>,
 }
@@ -69,8 +68,9 @@ impl Objects {
             object.extend_from_slice(
                 &self.chunk.split_to(end.map_or(self.chunk.len(), |end| end + 1)),
             );
-            if object.len() > MAX_OBJECT_BYTES {
-                return Err(too_large());
+            // Base64 makes an object a third larger than its message.
+            if object.len() > 2 * self.max_bytes {
+                return Err(too_large(self.max_bytes));
             }
             if end.is_some() {
                 return Ok(Some(object));

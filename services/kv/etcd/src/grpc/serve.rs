@@ -17,7 +17,6 @@ use super::framing::Deframer;
 use super::headers;
 use crate::call::Call;
 use crate::dispatch;
-use crate::limits::MAX_MESSAGE_BYTES;
 use crate::streams::Outbound;
 use crate::{Code, Status};
 
@@ -52,9 +51,10 @@ async fn start(call: Call, request: Request<Incoming>) -> Result<ResponseBody, S
         return Err(Status::new(Code::Unimplemented, message));
     };
     let deadline = headers::timeout(&head.headers)?.map(|timeout| Instant::now() + timeout);
-    let requests = RequestBody::new(body, call.api.receive_budget.clone());
+    let budget = call.api.receive_budget.clone();
     drop(head);
-    let answer = method.call(call, requests);
+    let answer =
+        method.call(call, body, |body, max_bytes| RequestBody::new(body, max_bytes, budget));
     let outbound = match deadline {
         Some(deadline) => timeout_at(deadline, answer).await.map_err(|_| DEADLINE_EXCEEDED)??,
         None => answer.await?,
@@ -73,8 +73,8 @@ struct RequestBody {
 }
 
 impl RequestBody {
-    fn new(body: Incoming, budget: Arc<Semaphore>) -> Self {
-        Self { body, deframer: Deframer::new(MAX_MESSAGE_BYTES), budget, reserved: None }
+    fn new(body: Incoming, max_bytes: usize, budget: Arc<Semaphore>) -> Self {
+        Self { body, deframer: Deframer::new(max_bytes), budget, reserved: None }
     }
 
     /// Charges the incomplete message to the budget. Waiting for the budget could deadlock,

@@ -61,8 +61,10 @@ pub(crate) async fn snapshot(
     responses: Responses<SnapshotResponse>,
 ) -> Result<(), Status> {
     requests.single().await?;
-    // A backup holds all services and all password hashes.
-    auth::permissions(&call).await?.check_admin("*")?;
+    auth::permissions(&call).await?.allow_snapshot(send(&call, &responses)).await
+}
+
+async fn send(call: &Call, responses: &Responses<SnapshotResponse>) -> Result<(), Status> {
     let Backups { sources, snapshots, encoders } = &call.api.backups;
     let _slot = snapshots.try_acquire().map_err(|_| Status::TOO_MANY_REQUESTS)?;
     call.api.prepare().await?;
