@@ -9,9 +9,11 @@
 
 extern crate alloc;
 
+mod density;
 pub mod frame;
 mod hash;
 mod value;
 
+pub use density::check_density;
 pub use hash::{Hash, hash, hash_chained};
 pub use value::{Malformed, decode, encode};

@@ -17,7 +17,8 @@ pub fn encode<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
         .expect("encoding into memory cannot fail for a value of known length");
 }
 
-/// Decodes the value in `bytes`. Allocates at most a small multiple of their length.
+/// Decodes the value in `bytes`. Allocates at most a multiple of their length, which depends on the
+/// type: see [`check_density`](crate::check_density).
 ///
 /// # Errors
 /// [`Malformed`] if the bytes are not exactly one value.
@@ -34,7 +35,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
 
 /// Bytes that are not a value of the expected type.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Malformed(String);
+pub struct Malformed(pub(crate) String);
 
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

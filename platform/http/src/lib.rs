@@ -45,6 +45,7 @@ mod health;
 mod health_metrics;
 mod http;
 mod json_service;
+mod json_tree;
 mod lifecycle;
 mod location;
 mod machine;
@@ -73,6 +74,7 @@ pub use deprecated::{Located, Place, PlaceLimits, Places, Question, Small, Veil,
 pub use forward::follow_redirect;
 pub use http::{ConsoleRoutes, HttpLimits, HttpServer, NodeAddresses};
 pub use json_service::JsonService;
+pub use json_tree::parse_json;
 pub use lifecycle::{Lifecycle, Neutral, Setup};
 pub use location::escape_target;
 pub use machine::Machine;

@@ -12,7 +12,7 @@ use std::{fmt, io};
 use bytes::{Buf, BufMut, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use synod_codec::{decode, encode, hash};
+use synod_codec::{check_density, decode, encode, hash};
 use synod_engine::NodeId;
 use synod_fs_chunks::{Fault, Handle, Lease, Mutation, Stamp, Write};
 use synod_fs_namespace::{Command, Path, Query};
@@ -36,6 +36,10 @@ pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Enough for a full page of the longest paths.
 const MAX_MESSAGE_BYTES: usize = 8 << 20;
+/// Maximum bytes of a user's request outside its names and contents.
+const MAX_DENSE_BYTES: usize = 256 << 10;
+/// The same for [`Command::Inode`], whose only list has the ids of a mount's open files.
+const MAX_DENSE_INODE_BYTES: usize = 1 << 20;
 const HEAD_BYTES: usize = 12;
 const DAMAGED: &str = "bytes were damaged on their way";
 /// Replaces the length of a reply to signal a denial. A message follows that names the missing
@@ -267,6 +271,16 @@ impl Connection {
             let why: String = decode(&body).map_err(io::Error::other)?;
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
+        decode(&body).map_err(io::Error::other)
+    }
+
+    /// Receives a request, unless it would take much more memory than any request of a user.
+    pub async fn receive_from_user(&mut self) -> io::Result<Request> {
+        let (_, body) = self.0.receive(parse).await?;
+        // These are the variant indexes of `Request::Command` and `Command::Inode`.
+        let max_bytes =
+            if body.starts_with(&[0, 5]) { MAX_DENSE_INODE_BYTES } else { MAX_DENSE_BYTES };
+        check_density::<Request>(&body, max_bytes).map_err(io::Error::other)?;
         decode(&body).map_err(io::Error::other)
     }
 

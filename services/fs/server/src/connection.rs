@@ -84,9 +84,18 @@ impl Node {
         let (mut connection, mut stopping) = (Connection::from(stream), self.stopping.subscribe());
         let hello = Hello { cluster: self.cluster.0, node: self.id, leader: self.leader() };
         connection.send(&hello).await?;
+        // The report of a disk can list far more chunks than any request of a user has elements.
+        let is_node = matches!(&from, Requester::Caller(caller) if caller.is_trusted_as_node());
         loop {
+            let receive = async {
+                if is_node {
+                    connection.receive().await
+                } else {
+                    connection.receive_from_user().await
+                }
+            };
             let request = tokio::select! {
-                request = within(IDLE, connection.receive()) => request?,
+                request = within(IDLE, receive) => request?,
                 _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
             };
             if let Requester::Caller(caller) = &mut from {

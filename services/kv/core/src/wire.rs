@@ -16,7 +16,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::frame::{self, Frame, FrameError};
-use synod_codec::{Malformed, decode, encode};
+use synod_codec::{Malformed, check_density, decode, encode};
 use synod_consensus::{Change, Contact, Refusal, Status};
 use synod_engine::{ClusterId, NodeId};
 
@@ -325,6 +325,15 @@ mod kind {
 
 const ID_BYTES: usize = 8;
 
+/// Maximum bytes of a request outside its keys and values.
+const MAX_DENSE_BYTES: usize = 256 << 10;
+
+/// Decodes a request that contains lists.
+fn decode_lists<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Malformed> {
+    check_density::<T>(payload, MAX_DENSE_BYTES)?;
+    decode(payload)
+}
+
 impl FromClient {
     /// Takes the next message out of `buffer`; `None` if it is not complete yet.
     ///
@@ -346,9 +355,15 @@ impl FromClient {
             {
                 return Err(Garbled::Kind(frame.kind));
             }
-            kind::WRITE => |payload| Ok(Ask::Write(payload)),
+            kind::WRITE => |payload: Bytes| -> Result<Ask, Malformed> {
+                // A write of one key has no lists, and the check would copy its value.
+                if !is_write_of_one_key(&payload) {
+                    check_density::<crate::message::Command>(&payload, MAX_DENSE_BYTES)?;
+                }
+                Ok(Ask::Write(payload))
+            },
             kind::READ => |payload: Bytes| decode(&payload).map(Ask::Read),
-            kind::OPERATE => |payload: Bytes| decode(&payload).map(Ask::Operate),
+            kind::OPERATE => |payload: Bytes| decode_lists(&payload).map(Ask::Operate),
             kind::STATUS => |payload: Bytes| decode(&payload).map(|()| Ask::Status),
             kind::SERVICES => |payload: Bytes| decode(&payload).map(|()| Ask::Services),
             kind::STALE => |payload: Bytes| {
@@ -356,7 +371,7 @@ impl FromClient {
                 Ok(Ask::Stale { query, at_least })
             },
             kind::EVALUATE => |payload: Bytes| {
-                let (at_least, read) = decode(&payload)?;
+                let (at_least, read) = decode_lists(&payload)?;
                 Ok(Ask::Evaluate { read, at_least })
             },
             kind::WATCH => |payload: Bytes| decode(&payload).map(Ask::Watch),

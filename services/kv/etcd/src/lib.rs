@@ -14,6 +14,7 @@ mod call;
 pub mod client;
 mod cluster;
 mod connection;
+mod decoding;
 mod dispatch;
 mod election;
 mod gateway;

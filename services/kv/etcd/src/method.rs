@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 use tokio::time::timeout;
 
 use crate::call::Call;
-use crate::grpc::framing::decode;
+use crate::decoding::decode;
 use crate::limits::{MAX_LOGIN_BYTES, MAX_MESSAGE_BYTES};
 use crate::messages::{AuthenticateRequest, Message, Rpc, Schema, WatchRequest};
 use crate::queue::without_code;

@@ -10,6 +10,7 @@ use futures_util::{Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use crate::decoding::decode;
 use crate::grpc::framing::{self, Deframer};
 use crate::limits::CHUNK_BYTES;
 use crate::messages::Message;
@@ -31,7 +32,7 @@ impl<M: Message> Requests<M> {
 
     /// The next request, or `None` once the client has closed its side. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<M>, Status> {
-        self.0.next().await.transpose()?.map(framing::decode).transpose()
+        self.0.next().await.transpose()?.map(decode).transpose()
     }
 
     /// The request of a method that streams only its responses.

@@ -135,9 +135,10 @@ async fn many(
     Extension(caller): Extension<Caller>,
     body: Bytes,
 ) -> Result<Vec<u8>, Refused> {
-    let calls = synod_codec::decode::<Vec<Call>>(&body)
-        .ok()
-        .filter(|calls| calls.len() <= Call::MAX_AT_ONCE);
+    // A list starts with its length, which takes one byte below 128. A long one is never decoded.
+    const { assert!(Call::MAX_AT_ONCE < 128) };
+    let length = body.first().filter(|length| usize::from(**length) <= Call::MAX_AT_ONCE);
+    let calls = length.and_then(|_| synod_codec::decode::<Vec<Call>>(&body).ok());
     let calls = calls.ok_or_else(|| {
         invalid(format!("the body is not a list of at most {} calls", Call::MAX_AT_ONCE))
     })?;

@@ -155,7 +155,7 @@ pub(crate) async fn posted(request: Request) -> Answer<(HeaderMap, Value)> {
     })?;
     Ok((
         headers,
-        serde_json::from_slice(&body)
+        synod_http::parse_json(&body)
             .map_err(|error| bad(format!("the request body is not valid JSON: {error}")))?,
     ))
 }
