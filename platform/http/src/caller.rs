@@ -40,6 +40,7 @@ enum Identity {
         /// Follows whether the etcd API's authentication is enabled, if the node can have it.
         enforced: Option<watch::Receiver<bool>>,
         may_use_keys: bool,
+        is_at_client_port: bool,
     },
     /// A caller of a protocol whose login is [disabled](Security::without_login).
     Unchecked {
@@ -88,7 +89,12 @@ impl Caller {
         mut enforced: Option<watch::Receiver<bool>>,
     ) -> Self {
         let may_use_keys = may_use_keys(security, enforced.as_mut());
-        Self::new(security, origin, Identity::Anonymous { enforced, may_use_keys })
+        let is_at_client_port = security.client_port(origin).is_some();
+        Self::new(
+            security,
+            origin,
+            Identity::Anonymous { enforced, may_use_keys, is_at_client_port },
+        )
     }
 
     pub(crate) fn superuser(security: &Arc<Security>, origin: &Origin, name: &str) -> Self {
@@ -212,7 +218,7 @@ impl Caller {
     /// Reloads the caller's rights and returns whether they may have changed. Call it before each
     /// batch of requests.
     pub fn refresh(&mut self) -> bool {
-        if let Identity::Anonymous { enforced: Some(enforced), may_use_keys: may } =
+        if let Identity::Anonymous { enforced: Some(enforced), may_use_keys: may, .. } =
             &mut self.identity
             && enforced.has_changed().unwrap_or(false)
         {
@@ -276,6 +282,13 @@ impl Caller {
         match &self.identity {
             // Anonymous callers may not add users, who would remain after anonymous access ends.
             Identity::Anonymous { .. } if self.is_closed_administration(need) => false,
+            // Whoever changes the members can obtain the keys. At other ports the caller may be a
+            // node, which has no credential either.
+            Identity::Anonymous { may_use_keys: false, is_at_client_port: true, .. }
+                if need.kind == Kind::Admin =>
+            {
+                false
+            }
             Identity::Anonymous { may_use_keys, .. } => {
                 need.service != AUTH
                     && (*may_use_keys
@@ -309,7 +322,8 @@ impl Caller {
             None if self.is_closed_administration(need) => format!("{need} needs a certificate"),
             None if need.service != AUTH => {
                 "the etcd API protects the keys, so anonymous callers of other \
-                protocols cannot use them or take backups; use the etcd API, or a user over TLS"
+                protocols cannot use them, take backups or administer; \
+                use the etcd API, or a user over TLS"
                     .into()
             }
             None => "managing users and roles needs a certificate, a password or a token, over TLS"

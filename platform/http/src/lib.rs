@@ -36,6 +36,7 @@ pub mod backup;
 mod browser;
 mod caller;
 mod calls;
+mod client_ports;
 mod connections;
 mod deprecated;
 mod download;
@@ -68,6 +69,7 @@ pub use accounts::{Accounts, Pending};
 pub use admission::Needs;
 pub use caller::{Caller, Denial, IdPermutation};
 pub use calls::{Awaited, Calls};
+pub use client_ports::ClientPorts;
 pub use connections::Unreachable;
 #[allow(deprecated)]
 pub use deprecated::{Located, Place, PlaceLimits, Places, Question, Small, Veil, Visit};

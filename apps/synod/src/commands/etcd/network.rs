@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use synod_cli::output::cannot_start;
 use synod_cluster::listening::Listening;
-use synod_http::HttpServer;
+use synod_http::{ClientPorts, HttpServer};
 use synod_kv_etcd::{Admission, Options};
 use synod_runtime::{Reserved, Resolver};
 use synod_tls::{Connector, Files, Mode, Tls};
@@ -48,6 +48,7 @@ impl Network {
         }
         let (client_tls, admission) = client_tls(flags, clients[0].is_https)?;
         let peer_tls = peer_tls(flags, peer_url.is_https)?;
+        warn_of_shared_authority(flags);
 
         // The node's HTTP server needs a listener, even if it is reached through the peer port.
         let any_port = vec![Url { is_https: false, address: "127.0.0.1:0".into() }];
@@ -72,9 +73,14 @@ impl Network {
     pub(super) fn into_overrides(self, options: Options) -> Overrides {
         let Self { admission, listening, client_tls, peer_tls, .. } = self;
         let connector = peer_tls.clone().map(Connector::new);
+        let mut client_ports = ClientPorts::default();
+        client_ports.addresses = listening.clients.iter().map(Reserved::address).collect();
+        client_ports.needs_tls = admission >= Admission::Tls;
+        client_ports.needs_certificate = admission >= Admission::Certificate;
         let secure = move |http: &HttpServer| {
             let security = http.security();
             security.ports().open_peer_port();
+            security.restrict(client_ports);
             if admission >= Admission::Certificate {
                 security.close_keys();
             }
@@ -93,6 +99,17 @@ impl Network {
             secure: Some(Box::new(secure)),
             etcd: Some(options),
         }
+    }
+}
+
+fn warn_of_shared_authority(flags: &Flags) {
+    let [clients, peers] = ["trusted-ca-file", "peer-trusted-ca-file"]
+        .map(|name| flags.text(name).and_then(|path| std::fs::read(path).ok()));
+    if clients.is_some() && clients == peers {
+        tracing::warn!(
+            "clients and peers have the same authority, so every client certificate has all \
+             permissions at the peer port; give the peers their own, or keep clients from that port"
+        );
     }
 }
 
@@ -117,7 +134,7 @@ fn client_tls(flags: &Flags, is_https: bool) -> Result<(Option<Tls>, Admission),
     };
     let names = ["cert-file", "key-file", "trusted-ca-file", "client-crl-file"];
     let Some(files) = files(flags, names, is_https)? else { return Ok((None, Admission::Any)) };
-    // Probes and scrapers use plain connections. The API itself refuses those.
+    // Probes use plain connections. Every request that has a caller is refused on those.
     let tls = Tls::server(files, Mode::Accept, admission >= Admission::Certificate);
     Ok((Some(tls.map_err(|error| error.to_string())?), admission))
 }

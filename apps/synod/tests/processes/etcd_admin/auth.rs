@@ -129,6 +129,9 @@ async fn the_other_protocols_lose_the_keys_while_authentication_is_enabled() {
             );
         }
         assert_eq!(gateway::get(members.ports[0], "/kv/a").await.unwrap().0, 403);
+        // Administration needs the peer port, where the other members have no credential either.
+        assert_eq!(gateway::get(members.ports[0], "/health/connections").await.unwrap().0, 403);
+        assert_eq!(gateway::get(members.ports[0] + 1, "/health/connections").await.unwrap().0, 200);
         assert_eq!(members.synod("status").code, Some(0));
     }
     let log = std::fs::read_to_string(members.dir.path().join("m0.log")).unwrap();

@@ -79,7 +79,11 @@ async fn the_command_line_takes_certificates_of_any_name_and_leaves_no_plain_way
     for client in [plain, connect(&certs, None, &members.url(0)).await] {
         assert_eq!(client.call(&range("z", "")).await.unwrap_err().code, Code::Unauthenticated);
     }
-    assert_eq!(super::gateway::get(members.ports[0], "/kv/z").await.unwrap().0, 403);
+    assert_eq!(super::gateway::get(members.ports[0], "/kv/z").await.unwrap().0, 401);
+    let listed = members.synod("members list");
+    assert!(listed.err.contains("over TLS only"), "{listed:?}");
+    let log = std::fs::read_to_string(members.dir.path().join("m0.log")).unwrap();
+    assert!(log.contains("clients and peers have the same authority"), "{log}");
 
     // synod's own commands work at the peer port, and only with a certificate.
     let mut command = synod(members.dir.path());
