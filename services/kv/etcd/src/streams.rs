@@ -59,7 +59,8 @@ impl<M: Message> Responses<M> {
         if out.len() < CHUNK_BYTES { Ok(()) } else { self.flush(out).await }
     }
 
-    async fn send_framed(&self, chunk: Bytes) -> Result<(), Status> {
+    /// Sends the next bytes of a sequence of framed messages.
+    pub(crate) async fn send_framed(&self, chunk: Bytes) -> Result<(), Status> {
         self.0.send(chunk).await.map_err(|_| Status::new(Code::Canceled, "context canceled"))
     }
 }

@@ -61,6 +61,17 @@ impl<'a> KeyFields<'a> {
         field_bytes(self.content_bytes())
     }
 
+    /// Like [`put`](Self::put), except for the bytes of the value, which must follow.
+    pub(crate) fn put_up_to_value(&self, tag: u32, out: &mut Vec<u8>) {
+        let [(key_tag, key), (value_tag, value)] = self.bytes;
+        assert!(!key.is_empty() && !value.is_empty(), "the size counts no empty field");
+        put_field_start(tag, self.content_bytes(), out);
+        put_field_start(key_tag, key.len(), out);
+        out.extend_from_slice(key);
+        self.numbers.iter().for_each(|(tag, number)| put_number(*tag, *number, out));
+        put_field_start(value_tag, value.len(), out);
+    }
+
     /// Appends the message as a field of another one.
     pub(crate) fn put(&self, tag: u32, out: &mut Vec<u8>) {
         put_field_start(tag, self.content_bytes(), out);

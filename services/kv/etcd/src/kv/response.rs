@@ -1,5 +1,6 @@
 //! Encodes the result of a KV call. A large response is sent in chunks, as the client reads it.
 
+use bytes::Bytes;
 use synod_kv_core::mvcc::{Done, KeyValue, Output, Page};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
@@ -139,6 +140,15 @@ fn whole(header: &ResponseHeader, output: &Output, length: usize) -> Vec<u8> {
     out
 }
 
+/// A value in the store's own memory.
+struct SharedValue(KeyValue);
+
+impl AsRef<[u8]> for SharedValue {
+    fn as_ref(&self) -> &[u8] {
+        self.0.value()
+    }
+}
+
 async fn send_chunks(
     header: &ResponseHeader,
     output: &Output,
@@ -154,8 +164,15 @@ async fn send_chunks(
     for (start, tag, keys) in sections {
         out.extend_from_slice(&start);
         for key in keys {
-            KeyFields::of(key).put(tag, &mut out);
-            responses.flush_if_full(&mut out).await?;
+            if key.value().len() <= CHUNK_BYTES {
+                KeyFields::of(key).put(tag, &mut out);
+                responses.flush_if_full(&mut out).await?;
+            } else {
+                // A client that does not read would hold a copy of the value for each of its calls.
+                KeyFields::of(key).put_up_to_value(tag, &mut out);
+                responses.flush(&mut out).await?;
+                responses.send_framed(Bytes::from_owner(SharedValue(key.clone()))).await?;
+            }
         }
     }
     responses.flush(&mut out).await
