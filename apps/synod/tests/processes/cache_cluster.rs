@@ -126,6 +126,7 @@ async fn slots_follow_a_node_that_is_added_and_one_that_is_drained() {
     };
     writer.across(remove).await;
     site.doctor_finds_nothing().await;
+    assert!(!site.doctor().await.concat().contains("started empty"));
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@
 
 pub(crate) mod app;
 pub(crate) mod data;
+mod records;
 pub(crate) mod site;
 mod small_disk;
 
@@ -13,16 +14,23 @@ use std::time::Instant;
 
 use self::app::{App, Processes};
 use self::data::{Clients, Data, Losses, SINGLE};
+use self::records::Records;
 use self::site::{SILENCE, Site, ensure, eventually};
 use self::small_disk::SmallDisk;
 use crate::cluster::Cluster;
 
-#[tokio::test]
-async fn every_service_keeps_its_data_through_all_operations() {
+/// The services whose data [`Data`] or [`Records`] writes and checks.
+pub(crate) const SERVICES: [&str; 9] =
+    ["kv", "queue", "store", "fs", "tasks", "etcd", "auth", "cache", "jobs"];
+
+/// The part of the [conformance test](crate::conformance) that asks about operations.
+pub(crate) async fn run() {
     let mut scenario = Scenario::begin().await;
     scenario.verify("synod up").await;
     scenario.restart_each_node().await;
     scenario.verify("rolling restart").await;
+    scenario.restart_without_pauses().await;
+    scenario.verify("restarts without pauses").await;
     let added = scenario.add_node().await;
     scenario.verify("adding a node").await;
     scenario.drain_and_remove(added).await;
@@ -47,6 +55,7 @@ async fn every_service_keeps_its_data_through_all_operations() {
 struct Scenario {
     site: Site,
     data: Data,
+    records: Records,
     app: App,
     /// The app's processes after the previous step, except those that this step may end.
     protected: Processes,
@@ -59,19 +68,21 @@ impl Scenario {
         let began = Instant::now();
         let mut site = Site::up();
         let data = Data::create(&site).await;
+        let records = Records::create(&site).await;
         let hello = site.attempt("tasks run --name hello --wait --timeout-ms 60000 -- echo hello");
         assert_eq!(hello.await.out, "hello\n");
         assert_eq!(site.down().code, Some(0));
         site.cluster.run_all();
         site.cluster.ready().await;
         let app = App::start(&site).await;
-        Self { site, data, app, protected: Processes::new(), began }
+        Self { site, data, records, app, protected: Processes::new(), began }
     }
 
     /// Checks the data, the app and `doctor`, and writes more data for the next step.
     async fn verify(&mut self, step: &str) {
         let clients = Clients::connect(&self.site).await;
         self.data.check(&clients).await;
+        self.records.verify(&self.site, step).await;
         let processes = self.app.running(&self.site).await;
         let is_kept = self.protected.keys().all(|pid| processes.contains_key(pid));
         assert!(is_kept, "{step} ended a task: {:?} became {processes:?}", self.protected);
@@ -140,6 +151,15 @@ impl Scenario {
         self.site.synod(&format!("members add {}", self.site.address(node))).await;
         self.exchange_members(None, Some(node));
         node
+    }
+
+    /// Stops each node as soon as the previous one is ready, as an orchestrator does.
+    async fn restart_without_pauses(&mut self) {
+        for node in 1..=3 {
+            self.site.stop(node).await;
+            self.site.cluster.run(node);
+            self.site.cluster.ready().await;
+        }
     }
 
     /// Writes until `node` has the only copy of a row and of a chunk. Returns all such data.

@@ -43,7 +43,12 @@ impl Secure {
     /// Starts nodes that require TLS; commands are root.
     pub(crate) async fn start(nodes: usize, services: &str) -> Self {
         let cache = if services.contains("cache") { crate::cache_cluster::FREE_PORTS } else { "" };
-        let mut secure = Self::make(nodes, &format!("services = [{services}]\n{cache}\n{TLS}"));
+        Self::start_with(nodes, &format!("services = [{services}]\n{cache}")).await
+    }
+
+    /// Like `start`, with the settings `knobs` in each node's file.
+    pub(crate) async fn start_with(nodes: usize, knobs: &str) -> Self {
+        let mut secure = Self::make(nodes, &format!("{knobs}\n{TLS}"));
         secure.configure_clients();
         secure.0.run_all();
         secure.ready().await;
@@ -65,12 +70,12 @@ impl Secure {
     }
 
     /// A connector that trusts the cluster and presents no credentials.
-    fn anonymous(&self) -> Connector {
+    pub(crate) fn anonymous(&self) -> Connector {
         Connector::new(Tls::client(Files::trusting(self.0.path("certs/ca.pem"))).unwrap())
     }
 
     /// A connector that presents the certificate of this name.
-    fn user(&self, name: &str) -> Connector {
+    pub(crate) fn user(&self, name: &str) -> Connector {
         let own = ["pem", "key"].map(|ending| self.0.path(&format!("certs/{name}.{ending}")));
         let files = Files { own: Some(own.into()), ..Files::trusting(self.0.path("certs/ca.pem")) };
         Connector::new(Tls::client(files).unwrap())
@@ -91,7 +96,7 @@ impl Secure {
     pub(crate) fn with(&self, variables: &[(&str, &str)], words: &str, input: &str) -> Ran {
         let (own, program) = words.split_at(words.find(" -- ").unwrap_or(words.len()));
         let mut command = self.0.command(&own.split(' ').collect::<Vec<_>>());
-        if !words.starts_with("certs") {
+        if !words.starts_with("certs") && !words.starts_with("job ") {
             command.args(["--timeout-ms", "60000"]);
         }
         command
@@ -119,7 +124,12 @@ impl Secure {
     }
 
     /// Asks the first node `METHOD PATH`; the code and the whole answer.
-    async fn http(&self, connector: &Connector, request: &str, body: &str) -> (u16, String) {
+    pub(crate) async fn http(
+        &self,
+        connector: &Connector,
+        request: &str,
+        body: &str,
+    ) -> (u16, String) {
         let (address, length) = (&self.0.https[0], body.len());
         let credential =
             connector.credential().map(|it| format!("authorization: {}\r\n", it.to_header()));
@@ -135,7 +145,7 @@ impl Secure {
     }
 
     /// Changes rights as root, sooner than a command would.
-    async fn change(&self, root: &Connector, command: Value) {
+    pub(crate) async fn change(&self, root: &Connector, command: Value) {
         let (_, answer) = self.http(root, "POST /auth/change", &json!(command).to_string()).await;
         assert!(answer.ends_with("{\"Ok\":null}\n"), "{command}: {answer}");
     }

@@ -1,0 +1,100 @@
+//! Every service and every port gives the same guarantees.
+//!
+//! A service joins with an entry in [`endpoints`] for each of its protocols, a row in the
+//! [`reference`]'s table of permissions, and its data in the scenario of [`operations`].
+//!
+//! [`callers`] and [`limits`] ask each endpoint the same questions, and return their findings.
+//! [`omissions`] shows that they find a front end that leaves a rule out.
+
+mod callers;
+mod endpoints;
+mod exchange;
+mod limits;
+mod node;
+mod omissions;
+mod payloads;
+mod reference;
+
+use synod_cluster::config::{OwnPort, Profile};
+
+use self::callers::Ending;
+use self::endpoints::ENDPOINTS;
+use self::node::Node;
+use crate::operations;
+
+/// The violations that a question has found.
+type Findings = Vec<String>;
+
+/// The services of the program.
+pub(crate) fn profiles() -> impl Iterator<Item = Profile> {
+    synod_host::SERVICES.iter().map(|service| service.declaration().profile)
+}
+
+/// Settings that put the ports of all services on free numbers.
+pub(crate) fn free_ports() -> String {
+    let lines = profiles().flat_map(|Profile { name, ports, .. }| {
+        ports.iter().map(move |port| format!("{name}.{} = '127.0.0.1:0'\n", port.listen_key))
+    });
+    lines.collect()
+}
+
+/// The parts of the test that a service has not joined.
+fn gaps(Profile { name, ports, .. }: Profile) -> Findings {
+    let mut findings = Findings::new();
+    let own = Vec::from_iter(ENDPOINTS.iter().filter(|endpoint| endpoint.service == name));
+    if own.is_empty() {
+        findings.push(format!("{name} has no endpoint"));
+    }
+    for OwnPort { name: port, .. } in ports {
+        if !own.iter().any(|endpoint| endpoint.ports.contains(port)) {
+            findings.push(format!("the port {port} of {name} has no endpoint"));
+        }
+    }
+    if !operations::SERVICES.contains(&name) {
+        findings.push(format!("{name} has no data in the scenario of operations"));
+    }
+    findings
+}
+
+#[test]
+fn every_service_port_and_documented_permission_has_joined() {
+    let findings = Findings::from_iter(profiles().flat_map(gaps).chain(reference::untried()));
+    assert!(findings.is_empty(), "{findings:#?}");
+}
+
+#[test]
+fn a_service_or_port_that_has_not_joined_is_named() {
+    assert_eq!(gaps(Profile::new("mail")).len(), 2);
+    let cache = profiles().find(|profile| profile.name == "cache").unwrap();
+    assert_eq!(gaps(Profile { name: "kv", ..cache })[0], "the port cluster of kv has no endpoint");
+}
+
+#[tokio::test]
+async fn every_endpoint_treats_its_callers_alike() {
+    let node = Node::start().await;
+    let everywhere = node.targets(usize::MAX).await;
+    // The shared ports pass connections on to one server, so the costly questions go to only one.
+    let targets = node.targets(1).await;
+
+    let mut findings = callers::without_login(&everywhere).await;
+    for port in node.open_ports() {
+        if !everywhere.iter().any(|target| target.address.ends_with(&format!(":{port}"))) {
+            findings.push(format!("the node listens on port {port}, which has no endpoint"));
+        }
+    }
+    findings.extend(callers::narrow_user(&node, &targets).await);
+    for ending in [Ending::User, Ending::Permission, Ending::Token] {
+        findings.extend(callers::ended_access(&node, &targets, ending).await);
+    }
+    findings.extend(limits::oversized_requests(&node, &targets).await);
+    findings.extend(limits::unread_responses(&node, &targets).await);
+    omissions::are_found(&node).await;
+    findings.extend(limits::too_many_connections(&node, &targets).await);
+    assert!(findings.is_empty(), "{findings:#?}");
+    node.doctor_finds_no_problem().await;
+}
+
+#[tokio::test]
+async fn every_service_keeps_its_data_through_all_operations() {
+    operations::run().await;
+}

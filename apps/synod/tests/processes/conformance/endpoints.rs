@@ -1,0 +1,192 @@
+//! The protocols of every service, and the requests with which each answers the questions.
+
+use super::exchange::Wire;
+
+/// One protocol of one service. [`Wire`] describes the notation of its requests.
+pub(super) struct Endpoint {
+    pub(super) service: &'static str,
+    /// The service's name in permissions.
+    pub(super) row: &'static str,
+    pub(super) wire: Wire,
+    /// [`SHARED`], or names of the service's own ports.
+    pub(super) ports: &'static [&'static str],
+    /// The reference's words for a request, the prefix that it needs, and the request.
+    pub(super) requests: &'static [(&'static str, &'static str, &'static str)],
+    /// Requests that stay open and would reveal a later secret, and the text that confirms each.
+    pub(super) streams: &'static [(&'static str, &'static str)],
+    /// Requests that are too long or decode to too much, and the text that refuses each.
+    pub(super) oversized: &'static [(&'static str, &'static str)],
+    /// A request with a large response, if the service has one.
+    pub(super) large: Option<&'static str>,
+}
+
+/// The ports of every node, which serve each other's protocols.
+pub(super) const SHARED: &[&str] = &["client", "http", "peer"];
+
+/// The start of a successful HTTP response.
+pub(super) const OK: &str = "HTTP/1.1 20";
+const TOO_LONG: &str = "HTTP/1.1 413";
+const TOO_DENSE: &str = "too many elements";
+
+const fn endpoint(service: &'static str, wire: Wire) -> Endpoint {
+    Endpoint {
+        service,
+        row: service,
+        wire,
+        ports: SHARED,
+        requests: &[],
+        streams: &[],
+        oversized: &[],
+        large: None,
+    }
+}
+
+pub(super) const KV_OVER_HTTP: Endpoint = Endpoint {
+    requests: &[("get", "a/", "GET /kv/a/k"), ("put", "a/", "PUT /kv/a/k v")],
+    streams: &[("GET /kv?prefix=a/&watch", "watching")],
+    oversized: &[("PUT /kv/a/k <long>", TOO_LONG)],
+    large: Some("GET /kv/a/large"),
+    ..endpoint("kv", Wire::Http)
+};
+
+pub(super) static ENDPOINTS: &[Endpoint] = &[
+    Endpoint {
+        requests: &[("get", "a/", "get a/k"), ("put", "a/", "put a/k")],
+        streams: &[("watch a/", "Begun")],
+        oversized: &[
+            ("put <long>", "Goodbye"),
+            ("dense-write", TOO_DENSE),
+            ("dense-read", TOO_DENSE),
+        ],
+        large: Some("get a/large"),
+        ..endpoint("kv", Wire::Native)
+    },
+    KV_OVER_HTTP,
+    Endpoint {
+        row: "kv",
+        requests: &[("range", "a/", "get a/k"), ("put", "a/", "put a/k")],
+        streams: &[("watch a/k", "created: true, canceled: false"), ("snapshot", "blob")],
+        oversized: &[
+            ("put <long>", "larger than max"),
+            ("log-in <long>", "vs. 16384"),
+            ("dense", "too many operations"),
+        ],
+        large: Some("get a/large"),
+        ..endpoint("etcd", Wire::Grpc)
+    },
+    Endpoint {
+        row: "kv",
+        // The keys are `a/k` and `a/large`.
+        requests: &[
+            ("range", "a/", r#"POST /v3/kv/range {"key":"YS9r"}"#),
+            ("put", "a/", r#"POST /v3/kv/put {"key":"YS9r"}"#),
+        ],
+        streams: &[(r#"POST /v3/watch {"create_request":{"key":"YS9r"}}"#, r#""created":true}"#)],
+        oversized: &[
+            (r#"POST /v3/kv/put {"key":"<long>"}"#, "larger than max"),
+            (r#"POST /v3/kv/txn {"success":<dense>}"#, TOO_DENSE),
+            (r#"POST /v3/auth/authenticate {"name":<dense>}"#, "larger than max"),
+        ],
+        large: Some(r#"POST /v3/kv/range {"key":"YS9sYXJnZQ=="}"#),
+        ..endpoint("etcd", Wire::Http)
+    },
+    Endpoint {
+        requests: &[
+            ("size", "", "POST /queue/size"),
+            ("take", "", r#"POST /queue/take {"silence_ms":600000,"wait_ms":0}"#),
+        ],
+        streams: &[(r#"POST /queue/take {"silence_ms":600000,"wait_ms":60000}"#, "")],
+        oversized: &[("POST /queue/push <long>", TOO_LONG)],
+        ..endpoint("queue", Wire::Http)
+    },
+    Endpoint {
+        requests: &[
+            ("scan", "default/b/", "GET /store/keys/default?prefix=b/"),
+            ("put", "default/b/", "PUT /store/keys/default/b/k v"),
+            ("change keyspaces", "", r#"POST /store/keyspaces {"name":"k","n":1}"#),
+        ],
+        oversized: &[("POST /store/v1/calls <long>", TOO_LONG)],
+        large: Some("GET /store/keys/default/a/large"),
+        ..endpoint("store", Wire::Http)
+    },
+    Endpoint {
+        requests: &[("list", "/a/", "list /a"), ("all changes", "/a/", "mkdir /a/d")],
+        streams: &[("poll list /a", "Ok(")],
+        oversized: &[("dense", "closed")],
+        ..endpoint("fs", Wire::Files)
+    },
+    Endpoint {
+        requests: &[
+            ("list", "/a/", "GET /webhdfs/v1/a?op=LISTSTATUS"),
+            ("all changes", "/a/", "PUT /webhdfs/v1/a/d?op=MKDIRS"),
+        ],
+        streams: &[("GET /webhdfs/v1/a/large?op=OPEN&data=true", OK)],
+        large: Some("GET /webhdfs/v1/a/large?op=OPEN&data=true&length=500000"),
+        ..endpoint("fs", Wire::Http)
+    },
+    Endpoint {
+        requests: &[
+            ("lists", "", "GET /tasks/overview"),
+            ("Mesos APIs", "", r#"POST /api/v1 {"type":"GET_HEALTH"}"#),
+        ],
+        streams: &[
+            (r#"POST /api/v1 {"type":"SUBSCRIBE"}"#, "SUBSCRIBED"),
+            (
+                r#"POST /api/v1/scheduler {"type":"SUBSCRIBE","subscribe":{"framework_info":{"user":"u","name":"f"}}}"#,
+                "SUBSCRIBED",
+            ),
+            ("POST /tasks/link", "HTTP/1.1 101"),
+        ],
+        oversized: &[("POST /api/v1 <long>", TOO_LONG), ("POST /api/v1 <dense>", TOO_DENSE)],
+        ..endpoint("tasks", Wire::Http)
+    },
+    Endpoint {
+        requests: &[
+            ("lists", "", "POST /jobs/list"),
+            ("cancel", "", r#"POST /jobs/cancel {"job":9}"#),
+            (
+                "resume another user's job",
+                "",
+                r#"POST /jobs/resume {"job":1,"run":0,"seal":<seal>}"#,
+            ),
+        ],
+        oversized: &[
+            ("POST /jobs/cancel <long>", TOO_LONG),
+            ("POST /jobs/submit <dense>", "HTTP/1.1 400"),
+        ],
+        ..endpoint("jobs", Wire::Http)
+    },
+    // The callers of this port are the agent's own tasks, and no users.
+    Endpoint {
+        ports: &["executors"],
+        oversized: &[("POST /api/v1/executor <long>", TOO_LONG)],
+        ..endpoint("tasks", Wire::Http)
+    },
+    Endpoint { ports: &["shuffle"], ..endpoint("jobs", Wire::Shuffle) },
+    Endpoint {
+        ports: &["cluster", "plain"],
+        requests: &[
+            ("reads", "a/", "GET a/k"),
+            ("writes", "a/", "SET a/k v"),
+            ("`CONFIG SET` and the like", "", "SCRIPT FLUSH"),
+        ],
+        streams: &[("poll GET a/k", "served")],
+        oversized: &[("*2000000", "invalid multibulk length"), ("*1\r\n$99999999", "-ERR")],
+        large: Some("GET a/large"),
+        ..endpoint("cache", Wire::Redis)
+    },
+    Endpoint {
+        requests: &[
+            ("list users and roles", "", "POST /auth/list"),
+            ("change them", "", r#"POST /auth/change {"grant":["other",[]]}"#),
+        ],
+        oversized: &[("POST /auth/change <long>", TOO_LONG)],
+        ..endpoint("auth", Wire::Http)
+    },
+    Endpoint {
+        requests: &[("`/metrics`", "", "GET /metrics"), ("`/machine`", "", "GET /machine")],
+        oversized: &[("POST /console/session <dense>", "HTTP/1.1 4")],
+        ..endpoint("cluster", Wire::Http)
+    },
+    Endpoint { requests: &[("back up", "", "GET /backup")], ..endpoint("*", Wire::Http) },
+];

@@ -1,0 +1,331 @@
+//! Sends a request in any protocol, and presents the response as text.
+
+use std::error::Error;
+use std::fmt::{self, Debug};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use synod_fs_client::wire::{self as fs, Declined};
+use synod_fs_namespace::{Answer, Error as FsError, Response};
+use synod_kv_core::wire::{FromServer, Hello, PROTOCOL};
+use synod_kv_etcd::client::Client;
+use synod_kv_etcd::messages::{
+    AuthenticateRequest, PutRequest, RangeRequest, RequestOp, Rpc, SnapshotRequest, TxnRequest,
+    WatchAction, WatchCreateRequest, WatchRequest,
+};
+use synod_tls::{Connector, Credential};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::endpoints::{Endpoint, OK};
+use super::node::SECRET;
+use super::payloads::{self, ELEMENTS, split};
+
+/// Shorter than the idle timeout of an agent's link, which would pass for a revocation.
+const TIMEOUT: Duration = Duration::from_secs(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The ways in which the protocols refuse a caller.
+const DENIALS: [&str; 6] = [
+    "permission denied",
+    "user name is empty",
+    "invalid auth token",
+    "NOAUTH",
+    "WRONGPASS",
+    "HTTP/1.1 401",
+];
+
+/// A protocol. In `Files` and `Redis`, `poll REQUEST` repeats a request on one connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Wire {
+    /// `METHOD PATH BODY`.
+    Http,
+    /// The key-value store's own protocol: `VERB KEY`.
+    Native,
+    /// etcd's gRPC: `VERB KEY`.
+    Grpc,
+    /// The file system's own protocol: `VERB PATH`.
+    Files,
+    /// An inline command.
+    Redis,
+    /// The transfer of map output, which has one request and is only for nodes.
+    Shuffle,
+}
+
+impl Wire {
+    /// The texts that show that a request was served.
+    pub(super) fn successes(self) -> &'static [&'static str] {
+        match self {
+            Self::Http => &[OK],
+            Self::Native => &["outcome: Read", "outcome: Written"],
+            Self::Grpc => &["Response {"],
+            Self::Files => &["Ok("],
+            Self::Redis | Self::Shuffle => &["served"],
+        }
+    }
+}
+
+/// An endpoint at one address.
+#[derive(Clone)]
+pub(super) struct Target {
+    pub(super) endpoint: &'static Endpoint,
+    pub(super) port: &'static str,
+    pub(super) address: String,
+    pub(super) connector: Connector,
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} over {:?} at the port {}",
+            self.endpoint.service, self.endpoint.wire, self.port
+        )
+    }
+}
+
+impl Target {
+    /// Sends a request `count` times on a new connection.
+    pub(super) fn send(&self, token: Option<&str>, request: &str, count: usize) -> Exchange {
+        let (output, received) = mpsc::channel(1);
+        let call = Call {
+            target: self.clone(),
+            token: token.map(Into::into),
+            request: payloads::expand(request),
+            count,
+            output,
+        };
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            if let Err(error) = call.run().await {
+                call.emit(format!("closed: {error}")).await;
+            }
+        });
+        Exchange { received, text: String::new(), _task: task }
+    }
+
+    /// Sends a request, and reads until it is served or refused.
+    pub(super) async fn ask(&self, token: Option<&str>, request: &str) -> (Outcome, Exchange) {
+        let mut exchange = self.send(token, request, 1);
+        (exchange.read_until(self.endpoint.wire.successes()).await, exchange)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Outcome {
+    /// The awaited text has arrived.
+    Found,
+    Denied,
+    Closed,
+    StillOpen,
+}
+
+/// An open connection, which receives only while it is read. Dropping this closes it.
+pub(super) struct Exchange {
+    received: mpsc::Receiver<String>,
+    /// The end of the response so far.
+    pub(super) text: String,
+    _task: JoinSet<()>,
+}
+
+impl Exchange {
+    pub(super) async fn read_until(&mut self, awaited: &[&str]) -> Outcome {
+        let read = async {
+            loop {
+                let is_found = awaited.iter().any(|words| self.text.contains(words));
+                let is_denied = DENIALS.iter().any(|words| self.text.contains(words));
+                self.text.drain(..self.text.len().saturating_sub(400));
+                if is_found || is_denied {
+                    return if is_found { Outcome::Found } else { Outcome::Denied };
+                }
+                let Some(text) = self.received.recv().await else { return Outcome::Closed };
+                // Only ASCII is kept, so that the text can be cut anywhere.
+                self.text.extend(text.chars().filter(char::is_ascii));
+            }
+        };
+        timeout(TIMEOUT, read).await.unwrap_or(Outcome::StillOpen)
+    }
+
+    pub(super) fn is_closed(&mut self) -> bool {
+        while self.received.try_recv().is_ok() {}
+        self.received.is_closed()
+    }
+}
+
+type Ended = Result<(), Box<dyn Error + Send + Sync>>;
+
+struct Call {
+    target: Target,
+    token: Option<String>,
+    request: String,
+    count: usize,
+    output: mpsc::Sender<String>,
+}
+
+impl Call {
+    async fn emit(&self, text: String) {
+        self.output.send(text).await.ok();
+    }
+
+    async fn run(&self) -> Ended {
+        let token = self.token.as_deref();
+        match self.target.endpoint.wire {
+            Wire::Http => {
+                self.raw(b"", payloads::http(&self.request, token).as_bytes(), text).await
+            }
+            Wire::Native => {
+                let mut login = Vec::new();
+                if let Some(token) = token {
+                    Credential::Token(token.into()).write(&mut login);
+                }
+                Hello { protocol: PROTOCOL, cluster: None }.write(&mut login);
+                let show =
+                    |input: &mut BytesMut| Some(format!("{:?}", FromServer::read(input).unwrap()?));
+                self.raw(&login, &payloads::native(&self.request), show).await
+            }
+            Wire::Redis => {
+                let login = token.map(|token| format!("AUTH {token}\r\n")).unwrap_or_default();
+                let command = format!("{}\r\n", self.request.trim_start_matches("poll "));
+                // Replies to a login and to a write look alike, so they are told apart by position.
+                let mut is_login = token.is_some();
+                let show = move |input: &mut BytesMut| {
+                    let end = input.iter().position(|byte| *byte == b'\n')?;
+                    let line = text(&mut input.split_to(end + 1))?;
+                    let is_served = !std::mem::take(&mut is_login) && !line.starts_with('-');
+                    Some(if is_served { format!("served {line}") } else { line })
+                };
+                self.raw(login.as_bytes(), command.as_bytes(), show).await
+            }
+            // Partition 0 of the first map of job 0, after the length of the request.
+            Wire::Shuffle => {
+                self.raw(b"", &[6, 0, 0, 0, 0, 0, 0], |input| text(input).map(|_| "served".into()))
+                    .await
+            }
+            Wire::Grpc => self.grpc().await,
+            Wire::Files => self.files().await,
+        }
+    }
+
+    /// Writes and reads at once, because a server may refuse a request before its end.
+    async fn raw(
+        &self,
+        login: &[u8],
+        request: &[u8],
+        mut show: impl FnMut(&mut BytesMut) -> Option<String>,
+    ) -> Ended {
+        let stream = self.target.connector.connect(&self.target.address).await?;
+        let (mut reader, mut writer) = tokio::io::split(stream);
+        let write = async {
+            writer.write_all(&[login, &request.repeat(self.count)].concat()).await.ok();
+            while writer.flush().await.is_ok() && self.request.starts_with("poll ") {
+                sleep(POLL_INTERVAL).await;
+                writer.write_all(request).await.ok();
+            }
+            std::future::pending::<Ended>().await
+        };
+        let read = async {
+            let mut input = BytesMut::with_capacity(64 << 10);
+            while reader.read_buf(&mut input).await? > 0 {
+                while let Some(text) = show(&mut input) {
+                    self.emit(text).await;
+                }
+            }
+            Ended::Ok(())
+        };
+        tokio::select! {
+            ended = write => ended,
+            ended = read => ended,
+        }
+    }
+
+    async fn grpc(&self) -> Ended {
+        let client = Client::connect_with(&self.target.connector, &self.target.address).await?;
+        let client = client.with_metadata("token", self.token.as_deref().unwrap_or_default())?;
+        // Building a large request can outlast the node's wait for the first bytes of a connection.
+        client.call(&RangeRequest::default()).await.ok();
+        let (verb, name) = split(&self.request);
+        let key = name.to_owned().into();
+        match verb {
+            "get" => self.rpc(&client, RangeRequest { key, ..Default::default() }).await?,
+            "put" => self.rpc(&client, PutRequest { key, ..Default::default() }).await?,
+            "log-in" => {
+                self.rpc(
+                    &client,
+                    AuthenticateRequest { name: name.into(), password: String::new() },
+                )
+                .await?
+            }
+            "dense" => {
+                let success = vec![RequestOp::default(); ELEMENTS];
+                self.rpc(&client, TxnRequest { success, ..Default::default() }).await?;
+            }
+            "watch" => {
+                let create = WatchAction::Create(WatchCreateRequest { key, ..Default::default() });
+                self.rpc(&client, WatchRequest { request_union: Some(create) }).await?;
+            }
+            "snapshot" => {
+                self.rpc(&client, SnapshotRequest {}).await?;
+                // A complete snapshot reveals everything.
+                self.emit(SECRET.into()).await;
+            }
+            _ => unreachable!("{verb}"),
+        }
+        std::future::pending().await
+    }
+
+    async fn rpc<Q: Rpc<Response: Debug>>(&self, client: &Client, request: Q) -> Ended {
+        let mut receivers = Vec::new();
+        for _ in 0..self.count {
+            let (mut sender, receiver) = client.stream::<Q>().await?;
+            sender.send(&request)?;
+            sender.finish();
+            receivers.push(receiver);
+        }
+        for mut receiver in receivers {
+            while let Some(response) = receiver.next().await? {
+                self.emit(format!("{response:?}")).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn files(&self) -> Ended {
+        let mut stream = self.target.connector.connect(&self.target.address).await?;
+        let upgrade = payloads::http("GET /fs/connect", self.token.as_deref());
+        stream.write_all(upgrade.as_bytes()).await?;
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            head.push(stream.read_u8().await?.into());
+        }
+        if !head.starts_with("HTTP/1.1 101") {
+            return Err(head.into());
+        }
+
+        let mut connection = fs::Connection::new(stream);
+        connection.receive::<fs::Hello>().await?;
+        let request = payloads::files(self.request.trim_start_matches("poll "));
+        for _ in 0..self.count {
+            connection.send(&request).await?;
+        }
+        loop {
+            let reply = match request {
+                fs::Request::Query(_) => format!(
+                    "{:?}",
+                    connection.receive::<Result<Result<Answer, FsError>, Declined>>().await?
+                ),
+                _ => format!("{:?}", connection.receive::<Result<Response, Declined>>().await?),
+            };
+            self.emit(reply).await;
+            if self.request.starts_with("poll ") {
+                sleep(POLL_INTERVAL).await;
+                connection.send(&request).await?;
+            }
+        }
+    }
+}
+
+fn text(input: &mut BytesMut) -> Option<String> {
+    (!input.is_empty()).then(|| String::from_utf8_lossy(&input.split()).into_owned())
+}

@@ -1,0 +1,84 @@
+//! Encodes the requests of the endpoints.
+
+use bytes::Bytes;
+use synod_fs_client::wire::Request;
+use synod_fs_namespace::{self as fs, Access, Attribute, Change};
+use synod_kv_core::message::{Action, Command, Op, Query, SessionId, Span, Txn};
+use synod_kv_core::mvcc;
+use synod_kv_core::wire::{Filter, Watch, write_command, write_query, write_read, write_watch};
+
+/// Number of elements in a dense request. It is within every limit on length.
+pub(super) const ELEMENTS: usize = 450_000;
+
+/// Replaces `<long>` by 5 MiB of letters, `<dense>` by a JSON list of many small objects, and
+/// `<seal>` by the checksums of a job.
+pub(super) fn expand(request: &str) -> String {
+    if request.contains("<long>") {
+        request.replace("<long>", &"A".repeat(5 << 20))
+    } else if request.contains("<dense>") {
+        request.replace("<dense>", &format!("[{}{{}}]", r#"{"":0},"#.repeat(ELEMENTS)))
+    } else {
+        request.replace("<seal>", &format!(r#"{{"header":{0:?},"whole":{0:?}}}"#, [0; 32]))
+    }
+}
+
+/// The first word, and the rest.
+pub(super) fn split(request: &str) -> (&str, &str) {
+    request.split_once(' ').unwrap_or((request, ""))
+}
+
+pub(super) fn http(request: &str, token: Option<&str>) -> String {
+    let (method, rest) = split(request);
+    let (path, body) = split(rest);
+    let mut head = format!("{method} {path} HTTP/1.1\r\nhost: 127.0.0.1\r\n");
+    head.extend(token.map(|token| format!("authorization: Bearer {token}\r\n")));
+    let upgrade = match path {
+        "/tasks/link" => Some("synod-tasks/1"),
+        synod_fs_client::wire::ROUTE => Some(synod_fs_client::wire::PROTOCOL),
+        _ => None,
+    };
+    head.extend(upgrade.map(|name| format!("connection: upgrade\r\nupgrade: {name}\r\n")));
+    format!("{head}content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+}
+
+pub(super) fn files(request: &str) -> Request {
+    let (path, change) = match split(request) {
+        ("list", path) => {
+            return Request::Query(fs::Query::Entries(path.parse().unwrap(), String::new()));
+        }
+        ("mkdir", path) => (path, Change::MakeDirectory(Access::new("test", 0o755))),
+        ("dense", _) => ("/a", Change::Set(vec![Attribute::Copies(1); 2 * ELEMENTS])),
+        _ => unreachable!("{request}"),
+    };
+    // Request 1 of session 1. Permissions are checked before a repetition is recognised.
+    let id = synod_codec::decode(&[1, 1]).unwrap();
+    Request::Command(fs::Command::Change(id, path.parse().unwrap(), change))
+}
+
+pub(super) fn native(request: &str) -> Vec<u8> {
+    let (verb, key) = split(request);
+    let key = Bytes::from(key.to_owned());
+    // The session does not exist, so a permitted write reaches the store and changes nothing.
+    let write = |op| Command::Write { session: SessionId(0), number: 1, answered_below: 0, op };
+    let mut out = Vec::new();
+    match verb {
+        "get" => write_query(1, &Query::Get { key }, &mut out),
+        "put" => write_command(1, &write(Op::Put { key, value: "v".into() }), &mut out),
+        "watch" => {
+            let keys = Span::prefix(key);
+            let watch = Watch { keys, from: None, seen: 0, filter: Filter::default(), prev: false };
+            write_watch(1, &watch, &mut out);
+        }
+        "dense-write" => {
+            let success = vec![Action::Delete { keys: Span::One(key), prev: false }; ELEMENTS];
+            write_command(1, &write(Op::Txn(Txn { success, ..Txn::default() })), &mut out);
+        }
+        "dense-read" => {
+            let delete = mvcc::Op::Delete(mvcc::Delete { keys: Span::One(key), prev: false });
+            let txn = mvcc::Txn { success: vec![delete; ELEMENTS], ..mvcc::Txn::default() };
+            write_read(1, &mvcc::Read::Txn(txn), None, &mut out);
+        }
+        _ => unreachable!("{verb}"),
+    }
+    out
+}
