@@ -123,6 +123,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'synod_memory_state_bytes{job="synod",instance="a"}', values: 70x10 90x10}
+      - {series: 'synod_memory_quota_bytes{job="synod",instance="a"}', values: 100x21}
+    alert_rule_test:
+      - {alertname: SynodMemoryQuotaLow, eval_time: 10m, exp_alerts: []}
+      - alertname: SynodMemoryQuotaLow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: synod, instance: a}
+            exp_annotations:
+              summary: a uses more than 80 % of its memory quota.
+              description: Delete data, or add memory. At its quota, the node refuses new data.
+
+  - interval: 1m
+    input_series:
       - {series: 'synod_log_sync_seconds_sum{job="synod",instance="a"}', values: 0+1x20}
       - {series: 'synod_log_sync_seconds_count{job="synod",instance="a"}', values: 0+100x20}
     alert_rule_test: [{alertname: SynodDiskSlow, eval_time: 20m, exp_alerts: []}]

@@ -60,6 +60,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has less than 1 GiB of free disk space."
           description: Add space. At its reserve, the node refuses writes.
+      - alert: SynodMemoryQuotaLow
+        expr: synod_memory_state_bytes > 0.8 * synod_memory_quota_bytes
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 80 % of its memory quota."
+          description: Delete data, or add memory. At its quota, the node refuses new data.
       - alert: SynodDiskSlow
         expr: rate(synod_log_sync_seconds_sum[5m]) / rate(synod_log_sync_seconds_count[5m]) > 0.1
         for: 10m

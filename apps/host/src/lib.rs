@@ -15,7 +15,7 @@ mod table;
 use synod_cluster::config::Node;
 use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
-use synod_kv_server::Watched;
+use synod_kv_server::{ReplyTo, Watched};
 use synod_log::Part;
 use synod_runtime::{
     AnyNode, DiskReserve, Endpoints, Identity, NodeConfig, StartError, start_mixed,
@@ -65,7 +65,14 @@ pub fn start_from_file(
     services: (&[Service], Watched),
 ) -> Result<(AnyNode, Fronts), StartError> {
     let part = |identity: &Identity| file.part_as(identity);
-    start_services(Some(file), file.engine, node, &part, &file.log_settings(), services)
+    let (node, fronts) =
+        start_services(Some(file), file.engine, node, &part, &file.log_settings(), services)?;
+
+    // All groups share the quota, so any handle sets it.
+    if let Some(store) = node.group::<Watched, ReplyTo>(SERVICES[0].group) {
+        store.memory().set_limit_bytes(file.limits.memory_quota_bytes());
+    }
+    Ok((node, fronts))
 }
 
 fn start_services(

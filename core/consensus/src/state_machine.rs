@@ -37,6 +37,20 @@ pub trait StateMachine: Sized {
         false
     }
 
+    /// An estimate of the memory that the state takes, for the node's quota. It is read after each
+    /// batch of commands, so keep a counter. A state that returns 0 is outside the quota.
+    fn memory_bytes(&self) -> usize {
+        0
+    }
+
+    /// An estimate of what `command` would add to [`memory_bytes`](Self::memory_bytes). A server
+    /// asks before it proposes. Return 0 for the commands that must work beyond the quota:
+    /// deletions, renewals, and repetitions of a command that has taken effect.
+    fn growth_bytes(&self, command: &[u8]) -> usize {
+        let _ = command;
+        0
+    }
+
     /// Called when there is nothing more to apply for now. A state machine that publishes its state
     /// to others does so here. The call must not change the state itself.
     fn settle(&mut self) {}

@@ -34,6 +34,7 @@ use crate::inbox::{Arrivals, Inbox, Stop};
 use crate::known_peers::KnownPeers;
 use crate::links::Dial;
 use crate::marks::{Mark, Marks};
+use crate::memory::NodeMemory;
 use crate::metrics::Metrics;
 use crate::old_log::{Counted, OldLog};
 use crate::outlets::{GroupState, Shared};
@@ -212,6 +213,7 @@ impl NodeParts {
                 unanswered: Arc::new(Budget::new(limits.max_unanswered_requests, count)),
             },
             signal: Arc::new(RequestSignal::new(limits, count, self.wake.clone())),
+            memory: NodeMemory::new(self.net.me),
             store: self.recovery.store.clone(),
             stopped: self.net.stopped.clone(),
             twins: self.net.twins.clone(),

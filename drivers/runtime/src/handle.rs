@@ -11,6 +11,7 @@ use synod_consensus::{Change, Outcome, Refusal, StateMachine, Status};
 use synod_engine::{Incarnation, NodeId};
 use tokio::sync::watch;
 
+use crate::memory::{MemoryQuota, MemoryReservation, QuotaExceeded};
 use crate::request_limits::RequestKind;
 use crate::request_queue::RequestQueue;
 use crate::transport::contacts::Contacts;
@@ -76,15 +77,17 @@ pub struct Handle<S: StateMachine, R> {
     request_queue: Arc<RequestQueue<S, R>>,
     twins: Arc<DuplicateDetector>,
     contacts: Arc<Contacts>,
+    memory: MemoryQuota,
 }
 
 impl<S: StateMachine, R> Clone for Handle<S, R> {
     fn clone(&self) -> Self {
-        let Self { request_queue, twins, contacts } = self;
+        let Self { request_queue, twins, contacts, memory } = self;
         Self {
             request_queue: request_queue.clone(),
             twins: twins.clone(),
             contacts: contacts.clone(),
+            memory: memory.clone(),
         }
     }
 }
@@ -94,8 +97,15 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
         request_queue: Arc<RequestQueue<S, R>>,
         twins: Arc<DuplicateDetector>,
         contacts: Arc<Contacts>,
+        memory: MemoryQuota,
     ) -> Self {
-        Self { request_queue, twins, contacts }
+        Self { request_queue, twins, contacts, memory }
+    }
+
+    /// The group's account in the node's memory quota. Proposing does not check it.
+    #[must_use]
+    pub fn memory(&self) -> &MemoryQuota {
+        &self.memory
     }
 
     /// Proposes `command` without waiting. The outcome goes to `reply`. The command is refused
@@ -186,6 +196,24 @@ where
             Ok(Answer::Written(outcome)) => outcome,
             Ok(Answer::Read(_) | Answer::Operated(_)) | Err(_) => Outcome::Unknown,
         }
+    }
+
+    /// Reserves memory for `command`, before it is proposed. `estimate_bytes` is what it may add to
+    /// any state. Only if that does not fit, [`StateMachine::growth_bytes`] decides.
+    ///
+    /// # Errors
+    /// [`QuotaExceeded`].
+    pub async fn admit(
+        &self,
+        command: &Bytes,
+        estimate_bytes: usize,
+    ) -> Result<MemoryReservation, QuotaExceeded> {
+        if let Ok(reservation) = self.memory.reserve(estimate_bytes) {
+            return Ok(reservation);
+        }
+        let command = command.clone();
+        let growth_bytes = self.look(move |state| state.growth_bytes(&command)).await;
+        self.memory.reserve(growth_bytes.unwrap_or(estimate_bytes))
     }
 
     /// Asks `query` and waits for the answer. Never unknown: a read that was not answered changed

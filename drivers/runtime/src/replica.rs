@@ -21,7 +21,7 @@ use crate::hosted::{HostedDuties, HostedState};
 use crate::inbox::{Control, Inbox};
 use crate::snapshots::GroupSnapshots;
 use crate::work::Work;
-use crate::{Answer, Reply};
+use crate::{Answer, MemoryQuota, Reply};
 
 /// Answers are delivered in runs of at most this many.
 const RUN: usize = 512;
@@ -36,6 +36,7 @@ pub(crate) struct Replica<S: StateMachine, R, D: Duties<S>> {
     /// The highest epoch among the applied entries.
     pub(crate) epoch: Epoch,
     pub(crate) inbox: Arc<Inbox>,
+    pub(crate) memory: MemoryQuota,
     pub(crate) answers: Vec<(R, Answer<S>)>,
     pub(crate) snapshots: GroupSnapshots,
     pub(crate) schedule: DutySchedule,
@@ -134,6 +135,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
                     }
                 });
                 done.unwrap_or_else(|violation| panic!("{violation}"));
+                self.memory.report(self.machine.state().memory_bytes());
             }
             Work::Log(Read { index, reads }, _) => {
                 // A read never waits here: the commits up to its index precede it in the queue.
@@ -155,6 +157,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
 
                 self.epoch = self.epoch.max(snapshot.epoch);
                 self.snapshots.installed(snapshot);
+                self.memory.report(self.machine.state().memory_bytes());
             }
             Work::Log(Lead(epoch), _) => self.machine.lead(epoch),
             Work::Snapshot(id) => {

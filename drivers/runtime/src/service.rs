@@ -15,6 +15,7 @@ use crate::duties::Waker;
 use crate::duties_port::Port;
 use crate::groups::GroupSlot;
 use crate::hosted::{HostedDuties, HostedState};
+use crate::memory::{MemoryQuota, NodeMemory};
 use crate::replica::{DutySchedule, Replica};
 use crate::request_queue::{Published, RequestQueue, RequestSignal};
 use crate::snapshots::GroupSnapshots;
@@ -28,6 +29,7 @@ use crate::{Handle, NodeStatus, Reply};
 pub(crate) struct NodeResources {
     pub(crate) common: Common,
     pub(crate) signal: Arc<RequestSignal>,
+    pub(crate) memory: Arc<NodeMemory>,
     pub(crate) store: Store,
     pub(crate) stopped: Arc<AtomicBool>,
     pub(crate) twins: Arc<DuplicateDetector>,
@@ -79,11 +81,14 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
     ) -> Opened {
         let status = status.expect("a state machine has a log");
         let inbox = &resources.common.inbox;
+        let memory = MemoryQuota::new(resources.memory.clone());
+        memory.report(self.state.memory_bytes());
         let replica = Replica::<S, R, D> {
             slot,
             machine: synod_replica::Replica::new(self.state, Index::ZERO),
             epoch: Epoch(0),
             inbox: inbox.clone(),
+            memory: memory.clone(),
             answers: Vec::new(),
             snapshots: GroupSnapshots::new(slot, resources),
             schedule: DutySchedule::new(),
@@ -101,6 +106,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Service for Empty<S, R, D>
                 request_queue,
                 resources.twins.clone(),
                 resources.contacts.clone(),
+                memory,
             )),
         }
     }

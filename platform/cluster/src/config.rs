@@ -29,6 +29,7 @@ use crate::error::{Error, Kind, Result};
 mod hosted;
 mod hosts;
 mod limits;
+mod memory;
 pub(crate) mod own_ports;
 mod profile;
 mod services;
@@ -238,7 +239,8 @@ impl Node {
     /// The settings of the log.
     #[must_use]
     pub fn log_settings(&self) -> LogSettings {
-        LogSettings { max_command_bytes: Some(MAX_COMMAND_BYTES), ..self.log.clone() }
+        let fitted = memory::fit_log(self.log.clone(), synod_io::capacity::own_memory_bytes());
+        LogSettings { max_command_bytes: Some(MAX_COMMAND_BYTES), ..fitted }
     }
 
     /// Checks the log settings. The error names the invalid one.

@@ -11,6 +11,7 @@
 //! | 400, 413 | the request is invalid or too long; nothing was changed | no |
 //! | 503 | there is no leader, or a queue is full; nothing was changed | yes |
 //! | 504 | the request may or may not have taken effect | if the service deduplicates requests |
+//! | 507 | the memory quota is used up; nothing was changed | after deleting data |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +32,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::forward::{FORWARDED, forward};
+use crate::memory::refuse_over_quota;
 use crate::pages::json;
 use crate::request::{RequestContext, refuse};
 
@@ -93,6 +95,8 @@ where
         let calls = self.clone();
         post(async move |request: JsonRequest| {
             let command = encoded(&command(request.parse()?));
+            let admitted = calls.handle.admit(&command, 2 * command.len()).await;
+            let _memory = admitted.map_err(refuse_over_quota)?;
             let response =
                 request.execute(&calls.handle, || calls.handle.write(command.clone())).await?;
             Ok::<_, Response>(json(&response))

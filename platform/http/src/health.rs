@@ -121,11 +121,13 @@ impl HttpServer {
                     "ask again; if this persists, look at the node's load and its log",
                 )),
             }
+            hosted.add_memory_gauge(&mut report.health);
             (name.to_owned(), report)
         };
         let reports = join_all(self.present().map(ask).collect::<Vec<_>>()).await;
         let mut own = ServiceHealth::default();
         own.health.problems = self.cluster_problems();
+        own.health.problems.extend(self.memory_problems());
         own.health.problems.extend(self.disk_problem());
         reports.into_iter().chain([(CLUSTER.to_owned(), own)]).chain(self.backup_health()).collect()
     }

@@ -36,6 +36,7 @@ use crate::admission::{ConnectionAuth, admit};
 use crate::download::Downloads;
 use crate::health::Environment;
 use crate::health_metrics::HealthMetrics;
+use crate::memory::MemoryMetrics;
 use crate::readiness::{Hosted, PROBE_TIMEOUT};
 use crate::request::{RequestContext, apply_timeout, limit_requests};
 use crate::security::{Origin, Security};
@@ -163,6 +164,7 @@ impl HttpServer {
         let disk_size = Gauge::default();
         let help = "Size of the file system that holds the node's directory";
         registry.register("synod_disk_size_bytes", help, disk_size.clone());
+        registry.register_collector(Box::new(MemoryMetrics(first.service.memory())));
         let health_metrics = HealthMetrics::default();
         registry.register_collector(Box::new(health_metrics.clone()));
         let common = Common {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::Router;
 use serde_json::{Map, Value};
 use synod_engine::NodeId;
-use synod_runtime::NodeStatus;
+use synod_runtime::{MemoryQuota, NodeStatus};
 
 use crate::readiness::ReadinessProbe;
 use crate::{Gate, Needs};
@@ -34,6 +34,11 @@ pub trait Service: Send + Sync + 'static {
 
     /// The reason why clients are currently refused, if any.
     fn is_full(&self) -> Option<String> {
+        None
+    }
+
+    /// The account of the service's group in the node's memory quota.
+    fn memory(&self) -> Option<MemoryQuota> {
         None
     }
 

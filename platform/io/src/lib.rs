@@ -6,6 +6,7 @@
 //! | [`mod@file`] | replace a file atomically; make directory changes durable |
 //! | [`journal`] | keep records in a small append-only file |
 //! | [`driver`] | run one engine and its timers in a program's own event loop |
+//! | [`capacity`] | find the processors and memory that a process may use |
 //! | [`clock`] | read the wall clock; parse and format dates |
 //! | [`random`] | random ids and bytes from the operating system |
 //! | [`sync`] | take locks without regard to poisoning |
@@ -16,6 +17,7 @@
 //! The async types of [`process`] need the feature `tokio`. This crate depends only on synod's
 //! `core/`, so drivers and clients can use it. Engines cannot: a driver gives them time and randomness.
 
+pub mod capacity;
 pub mod clock;
 pub mod driver;
 pub mod duration;

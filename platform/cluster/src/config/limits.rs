@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_engines::settings::apply_settings;
+use synod_io::capacity::own_memory_bytes;
 use synod_kv_core::limits::MAX_COMMAND_BYTES;
 use synod_runtime::PeerVersion;
 
@@ -12,6 +13,7 @@ use synod_runtime::PeerVersion;
 #[serde(deny_unknown_fields, default)]
 pub struct LimitSettings {
     peer_version: Option<u16>,
+    memory_quota_bytes: Option<usize>,
     disk_reserve_bytes: Option<u64>,
     disk_watch_ms: Option<u64>,
     stall_handover_ms: Option<u64>,
@@ -47,6 +49,12 @@ impl LimitSettings {
             max_unanswered_requests,
         );
         limits
+    }
+
+    /// The quota on the memory of all replicated state. The default depends on this process's limits.
+    #[must_use]
+    pub fn memory_quota_bytes(&self) -> usize {
+        self.memory_quota_bytes.unwrap_or_else(|| super::memory::quota_bytes(own_memory_bytes()))
     }
 
     /// The newest version of the protocol between nodes.
@@ -96,6 +104,10 @@ impl LimitSettings {
             ));
         }
         let faults = [
+            (
+                self.memory_quota_bytes.is_some_and(|bytes| bytes < 4 << 20),
+                "memory_quota_bytes must be at least 4 MiB (4194304)",
+            ),
             (self.disk_watch_ms == Some(0), "disk_watch_ms must be above 0"),
             (
                 self.stall_handover_ms.is_some_and(|time| !(100..=86_400_000).contains(&time)),

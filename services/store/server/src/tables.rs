@@ -112,8 +112,10 @@ impl Tables {
 }
 
 fn open_database(dir: &Path) -> Result<(Keyspace, Database), Fault> {
+    let cache_bytes = CACHE_BYTES.min(synod_io::capacity::own_memory_bytes() as u64 / 64);
+
     // With two workers, the first spins, passing a compaction on, while the second is busy.
-    let builder = Database::builder(dir).cache_size(CACHE_BYTES).worker_threads(1);
+    let builder = Database::builder(dir).cache_size(cache_bytes).worker_threads(1);
     let database = builder.max_journaling_size(JOURNAL_BYTES).open().map_err(fault)?;
     let options = KeyspaceCreateOptions::default().manual_journal_persist(true);
     let rows = database.keyspace("rows", || options.max_memtable_size(MEMTABLE_BYTES));

@@ -71,7 +71,9 @@ impl Settings {
 
     /// Checks the table, and fills in the defaults. An error names the invalid key.
     pub(crate) fn checked(file: &CacheSettings) -> Result<Self, String> {
-        let max_memory_bytes = file.max_memory_bytes.unwrap_or(1 << 30);
+        // The cache shares the node's memory with the other services.
+        let default_bytes = (synod_io::capacity::own_memory_bytes() as u64 / 8).min(1 << 30);
+        let max_memory_bytes = file.max_memory_bytes.unwrap_or(default_bytes);
         if (1..MIN_MEMORY_BYTES).contains(&max_memory_bytes) {
             return Err(format!(
                 "[cache] max_memory_bytes must be 0 (no limit) or at least {MIN_MEMORY_BYTES}"

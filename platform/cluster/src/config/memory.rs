@@ -1,0 +1,51 @@
+//! The defaults that depend on the memory that a node may use.
+
+use synod_engines::settings::LogSettings;
+use synod_log::Bounds;
+
+/// The smallest memory for which defaults are derived. Below it, the longest command would not fit.
+const MIN_MEMORY_BYTES: usize = 128 << 20;
+
+/// The default quota. A follower holds its state twice while it installs a snapshot, and the other
+/// half of the memory is for logs, caches and connections.
+pub(super) fn quota_bytes(memory_bytes: usize) -> usize {
+    memory_bytes / 4
+}
+
+/// Lowers the limits that `settings` leaves unset, if their defaults are too large for the memory.
+pub(super) fn fit_log(mut settings: LogSettings, memory_bytes: usize) -> LogSettings {
+    let usual = Bounds::default();
+    let fit = |setting: &mut Option<usize>, usual_bytes: usize, divisor: usize| {
+        let bytes = memory_bytes.max(MIN_MEMORY_BYTES) / divisor;
+        if bytes < usual_bytes {
+            setting.get_or_insert(bytes);
+        }
+    };
+    fit(&mut settings.max_cached_log_bytes, usual.max_cached_log_bytes, 128);
+    fit(&mut settings.max_uncommitted_bytes, usual.max_uncommitted_bytes, 32);
+
+    // A node that starts holds the logs of all groups in memory, beside their states.
+    fit(&mut settings.keep_log_bytes, usual.keep_log_bytes, 64);
+
+    // One of these must exceed the other, so a file that sets either keeps both as they were.
+    if settings.snapshot_every_bytes.is_none() && settings.max_log_bytes.is_none() {
+        fit(&mut settings.snapshot_every_bytes, usual.snapshot_every_bytes, 32);
+        fit(&mut settings.max_log_bytes, usual.max_log_bytes, 8);
+    }
+    settings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unset_limits_of_a_small_node_are_lowered() {
+        assert!(fit_log(LogSettings::default(), 8 << 30).is_default());
+        assert_eq!(fit_log(LogSettings::default(), 512 << 20).max_log_bytes, Some(64 << 20));
+
+        let set = LogSettings { snapshot_every_bytes: Some(100 << 20), ..LogSettings::default() };
+        let fitted = fit_log(set, 512 << 20);
+        assert_eq!((fitted.snapshot_every_bytes, fitted.max_log_bytes), (Some(100 << 20), None));
+    }
+}
