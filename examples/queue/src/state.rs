@@ -16,11 +16,15 @@ pub const MAX_TASKS: usize = 1_000_000;
 /// Maximum number of clients whose last request is remembered. Beyond it, the longest-idle client
 /// is evicted, and a request that it repeats is applied again.
 pub const MAX_CLIENTS: usize = 10_000;
+/// The memory of a task beside its description, in bytes.
+const TASK_BYTES: usize = 128;
 
 /// The queue. Its maps are persistent, so a clone takes constant time.
 #[derive(Clone, Default)]
 pub struct Queue {
     counters: Counters,
+    /// The memory of the waiting and assigned tasks.
+    tasks_bytes: usize,
     waiting: OrdMap<u64, Arc<str>>,
     /// The assigned tasks, by attempt.
     taken: OrdMap<u64, Offer>,
@@ -43,6 +47,21 @@ struct Last {
     number: u64,
     response: Response,
     index: Index,
+}
+
+impl Last {
+    /// Drops the description from an offer, which would keep it in memory after the task is done.
+    fn without_work(mut self) -> Self {
+        if let Response::Offered(offer) = &mut self.response {
+            offer.work = Arc::default();
+        }
+        self
+    }
+}
+
+/// The memory of a task. Its description counts twice, because a snapshot is built in memory.
+fn task_bytes(work: &str) -> usize {
+    TASK_BYTES + 2 * work.len()
 }
 
 impl Queue {
@@ -100,7 +119,7 @@ impl Queue {
         match self.clients.get(&client) {
             Some(last) if number < last.number => return Response::Late,
             Some(last) if number == last.number && self.is_true(&last.response) => {
-                return last.response.clone();
+                return self.with_work(last).response;
             }
             Some(last) => {
                 self.by_age.remove(&(last.index, client));
@@ -112,8 +131,20 @@ impl Queue {
         }
         let response = act(self);
         self.by_age.insert((index, client));
-        self.clients.insert(client, Last { number, response: response.clone(), index });
+        self.clients
+            .insert(client, Last { number, response: response.clone(), index }.without_work());
         response
+    }
+
+    /// Undoes [`Last::without_work`], if the attempt still runs.
+    fn with_work(&self, last: &Last) -> Last {
+        let mut last = last.clone();
+        if let Response::Offered(offer) = &mut last.response
+            && let Some(running) = self.taken.get(&offer.attempt)
+        {
+            offer.work = running.work.clone();
+        }
+        last
     }
 
     fn is_true(&self, response: &Response) -> bool {
@@ -129,6 +160,7 @@ impl Queue {
             return Response::Full;
         }
         self.counters.tasks += 1;
+        self.tasks_bytes += task_bytes(&work);
         self.waiting.insert(self.counters.tasks, work);
         Response::Pushed(self.counters.tasks)
     }
@@ -167,7 +199,10 @@ impl StateMachine for Queue {
             }
             Ok(Command::Done(Done { client, number, attempt })) => {
                 self.once(index, client, number, |queue| match queue.taken.remove(&attempt) {
-                    Some(_) => Response::Done,
+                    Some(offer) => {
+                        queue.tasks_bytes -= task_bytes(&offer.work);
+                        Response::Done
+                    }
                     None => Response::Over,
                 })
             }
@@ -191,6 +226,18 @@ impl StateMachine for Queue {
         }
     }
 
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.tasks_bytes
+    }
+
+    fn growth_bytes(&self, command: &[u8]) -> usize {
+        let Ok(Command::Push(push)) = synod_codec::decode(command) else { return 0 };
+        match push.client.and_then(|client| self.clients.get(&client)) {
+            Some(last) if last.number == push.number && self.is_true(&last.response) => 0,
+            Some(_) | None => task_bytes(&push.work),
+        }
+    }
+
     fn freeze(&self) -> Self {
         self.clone()
     }
@@ -198,8 +245,12 @@ impl StateMachine for Queue {
     fn chunks(frozen: &Self) -> impl Iterator<Item = Bytes> {
         const CHUNK: usize = 256 << 10;
         let waiting: Vec<_> = frozen.waiting.iter().collect();
-        let (taken, clients) = (Vec::from_iter(&frozen.taken), Vec::from_iter(&frozen.clients));
-        let mut bytes = Vec::new();
+        let taken = Vec::from_iter(&frozen.taken);
+        let clients =
+            Vec::from_iter(frozen.clients.iter().map(|(id, last)| (id, frozen.with_work(last))));
+
+        // A buffer that grows by doubling would take up to three times its size.
+        let mut bytes = Vec::with_capacity(frozen.tasks_bytes / 2 + TASK_BYTES * clients.len());
         synod_codec::encode(&(frozen.counters, waiting, taken, clients), &mut bytes);
         let bytes = Bytes::from(bytes);
         let starts = (0..bytes.len()).step_by(CHUNK);
@@ -208,11 +259,15 @@ impl StateMachine for Queue {
 
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
         type Lists = (Counters, Vec<(u64, Arc<str>)>, Vec<(u64, Offer)>, Vec<(u64, Last)>);
-        let bytes: Vec<u8> = chunks.flatten().collect();
+        let bytes: Vec<u8> = Vec::from_iter(chunks).concat();
         let (counters, waiting, taken, clients): Lists =
             synod_codec::decode(&bytes).map_err(|error| RestoreError(error.to_string()))?;
+        let works = waiting.iter().map(|(_, work)| work);
+        let works = works.chain(taken.iter().map(|(_, offer)| &offer.work));
+        let tasks_bytes = works.map(|work| task_bytes(work)).sum();
         let (waiting, taken) = (waiting.into_iter().collect(), taken.into_iter().collect());
         let by_age = clients.iter().map(|(client, last)| (last.index, *client)).collect();
-        Ok(Self { counters, waiting, taken, by_age, clients: clients.into_iter().collect() })
+        let clients = clients.into_iter().map(|(id, last)| (id, last.without_work())).collect();
+        Ok(Self { counters, tasks_bytes, waiting, taken, by_age, clients })
     }
 }

@@ -5,6 +5,7 @@
 
 mod clients;
 mod interactive;
+mod memory;
 mod nameless;
 mod workload;
 

@@ -118,7 +118,7 @@ impl<R: Rules> Namespace<R> {
             Row::Server(id, server) => drop(self.servers.insert(id, server)),
             Row::Inode(id, inode) => {
                 let access = self.intern(Arc::unwrap_or_clone(inode.access));
-                self.inodes.insert(id, Inode { access, ..inode });
+                self.put_inode(id, Inode { access, ..inode });
             }
             Row::Entry(name, id) => self.insert_entry(name, id),
             Row::Slot(slot, handle) => drop(self.slots.insert(slot, handle)),
@@ -131,14 +131,14 @@ impl<R: Rules> Namespace<R> {
             Row::Draining(servers) => (self.is_upgraded, self.draining) = (true, servers),
             Row::Extended => self.is_extended = true,
             Row::Disk(row) => self.disks.insert(row),
-            Row::Details(id, details) => drop(self.details.insert(id, details)),
+            Row::Details(id, details) => self.put_details(id, details),
             Row::Cut(slot, length) => drop(self.cuts.insert(slot, length)),
             Row::Logged(handle, chunk) => self.logged.insert(handle, chunk),
             Row::Session(id, session) => drop(self.mounts.sessions.insert(id, session)),
             Row::Orphan(id, number) => drop(self.mounts.orphans.insert(id, number)),
             Row::Reservation(id, held) => drop(self.mounts.reservations.insert(id, held)),
             Row::Reserved(directory, id) => self.mounts.add_reserved(directory, id),
-            Row::Locks(file, locks) => drop(self.locks.insert(file, locks)),
+            Row::Locks(file, locks) => self.set_locks(file, locks),
         }
     }
 }

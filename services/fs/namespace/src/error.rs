@@ -29,7 +29,7 @@ pub enum Error {
     BadLayout,
     /// See [`Access`](crate::Access).
     BadAccess,
-    /// The name space, or one snapshot, would be too large.
+    /// The name space, or one snapshot, would exceed its limit or the memory quota.
     TooManyFiles,
     /// Too few chunk servers have room.
     Full,
@@ -65,8 +65,8 @@ impl fmt::Display for Error {
                 "a mode is at most 1777, an owner or group has at most 255 bytes, an ACL 4096"
             }
             Self::TooManyFiles => {
-                "too many files: the limit is 20 million with the trash, and 1 million files and \
-                 chunks in one snapshot"
+                "too many files for the node's memory quota, or more than 20 million, or more than 1 \
+                 million files and chunks in one snapshot; delete files and empty the trash"
             }
             Self::Full => "no space left on the chunk servers; empty the trash or add a node",
             Self::TooFewServers => "too few chunk servers are up to keep two copies",

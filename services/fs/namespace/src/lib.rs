@@ -39,6 +39,7 @@ mod locks;
 mod logged;
 mod maintenance;
 mod membership;
+mod memory;
 mod monitor;
 mod mounts;
 mod names;

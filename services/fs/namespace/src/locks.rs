@@ -94,10 +94,12 @@ impl<R: Rules> Namespace<R> {
         }
     }
 
-    fn set_locks(&mut self, file: InodeId, locks: Vec<Lock>) {
-        match locks.is_empty() {
+    pub(crate) fn set_locks(&mut self, file: InodeId, locks: Vec<Lock>) {
+        self.heap_bytes += size_of_val(&locks[..]);
+        let old = match locks.is_empty() {
             true => self.locks.remove(&file),
             false => self.locks.insert(file, locks),
         };
+        self.heap_bytes -= old.map_or(0, |old| size_of_val(&old[..]));
     }
 }

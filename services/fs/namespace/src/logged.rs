@@ -33,7 +33,7 @@ pub(crate) struct LoggedChunk {
 #[derive(Clone, Default)]
 pub(crate) struct Logged {
     pub(crate) chunks: OrdMap<Handle, LoggedChunk>,
-    bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl Logged {

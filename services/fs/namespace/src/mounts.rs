@@ -26,7 +26,7 @@ const SLACK_MS: u64 = 2_000;
 pub(crate) struct Session {
     until_ms: u64,
     seen: u64,
-    open: Arc<BTreeSet<InodeId>>,
+    pub(crate) open: Arc<BTreeSet<InodeId>>,
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]

@@ -125,6 +125,8 @@ impl<R: Rules> Namespace<R> {
         let details = self.change_details(id);
         details.created_ms = now_ms;
         details.special = (!matches!(kind, Kind::File | Kind::Directory)).then(|| Box::new(kind));
+        let target_bytes = details.heap_bytes();
+        self.heap_bytes += target_bytes;
         self.apply_update(id, update);
         if let Some(lock) = lock {
             self.lock(id, lock).expect("the lock was checked, and a new file has no others");

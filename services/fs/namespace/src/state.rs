@@ -85,6 +85,8 @@ pub struct Namespace<R = Sound> {
     pub(crate) sessions: Sessions,
     pub(crate) mounts: Mounts,
     pub(crate) locks: OrdMap<InodeId, Vec<Lock>>,
+    /// The memory of the rows beyond their fixed sizes: see `memory`.
+    pub(crate) heap_bytes: usize,
     /// Lets inodes share their equal `Access`. It saves memory and has no other effect.
     pub(crate) interned: OrdSet<Arc<Access>>,
 }
@@ -123,6 +125,7 @@ impl<R: Rules> Namespace<R> {
             is_extended: false,
             disks: Disks::default(),
             draining: BTreeSet::new(),
+            heap_bytes: root.access.heap_bytes(),
             inodes: OrdMap::unit(ROOT, root),
             details: OrdMap::new(),
             entries: OrdMap::new(),
@@ -279,6 +282,14 @@ impl<R: Rules> StateMachine for Namespace<R> {
 
     fn read(&self, query: &Query) -> Self::Answer {
         self.answer(query)
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.used_bytes()
+    }
+
+    fn growth_bytes(&self, entry: &[u8]) -> usize {
+        synod_codec::decode(entry).map_or(0, |entry: Entry| self.growth_of(&entry.command))
     }
 
     fn freeze(&self) -> Self {

@@ -55,12 +55,15 @@ impl<R: Rules> Namespace<R> {
     }
 
     pub(crate) fn insert_trashed(&mut self, number: u64, trashed: Trashed) {
+        self.heap_bytes += trashed.path.as_str().len();
         self.trashed.insert(trashed.root);
         self.trash.insert(number, trashed);
     }
 
     fn take_trashed(&mut self, number: u64) -> Option<InodeId> {
-        self.trashed.remove(&self.trash.remove(&number)?.root)
+        let trashed = self.trash.remove(&number)?;
+        self.heap_bytes -= trashed.path.as_str().len();
+        self.trashed.remove(&trashed.root)
     }
 
     pub(crate) fn undelete(&mut self, path: &Path) -> Result<InodeId, Error> {
@@ -172,9 +175,9 @@ impl<R: Rules> Namespace<R> {
 
     pub(crate) fn free(&mut self, id: InodeId) {
         self.release_chunks(id, 0);
-        self.inodes.remove(&id);
-        self.details.remove(&id);
+        self.heap_bytes -= self.inodes.remove(&id).map_or(0, |inode| inode.access.heap_bytes());
+        self.heap_bytes -= self.details.remove(&id).map_or(0, |details| details.heap_bytes());
         self.subdirectories.remove(&id);
-        self.locks.remove(&id);
+        self.set_locks(id, Vec::new());
     }
 }

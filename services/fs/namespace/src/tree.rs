@@ -18,7 +18,7 @@ pub(crate) const ROOT: InodeId = InodeId(1);
 
 const MAX_INODES: usize = 20_000_000;
 /// Limits the size of a snapshot, which is one command and blocks all others.
-const MAX_SNAPSHOT_ROWS: usize = 1_000_000;
+pub(crate) const MAX_SNAPSHOT_ROWS: usize = 1_000_000;
 const MAX_INTERNED: usize = 4_096;
 /// Limits the search for long paths before a rename, which blocks all commands.
 const MAX_MEASURED_PATHS: usize = 10_000;
@@ -216,10 +216,10 @@ impl<R: Rules> Namespace<R> {
 
     fn copy_inode(&mut self, original: InodeId, is_read_only: bool) -> InodeId {
         let copy = InodeId(self.next_number());
-        self.inodes.insert(copy, Inode { is_read_only, ..self.inodes[&original].clone() });
+        self.put_inode(copy, Inode { is_read_only, ..self.inodes[&original].clone() });
         if let Some(mut details) = self.details.get(&original).cloned() {
             details.further_links = 0;
-            self.details.insert(copy, details);
+            self.put_details(copy, details);
         }
         self.share_chunks(original, copy);
         copy
@@ -255,7 +255,7 @@ impl<R: Rules> Namespace<R> {
             self.set_copies(id, layout.copies);
         }
         self.follow_access(id, &inode.access);
-        self.inodes.insert(id, inode);
+        self.put_inode(id, inode);
         Ok(id)
     }
 
@@ -311,7 +311,7 @@ impl<R: Rules> Namespace<R> {
             access.group.clone_from(&self.inodes[&entry.0].access.group);
         }
         let access = self.intern(access);
-        self.inodes.insert(id, Inode::new(layout, access, self.counters.now_ms));
+        self.put_inode(id, Inode::new(layout, access, self.counters.now_ms));
         self.link(entry, id);
     }
 
@@ -333,12 +333,14 @@ impl<R: Rules> Namespace<R> {
             self.parents.insert(id, entry.clone());
             self.snapshot_directories.extend((&*entry.1 == SNAPSHOTS).then_some(id));
         }
+        self.heap_bytes += entry.1.len();
         let previous = self.entries.insert(entry, id);
         assert!(previous.is_none(), "a name must be free before it is linked");
     }
 
     pub(crate) fn remove_entry(&mut self, entry: &(InodeId, Arc<str>)) -> InodeId {
         let id = self.entries.remove(entry).expect("the name was looked up before");
+        self.heap_bytes -= entry.1.len();
         if self.parents.remove(&id).is_some() {
             self.subdirectories[&entry.0] -= u32::from(&*entry.1 != SNAPSHOTS);
             self.snapshot_directories.remove(&id);

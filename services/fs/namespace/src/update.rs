@@ -34,6 +34,20 @@ pub(crate) struct Details {
     attributes: Option<Arc<BTreeMap<String, Bytes>>>,
 }
 
+impl Details {
+    /// The memory of the link's target and the extended attributes.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        const ATTRIBUTE_BYTES: usize = 128;
+        let target_bytes = match self.special.as_deref() {
+            Some(Kind::Symlink(target)) => target.len(),
+            _ => 0,
+        };
+        let attributes = self.attributes.as_deref().into_iter().flatten();
+        let sizes = attributes.map(|(name, value)| ATTRIBUTE_BYTES + name.len() + value.len());
+        target_bytes + sizes.sum::<usize>()
+    }
+}
+
 impl Update {
     /// Checks all that does not depend on the state.
     pub(crate) fn check(&self, kind: &Kind, layout: Option<Layout>) -> Result<(), InodeError> {
@@ -139,6 +153,7 @@ impl<R: Rules> Namespace<R> {
         details.modified = modified.or(details.modified);
         let access = self.intern(access);
         let inode = &mut self.inodes[&id];
+        self.heap_bytes = self.heap_bytes + access.heap_bytes() - inode.access.heap_bytes();
         inode.access = access;
         inode.accessed_ms = accessed.map_or(inode.accessed_ms, Time::to_ms);
         inode.modified_ms = modified.map_or(inode.modified_ms, Time::to_ms);
@@ -186,7 +201,9 @@ impl<R: Rules> Namespace<R> {
             _ if bytes > MAX_ATTRIBUTES_BYTES => return Err(InodeError::TooLarge),
             _ => {}
         }
-        self.change_details(id).attributes = (!attributes.is_empty()).then(|| attributes.into());
+        let mut details = self.change_details(id).clone();
+        details.attributes = (!attributes.is_empty()).then(|| attributes.into());
+        self.put_details(id, details);
         Ok(())
     }
 }

@@ -31,6 +31,7 @@ mod master;
 mod owner;
 mod permit;
 mod push;
+mod quota;
 mod rounds;
 mod scan;
 mod server;

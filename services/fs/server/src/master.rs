@@ -138,7 +138,12 @@ impl Master {
     }
 
     async fn propose(&self, entry: &Entry) -> Result<Response, Declined> {
-        match self.group.write(entry.encode()).await {
+        let encoded = entry.encode();
+        let _memory = match crate::quota::admit(self, &entry.command, &encoded).await? {
+            Ok(reservation) => reservation,
+            Err(refusal) => return Ok(refusal),
+        };
+        match self.group.write(encoded).await {
             Outcome::Refused(Refusal::TooLarge { .. }) => Ok(Err(Error::Malformed)),
             // Clients repeat a declined request until their timeout.
             Outcome::Done(Err(Error::Full)) if self.is_reclaiming().await => {

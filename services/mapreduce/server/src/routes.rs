@@ -133,7 +133,14 @@ async fn write(front: &Front, route: &str, command: &Command) -> Reply {
     if front.run().is_none() {
         return Err(to_leader(front, route));
     }
-    match front.group.write(command.encoded()).await {
+    let estimate_bytes = match command {
+        Command::Submit { submission, .. } => submission.memory_bytes(),
+        _ => 0,
+    };
+    let command = command.encoded();
+    let admitted = front.group.admit(&command, estimate_bytes).await;
+    let _memory = admitted.map_err(synod_http::refuse_over_quota)?;
+    match front.group.write(command).await {
         Outcome::Done(response) => {
             Ok(([(CONTENT_TYPE, "application/json")], json!(response).to_string()).into_response())
         }

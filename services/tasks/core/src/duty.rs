@@ -145,6 +145,14 @@ impl<R: Rules> StateMachine for Replicated<R> {
         None
     }
 
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.files.used_bytes() as usize + self.registry.memory_bytes()
+    }
+
+    fn growth_bytes(&self, command: &[u8]) -> usize {
+        FileCommand::decoded(command).map_or(0, |(command, _)| self.files.growth_bytes(&command))
+    }
+
     fn freeze(&self) -> Self::Frozen {
         (self.files.clone(), self.epoch, self.mark, self.registry.clone())
     }

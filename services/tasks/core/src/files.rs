@@ -104,6 +104,20 @@ pub struct FileStore {
 }
 
 impl FileStore {
+    /// The memory that `command` adds. A declaration pays for the pieces that are not stored yet.
+    pub(crate) fn growth_bytes(&self, command: &FileCommand) -> usize {
+        match command {
+            FileCommand::Declare { file, pieces, .. } if !self.files.contains_key(file) => {
+                let new = pieces.iter().filter(|piece| !self.pieces.contains_key(piece));
+                let contents_bytes: usize = new.map(|piece| piece.bytes as usize).sum();
+                ENTRY_BYTES as usize * (1 + pieces.len()) + contents_bytes
+            }
+            FileCommand::Declare { .. } | FileCommand::Fill { .. } | FileCommand::Remove { .. } => {
+                0
+            }
+        }
+    }
+
     /// The memory of all files, including the pieces that have not arrived yet.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {

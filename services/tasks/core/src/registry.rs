@@ -165,6 +165,16 @@ pub(crate) enum Change {
 }
 
 impl Registry {
+    /// An estimate of the memory. Descriptions count twice, because a snapshot is built in memory.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        const ROW_BYTES: usize = 1 << 10;
+        let specs = self.apps.values().flat_map(|app| app.specs()).map(|spec| &spec.json);
+        let descriptions = specs.chain(self.frameworks.values().map(|info| &info.json));
+        let described_bytes: usize = descriptions.map(|json| ROW_BYTES + 2 * json.len()).sum();
+        let slots: usize = self.apps.values().map(|app| app.slots.len()).sum();
+        described_bytes + ROW_BYTES * (slots + self.agents.len())
+    }
+
     pub(crate) fn apply(&mut self, change: Change) {
         match change {
             Change::Found(cluster) => self.cluster = Some(cluster),

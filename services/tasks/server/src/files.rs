@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::stream::iter;
 use serde_json::json;
 use synod_consensus::Outcome;
-use synod_http::refuse;
+use synod_http::{refuse, refuse_over_quota};
 use synod_io::task::spawn_blocking;
 use synod_io::{clock, size};
 use synod_lifecycle::FeatureLevel;
@@ -97,7 +97,12 @@ async fn declare(
     let pieces = read_pieces(Field("pieces", &body["pieces"])).map_err(bad)?;
     remove_if_wrong(&front, file, &pieces).await?;
     let (at_ms, limit_bytes) = (clock::now_ms(), uploads.limit_bytes);
-    write(&front, &FileCommand::Declare { file, pieces, at_ms, limit_bytes }, &[]).await?;
+    let size_bytes: usize = pieces.iter().map(|piece| piece.bytes as usize).sum();
+    let command = FileCommand::Declare { file, pieces, at_ms, limit_bytes };
+    let encoded = command.encoded(&[]);
+    let admitted = front.group.admit(&encoded, encoded.len() + size_bytes).await;
+    let _memory = admitted.map_err(refuse_over_quota)?;
+    write(&front, &command, &[]).await?;
     let store = store(&front).await?;
     let Some(missing) = store.missing(&file) else {
         let [used, limit] = [store.used_bytes(), limit_bytes].map(size::format);

@@ -24,6 +24,7 @@ mod operator;
 mod overview;
 mod people;
 mod pump;
+mod quota;
 mod request;
 mod scheduler;
 mod service;

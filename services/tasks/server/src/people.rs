@@ -69,6 +69,7 @@ pub(crate) async fn log(master: AtMaster, uri: Uri) -> Answer {
 
 pub(crate) async fn run(master: AtMaster, request: Request) -> Answer {
     let spec = read_app(Field("app", &posted(request).await?.1)).map_err(bad)?;
+    let _memory = master.reserve(&spec.json)?;
     master.change(|reply| Input::Order(reply, Order::Run(Arc::new(spec)))).await?;
     Ok(json(&json!({})))
 }

@@ -69,7 +69,13 @@ async fn answer(master: AtMaster, request: Request) -> Answer {
     let kind = body.at("type").text().map_err(bad)?;
     let stream = match (kind, stream) {
         ("SUBSCRIBE", None) => {
-            return subscribe(&master, read_subscription(body).map_err(bad)?).await;
+            // A framework that reconnects must be able to manage its tasks on a full node.
+            let subscription = read_subscription(body).map_err(bad)?;
+            let _memory = match subscription.id {
+                Some(_) => None,
+                None => Some(master.reserve(&subscription.info.json)?),
+            };
+            return subscribe(&master, subscription).await;
         }
         ("SUBSCRIBE", Some(_)) => return Err(bad("SUBSCRIBE must not have a 'Mesos-Stream-Id'")),
         (_, None) => return Err(bad("all calls but SUBSCRIBE need a 'Mesos-Stream-Id'")),

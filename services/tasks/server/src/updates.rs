@@ -74,6 +74,9 @@ pub(crate) async fn apply(master: AtMaster, request: Request) -> Answer {
     };
     let plan = master.look(plan).await?.map_err(|refusal| refused(&refusal))?;
     if !is_dry_run {
+        // Only a new version takes memory, so a full node still lets an app be scaled down.
+        let is_new = matches!(plan["action"].as_str(), Some("create" | "update"));
+        let _memory = if is_new { Some(master.reserve(&spec.json)?) } else { None };
         master.change(|reply| Input::Order(reply, Order::Apply(spec, settings))).await?;
     }
     Ok(json(&plan))

@@ -88,6 +88,7 @@ impl Master {
         let pieces = checkpoint(&self.state);
         assert!(checkpoint(&self.twin) == pieces, "the twin has diverged");
         self.twin = self.state.restore(pieces.into_iter()).unwrap();
+        assert_eq!(self.twin.memory_bytes(), self.state.memory_bytes());
     }
 
     fn duty(&mut self, duty: Duty) {

@@ -265,7 +265,22 @@ impl<R> Jobs<R> {
     }
 }
 
+/// An estimate of a job's memory once all its tasks have run. Each map has a size for each reduce.
+fn job_bytes(maps: usize, reduces: usize) -> usize {
+    const JOB_BYTES: usize = 64 << 10;
+    const TASK_BYTES: usize = 512;
+    // Eight bytes in the state, and up to as many in a snapshot, which is built in memory.
+    const SEGMENT_BYTES: usize = 16;
+    JOB_BYTES + TASK_BYTES * (maps + reduces) + SEGMENT_BYTES * maps * reduces
+}
+
 impl Submission {
+    /// An estimate of the memory that the job takes on every node, until its files are released.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        job_bytes(self.splits.len(), self.reduces as usize)
+    }
+
     /// Checks the limits on the size of a job.
     ///
     /// # Errors
@@ -326,6 +341,21 @@ impl<R: Rules> StateMachine for Jobs<R> {
             }
             Query::Probe | Query::List | Query::Job(_) | Query::Workers => Answer::AskLeader,
         }
+    }
+
+    /// The history of released jobs does not count: it is bounded, and users cannot delete it.
+    fn memory_bytes(&self) -> usize {
+        let sizes = self
+            .tasks()
+            .map(|(_, tasks)| job_bytes(tasks.len(Phase::Map), tasks.len(Phase::Reduce)));
+        size_of::<Self>() + sizes.sum::<usize>()
+    }
+
+    fn growth_bytes(&self, command: &[u8]) -> usize {
+        let Ok(Command::Submit { submission, .. }) = decode(command) else { return 0 };
+        let mut jobs = self.contents.jobs.values();
+        let is_repeated = jobs.any(|job| job.submission.paths.folder == submission.paths.folder);
+        if is_repeated { 0 } else { submission.memory_bytes() }
     }
 
     fn freeze(&self) -> Contents {

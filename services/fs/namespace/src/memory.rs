@@ -1,0 +1,144 @@
+//! Estimates the memory of the state, and what a command adds to it, for the node's quota.
+//!
+//! A row costs a fixed amount, which includes its share of a half-filled B-tree node. Names, paths,
+//! attributes and locks are counted in `heap_bytes` as they change. No result of a command depends
+//! on these figures.
+
+use synod_fs_chunks::Rules;
+
+use crate::inode::{LockMode, Op};
+use crate::tree::{Inode, MAX_SNAPSHOT_ROWS};
+use crate::update::Details;
+use crate::{Access, Attribute, Change, Command, InodeId, Namespace, Path};
+
+const INODE_BYTES: usize = 192;
+const ENTRY_BYTES: usize = 128;
+const DETAILS_BYTES: usize = 256;
+const SLOT_BYTES: usize = 64;
+const CHUNK_BYTES: usize = 384;
+const OPEN_FILE_BYTES: usize = 16;
+/// The rows of a new file or directory, with its name.
+const FILE_BYTES: usize = 1 << 10;
+
+impl Access {
+    /// Inodes share equal values, but each is charged, because clients can make them all differ.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.owner.len() + self.group.len() + self.acl.len()
+    }
+}
+
+impl Command {
+    /// An estimate of the memory that the command adds to any state. It is 0 for the commands that
+    /// work beyond the quota, and `usize::MAX` if it depends on the state.
+    #[must_use]
+    pub fn max_growth_bytes(&self) -> usize {
+        match self {
+            Self::Change(_, path, change) => change.max_growth_bytes(path),
+            Self::Inode(_, _, op) => op.max_growth_bytes(),
+            // After a failed attempt, only this command settles the outcome of the write.
+            Self::Lease(request) if request.failed.is_some() => 0,
+            Self::Lease(_) => SLOT_BYTES + CHUNK_BYTES,
+            Self::Commit(_) | Self::Duty(..) | Self::Adopt(..) | Self::Disk(..) => 0,
+        }
+    }
+}
+
+impl Change {
+    fn max_growth_bytes(&self, path: &Path) -> usize {
+        let attribute_bytes = |attribute: &Attribute| match attribute {
+            Attribute::Access { from, to } => to.heap_bytes().saturating_sub(from.heap_bytes()),
+            Attribute::Copies(_) | Attribute::Modified(_) | Attribute::Accessed(_) => 0,
+        };
+        match self {
+            // These also make the missing parents.
+            Self::MakeDirectory(_) | Self::Create { .. } | Self::Undelete => {
+                FILE_BYTES * path.names().count()
+            }
+            Self::Snapshot(_) => usize::MAX,
+            Self::Set(attributes) => attributes.iter().map(attribute_bytes).sum(),
+            Self::Rename { .. } | Self::Delete { .. } | Self::Purge => 0,
+        }
+    }
+}
+
+impl Op {
+    /// The size of the file contents that the operation puts into the master's memory.
+    #[must_use]
+    pub fn contents_bytes(&self) -> usize {
+        let contents = match self {
+            Self::Make(make) => make.update.contents.as_ref(),
+            Self::Update(_, update) => update.contents.as_ref(),
+            _ => None,
+        };
+        contents.map_or(0, bytes::Bytes::len)
+    }
+
+    fn max_growth_bytes(&self) -> usize {
+        match self {
+            Self::Make(_) | Self::Link(..) => FILE_BYTES + self.contents_bytes(),
+            Self::Update(..) => self.contents_bytes(),
+            Self::SetAttribute { name, value: Some(value), .. } => name.len() + value.len(),
+            Self::Undelete { to, .. } => FILE_BYTES * to.names().count(),
+            Self::Lock(_, lock) if lock.mode != LockMode::Free => size_of_val(lock),
+            Self::SetAttribute { .. }
+            | Self::Lock(..)
+            | Self::Remove { .. }
+            | Self::Rename { .. }
+            | Self::Renew(_)
+            | Self::Release => 0,
+        }
+    }
+}
+
+impl<R: Rules> Namespace<R> {
+    pub(crate) fn used_bytes(&self) -> usize {
+        let open_files: usize =
+            self.mounts.sessions.values().map(|session| session.open.len()).sum();
+        INODE_BYTES * self.inodes.len()
+            + ENTRY_BYTES * (self.entries.len() + self.parents.len() + self.trash.len())
+            + DETAILS_BYTES * self.details.len()
+            + SLOT_BYTES * self.slots.len()
+            + CHUNK_BYTES * (self.chunks.len() + self.grants.len())
+            + OPEN_FILE_BYTES * open_files
+            + self.logged.bytes
+            + self.heap_bytes
+    }
+
+    pub(crate) fn growth_of(&self, command: &Command) -> usize {
+        let is_repeated = |id| self.sessions.recall(id).is_some();
+        match command {
+            Command::Change(id, ..) | Command::Inode(id, ..) if is_repeated(*id) => 0,
+            Command::Lease(request) if is_repeated(request.id) => 0,
+            Command::Change(_, path, Change::MakeDirectory(_)) if self.find(path).is_some() => 0,
+            Command::Change(_, path, Change::Snapshot(_)) => {
+                self.find(path).map_or(0, |root| self.tree_bytes(root))
+            }
+            _ => command.max_growth_bytes(),
+        }
+    }
+
+    /// The memory of a copy of the tree at `root`.
+    fn tree_bytes(&self, root: InodeId) -> usize {
+        let sizes = self.walk(root).take(MAX_SNAPSHOT_ROWS).map(|(id, inode)| {
+            let details = self.details.get(&id);
+            INODE_BYTES
+                + ENTRY_BYTES
+                + inode.access.heap_bytes()
+                + details.map_or(0, |details| DETAILS_BYTES + details.heap_bytes())
+                + SLOT_BYTES * self.slots_of(id, 0).count()
+        });
+        sizes.sum()
+    }
+
+    /// Adds or replaces an inode.
+    pub(crate) fn put_inode(&mut self, id: InodeId, inode: Inode) {
+        self.heap_bytes += inode.access.heap_bytes();
+        self.heap_bytes -= self.inodes.insert(id, inode).map_or(0, |old| old.access.heap_bytes());
+    }
+
+    /// Adds or replaces the details of an inode.
+    pub(crate) fn put_details(&mut self, id: InodeId, details: Details) {
+        self.heap_bytes += details.heap_bytes();
+        self.heap_bytes -= self.details.insert(id, details).map_or(0, |old| old.heap_bytes());
+    }
+}

@@ -1,0 +1,54 @@
+//! Checks a command against the node's memory quota. Every port of the file system passes here.
+
+use bytes::Bytes;
+use synod_consensus::{Refusal, StateMachine};
+use synod_fs_client::wire::Declined;
+use synod_fs_namespace::inode::InodeError;
+use synod_fs_namespace::{Command, Done, Error, Namespace, Response};
+use synod_io::task::spawn_blocking;
+use synod_runtime::MemoryReservation;
+
+use crate::master::Master;
+
+/// Reserves memory for `command`, whose log entry is `entry`, or returns the response that refuses it.
+pub(crate) async fn admit(
+    master: &Master,
+    command: &Command,
+    entry: &Bytes,
+) -> Result<Result<MemoryReservation, Response>, Declined> {
+    let quota = master.group.memory();
+
+    // The contents of small files must not crowd out names. After `NoRoom`, the client writes them
+    // to chunk servers instead.
+    let has_contents = matches!(command, Command::Inode(_, _, op) if op.contents_bytes() > 0);
+    let refuses_contents = has_contents && quota.node_bytes() > quota.limit_bytes() / 2;
+    let estimate_bytes = command.max_growth_bytes();
+    if !refuses_contents
+        && estimate_bytes < usize::MAX
+        && let Ok(reservation) = quota.reserve(estimate_bytes)
+    {
+        return Ok(Ok(reservation));
+    }
+
+    // The command may repeat one that has taken effect, which only a current state shows. The size
+    // of a snapshot takes a walk of its tree, so it is measured on a copy.
+    master.catch_up().await?;
+    let busy = || Declined::Refused(Refusal::Busy.to_string());
+    let state = master.group.look(Namespace::clone).await.ok_or_else(busy)?;
+    let entry = entry.clone();
+    let growth_bytes =
+        spawn_blocking(move || state.growth_bytes(&entry)).await.map_err(|_| busy())?;
+
+    if refuses_contents && growth_bytes > 0 {
+        return Ok(Err(Ok(Done::Inode(Err(InodeError::NoRoom)))));
+    }
+    let refusal = match quota.reserve(growth_bytes) {
+        Ok(reservation) => return Ok(Ok(reservation)),
+        Err(exceeded) if exceeded.is_transient() => return Err(busy()),
+        Err(_) if matches!(command, Command::Inode(..)) => {
+            Ok(Done::Inode(Err(Error::TooManyFiles.into())))
+        }
+        Err(_) => Err(Error::TooManyFiles),
+    };
+    Ok(Err(refusal))
+}
