@@ -146,8 +146,12 @@ fn limits(flags: &Flags) -> std::result::Result<LimitSettings, String> {
     const FLAG: &str = "experimental-watch-progress-notify-interval";
     let interval = flags.duration(FLAG)?.filter(|interval| !interval.is_zero());
     let interval_ms = interval.map(|interval| interval.as_millis().clamp(100, 86_400_000) as u64);
-    serde_json::from_value(serde_json::json!({ "etcd_progress_notify_ms": interval_ms }))
-        .map_err(|error| format!("--{FLAG}: {error}"))
+
+    // A lower quota raises etcd's alarm first. A higher one must not be cut short by the default.
+    let default_bytes = LimitSettings::default().memory_quota_bytes() as u64;
+    let quota_bytes = flags.number("quota-backend-bytes")?.filter(|bytes| *bytes > default_bytes);
+    let limits = serde_json::json!({ "etcd_progress_notify_ms": interval_ms, "memory_quota_bytes": quota_bytes });
+    serde_json::from_value(limits).map_err(|error| format!("--{FLAG}: {error}"))
 }
 
 fn options(flags: &Flags) -> std::result::Result<Options, String> {

@@ -9,14 +9,17 @@ use bytes::{Bytes, BytesMut};
 use synod_kv_client::{Clerk, Reason, WriteError};
 use synod_kv_core::limits::{MAX_COMPARED_KEYS, MAX_LEASE_MS, MAX_SESSIONS, MAX_TXN_ACTIONS};
 use synod_kv_core::message::{
-    Action, Command, Compare, Query, Rejected, Relation, Response, Span, Target, Txn,
+    Action, Command, Compare, Op, Query, Rejected, Relation, Response, Span, Target, Txn,
 };
+use synod_kv_core::mvcc;
 use synod_kv_core::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command, write_query};
+use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, until};
 use crate::serving::counter_of;
 
 const CALL: Duration = Duration::from_secs(20);
+const SMALL_QUOTA: &str = "[limits]\nmemory_quota_bytes = 8388608";
 
 /// Sends all of `requests`, the hello first, and reads until `count` of them are answered.
 fn answers(cluster: &Cluster, requests: &[u8], count: usize) -> Vec<Outcome> {
@@ -109,6 +112,105 @@ async fn a_transaction_that_would_block_all_others_is_refused_with_the_reason() 
     assert_eq!(clerk.get("done").await.unwrap(), None);
     let done = clerk.txn(txn(Target::Version(0), Relation::Greater)).await.unwrap();
     assert!(done.succeeded);
+
+    let read = mvcc::Op::Range(mvcc::Range::new(Span::all()));
+    let nested = mvcc::Op::Txn(mvcc::Txn { success: vec![read], ..mvcc::Txn::default() });
+    let success = vec![mvcc::Op::Put(mvcc::Put::new("k", "v")), nested];
+    let refused = clerk.execute(mvcc::Write::Txn(mvcc::Txn { success, ..mvcc::Txn::default() }));
+    let why = refused.await.unwrap_err().to_string();
+    assert!(why.contains("more than 100000 keys"), "{why}");
+
+    // A deletion of any size is accepted, as in etcd.
+    clerk
+        .execute(mvcc::Write::Delete(mvcc::Delete { keys: Span::all(), prev: false }))
+        .await
+        .unwrap();
+}
+
+/// Each transaction needs more than half of the node's permits, so it commits in a batch of its own.
+#[tokio::test]
+async fn long_writes_enter_the_log_one_at_a_time() {
+    const WRITERS: u64 = 24;
+    let cluster = Cluster::start(1).await;
+    fill(&cluster.clerk(CALL).await, 700).await;
+    let compare = Compare {
+        keys: Span::prefix("key-"),
+        relation: Relation::Equal,
+        target: Target::Version(1),
+    };
+    let txn = Txn { compares: vec![compare; MAX_TXN_ACTIONS], ..Txn::default() };
+    let mut clerks = Vec::new();
+    for _ in 0..WRITERS {
+        let clerk = cluster.clerk(CALL).await;
+        clerk.put("opens the session", "").await.unwrap();
+        clerks.push(clerk);
+    }
+
+    let batches = || counter_of(&cluster, 1, "synod_commit_batch_entries_count").unwrap();
+    let before = batches();
+    let writes = clerks.iter().cloned().map(|clerk| {
+        let txn = txn.clone();
+        async move { assert!(clerk.txn(txn).await.unwrap().succeeded) }
+    });
+    JoinSet::from_iter(writes).join_all().await;
+    assert!(batches() - before >= WRITERS);
+}
+
+#[tokio::test]
+async fn sessions_that_keep_too_many_responses_are_closed() {
+    let cluster = Cluster::start_with(1, SMALL_QUOTA).await;
+    let clerk = cluster.clerk(CALL).await;
+    clerk.put("large", vec![7; 1 << 20]).await.unwrap();
+    let send = |command: Command| {
+        let mut request = Vec::new();
+        write_command(0, &command, &mut request);
+        answers(&cluster, &request, 1).remove(0)
+    };
+    for _ in 0..24 {
+        let opened = send(Command::Open { lease_ms: MAX_LEASE_MS });
+        let Outcome::Written(Response::Opened { session, .. }) = opened else {
+            panic!("{opened:?}")
+        };
+        let success = vec![Action::Get { keys: Span::One("large".into()), limit: 1 }];
+        let op = Op::Txn(Txn { success, ..Txn::default() });
+        send(Command::Write { session, number: 1, answered_below: 1, op });
+    }
+    until("only the surplus is closed", async || {
+        let kept_bytes = counter_of(&cluster, 1, "synod_kv_unacknowledged_bytes")?;
+        (14 << 20..=16 << 20).contains(&kept_bytes).then_some(())
+    })
+    .await;
+    clerk.put("k", "v").await.unwrap();
+}
+
+/// Each client stays within its own limits, and the timeout for a stalled one never passes.
+#[tokio::test]
+async fn clients_that_never_read_share_one_bound() {
+    let cluster =
+        Cluster::start_with(1, &format!("{SMALL_QUOTA}\nstall_timeout_ms = 600000")).await;
+    let clerk = cluster.clerk(CALL).await;
+    clerk.put("large", vec![7; 1 << 20]).await.unwrap();
+    let mut requests = Vec::new();
+    Hello { protocol: PROTOCOL, cluster: None }.write(&mut requests);
+    (0..16).for_each(|id| write_query(id, &Query::Get { key: "large".into() }, &mut requests));
+
+    let mut deaf = Vec::new();
+    until("a client is disconnected", async || {
+        let mut stream = TcpStream::connect(&cluster.clients[0]).unwrap();
+        stream.write_all(&requests).unwrap();
+        deaf.push(stream);
+        assert!(counter_of(&cluster, 1, "synod_client_unread_bytes").unwrap() < 36 << 20);
+        clerk.put("k", "v").await.unwrap();
+        counter_of(&cluster, 1, "synod_client_stalled_total").filter(|count| *count > 0)
+    })
+    .await;
+    assert!(clerk.get("large").await.unwrap().is_some());
+
+    drop(deaf);
+    until("the replies are freed", async || {
+        counter_of(&cluster, 1, "synod_client_unread_bytes").filter(|bytes| *bytes == 0)
+    })
+    .await;
 }
 
 /// Two idle clients occupy all connection slots.

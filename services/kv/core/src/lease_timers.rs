@@ -18,6 +18,7 @@ use bytes::Bytes;
 use synod_consensus::Epoch;
 use synod_engine::Instant;
 
+use crate::limits::LONG_WRITE_KEYS;
 use crate::message::{Command, Expiry, Response};
 use crate::mvcc::{Done, LeaseId, Output};
 use crate::rules::Rules;
@@ -116,6 +117,7 @@ impl LeaseTimers {
     /// The expiry of one batch of the leases whose deadline has passed.
     fn expire<R: Rules>(&mut self, store: &Store<R>, now: Instant) -> Option<Bytes> {
         let mut leases = Vec::new();
+        let mut deleted_keys = 0;
         while now >= self.not_before
             && let Some(&(deadline, id)) = self.queue.first()
             && deadline <= now
@@ -123,7 +125,10 @@ impl LeaseTimers {
             let lease = store.keys.leases.get(id).ok();
             self.set(id, lease.map(|_| now + RETRY_DELAY));
             leases.extend(lease.map(|lease| (id, lease.renewed.index)));
-            if leases.len() == BATCH_LEASES {
+
+            // A batch is one command, so other writes wait until all its keys are deleted.
+            deleted_keys += store.keys.leases.keys(id).take(LONG_WRITE_KEYS).count();
+            if leases.len() == BATCH_LEASES || deleted_keys >= LONG_WRITE_KEYS {
                 self.not_before = now + BATCH_DELAY;
             }
         }

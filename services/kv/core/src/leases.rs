@@ -107,7 +107,7 @@ impl Leases {
     }
 
     /// The keys of a lease, in order.
-    fn keys(&self, id: LeaseId) -> impl Iterator<Item = &Bytes> {
+    pub(crate) fn keys(&self, id: LeaseId) -> impl Iterator<Item = &Bytes> {
         let attached = self.attached.range((id, Bytes::new())..);
         attached.take_while(move |(lease, _)| *lease == id).map(|(_, key)| key)
     }

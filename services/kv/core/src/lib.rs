@@ -13,6 +13,7 @@
 //! | `writes`, `reads`, `nested`, `import` | the effect of the requests in [`mvcc`] |
 //! | `leases`, `lease_timers` | the state of leases; the leader's decision that one has expired |
 //! | `compare` | comparisons of transactions, and their cost |
+//! | `demand` | estimates of the memory and time that a command takes |
 //! | `tree` | the map of keys, with constant-time clones |
 //! | `history` | recent events, for watches and reads at old revisions |
 //! | `sessions` | exactly-once semantics: sessions, cached responses, expiry by replicated time |
@@ -45,6 +46,7 @@
 extern crate alloc;
 
 mod compare;
+mod demand;
 mod history;
 mod import;
 mod key;
@@ -66,5 +68,6 @@ pub mod wire;
 mod writes;
 
 pub use compare::Cost;
+pub use demand::Demand;
 pub use lease_timers::LeaseTimers;
 pub use store::Store;

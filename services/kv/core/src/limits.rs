@@ -5,7 +5,7 @@
 //! requires a new version of the commands. Only the limits on answers ([`MAX_RANGE_ENTRIES`],
 //! [`MAX_RANGE_BYTES`]) are local to a node.
 //!
-//! The number of keys is limited only by memory, which holds the whole state.
+//! The number of keys is limited only by the memory quota, which servers check before they propose.
 
 use core::ops::RangeInclusive;
 
@@ -19,9 +19,8 @@ pub const MAX_VALUE_BYTES: usize = 1 << 20;
 /// Longest encoded command in bytes: a compare-and-swap of two longest values still fits.
 pub const MAX_COMMAND_BYTES: usize = 2 * MAX_VALUE_BYTES + MAX_KEY_BYTES + 256;
 
-/// Maximum number of open sessions. With [`MAX_UNANSWERED`], this bounds the table of small
-/// responses to about 1 GiB. With [`MAX_KEPT_BYTES`], large transaction responses add some GiB to a
-/// snapshot. A client that acknowledges its responses costs about 200 bytes.
+/// Maximum number of open sessions. A client that acknowledges its responses costs about 200 bytes.
+/// If unacknowledged responses take too much memory, the leader closes the sessions with the most.
 pub const MAX_SESSIONS: usize = 16_384;
 
 /// Number of sessions above which the longest-idle ones are evicted, so that a quarter stays free

@@ -74,7 +74,7 @@ impl Keys {
         Ok(Plan { succeeded, ops, nested: nested.collect::<Result<_, _>>()? })
     }
 
-    fn satisfies(&self, compare: &Compare, budget: &mut Budget) -> Result<bool, Error> {
+    pub(crate) fn satisfies(&self, compare: &Compare, budget: &mut Budget) -> Result<bool, Error> {
         let mut is_empty = true;
         for record in self.within(&compare.keys) {
             budget.spend(1)?;

@@ -48,6 +48,8 @@ pub(crate) struct Sessions {
     table: OrdMap<SessionId, Arc<Session>>,
     /// Index of the sessions by expiry time.
     due: OrdSet<(u64, SessionId)>,
+    /// The sum of [`Session::size_bytes`].
+    size_bytes: usize,
 }
 
 /// One open session.
@@ -90,8 +92,12 @@ impl Sessions {
         Ok(lease_ms)
     }
 
-    /// Restarts the lease of an open session and returns the session.
-    pub(crate) fn renew(&mut self, id: SessionId) -> Result<&mut Session, Rejected> {
+    /// Restarts the lease of an open session and runs `change` on the session.
+    pub(crate) fn renew<T>(
+        &mut self,
+        id: SessionId,
+        change: impl FnOnce(&mut Session) -> T,
+    ) -> Result<T, Rejected> {
         let session = self.table.get_mut(&id).map(Arc::make_mut).ok_or(Rejected::NoSession)?;
         let expires_ms = self.clock_ms.saturating_add(session.lease_ms);
         if session.expires_ms != expires_ms {
@@ -99,12 +105,17 @@ impl Sessions {
             self.due.insert((expires_ms, id));
             session.expires_ms = expires_ms;
         }
-        Ok(session)
+
+        self.size_bytes -= session.size_bytes();
+        let result = change(session);
+        self.size_bytes += session.size_bytes();
+        Ok(result)
     }
 
     /// Ends the session.
     pub(crate) fn close(&mut self, id: SessionId) -> Result<(), Rejected> {
         let session = self.table.remove(&id).ok_or(Rejected::NoSession)?;
+        self.size_bytes -= session.size_bytes();
         self.due.remove(&(session.expires_ms, id));
         Ok(())
     }
@@ -116,8 +127,7 @@ impl Sessions {
         while let Some(&(expires_ms, id)) = self.due.get_min()
             && expires_ms <= self.clock_ms
         {
-            self.due.remove(&(expires_ms, id));
-            self.table.remove(&id);
+            self.close(id).expect("only open sessions are due");
         }
     }
 
@@ -133,6 +143,25 @@ impl Sessions {
         let mut idle: Vec<_> = self.iter().map(last_used).filter(is_idle).collect();
         idle.sort_unstable();
         idle.into_iter().take(surplus).map(|(_, id)| id).collect()
+    }
+
+    /// The size of all cached responses.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    /// The fewest sessions without which the cached responses take at most `max_bytes`.
+    pub(crate) fn largest(&self, max_bytes: usize) -> Vec<SessionId> {
+        let mut by_size =
+            Vec::from_iter(self.iter().map(|(id, session)| (session.size_bytes(), id)));
+        by_size.sort_unstable();
+
+        let mut kept_bytes = 0;
+        let surplus = by_size.into_iter().skip_while(|(size_bytes, _)| {
+            kept_bytes += size_bytes;
+            kept_bytes <= max_bytes
+        });
+        surplus.map(|(_, id)| id).collect()
     }
 
     /// Replicated time in milliseconds.
@@ -157,6 +186,7 @@ impl Sessions {
     /// Adds an open session.
     pub(crate) fn insert(&mut self, id: SessionId, mut session: Session) {
         session.kept_bytes = session.answers.iter().map(|(_, outcome)| large_bytes(outcome)).sum();
+        self.size_bytes += session.size_bytes();
         self.due.insert((session.expires_ms, id));
         self.table.insert(id, Arc::new(session));
     }
@@ -175,6 +205,12 @@ impl Session {
             && let Some((_, outcome)) = self.answers.pop_front()
         {
             self.kept_bytes -= large_bytes(&outcome);
+        }
+
+        // An idle session must not keep the room of its longest pipeline.
+        const KEPT_SLOTS: usize = 16;
+        if self.answers.capacity() > KEPT_SLOTS * (1 + self.answers.len()) {
+            self.answers.shrink_to(KEPT_SLOTS.max(2 * self.answers.len()));
         }
     }
 

@@ -10,6 +10,7 @@ use synod_engine::Sound;
 use synod_lifecycle::ClusterState;
 
 use crate::compare::Cost;
+use crate::demand::Demand;
 use crate::history::History;
 use crate::keys::Keys;
 use crate::leases::Moment;
@@ -144,6 +145,25 @@ impl<R: Rules> Store<R> {
         self.sessions.surplus()
     }
 
+    /// The size of the responses that sessions keep until their clients acknowledge them.
+    #[must_use]
+    pub fn unacknowledged_bytes(&self) -> usize {
+        self.sessions.size_bytes()
+    }
+
+    /// The sessions to close so that [`unacknowledged_bytes`](Self::unacknowledged_bytes) falls to
+    /// `max_bytes`: those that keep the most.
+    #[must_use]
+    pub fn largest_sessions(&self, max_bytes: usize) -> Vec<SessionId> {
+        self.sessions.largest(max_bytes)
+    }
+
+    /// The size of the history, as counted for its limit.
+    #[must_use]
+    pub fn history_bytes(&self) -> usize {
+        self.keys.history.size_bytes()
+    }
+
     /// Estimates the cost of applying `txn` to the current keys.
     #[must_use]
     pub fn cost(&self, txn: &Txn) -> Cost {
@@ -203,7 +223,7 @@ impl<R: Rules> Store<R> {
                 Ok(Response::Opened { session, lease_ms })
             }
             Command::KeepAlive { session, answered_below } => {
-                self.sessions.renew(session)?.acknowledge(answered_below);
+                self.sessions.renew(session, |session| session.acknowledge(answered_below))?;
                 Ok(Response::Kept)
             }
             Command::Close { session } => {
@@ -225,24 +245,26 @@ impl<R: Rules> Store<R> {
         answered_below: u64,
         write: impl FnOnce(&mut Keys) -> Outcome,
     ) -> Result<Response, Rejected> {
-        let session = match self.sessions.renew(session) {
-            Ok(session) => session,
-            Err(rejected) if self.rules.expired_sessions_are_refused() => return Err(rejected),
-            Err(_) => return Ok(write(&mut self.keys).into()),
-        };
-        session.acknowledge(answered_below);
-        match session.known(number, self.rules) {
-            Known::Answered(outcome) if self.rules.duplicates_are_answered_from_the_table() => {
-                Ok(outcome.into())
-            }
-            Known::New | Known::Answered(_) => {
-                let outcome = write(&mut self.keys);
-                session.keep(number, outcome.clone());
-                Ok(outcome.into())
-            }
-            Known::Acknowledged => Err(Rejected::AlreadyAnswered),
-            Known::BeyondWindow => Err(Rejected::WindowFull { max_unanswered: MAX_UNANSWERED }),
+        if !self.rules.expired_sessions_are_refused()
+            && self.sessions.renew(session, |_| ()).is_err()
+        {
+            return Ok(write(&mut self.keys).into());
         }
+        self.sessions.renew(session, |session| {
+            session.acknowledge(answered_below);
+            match session.known(number, self.rules) {
+                Known::Answered(outcome) if self.rules.duplicates_are_answered_from_the_table() => {
+                    Ok(outcome.into())
+                }
+                Known::New | Known::Answered(_) => {
+                    let outcome = write(&mut self.keys);
+                    session.keep(number, outcome.clone());
+                    Ok(outcome.into())
+                }
+                Known::Acknowledged => Err(Rejected::AlreadyAnswered),
+                Known::BeyondWindow => Err(Rejected::WindowFull { max_unanswered: MAX_UNANSWERED }),
+            }
+        })?
     }
 }
 
@@ -281,6 +303,14 @@ impl<R: Rules> StateMachine for Store<R> {
 
     fn read(&self, query: &Query) -> Answer {
         self.keys.read(query)
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.keys.memory_bytes()
+    }
+
+    fn growth_bytes(&self, command: &[u8]) -> usize {
+        Demand::of_command(command).growth_bytes
     }
 
     fn freeze(&self) -> Self {

@@ -29,7 +29,7 @@ mod deprecated;
 mod request;
 mod watch;
 
-pub(crate) use command::{decode_cluster_command, is_write_of_one_key};
+pub(crate) use command::{decode_cluster_command, is_write_of_one_key, op_of_write};
 pub use command::{
     encode_cluster_command, encode_write, is_compaction, is_for_hosts, is_mvcc_write, txn_of_ranges,
 };

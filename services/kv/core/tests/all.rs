@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod client;
+mod demand;
 mod exactly_once;
 mod frozen;
 mod history;

@@ -100,6 +100,19 @@ fn a_new_leader_restarts_leases_and_ignores_its_predecessor() {
 }
 
 #[test]
+fn leases_with_many_keys_expire_in_separate_commands() {
+    let mut leader = Leader::new();
+    leader.execute(&Write::Grant { lease: 2, ttl_s: 10 });
+    for key in 0..1_000 {
+        leader.execute(&Write::Put(Put::new(key.to_string(), "v").with_lease(1)));
+    }
+    leader.pass_ms(10_000);
+    assert_eq!(leader.log.store.leases(), 1);
+    leader.pass_ms(10);
+    assert_eq!(leader.log.store.leases(), 0);
+}
+
+#[test]
 fn lost_proposals_are_made_again() {
     let mut leader = Leader::new();
     leader.timers = LeaseTimers::new(Epoch(2));

@@ -212,19 +212,20 @@ async fn converse(
     submit(shared, &outbox, &mut permit, &mut watches, &mut queue, input, &mut output)?;
     loop {
         if sent == output.len() {
-            if output.capacity() > shared.limits.max_unread_bytes {
-                output = Vec::new();
-            }
             output.clear();
             sent = 0;
         }
         // Read before the answers are taken: none may come in between and be left behind.
         let in_flight = outbox.in_flight();
+        let is_paused = !watches.is_empty() && outbox.is_congested();
         if output.is_empty() {
             queue.drained(outbox.take(&mut output)?);
             follow_rights(&mut permit, &mut watches, &mut output);
-            watches.write_updates(&mut output);
+            if !is_paused {
+                watches.write_updates(&mut output);
+            }
             members.write_updates(&mut output);
+            outbox.begin_batch(output.len());
         }
         hand_over(shared, &outbox, &mut queue);
         let unsent = &output[sent..];
@@ -252,18 +253,15 @@ async fn converse(
             () = place.evicted(), if rests => {
                 return Ok(End::Part(Goodbye::TooManyConnections { max: shared.limits.max_connections }));
             }
-            () = outbox.filled() => {}
+            filled = outbox.filled(is_paused) => filled?,
             () = permit.caller.changed(), if unsent.is_empty() && !watches.is_empty() => {}
             () = members.changed(), if unsent.is_empty() && members.is_supported => {}
-            () = watches.filled(), if unsent.is_empty() && !watches.is_empty() => {}
+            () = watches.filled(), if unsent.is_empty() && !watches.is_empty() && !is_paused => {}
             () = &mut stopping, if drained_by.is_none() => {
                 drained_by = Some(Instant::now() + Duration::from_millis(shared.limits.drain_ms));
             }
             () = sleep_until(wake), if drained_by.is_some() || !unsent.is_empty() => {
-                return Ok(match drained_by {
-                    Some(_) => End::Part(Goodbye::ShuttingDown),
-                    None => End::Stalled,
-                });
+                return Ok(drained_by.map_or(End::Stalled, |_| End::Part(Goodbye::ShuttingDown)));
             }
         }
         // Time without pending output does not count as a stall.

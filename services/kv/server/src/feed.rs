@@ -22,6 +22,9 @@ use synod_kv_core::message::{Event, Revision};
 use synod_kv_core::mvcc::Settings;
 use tokio::sync::{Semaphore, watch};
 
+use crate::admission::MAX_WORK_IN_FLIGHT;
+use crate::memory::Sizes;
+
 /// Number of events at which a block accepts no more revisions.
 const FULL_BLOCK_EVENTS: usize = 256;
 /// Size at which a block accepts no more revisions.
@@ -50,6 +53,9 @@ pub struct Feed {
     is_etcd_enabled: AtomicBool,
     /// The permits of long reads.
     pub(crate) scans: Arc<Semaphore>,
+    /// The permits of long writes, one for each examined key.
+    pub(crate) work: Arc<Semaphore>,
+    pub(crate) sizes: Sizes,
 }
 
 #[derive(Debug, Default)]
@@ -129,6 +135,8 @@ impl Default for Feed {
             is_upgraded: AtomicBool::new(false),
             is_etcd_enabled: AtomicBool::new(false),
             scans: Arc::new(Semaphore::new(MAX_SCANS)),
+            work: Arc::new(Semaphore::new(MAX_WORK_IN_FLIGHT)),
+            sizes: Sizes::default(),
         }
     }
 }
@@ -185,6 +193,7 @@ impl Feed {
     /// replaces the feed with the store's whole history.
     pub(crate) fn publish(&self, store: &Store) {
         self.sessions.store(store.sessions(), Ordering::Relaxed);
+        self.sizes.update(store);
         let revision = store.revision();
         self.note_applied(revision);
         self.is_upgraded.store(store.is_upgraded(), Ordering::Release);

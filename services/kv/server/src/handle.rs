@@ -12,12 +12,14 @@ use synod_consensus::Refusal;
 use synod_kv_core::message::{Response, Revision};
 use synod_kv_core::mvcc::{self, Configure, Done, Read, Reply, Settings, Write};
 use synod_kv_core::wire::encode_write;
+use synod_kv_core::{Demand, Store};
 use synod_lifecycle::ClusterCommand;
 use synod_runtime::{Answer, Call, Handle, Leadership, NodeStatus, Operation, Outcome};
 use tokio::sync::{oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::admission::NotAdmitted;
 use crate::cluster;
 use crate::feed::Feed;
 use crate::outbox::ReplyTo;
@@ -76,6 +78,14 @@ impl StoreHandle {
     /// See [`CallError`].
     pub async fn write(&self, write: &Write) -> Result<Done, CallError> {
         let command = Bytes::from(encode_write(write));
+        let deadline = Instant::now() + TIMEOUT;
+        let _admitted = loop {
+            match self.admit(&command, Demand::of_write(write)).await {
+                // Near the quota, a write waits until those in flight have shown their real size.
+                Err(NotAdmitted::Busy) if Instant::now() < deadline => sleep(RETRY_DELAY).await,
+                admitted => break admitted?,
+            }
+        };
         let answer = self.call(|reply| Call::Propose { command: command.clone(), reply });
         match answer.await? {
             Answer::Written(Outcome::Done(Response::Mvcc(reply))) => Ok(reply?),
@@ -210,18 +220,35 @@ impl StoreHandle {
 
     /// Evaluates `read` on a frozen copy of this node's state. Returns the copy's revision too.
     pub(crate) async fn scan(&self, read: Arc<Read>) -> Result<(Revision, Reply), CallError> {
+        let scan = self.look_at_copy(move |store| (store.revision(), store.evaluate(&read)));
+        scan.await.ok_or(CallError::Refused(Refusal::Busy))
+    }
+
+    /// Runs `look` on the apply thread. `None` if the node is busy or stopping.
+    pub(crate) async fn look<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (sender, result) = oneshot::channel();
+        // The caller may have given up.
+        let look = move |state: &Watched, _| drop(sender.send(look(state.store())));
+        self.handle.call(Call::Consult { look: Box::new(look), reply: ReplyTo::nobody() });
+        result.await.ok()
+    }
+
+    /// Like [`look`](Self::look), on a frozen copy and in a thread of its own.
+    pub(crate) async fn look_at_copy<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Option<T> {
         // The permit comes first, so that waiting reads hold no copies.
         let permit = self.feed.scans.clone().acquire_owned().await;
-        let (sender, frozen) = oneshot::channel();
-        // The caller may have given up.
-        let freeze = move |state: &Watched, _| drop(sender.send(state.store().clone()));
-        self.handle.call(Call::Consult { look: Box::new(freeze), reply: ReplyTo::nobody() });
-        let store = frozen.await.map_err(|_| CallError::Refused(Refusal::Busy))?;
+        let store = self.look(Store::clone).await?;
         let scan = spawn_blocking(move || {
             let _permit = permit;
-            (store.revision(), store.evaluate(&read))
+            look(&store)
         });
-        scan.await.map_err(|_| CallError::Refused(Refusal::Busy))
+        scan.await.ok()
     }
 
     /// Makes a call, and makes it again while it is refused for a passing reason. A refused call

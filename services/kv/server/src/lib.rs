@@ -16,6 +16,9 @@
 //! the store's time and expires leases. [`StoreHandle`] lets other front ends use the store. `shown` reports the store's status over HTTP. `permit` defines the permission
 //! that each request needs. `http` serves the keys over HTTP.
 //!
+//! Every write passes `admission`. `memory` bounds the history and the cached responses, and
+//! `unread` the replies to all clients together.
+//!
 //! [`Limits`] bounds connections, requests in flight and unread replies. If a client reads too
 //! slowly, the server first stops reading from it, then disconnects it.
 //!
@@ -23,6 +26,7 @@
 
 mod addresses;
 mod admin;
+mod admission;
 mod cluster;
 mod connection;
 mod deprecated;
@@ -30,6 +34,7 @@ mod feed;
 mod handle;
 mod http;
 mod limits;
+mod memory;
 mod metrics;
 mod mvcc;
 mod outbox;
@@ -40,6 +45,7 @@ mod requests;
 mod server;
 mod shown;
 mod ticks;
+mod unread;
 mod watched;
 mod watches;
 

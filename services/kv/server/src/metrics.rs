@@ -15,6 +15,7 @@ pub(crate) struct Metrics {
     pub(crate) garbled: Counter,
     pub(crate) stalled: Counter,
     pub(crate) sessions: Gauge,
+    pub(crate) unread_bytes: Gauge,
 }
 
 impl Metrics {
@@ -42,7 +43,7 @@ impl Metrics {
         );
         counter(
             "synod_client_sessions_closed_early",
-            "Idle sessions that this node closed because too many were open",
+            "Sessions that this node closed because too many were open, or they kept too much",
             &feed.evicted_sessions,
         );
         registry.register(
@@ -55,6 +56,12 @@ impl Metrics {
             "Open connections of clients",
             metrics.connections.clone(),
         );
+        registry.register(
+            "synod_client_unread_bytes",
+            "Replies that clients have not read, beyond a small allowance for each",
+            metrics.unread_bytes.clone(),
+        );
+        feed.sizes.register(registry);
         metrics
     }
 }

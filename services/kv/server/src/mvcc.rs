@@ -10,12 +10,17 @@ use bytes::Bytes;
 use synod_auth_core::{Kind, Names};
 use synod_consensus::Refusal;
 use synod_http::{Caller, Denial};
+use synod_kv_core::Demand;
 use synod_kv_core::limits::{MAX_ANSWER_BYTES, MAX_RANGE_BYTES};
-use synod_kv_core::message::{Command, Revision, Span};
-use synod_kv_core::mvcc::{Done, Error, LeaseId, NO_LEASE, Op, Output, Read, Reply, Txn, Write};
-use synod_runtime::{Outcome, Reply as _};
+use synod_kv_core::message::{Command, Revision};
+use synod_kv_core::mvcc::{
+    Configure, Done, Error, LeaseId, NO_LEASE, Op, Output, Read, Reply, Write,
+};
+use synod_runtime::{MemoryQuota, Outcome, Reply as _};
 
+use crate::admission::Admitted;
 use crate::handle::{CallError, Consistency, StoreHandle};
+use crate::memory::max_history_bytes;
 use crate::outbox::ReplyTo;
 use crate::permit::KV;
 use crate::queue::Ask;
@@ -28,46 +33,46 @@ pub(crate) enum Task {
     Scan { read: Arc<Read>, at_least: Revision },
     /// Lists the keys of a lease if the caller may read all of them.
     LeaseKeys { lease: LeaseId, caller: Caller },
-    /// Proposes a command if the caller may write all keys of `leases`.
-    Write { command: Bytes, leases: BTreeSet<LeaseId>, caller: Caller, is_cheap: bool },
+    /// Proposes a command if the caller may write all keys of `leases`, and it is admitted.
+    Write { command: Bytes, leases: BTreeSet<LeaseId>, caller: Caller, demand: Demand },
 }
 
 /// Routes an encoded [`Command::Apply`] or [`Command::Once`].
-pub(crate) fn route_write(command: Bytes, caller: &Caller) -> Route {
+pub(crate) fn route_write(command: Bytes, caller: &Caller, quota: &MemoryQuota) -> Route {
     let write = match synod_codec::decode(&command) {
         // Only a session bounds the size of their answers.
         Ok(Command::Apply(Write::Put(_) | Write::Delete(_) | Write::Txn(_))) => {
-            return Route::Refuse("a put, a deletion or a transaction needs a session");
+            return Route::invalid("a put, a deletion or a transaction needs a session");
         }
         Ok(Command::Apply(write) | Command::Once { write, .. }) => write,
-        Ok(_) | Err(_) => return Route::Refuse("not a command that this version knows"),
+        Ok(_) | Err(_) => return Route::invalid("not a command that this version knows"),
     };
+    if let Write::Configure(Configure::MaxHistoryBytes(bytes)) = write
+        && bytes > max_history_bytes(quota) as u64
+    {
+        return Route::invalid("the history may take a quarter of memory_quota_bytes at most");
+    }
     let leases = if caller.is_restricted() { leases_of(&write) } else { BTreeSet::new() };
-    let is_cheap = match &write {
-        Write::Delete(delete) => is_one(&delete.keys),
-        Write::Txn(txn) => is_of_single_keys(txn),
-        _ => true,
-    };
-    if leases.is_empty() && is_cheap {
-        return Route::Propose(command);
+    route(command, Demand::of_write(&write), leases, caller, quota)
+}
+
+/// Routes a write that uses `leases`. Only one that needs a look at the state becomes a task.
+#[inline]
+pub(crate) fn route(
+    command: Bytes,
+    demand: Demand,
+    leases: BTreeSet<LeaseId>,
+    caller: &Caller,
+    quota: &MemoryQuota,
+) -> Route {
+    if leases.is_empty() && !demand.has_ranges {
+        return match Admitted::at_once(quota, demand) {
+            Ok(admitted) => Route::Propose(command, admitted),
+            Err(reason) => Route::Refuse(Box::new(reason.outcome())),
+        };
     }
     let caller = caller.clone();
-    Route::Queue(Ask::Task(Box::new(Task::Write { command, leases, caller, is_cheap })))
-}
-
-fn is_one(keys: &Span) -> bool {
-    matches!(keys, Span::One(_))
-}
-
-/// Whether `txn` uses neither ranges nor old revisions, so that its cost is small in any state.
-fn is_of_single_keys(txn: &Txn) -> bool {
-    txn.compares.iter().all(|compare| is_one(&compare.keys))
-        && txn.success.iter().chain(&txn.failure).all(|op| match op {
-            Op::Range(range) => is_one(&range.keys) && range.revision == 0,
-            Op::Put(_) => true,
-            Op::Delete(delete) => is_one(&delete.keys),
-            Op::Txn(nested) => is_of_single_keys(nested),
-        })
+    Route::Queue(Ask::Task(Box::new(Task::Write { command, leases, caller, demand })))
 }
 
 /// The existing leases that `write` uses.
@@ -123,7 +128,7 @@ pub(crate) fn read_bytes(read: &Read) -> usize {
 impl Task {
     /// Whether other requests of the connection may run beside this one.
     pub(crate) fn is_cheap(&self) -> bool {
-        matches!(self, Self::Write { is_cheap: true, .. })
+        matches!(self, Self::Write { demand, .. } if !demand.has_ranges)
     }
 
     pub(crate) fn size_bytes(&self) -> usize {
@@ -142,7 +147,7 @@ impl Task {
         }
     }
 
-    pub(crate) async fn run(self, store: StoreHandle, reply: ReplyTo) {
+    pub(crate) async fn run(self, store: StoreHandle, mut reply: ReplyTo) {
         let answer = |revision, result| Outcome::Done(Answered::Mvcc(revision, result));
         match self {
             Self::Scan { read, .. } => match store.scan(read).await {
@@ -155,14 +160,23 @@ impl Task {
                     Err(failure) => failure.report(reply),
                 }
             }
-            Self::Write { command, leases, caller, .. } => {
+            Self::Write { command, leases, caller, demand } => {
                 // The store itself refuses a write whose lease does not exist.
                 for lease in leases {
                     if let Err(failure) = checked_lease(&store, lease, &caller, Kind::Write).await {
                         return failure.report(reply);
                     }
                 }
-                store.group().propose(command, reply);
+                match store.admit(&command, demand).await {
+                    Ok(admitted) => {
+                        // Short writes on ranges may be pipelined like any others.
+                        if demand.has_ranges && !admitted.is_long() {
+                            reply.lighten();
+                        }
+                        store.group().propose(command, reply.holding(admitted));
+                    }
+                    Err(reason) => reply.decline(reason.outcome()),
+                }
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use std::vec::Drain;
 
 use synod_consensus::Refusal;
@@ -13,9 +14,16 @@ use synod_runtime::{Answer, Outcome, Reply};
 use tokio::sync::{Notify, oneshot};
 
 use crate::addresses::Addresses;
+use crate::admission::Admitted;
 use crate::mvcc::{Task, bounded};
 use crate::queue::{Ask, Asked};
+use crate::unread::Unread;
 use crate::watched::{Answered, Question, Watched};
+
+/// Interval at which a connection with unread replies or paused watches checks the node's congestion.
+const CONGESTION_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum capacity of an empty buffer that is kept for later replies.
+const MAX_SPARE_BYTES: usize = 64 << 10;
 
 /// Answers to one client that it has not been sent yet.
 #[derive(Debug)]
@@ -33,9 +41,10 @@ pub(crate) struct Outbox {
     veil: Option<IdPermutation>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Waiting {
     bytes: Vec<u8>,
+    unread: Unread,
     /// Reads that came back, since there was no room for their answers.
     postponed: Vec<Asked>,
     in_flight: u32,
@@ -55,9 +64,19 @@ impl Outbox {
         max_unread_bytes: usize,
         max_bytes: usize,
         addresses: Arc<Addresses>,
+        unread: Unread,
     ) -> Self {
+        let waiting = Waiting {
+            bytes: Vec::new(),
+            unread,
+            postponed: Vec::new(),
+            in_flight: 0,
+            woken: false,
+            has_admin_request: false,
+            overflowed: false,
+        };
         Self {
-            waiting: Mutex::default(),
+            waiting: Mutex::new(waiting),
             wake: Notify::new(),
             max_unread_bytes,
             max_bytes,
@@ -78,13 +97,41 @@ impl Outbox {
         self.lock().in_flight += requests;
     }
 
-    /// Waits until there is something to take.
-    pub(crate) async fn filled(&self) {
-        self.wake.notified().await;
+    /// Waits until there is something to take, or the congestion may have changed. `is_paused` says
+    /// that the connection waits for the end of a congestion.
+    pub(crate) async fn filled(&self, is_paused: bool) -> Result<(), Overflowed> {
+        let is_charged = {
+            let waiting = self.lock();
+            if waiting.unread.is_overdue() {
+                return Err(Overflowed);
+            }
+            waiting.unread.is_charged()
+        };
+        if is_charged || is_paused {
+            tokio::time::timeout(CONGESTION_INTERVAL, self.wake.notified()).await.ok();
+        } else {
+            self.wake.notified().await;
+        }
+        Ok(())
+    }
+
+    /// Whether the node's clients together have too many unread replies.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.lock().unread.is_congested()
+    }
+
+    /// Records that all earlier output is sent, and that the connection now sends `size_bytes`.
+    pub(crate) fn begin_batch(&self, size_bytes: usize) {
+        let waiting = &mut *self.lock();
+        waiting.unread.begin_batch(size_bytes);
+        waiting.unread.charge(waiting.bytes.len());
     }
 
     /// Moves all answers into `bytes`, which is empty. Returns the reads that found no room.
     pub(crate) fn take(&self, bytes: &mut Vec<u8>) -> Result<Vec<Asked>, Overflowed> {
+        if bytes.capacity() > MAX_SPARE_BYTES {
+            *bytes = Vec::new();
+        }
         let mut waiting = self.lock();
         waiting.woken = false;
         std::mem::swap(&mut waiting.bytes, bytes);
@@ -143,13 +190,17 @@ impl Outbox {
         {
             session.0 = veil.hide(session.0);
         }
-        let reply = wire::Reply { id, outcome };
-        let mut waiting = self.lock();
+        let mut reply = wire::Reply { id, outcome };
+        let waiting = &mut *self.lock();
+        if let Some(substitute) = waiting.unread.substitute(&reply.outcome, waiting.bytes.len()) {
+            reply.outcome = substitute;
+        }
         waiting.in_flight -= 1;
         if waiting.bytes.len() > self.max_bytes {
             waiting.overflowed = true;
         } else {
             reply.write(&mut waiting.bytes);
+            waiting.unread.charge(waiting.bytes.len());
             if waiting.bytes.len() >= self.max_unread_bytes {
                 self.is_full.store(true, Ordering::Relaxed);
             }
@@ -192,6 +243,7 @@ enum To {
         at_least: Revision,
         /// The request's share of the connection's window.
         weight: u32,
+        admitted: Admitted,
     },
     /// The node's own probe of whether it has caught up.
     Readiness(ReadinessProbe),
@@ -225,7 +277,15 @@ impl ReplyTo {
     /// A client that wants an answer of this revision or a later one, to a request of this weight.
     pub(crate) fn weighty(outbox: Arc<Outbox>, id: u64, at_least: Revision, weight: u32) -> Self {
         outbox.active_weight.fetch_add(weight, Ordering::Relaxed);
-        Self(To::Client { outbox, id, at_least, weight })
+        Self(To::Client { outbox, id, at_least, weight, admitted: Admitted::default() })
+    }
+
+    /// Keeps the resources of a client's write until it is answered.
+    pub(crate) fn holding(mut self, resources: Admitted) -> Self {
+        if let To::Client { admitted, .. } = &mut self.0 {
+            *admitted = resources;
+        }
+        self
     }
 
     pub(crate) fn node(outcome: oneshot::Sender<Outcome<Response>>) -> Self {
@@ -245,10 +305,15 @@ impl ReplyTo {
     }
 
     /// Rejects an invalid request that was not proposed.
-    pub(crate) fn refuse(mut self, what: String) {
+    pub(crate) fn refuse(self, what: String) {
+        self.decline(wire::Outcome::BadRequest(what));
+    }
+
+    /// Answers a request that was not proposed.
+    pub(crate) fn decline(mut self, outcome: wire::Outcome) {
         self.lighten();
         if let To::Client { outbox, id, .. } = self.0 {
-            outbox.answer(id, wire::Outcome::BadRequest(what));
+            outbox.answer(id, outcome);
         }
     }
 
@@ -259,7 +324,7 @@ impl ReplyTo {
     /// Delivers an answer. Returns the outbox whose connection must be woken, if any.
     fn deliver(self, answer: Answer<Watched>) -> Option<Arc<Outbox>> {
         match self.0 {
-            To::Client { outbox, id, at_least, weight } => {
+            To::Client { outbox, id, at_least, weight, .. } => {
                 outbox.active_weight.fetch_sub(weight, Ordering::Relaxed);
                 let outcome = match answer {
                     Answer::Written(Outcome::Done(response)) => wire::Outcome::Written(response),
@@ -331,7 +396,7 @@ impl Reply<Watched> for ReplyTo {
     }
 
     fn postponed(self, query: Question) {
-        if let To::Client { outbox, id, at_least, weight } = self.0 {
+        if let To::Client { outbox, id, at_least, weight, .. } = self.0 {
             outbox.active_weight.fetch_sub(weight, Ordering::Relaxed);
             let ask = Ask::Read { query, at_least, is_local: true };
             if outbox.postpone(Asked { id, ask }) {
@@ -373,85 +438,4 @@ impl Reply<Watched> for ReplyTo {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use bytes::BytesMut;
-    use synod_engine::NodeId;
-    use synod_kv_core::message::{Entry, Query};
-    use synod_kv_core::wire::{FromServer, Outcome as WireOutcome};
-
-    use super::*;
-
-    fn outbox(max_bytes: usize) -> Arc<Outbox> {
-        let configured = BTreeMap::from([(NodeId(2), "there:1".to_owned())]);
-        let addresses = Addresses::new(configured, Arc::default, |_| None);
-        Arc::new(Outbox::new(max_bytes / 2, max_bytes, Arc::new(addresses)))
-    }
-
-    fn replies(outbox: &Outbox) -> Vec<(u64, WireOutcome)> {
-        let mut bytes = Vec::new();
-        outbox.take(&mut bytes).unwrap();
-        let mut bytes = BytesMut::from(&bytes[..]);
-        let next = || match FromServer::read(&mut bytes).unwrap()? {
-            FromServer::Reply(reply) => Some((reply.id, reply.outcome)),
-            other => panic!("{other:?} is no reply"),
-        };
-        std::iter::from_fn(next).collect()
-    }
-
-    #[test]
-    fn a_refusal_names_the_leader() {
-        let outbox = outbox(1_000);
-        outbox.expect(1);
-        let refusal = Refusal::NotLeader { leader: Some(NodeId(2)) };
-        ReplyTo::client(outbox.clone(), 7).written(Outcome::Refused(refusal));
-        let leader = Some(Leader { node: NodeId(2), address: Some("there:1".into()) });
-        assert_eq!(replies(&outbox), [(7, WireOutcome::Refused { refusal, leader })]);
-        assert_eq!(outbox.in_flight(), 0);
-    }
-
-    #[test]
-    fn a_batch_of_answers_wakes_a_connection_once() {
-        let outbox = outbox(1_000);
-        outbox.expect(4);
-        let push = |id| outbox.push(id, WireOutcome::Unknown);
-        assert_eq!([push(1), push(2), push(3)], [true, false, false]);
-        assert_eq!(replies(&outbox).len(), 3);
-        assert!(push(4), "what was taken does not wake for what comes next");
-    }
-
-    #[test]
-    fn a_read_without_room_for_its_answer_comes_back_and_is_asked_again() {
-        let outbox = outbox(1_000);
-        let read = |id| ReplyTo::weighty(outbox.clone(), id, 0, 5);
-        let value = |bytes: usize| {
-            let entry = Some(Entry { value: vec![0; bytes].into(), ..Entry::default() });
-            Outcome::Done(Answered::Plain(KvAnswer::Value { revision: 1, entry }))
-        };
-        outbox.expect(3);
-        let [first, second] = [read(1), read(2)];
-        assert_eq!((first.has_room(), outbox.active_weight()), (true, 10));
-        first.read(value(600));
-        assert!(!second.has_room());
-        second.postponed(Question::Plain(Query::Get { key: "k".into() }));
-        assert_eq!((outbox.active_weight(), outbox.in_flight()), (0, 2));
-        let mut bytes = Vec::new();
-        let postponed = outbox.take(&mut bytes).unwrap();
-        assert!(matches!(postponed[..], [Asked { id: 2, ask: Ask::Read { is_local: true, .. } }]));
-        assert!(outbox.has_room());
-    }
-
-    #[test]
-    fn answers_beyond_the_bound_are_dropped_and_the_connection_is_notified() {
-        let outbox = outbox(100);
-        outbox.expect(100);
-        for id in 0..100 {
-            outbox.push(id, WireOutcome::Unknown);
-        }
-        let mut bytes = Vec::new();
-        assert!(outbox.take(&mut bytes).is_err());
-        assert!(bytes.len() < 200);
-        assert_eq!(outbox.in_flight(), 0, "dropped answers are answers");
-    }
-}
+mod tests;

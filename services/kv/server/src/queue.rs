@@ -7,8 +7,7 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
-use synod_kv_core::message::{Query, Revision, Txn};
+use synod_kv_core::message::{Query, Revision};
 
 use crate::mvcc::{Task, read_bytes};
 use crate::watched::Question;
@@ -29,8 +28,6 @@ pub(crate) struct Asked {
 pub(crate) enum Ask {
     /// A read at revision `at_least` or later. Served from this node's applied state if `is_local`.
     Read { query: Question, at_least: Revision, is_local: bool },
-    /// An encoded command, and the transaction in it.
-    Transact(Bytes, Txn),
     /// A request that takes several steps, or a thread of its own.
     Task(Box<Task>),
 }
@@ -56,7 +53,7 @@ impl Asked {
             Ask::Read { query: Question::Plain(Query::Get { .. }), .. } => 1,
             Ask::Read { .. } => LONG_READ,
             Ask::Task(task) if task.is_cheap() => LONG_READ,
-            Ask::Transact(..) | Ask::Task(_) => WINDOW,
+            Ask::Task(_) => WINDOW,
         }
     }
 
@@ -65,8 +62,6 @@ impl Asked {
             Ask::Read { query: Question::Plain(query), .. } => query.longest_key_bytes(),
             Ask::Read { query: Question::Mvcc(read), .. } => read_bytes(read),
             Ask::Task(task) => task.size_bytes(),
-            // The command is held both encoded and decoded.
-            Ask::Transact(command, _) => 2 * command.len(),
         }
     }
 }
@@ -107,6 +102,9 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use synod_kv_core::mvcc::Read;
+
     use super::*;
 
     fn read(id: u64, query: Query) -> Asked {
@@ -129,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn short_reads_go_at_once_long_ones_in_small_groups_and_transactions_alone() {
+    fn short_reads_go_at_once_long_ones_in_small_groups_and_expensive_tasks_alone() {
         let mut queue = Queue::default();
         (0..1_000).for_each(|id| queue.push(get(id)));
         assert_eq!(go(&mut queue).len(), 1_000);
@@ -137,8 +135,8 @@ mod tests {
         (0..1_000).for_each(|id| queue.push(range(id)));
         assert_eq!(go(&mut queue).len(), 128);
         let mut queue = Queue::default();
-        let transact = |id| Asked { id, ask: Ask::Transact(Bytes::new(), Txn::default()) };
-        (0..3).for_each(|id| queue.push(transact(id)));
+        let scan = || Box::new(Task::Scan { read: Read::Leases.into(), at_least: 0 });
+        (0..3).for_each(|id| queue.push(Asked { id, ask: Ask::Task(scan()) }));
         queue.push(get(3));
         assert_eq!(go(&mut queue).len(), 1);
         assert!(queue.next(1).is_none());

@@ -3,12 +3,13 @@
 //! Cheap requests with small replies are submitted immediately. The others wait in the connection's
 //! [`Queue`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use synod_kv_core::Cost;
-use synod_kv_core::limits::{MAX_COMMAND_BYTES, MAX_COMPARED_KEYS, MAX_KEY_BYTES};
-use synod_kv_core::message::{Query, Txn};
+use synod_kv_core::Demand;
+use synod_kv_core::limits::{MAX_COMMAND_BYTES, MAX_KEY_BYTES};
+use synod_kv_core::message::Query;
 use synod_kv_core::wire::admin::{Message, read_from_client};
 use synod_kv_core::wire::{
     self, Ended, FromClient, Goodbye, Outcome, Request, WatchMessage, write_watch_message,
@@ -16,6 +17,7 @@ use synod_kv_core::wire::{
 use synod_runtime::{Call, Operation};
 
 use crate::admin;
+use crate::admission::Admitted;
 use crate::connection::End;
 use crate::mvcc;
 use crate::outbox::{Outbox, ReplyTo};
@@ -71,10 +73,10 @@ pub(crate) fn submit(
             continue;
         }
         match ask {
-            wire::Ask::Write(command) => match route_write(permit, &command) {
-                Route::Propose(command) => calls.push(propose(outbox, id, command)),
+            wire::Ask::Write(command) => match route_write(shared, permit, &command) {
+                Route::Propose(command, held) => calls.push(propose(outbox, id, command, held)),
                 Route::Queue(ask) => wait(id, ask),
-                Route::Refuse(why) => others.push((id, Outcome::BadRequest(why.to_owned()))),
+                Route::Refuse(outcome) => others.push((id, *outcome)),
             },
             wire::Ask::Evaluate { read, at_least } => {
                 wait(id, mvcc::route_read(read, at_least, &permit.caller));
@@ -116,24 +118,28 @@ pub(crate) fn submit(
 
 /// The way in which a write reaches the log.
 pub(crate) enum Route {
-    Propose(Bytes),
+    Propose(Bytes, Admitted),
     Queue(Ask),
-    Refuse(&'static str),
+    Refuse(Box<Outcome>),
+}
+
+impl Route {
+    pub(crate) fn invalid(why: &str) -> Self {
+        Self::Refuse(Box::new(Outcome::BadRequest(why.to_owned())))
+    }
 }
 
 #[inline]
-fn route_write(permit: &mut Permit, command: &[u8]) -> Route {
+fn route_write(shared: &Shared, permit: &mut Permit, command: &[u8]) -> Route {
     if wire::is_for_hosts(command) {
-        return Route::Refuse("clients may not send ticks");
+        return Route::invalid("clients may not send ticks");
     }
+    let quota = shared.handle.memory();
     let unveiled = permit.unveiled(command);
     if wire::is_mvcc_write(command) {
-        return mvcc::route_write(unveiled, &permit.caller);
+        return mvcc::route_write(unveiled, &permit.caller, quota);
     }
-    match wire::txn_of_ranges(command) {
-        Some(txn) => Route::Queue(Ask::Transact(unveiled, txn)),
-        None => Route::Propose(unveiled),
-    }
+    mvcc::route(unveiled, Demand::of_command(command), BTreeSet::new(), &permit.caller, quota)
 }
 
 /// Submits queued requests while the window and the outbox have room.
@@ -152,7 +158,6 @@ pub(crate) fn hand_over(shared: &Shared, outbox: &Arc<Outbox>, queue: &mut Queue
             Ask::Read { query, at_least, is_local: true } => {
                 Call::Local { query, reply: reply(at_least) }
             }
-            Ask::Transact(command, txn) => transact(shared, command, txn, reply(0)),
             Ask::Task(task) => {
                 let reply = reply(task.at_least());
                 tokio::spawn(task.run(shared.store(), reply));
@@ -165,30 +170,13 @@ pub(crate) fn hand_over(shared: &Shared, outbox: &Arc<Outbox>, queue: &mut Queue
     }
 }
 
-fn propose(outbox: &Arc<Outbox>, id: u64, command: Bytes) -> Call<Watched, ReplyTo> {
-    Call::Propose { command, reply: ReplyTo::client(outbox.clone(), id) }
-}
-
-/// Checks a transaction's cost before proposing it. Once in the log, it is applied by every node
-/// and delays all other writes.
-fn transact(shared: &Shared, command: Bytes, txn: Txn, reply: ReplyTo) -> Call<Watched, ReplyTo> {
-    let handle = shared.handle.clone();
-    let look = move |watched: &Watched, mut reply: ReplyTo| {
-        match watched.store().cost(&txn) {
-            Cost::Low => reply.lighten(),
-            Cost::High => {}
-            Cost::Excessive => {
-                let what = format!(
-                    "the comparisons of the transaction look at more than {MAX_COMPARED_KEYS} keys, and \
-                     all other writes would wait for it: compare fewer, or ask whether any was modified \
-                     since a revision"
-                );
-                return reply.refuse(what);
-            }
-        }
-        handle.propose(command, reply);
-    };
-    Call::Consult { look: Box::new(look), reply }
+fn propose(
+    outbox: &Arc<Outbox>,
+    id: u64,
+    command: Bytes,
+    admitted: Admitted,
+) -> Call<Watched, ReplyTo> {
+    Call::Propose { command, reply: ReplyTo::client(outbox.clone(), id).holding(admitted) }
 }
 
 /// Returns the call for an operation, unless a task must check it first.

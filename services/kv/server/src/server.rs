@@ -29,6 +29,7 @@ use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::outbox::{Outbox, ReplyTo};
 use crate::shown::Shown;
+use crate::unread::Unread;
 use crate::watched::Watched;
 
 /// Interval between checks for membership changes to send to clients.
@@ -155,6 +156,7 @@ impl Server {
         tokio::select! {
             () = accept_shared(listener, http.security().ports(), places, Clerks(self.shared.clone())) => {}
             () = self.watch_members() => {}
+            () = crate::memory::enforce(self.store()) => {}
             () = http.stopping() => {}
         }
     }
@@ -260,7 +262,9 @@ impl Shared {
 
     pub(crate) fn outbox(&self) -> Outbox {
         let Limits { max_unread_bytes, max_output_bytes, .. } = self.limits;
-        Outbox::new(max_unread_bytes, max_output_bytes, self.addresses.clone())
+        let unread =
+            Unread::new(self.metrics.unread_bytes.clone(), self.handle.memory().limit_bytes());
+        Outbox::new(max_unread_bytes, max_output_bytes, self.addresses.clone(), unread)
     }
 
     /// Waits until the server is being stopped.

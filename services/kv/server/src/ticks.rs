@@ -155,7 +155,7 @@ pub(crate) fn evictions(state: &Watched) -> impl Iterator<Item = Bytes> + use<> 
     surplus.into_iter().map(|session| encoded(&Command::Close { session }))
 }
 
-fn encoded(command: &Command) -> Bytes {
+pub(crate) fn encoded(command: &Command) -> Bytes {
     let mut bytes = Vec::new();
     synod_codec::encode(command, &mut bytes);
     bytes.into()

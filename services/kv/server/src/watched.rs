@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use crate::feed::Feed;
 
 /// Maximum number of keys and events that a read examines on the apply thread.
-const MAX_INLINE_KEYS: usize = 1_200;
+pub(crate) const MAX_INLINE_KEYS: usize = 1_200;
 
 /// A read of [`Watched`].
 #[derive(Clone, Debug)]
@@ -95,6 +95,14 @@ impl StateMachine for Watched {
                 matches!(**read, Read::Range(Range { keys: Span::One(_), revision: 0, .. }))
             }
         }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.store.memory_bytes()
+    }
+
+    fn growth_bytes(&self, command: &[u8]) -> usize {
+        self.store.growth_bytes(command)
     }
 
     fn settle(&mut self) {

@@ -5,7 +5,7 @@
 //! joins the group. Events are not buffered. They are taken from the [`Feed`] one block at a time,
 //! when there is room to send them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +27,8 @@ use crate::limits::Limits;
 const MAX_BLOCKS: usize = 64;
 /// Bytes written per turn, after which the connection yields to other tasks.
 const MAX_TOLD_BYTES: usize = 256 << 10;
+/// Bytes of one block for all watches of the group, beyond which watches get it one at a time.
+const MAX_GROUP_BYTES: usize = 8 << 20;
 /// A watch's own share of the bound on their bytes, besides its keys.
 const WATCH_BYTES: usize = 128;
 
@@ -178,7 +180,8 @@ impl Watches {
         match self.feed.next(through) {
             Ok(None) => false,
             Ok(Some(block)) => {
-                for id in self.together.write_updates(&self.watches, &block, out) {
+                for id in self.together.write_updates(&self.watches, &block, &mut self.behind, out)
+                {
                     self.end(id, Ended::Compacted { compacted: block.last() }, out);
                 }
                 true
@@ -266,18 +269,32 @@ impl Together {
         &mut self,
         watches: &BTreeMap<u64, Subscription>,
         block: &Block,
+        behind: &mut VecDeque<(u64, Revision)>,
         out: &mut Vec<u8>,
     ) -> Vec<u64> {
         let mut batches = BTreeMap::<u64, Batch>::new();
+        let mut total_bytes = 0;
+        let mut deferred = BTreeSet::new();
         for shared in block.after(self.through) {
             let of_one = self.of_one.get(shared.event.key()).into_iter().flatten();
             for id in of_one.chain(&self.of_ranges) {
                 let subscription =
                     watches.get(id).filter(|subscription| subscription.wants(&shared.event));
-                if let Some(subscription) = subscription {
+                let Some(subscription) = subscription else { continue };
+                if total_bytes > MAX_GROUP_BYTES {
+                    batches.remove(id);
+                    deferred.insert(*id);
+                } else {
+                    total_bytes += shared.event.size_bytes();
                     batches.entry(*id).or_default().push(shared, subscription.prev);
                 }
             }
+        }
+
+        // Thousands of watches may want the same large value. They catch up as the client reads.
+        for id in deferred {
+            self.leave(id, &watches[&id].keys);
+            behind.push_back((id, self.through));
         }
         self.through = block.last();
         let unsent = batches.into_iter().filter(|(id, batch)| !batch.write(*id, self.through, out));

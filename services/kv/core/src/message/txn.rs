@@ -145,7 +145,8 @@ impl Txn {
 
 impl TxnDone {
     /// Size of the keys and values in bytes, plus a fixed overhead per result.
-    pub(crate) fn size_bytes(&self) -> usize {
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
         let entries = self.results.iter().flat_map(|done| match done {
             Done::Put { .. } => &[][..],
             Done::Get { entries, .. } | Done::Delete { prev: entries, .. } => entries,

@@ -36,7 +36,7 @@ pub enum Error {
     LeaseExists,
     /// The time to live exceeds [`MAX_TTL_S`].
     TtlTooLarge,
-    /// The alarm [`NoSpace`](super::Alarm::NoSpace) is raised.
+    /// The alarm [`NoSpace`](super::Alarm::NoSpace) is raised, or the memory quota is used up.
     NoSpace,
     /// The alarm [`Corrupt`](super::Alarm::Corrupt) is raised.
     Corrupt,
@@ -83,7 +83,9 @@ impl fmt::Display for Error {
             Self::LeaseNotFound => write!(f, "the lease does not exist or has expired"),
             Self::LeaseExists => write!(f, "a lease with this id exists"),
             Self::TtlTooLarge => write!(f, "a lease lasts at most {MAX_TTL_S} seconds"),
-            Self::NoSpace => write!(f, "the alarm NOSPACE is raised"),
+            Self::NoSpace => {
+                write!(f, "the alarm NOSPACE is raised, or the memory quota is used up")
+            }
             Self::Corrupt => write!(f, "the alarm CORRUPT is raised"),
             Self::TooExpensive => write!(f, "the request examines too many keys; split it"),
             Self::AnswerTooLarge => {

@@ -99,7 +99,7 @@ pub(crate) fn is_write_of_one_key(command: &[u8]) -> bool {
 }
 
 /// The variant index of the operation in an encoded [`Command::Write`].
-fn op_of_write(command: &[u8]) -> Option<u8> {
+pub(crate) fn op_of_write(command: &[u8]) -> Option<u8> {
     /// The variant index of [`Command::Write`].
     const WRITE: u8 = 3;
     op_of(WRITE, command)

@@ -467,3 +467,21 @@ async fn watches_that_break_off_go_on_anywhere_without_a_gap_or_a_repeat() {
     }
     assert!(compacted > 0, "histories are compacted on the way");
 }
+
+#[test]
+fn many_watches_of_one_large_value_get_it_in_turns() {
+    let mut node = Node::new();
+    let mut watches = node.watches();
+    let mut out = Vec::new();
+    (0..40).for_each(|id| watches.begin(id, one("k", 1), &mut out));
+    node.put("k", 1 << 20);
+    node.show();
+
+    let mut received = Received::default();
+    for _ in 0..50 {
+        watches.write_updates(&mut out);
+        assert!(out.len() < 2 * MAX_GROUP_BYTES);
+        received.parse(&mut out);
+    }
+    assert!((0..40).all(|id| received.deliveries[&id].len() == 1));
+}

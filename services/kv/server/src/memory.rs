@@ -1,0 +1,98 @@
+//! Bounds the parts of the store that grow without new data: the history, and the responses that
+//! sessions keep. Refusing writes would not shrink them, so the leader does, with commands that
+//! nodes of every version apply alike.
+
+use std::time::Duration;
+
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use synod_consensus::Role;
+use synod_kv_core::Store;
+use synod_kv_core::limits::{HISTORY_LIMIT_RANGE, MAX_HISTORY_BYTES};
+use synod_kv_core::message::Command;
+use synod_kv_core::mvcc::{Configure, Write};
+use synod_runtime::MemoryQuota;
+
+use crate::handle::StoreHandle;
+use crate::outbox::ReplyTo;
+use crate::ticks::encoded;
+
+/// Interval between checks of the sizes.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// The sizes of the store after the last batch of commands.
+#[derive(Debug, Default)]
+pub(crate) struct Sizes {
+    keys: Gauge,
+    history_bytes: Gauge,
+    unacknowledged_bytes: Gauge,
+}
+
+impl Sizes {
+    pub(crate) fn register(&self, registry: &mut Registry) {
+        registry.register("synod_kv_keys", "Keys in the store", self.keys.clone());
+        registry.register("synod_kv_history_bytes", "Retained events", self.history_bytes.clone());
+        let help = "Responses that sessions keep until their clients acknowledge them";
+        registry.register("synod_kv_unacknowledged_bytes", help, self.unacknowledged_bytes.clone());
+    }
+
+    pub(crate) fn update(&self, store: &Store) {
+        self.keys.set(store.keys() as i64);
+        self.history_bytes.set(store.history_bytes() as i64);
+        self.unacknowledged_bytes.set(store.unacknowledged_bytes() as i64);
+    }
+}
+
+/// The highest limit of the history that a node with this quota accepts.
+pub(crate) fn max_history_bytes(quota: &MemoryQuota) -> usize {
+    (quota.limit_bytes() / 4).max(*HISTORY_LIMIT_RANGE.start() as usize)
+}
+
+/// Enforces the bounds while this node leads. Never returns.
+pub(crate) async fn enforce(store: StoreHandle) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if store.leadership().role == Role::Leader {
+            limit_history(&store).await;
+            close_largest_sessions(&store).await;
+        }
+    }
+}
+
+async fn limit_history(store: &StoreHandle) {
+    let max_bytes = max_history_bytes(store.group().memory()) as u64;
+    let limit_bytes = store.settings().max_history_bytes.unwrap_or(MAX_HISTORY_BYTES as u64);
+
+    // The setting outlasts this node's quota, so it is changed only when the history gets close.
+    let is_close = store.feed().sizes.history_bytes.get() as u64 > max_bytes / 2;
+    if is_close && limit_bytes > max_bytes && store.feed().is_upgraded() {
+        // After a failure, the next check tries again.
+        let lower = Write::Configure(Configure::MaxHistoryBytes(max_bytes));
+        if store.write(&lower).await.is_ok() {
+            tracing::warn!(max_bytes, "the history's limit was lowered to fit the memory quota");
+        }
+    }
+}
+
+async fn close_largest_sessions(store: &StoreHandle) {
+    // One session keeps up to 8 MiB, so a single client is never closed.
+    let max_bytes = (store.group().memory().limit_bytes() / 8).clamp(16 << 20, 256 << 20);
+    if store.feed().sizes.unacknowledged_bytes.get() as usize <= max_bytes {
+        return;
+    }
+
+    // A clerk whose session was closed opens another, and repeats what the store rejected.
+    let sessions = store.look(move |state| state.largest_sessions(max_bytes)).await;
+    let mut last_answer = None;
+    for session in sessions.unwrap_or_default() {
+        let (reply, answer) = ReplyTo::caller();
+        store.group().propose(encoded(&Command::Close { session }), reply);
+        store.feed().evicted_sessions.inc();
+        last_answer = Some(answer);
+    }
+
+    // Until the commands are applied, the next check would choose the same sessions.
+    if let Some(answer) = last_answer {
+        answer.await.ok();
+    }
+}
