@@ -39,6 +39,7 @@ mod lifecycle;
 mod logs;
 mod manual;
 mod members;
+mod memory;
 mod modes;
 mod operations;
 mod operators;

@@ -1,0 +1,257 @@
+//! The memory quota: a full node refuses new data, stays up, restarts, and lets the data be deleted.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use synod_tls::Connector;
+use tokio::task::JoinSet;
+
+use crate::cache_cluster::FREE_PORTS;
+use crate::cluster::{Cluster, TIMEOUT, synod_of, until};
+use crate::fs::noise;
+use crate::kv_http::Reply;
+use crate::serving::{counter_of, get, queue};
+
+const SMALL_QUOTA: &str = "[limits]\nmemory_quota_bytes = 4194304\nlog_segment_bytes = 16777216";
+/// The size of most writes. A multiple of 3 needs no padding in Base64.
+const VALUE_BYTES: usize = 600_000;
+
+/// A way to fill a node.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Load {
+    Keys,
+    Etcd,
+    Queue,
+    Directories,
+    Uploads,
+    Jobs,
+}
+
+/// A single node with all services, under the limits that a shell command sets.
+struct Node {
+    cluster: Cluster,
+    ulimit: &'static str,
+}
+
+impl Node {
+    async fn start(ulimit: &'static str, settings: &str) -> Self {
+        let services = "['kv', 'etcd', 'queue', 'fs', 'tasks', 'jobs', 'cache', 'store']";
+        let cluster = Cluster::make(1, &format!("services = {services}\n{FREE_PORTS}\n{settings}"));
+        fs::create_dir(cluster.path("node1")).unwrap();
+        let tasks = "agent.enabled = false\nfiles.unused_ms = 3000";
+        fs::write(cluster.path("node1/tasks.toml"), tasks).unwrap();
+        fs::write(cluster.path("node1/jobs.toml"), "worker = false").unwrap();
+        let mut node = Self { cluster, ulimit };
+        node.run().await;
+        node
+    }
+
+    async fn run(&mut self) {
+        let mut shell = synod_of(Path::new("sh"), &self.cluster.path(""));
+        shell.args([
+            "-c",
+            &format!("{} && exec \"$0\" \"$@\"", self.ulimit),
+            env!("CARGO_BIN_EXE_synod"),
+        ]);
+        self.cluster.run_command(1, shell);
+        self.cluster.ready().await;
+        until("all services are ready", async || self.http("GET /readyz", "").await.ok()).await;
+    }
+
+    fn gauge(&self, name: &str) -> u64 {
+        counter_of(&self.cluster, 1, &format!("synod_{name}_bytes")).expect(name)
+    }
+
+    async fn http(&self, request: &str, body: &str) -> Result<String, String> {
+        let address = &self.cluster.https[0];
+        let reply = Reply::open(&Connector::default(), address, request, "", body.as_bytes()).await;
+        if reply.code < 300 { Ok(reply.text().await) } else { Err(reply.text().await) }
+    }
+
+    async fn post(&self, path: &str, body: Value) -> Result<String, String> {
+        self.http(&format!("POST {path}"), &body.to_string()).await
+    }
+
+    fn synod(&self, line: &str) -> Result<String, String> {
+        let ran = self.cluster.synod(&Vec::from_iter(line.split(' ')));
+        if ran.code == Some(0) { Ok(ran.out) } else { Err(ran.out + &ran.err) }
+    }
+
+    /// Adds the item with this number.
+    async fn add(&self, load: Load, item: u64) -> Result<String, String> {
+        match load {
+            Load::Keys => self.http(&format!("PUT /kv/k{item}"), &"v".repeat(VALUE_BYTES)).await,
+            Load::Etcd => {
+                let put = json!({ "key": format!("etcd{item:04}"), "value": "AAAA".repeat(VALUE_BYTES / 3) });
+                self.post("/v3/kv/put", put).await
+            }
+            Load::Queue => {
+                self.post("/queue/push", json!({ "work": "w".repeat(VALUE_BYTES) })).await
+            }
+            Load::Directories => {
+                self.http(&format!("PUT /webhdfs/v1/d/{item}{}?op=MKDIRS", "/a".repeat(900)), "")
+                    .await
+            }
+            Load::Uploads => {
+                let contents = noise(item + 1, self.gauge("memory_quota") as usize / 10 * 3);
+                fs::write(self.cluster.path("upload"), contents).unwrap();
+                let app = format!("name = 'app{item}'\ncommand = ['true']\nfiles = ['upload']");
+                fs::write(self.cluster.path("app.toml"), app).unwrap();
+                self.synod("tasks apply --detach app.toml")
+            }
+            Load::Jobs => {
+                let hash = [0; 32];
+                let paths = json!({ "folder": format!("/.job-{item}"), "seal": { "header": hash, "whole": hash } });
+                let splits = vec![json!({ "bytes": 1, "hosts": [] }); 100];
+                let job = json!({
+                    "what": "count", "paths": paths, "splits": splits, "reduces": 1_000,
+                    "max_attempts": 1, "backups": false,
+                });
+                self.post("/jobs/submit", job).await
+            }
+        }
+    }
+
+    async fn delete(&self, load: Load, item: u64) -> Result<String, String> {
+        match load {
+            Load::Keys => self.http(&format!("DELETE /kv/k{item}"), "").await,
+            Load::Etcd => {
+                self.post("/v3/kv/deleterange", json!({ "key": format!("etcd{item:04}") })).await
+            }
+            Load::Queue => {
+                let offer =
+                    queue(&self.cluster.https[0], "take", json!({ "silence_ms": 60_000 })).await;
+                self.post("/queue/done", json!({ "attempt": offer["Offered"]["attempt"] })).await
+            }
+            Load::Directories if item > 0 => Ok(String::new()),
+            Load::Directories => {
+                self.synod("fs rm -r /d").and_then(|_| self.synod("fs trash --empty"))
+            }
+            Load::Uploads => self.synod(&format!("tasks delete app{item}")),
+            Load::Jobs => self.post("/jobs/cancel", json!({ "job": item + 1 })).await,
+        }
+    }
+
+    /// Adds items until one is refused. Returns their number.
+    async fn fill(&self, load: Load) -> u64 {
+        let expected = if load == Load::Etcd { "database space exceeded" } else { "memory quota" };
+        for item in 0..1_000 {
+            if let Err(why) = self.add(load, item).await {
+                assert!(item > 0 && why.contains(expected), "{load:?} {item}: {why}");
+                return item;
+            }
+        }
+        panic!("{load:?} was never refused");
+    }
+
+    async fn fill_through_each_service(&mut self) {
+        let quota_bytes = self.gauge("memory_quota");
+        for load in
+            [Load::Keys, Load::Etcd, Load::Queue, Load::Directories, Load::Uploads, Load::Jobs]
+        {
+            let items = self.fill(load).await;
+            let report = self.synod("doctor").unwrap_or_else(|report| report);
+            assert!(report.contains("of its memory quota"), "{load:?}: {report}");
+            eprintln!(
+                "{load:?}: {items} items, {} MiB resident",
+                self.gauge("memory_resident") >> 20
+            );
+
+            self.cluster.kill(1);
+            self.run().await;
+            assert!(self.gauge("memory_state") > quota_bytes / 10 * 8, "{load:?}");
+            assert!(self.add(load, items).await.is_err(), "{load:?}");
+
+            for item in 0..items {
+                self.delete(load, item).await.unwrap();
+            }
+
+            // A large tree is freed in many steps, each of which gets the whole timeout.
+            while let before @ 100_000.. = self.gauge("memory_state") {
+                let has_shrunk = async || (self.gauge("memory_state") < before).then_some(());
+                until("memory is freed", has_shrunk).await;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_node_with_a_small_quota_is_filled_through_each_service() {
+    Node::start("true", SMALL_QUOTA).await.fill_through_each_service().await;
+}
+
+#[tokio::test]
+async fn a_node_with_512_mib_is_filled_through_each_service() {
+    let mut node = Node::start("ulimit -d 524288", "").await;
+    assert_eq!(node.gauge("memory_quota"), 128 << 20);
+
+    // These two refuse nothing for good: the cache evicts, and the store's rows are on disk.
+    let cache = synod_cache_client::Client::new(node.cluster.https.clone(), TIMEOUT);
+    let value = "v".repeat(500_000);
+    for key in (0..1_200).map(|key: u32| key.to_string()) {
+        let set = [b"SET", key.as_bytes(), value.as_bytes()];
+        until("the cache takes a key", async || cache.call(&set).await.ok()).await;
+        let put = format!("PUT /store/keys/default/{key}");
+        until("the store takes a row", async || node.http(&put, &value).await.ok()).await;
+    }
+    node.fill_through_each_service().await;
+}
+
+#[tokio::test]
+async fn a_cluster_above_its_quota_opens_and_keeps_leases_members_and_other_services_working() {
+    let services = "services = ['kv', 'queue']";
+    let mut cluster = Cluster::start_with(1, &format!("{services}\n# limits")).await;
+    let clerk = cluster.clerk(TIMEOUT).await;
+    let ttl = Duration::from_secs(600);
+    let lease = until("leases work", async || clerk.grant(ttl).await.ok()).await.id;
+    for key in 0..12 {
+        clerk.put(key.to_string(), vec![0; 1 << 20]).await.unwrap();
+    }
+    cluster.kill(1);
+    let settings = fs::read_to_string(cluster.config(1)).unwrap();
+    fs::write(
+        cluster.config(1),
+        settings.replace("# limits", "limits.memory_quota_bytes = 4194304"),
+    )
+    .unwrap();
+    cluster.run(1);
+    cluster.ready().await;
+
+    assert!(clerk.put("k", "v").await.unwrap_err().to_string().contains("memory quota"));
+    assert!(clerk.grant(ttl).await.is_err());
+    assert!(clerk.get("0").await.unwrap().is_some());
+    clerk.renew(lease).await.unwrap();
+    clerk.revoke(lease).await.unwrap();
+    assert_eq!(queue(&cluster.https[0], "push", json!({ "work": "w" })).await["Pushed"], 1);
+    assert!(get(&cluster.https[0], "/metrics").contains("memory_quota_full"));
+
+    cluster.join_with(&format!("{services}\n{SMALL_QUOTA}"));
+    let added = cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[1]]);
+    assert_eq!(added.code, Some(0), "{added:?}");
+    clerk.delete_prefix("", |_| {}).await.unwrap();
+    clerk.put("k", "v").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_burst_stops_at_the_quota_and_overwrites_never_reach_it() {
+    let cluster = Cluster::start_with(1, SMALL_QUOTA).await;
+    let clerk = cluster.clerk(TIMEOUT).await;
+    let burst = async |keys: usize| {
+        let puts = (0..200).map(|put| {
+            let clerk = clerk.clone();
+            async move { clerk.put((put % keys).to_string(), vec![0; 100_000]).await }
+        });
+        JoinSet::from_iter(puts).join_all().await.iter().flatten().count()
+    };
+    assert_eq!(burst(1).await, 200);
+    until("the history is compacted", async || {
+        counter_of(&cluster, 1, "synod_kv_history_bytes").filter(|bytes| *bytes <= 1 << 20)
+    })
+    .await;
+    assert!(cluster.synod(&["kv", "history", "--limit", "2M"]).err.contains("memory_quota_bytes"));
+
+    let stored = burst(200).await;
+    assert!((40..50).contains(&stored), "{stored}");
+}
