@@ -114,12 +114,22 @@ fn service() -> PossibleValuesParser {
 
 pub(crate) async fn run(args: UpArgs, log_format: LogFormat) -> Result<Exit> {
     args.flags.prepare(&args.dir, &args.options()).map_err(|failure| failure.in_json(args.json))?;
-    let ended = match holder(&args.dir) {
-        Some(holder) => background::complete(&args, holder).await,
-        None if args.detach => background::start(&args, log_format).await,
-        None => serve(&args, log_format).await,
-    };
-    ended.map_err(|failure| failure.in_json(args.json))
+    complete_or_start(&args, log_format).await.map_err(|failure| failure.in_json(args.json))
+}
+
+async fn complete_or_start(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
+    while let Some(running) = holder(&args.dir) {
+        tokio::select! {
+            completed = background::complete(args, running) => return completed,
+            // The other `synod up` ends with its last node, and then starts no more.
+            () = background::until_released(&args.dir, running) => {}
+        }
+    }
+    if args.detach {
+        background::start(args, log_format).await
+    } else {
+        serve(args, log_format).await
+    }
 }
 
 /// The running executable, for starting a node or another `synod up`.

@@ -235,6 +235,25 @@ async fn another_up_starts_a_killed_node_and_down_stops_one_that_was_started_by_
     node.wait().unwrap();
 }
 
+#[tokio::test]
+async fn up_takes_over_from_another_that_is_ending() {
+    let dir = tempfile::tempdir().unwrap();
+    let pids = Up::start(dir.path(), &["--nodes", "1"]).pids.clone();
+    gone(&pids).await;
+
+    // The lock stands for a `synod up` whose last node has ended.
+    let data = dir.path().join("synod-data");
+    let lock = synod_cluster::lock::acquire(&data, false).unwrap();
+    std::thread::spawn(move || {
+        while !data.join("node1.start").exists() {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        drop(lock);
+    });
+    let _up = Up::start(dir.path(), &[]);
+    assert_eq!(kv(dir.path(), &["put", "k", "v"]).code, Some(0));
+}
+
 #[test]
 fn a_running_cluster_refuses_what_it_does_not_have() {
     let dir = tempfile::tempdir().unwrap();

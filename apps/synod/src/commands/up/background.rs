@@ -10,7 +10,7 @@ use synod_cli::interrupt::Stop;
 use synod_cli::output::print_json;
 use synod_cli::{LogFormat, outln};
 use synod_cluster::config::Cluster;
-use synod_cluster::lock::Holder;
+use synod_cluster::lock::{self, Holder};
 use synod_cluster::{Background, layout, running};
 use tokio::time::{sleep, timeout};
 
@@ -75,6 +75,13 @@ pub(super) async fn complete(args: &UpArgs, holder: Holder) -> Result<Exit> {
         outln!("the cluster in {} {unchanged}", dir.display());
     }
     Ok(Exit::Done)
+}
+
+/// Waits until `holder` no longer runs the cluster in `dir`.
+pub(super) async fn until_released(dir: &Path, holder: Holder) {
+    while lock::holder(dir) == Some(holder) {
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 fn not_ready(dir: &Path) -> Failure {
