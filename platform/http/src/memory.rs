@@ -19,10 +19,15 @@ const QUOTA_WARNING_PERCENT: usize = 80;
 /// The part of the process's memory limit from which a node warns.
 const PROCESS_WARNING_PERCENT: usize = 90;
 
-/// The response to a write beyond the memory quota. Its status is 507, because clients retry a 503.
+/// The response to a write beyond the memory quota. Its status is 507, which is final, or 503 if the
+/// write may fit once those in flight are answered.
 #[must_use]
 pub fn refuse_over_quota(exceeded: QuotaExceeded) -> Response {
-    refuse(StatusCode::INSUFFICIENT_STORAGE, format!("{exceeded}; nothing was changed"))
+    let status = match exceeded.is_transient() {
+        true => StatusCode::SERVICE_UNAVAILABLE,
+        false => StatusCode::INSUFFICIENT_STORAGE,
+    };
+    refuse(status, format!("{exceeded}; nothing was changed"))
 }
 
 /// The gauges of the whole node.

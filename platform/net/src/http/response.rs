@@ -72,7 +72,7 @@ impl Response {
     /// |---|---|
     /// | 307 | [`Outcome::Unavailable`], with the address in `Location` as the redirect |
     /// | 421, 503 | [`Outcome::Unavailable`] |
-    /// | other 4xx | [`Outcome::Refused`] |
+    /// | other 4xx, 507 | [`Outcome::Refused`] |
     /// | any other | [`Outcome::Unknown`] |
     pub async fn into_error(self) -> Error {
         let (status, address) = (self.status(), self.address.clone());
@@ -81,6 +81,7 @@ impl Response {
             StatusCode::MISDIRECTED_REQUEST | StatusCode::SERVICE_UNAVAILABLE => {
                 Outcome::Unavailable
             }
+            StatusCode::INSUFFICIENT_STORAGE => Outcome::Refused,
             _ if status.is_client_error() => Outcome::Refused,
             _ => Outcome::Unknown,
         };

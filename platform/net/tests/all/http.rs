@@ -84,6 +84,7 @@ async fn a_status_becomes_an_outcome_with_the_reason_of_the_server() {
         (403, refusal, Outcome::Refused, "no \"x\" "),
         (503, "busy", Outcome::Unavailable, "503 Service Unavailable"),
         (504, "", Outcome::Unknown, "504 Gateway Timeout"),
+        (507, "", Outcome::Refused, "507 Insufficient Storage"),
     ] {
         let text = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
         let error = respond_with(&text).await.unwrap().success().await.unwrap_err();
