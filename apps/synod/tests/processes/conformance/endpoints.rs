@@ -188,5 +188,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         oversized: &[("POST /console/session <dense>", "HTTP/1.1 4")],
         ..endpoint("cluster", Wire::Http)
     },
-    Endpoint { requests: &[("back up", "", "GET /backup")], ..endpoint("*", Wire::Http) },
+    Endpoint {
+        requests: &[
+            ("take backups", "", "GET /backup"),
+            ("take backups", "", "GET /backup/settings"),
+        ],
+        ..endpoint("backup", Wire::Http)
+    },
 ];

@@ -79,7 +79,7 @@ pub(super) async fn too_many_connections(node: &Node, targets: &[Target]) -> Fin
     let mut findings = Findings::new();
     for target in targets {
         // Backups have a lower limit of their own, and each takes long.
-        let Some(request) = ordinary(target).filter(|_| target.endpoint.row != "*") else {
+        let Some(request) = ordinary(target).filter(|_| target.endpoint.row != "backup") else {
             continue;
         };
         // The file system's limit has no setting.
