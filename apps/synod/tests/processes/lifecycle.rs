@@ -56,6 +56,7 @@ async fn the_level_rises_with_the_last_node_and_then_keeps_older_nodes_out() {
 
     // A directory that has never seen the level learns of it only from the refusal.
     let old = cluster.join_with("[limits]\npeer_version = 5");
+    until("the new node answers", async || cluster.status(old).await).await;
     let add = ["members", "add", &cluster.clients[old - 1], "--timeout-ms", "3000"];
     // The time limit may cut the last attempt short, which leaves it unknown (4) or unsent (5).
     let answered =
