@@ -70,6 +70,9 @@ impl Master {
             ),
             (404, Some(why)) => Failure::new(Exit::No, why),
             (400 | 413, Some(why)) => Failure::usage(why),
+            (504, why) if matches!(ask, Ask::Post(_)) => {
+                Failure::new(Exit::Unknown, why.unwrap_or(code.as_str()))
+            }
             (_, why) => Failure::new(Exit::NotDone, why.unwrap_or(code.as_str())),
         })
     }
