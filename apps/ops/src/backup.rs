@@ -54,7 +54,7 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
         without: &args.without,
         node: args.node,
         skips_failed_services: args.keep.is_some() || args.from.is_some(),
-        is_scheduled: false,
+        scheduled_by: None,
     };
     let out = match args.keep {
         Some(keep) => folder::Writer::open(path, keep, None).map(Destination::folder),
@@ -136,7 +136,11 @@ pub(crate) async fn save(
 ) -> Result<Saved> {
     let (mut draft, survey) = fetch_with_retries(plan, target, out).await?;
     while let Some(mut sink) = draft.next_copy(plan, out) {
-        transfers.push(sink.copy.connect(target, &survey));
+        let mut transfer = sink.copy.connect(target, &survey);
+        if let Some(node) = plan.scheduled_by {
+            transfer.schedule_by(node);
+        }
+        transfers.push(transfer);
         let copied = transfers.last().expect("one was just added").save(&mut sink).await;
         sink.end(copied)?;
     }

@@ -28,13 +28,13 @@ pub(crate) struct Plan<'a> {
     pub(crate) node: Option<u64>,
     /// Whether a failed copy makes the backup incomplete, instead of ending it.
     pub(crate) skips_failed_services: bool,
-    /// Whether a node takes the backup. Its standard error is a log.
-    pub(crate) is_scheduled: bool,
+    /// The node that takes the backup on its schedule. Its standard error is a log.
+    pub(crate) scheduled_by: Option<u64>,
 }
 
 impl Plan<'_> {
     pub(crate) fn note(self, remark: &str) {
-        match self.is_scheduled {
+        match self.scheduled_by.is_some() {
             true => tracing::warn!("backup: {remark}"),
             false => note!("{remark}"),
         }
@@ -65,7 +65,7 @@ impl Draft {
 
         let (encoder, head) = Encoder::new(&manifest);
         let style = ProgressStyle::with_template("{bytes} at {bytes_per_sec}");
-        let progress = match plan.is_scheduled {
+        let progress = match plan.scheduled_by.is_some() {
             true => ProgressBar::hidden(),
             false => ProgressBar::no_length().with_style(style.expect("the template is right")),
         };

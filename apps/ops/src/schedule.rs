@@ -190,7 +190,7 @@ impl Schedule {
             without: &self.without,
             node: None,
             skips_failed_services: true,
-            is_scheduled: true,
+            scheduled_by: Some(self.node.id),
         };
         let mut transfers = Vec::new();
         let saved = save(plan, &self.target(), &mut out, &mut transfers).await;

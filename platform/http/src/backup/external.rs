@@ -33,6 +33,12 @@ pub trait Transfer {
     /// is unavailable.
     fn save<'a>(&'a self, sink: &'a mut dyn Sink) -> Step<'a>;
 
+    /// Marks this as a scheduled backup of `node`. A node takes one at a time, so [`save`](Self::save)
+    /// may free what its interrupted backups have left in the cluster.
+    fn schedule_by(&mut self, node: u64) {
+        let _ = node;
+    }
+
     /// Frees what [`save`](Self::save) holds in the cluster. Called also after a failed or cancelled save.
     fn release(&self) -> Step<'_>;
 

@@ -85,6 +85,10 @@ impl Transfer for Files {
         Box::pin(self.save_tree(sink))
     }
 
+    fn schedule_by(&mut self, node: u64) {
+        self.snapshot = snapshot_path((node ^ node >> 32) as u32);
+    }
+
     /// Removes the snapshot, which keeps the chunks of deleted files from being freed.
     fn release(&self) -> Step<'_> {
         Box::pin(async {
@@ -117,15 +121,12 @@ impl Files {
         let mut options = Options::default();
         options.timeout_ms = timeout.as_millis().try_into().unwrap_or(u32::MAX);
         let client = Client::new(nodes, options);
-        let snapshot =
-            format!("/{SNAPSHOTS}/{PREFIX}{}-{:08x}", now().as_secs(), random::u64() as u32);
-        let snapshot = snapshot.parse().expect("this is a valid path");
         Self {
             detector: LossDetector::new(&client),
             client,
             nodes: nodes.to_vec(),
             timeout,
-            snapshot,
+            snapshot: snapshot_path(random::u64() as u32),
             may_have_snapshot: Cell::new(false),
             view: OnceCell::new(),
         }
@@ -158,8 +159,11 @@ impl Files {
         let (client, all) = (&self.client, self.snapshot.parent());
         client.make_directory(&all).await?;
         let oldest_s = now().saturating_sub(ABANDONED).as_secs();
+        let owner = self.snapshot.as_str().rsplit('-').next();
         for (name, _) in client.list(&all).await? {
-            if snapshot_time_s(&name).is_some_and(|made_s| made_s < oldest_s) {
+            // Another owner's snapshot may belong to a backup that still runs.
+            let is_own = name.rsplit('-').next() == owner;
+            if snapshot_time_s(&name).is_some_and(|made_s| is_own || made_s < oldest_s) {
                 remove(client, &all.join(&name)?).await?;
             }
         }
@@ -237,9 +241,15 @@ impl Files {
 /// The creation time in the name of a backup's snapshot. Returns `None` for a user's snapshot, such
 /// as `backup-2026-12-01`.
 fn snapshot_time_s(name: &str) -> Option<u64> {
-    let (time_s, random) = name.strip_prefix(PREFIX)?.split_once('-')?;
-    let is_random = random.len() == 8 && random.bytes().all(|byte| byte.is_ascii_hexdigit());
-    time_s.parse().ok().filter(|_| is_random)
+    let (time_s, owner) = name.strip_prefix(PREFIX)?.split_once('-')?;
+    let is_owner = owner.len() == 8 && owner.bytes().all(|byte| byte.is_ascii_hexdigit());
+    time_s.parse().ok().filter(|_| is_owner)
+}
+
+/// The path of a new snapshot. `owner` is random, or stands for the node that has the schedule.
+fn snapshot_path(owner: u32) -> Path {
+    let path = format!("/{SNAPSHOTS}/{PREFIX}{}-{owner:08x}", now().as_secs());
+    path.parse().expect("this is a valid path")
 }
 
 /// Runs `work`, and adds the path to its error.

@@ -97,6 +97,23 @@ async fn a_cluster_that_starts_empty_under_its_old_id_displaces_no_backup() {
     assert!(file.code == Some(0) && file.err.contains("it is now saved."), "{file:?}");
 }
 
+#[tokio::test]
+async fn a_scheduled_backup_removes_the_snapshot_that_its_node_has_left() {
+    let outside = tempfile::tempdir().unwrap();
+    let settings = format!("services = [\"kv\", \"store\", \"fs\"]\n{}", schedule(outside.path()));
+    let both = Both::of(Cluster::start_with(1, &settings).await).await;
+    let left_s = synod_io::clock::now().as_secs() - 3_600;
+    let [own, foreign] = [1, 2].map(|node| path(&format!("/.snapshot/backup-{left_s}-{node:08x}")));
+    both.files.make_directory(&own.parent()).await.unwrap();
+    for snapshot in [&foreign, &own] {
+        both.files.change(&path("/"), Change::Snapshot(snapshot.clone())).await.unwrap();
+    }
+
+    let is_removed = async || both.files.find(&own).await.ok()?.is_none().then_some(());
+    until("the node's snapshot is removed", is_removed).await;
+    assert!(both.files.find(&foreign).await.unwrap().is_some());
+}
+
 #[test]
 fn an_invalid_schedule_keeps_the_node_from_starting() {
     for (table, why) in [
