@@ -239,7 +239,7 @@ impl Node {
     /// The settings of the log.
     #[must_use]
     pub fn log_settings(&self) -> LogSettings {
-        let fitted = memory::fit_log(self.log.clone(), synod_io::capacity::own_memory_bytes());
+        let fitted = memory::fit_log(self.log.clone(), memory::usable_bytes());
         LogSettings { max_command_bytes: Some(MAX_COMMAND_BYTES), ..fitted }
     }
 

@@ -185,7 +185,7 @@ async fn a_node_with_a_small_quota_is_filled_through_each_service() {
 #[tokio::test]
 async fn a_node_with_512_mib_is_filled_through_each_service() {
     let mut node = Node::start("ulimit -d 524288", "").await;
-    assert_eq!(node.gauge("memory_quota"), 128 << 20);
+    assert_eq!(node.gauge("memory_quota"), 64 << 20);
 
     // These two refuse nothing for good: the cache evicts, and the store's rows are on disk.
     let cache = synod_cache_client::Client::new(node.cluster.https.clone(), TIMEOUT);

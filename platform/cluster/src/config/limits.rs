@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_engines::settings::apply_settings;
-use synod_io::capacity::own_memory_bytes;
 use synod_kv_core::limits::MAX_COMMAND_BYTES;
 use synod_runtime::PeerVersion;
 
@@ -54,7 +53,7 @@ impl LimitSettings {
     /// The quota on the memory of all replicated state. The default depends on this process's limits.
     #[must_use]
     pub fn memory_quota_bytes(&self) -> usize {
-        self.memory_quota_bytes.unwrap_or_else(|| super::memory::quota_bytes(own_memory_bytes()))
+        self.memory_quota_bytes.unwrap_or_else(super::memory::quota_bytes)
     }
 
     /// The newest version of the protocol between nodes.

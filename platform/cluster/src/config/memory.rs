@@ -1,15 +1,25 @@
 //! The defaults that depend on the memory that a node may use.
 
+use rustix::process::{Resource, getrlimit};
 use synod_engines::settings::LogSettings;
 use synod_log::Bounds;
 
 /// The smallest memory for which defaults are derived. Below it, the longest command would not fit.
 const MIN_MEMORY_BYTES: usize = 128 << 20;
 
+/// The memory from which the defaults are derived.
+pub(super) fn usable_bytes() -> usize {
+    // These limits count mapped memory, used or not: whole stacks, and the allocator's arenas of
+    // 128 MiB. An allocation can fail long before the resident memory reaches them.
+    let mapped = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
+    let halves = mapped.into_iter().filter_map(|bytes| usize::try_from(bytes? / 2).ok());
+    halves.fold(synod_io::capacity::own_memory_bytes(), usize::min)
+}
+
 /// The default quota. A follower holds its state twice while it installs a snapshot, and the other
 /// half of the memory is for logs, caches and connections.
-pub(super) fn quota_bytes(memory_bytes: usize) -> usize {
-    memory_bytes / 4
+pub(super) fn quota_bytes() -> usize {
+    usable_bytes() / 4
 }
 
 /// Lowers the limits that `settings` leaves unset, if their defaults are too large for the memory.
