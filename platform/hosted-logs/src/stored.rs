@@ -80,10 +80,10 @@ impl StoredLog {
         for effect in effects {
             match effect {
                 Effect::Emit { event: Event::Install(snapshot), .. } => {
-                    log.snapshot = Some(snapshot)
+                    log.snapshot = Some(snapshot);
                 }
                 Effect::Emit { event: Event::Committed { batch, .. }, .. } => {
-                    log.batches.push(batch)
+                    log.batches.push(batch);
                 }
                 // The node stays stopped, so nothing is written or sent.
                 _ => {}

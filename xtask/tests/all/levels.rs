@@ -1,4 +1,5 @@
 //! Tests `.cargo/runner`, which selects tests by level.
+#![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
 
 use std::fs;
 use std::path::Path;

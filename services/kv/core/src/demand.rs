@@ -83,7 +83,7 @@ impl Demand {
         for action in txn.success.iter().chain(&txn.failure) {
             match action {
                 Action::Put { key, value, .. } => {
-                    demand.growth_bytes += KEY_BYTES + key.len() + value.len()
+                    demand.growth_bytes += KEY_BYTES + key.len() + value.len();
                 }
                 Action::Get { keys, .. } | Action::Delete { keys, .. } => demand.add_span(keys),
             }
@@ -129,7 +129,7 @@ impl<R: Rules> Store<R> {
                 Write::Txn(txn) => tally.add_txn(txn)?,
                 Write::Delete(delete) => tally.add(self.keys.within(&delete.keys), DELETION_WEIGHT),
                 Write::Revoke { lease } => {
-                    tally.add(self.keys.leases.keys(*lease), DELETION_WEIGHT)
+                    tally.add(self.keys.leases.keys(*lease), DELETION_WEIGHT);
                 }
                 _ => {}
             },

@@ -68,7 +68,8 @@ pub(crate) fn spawn(
                 }
                 // A denial is the only refusal whose text the clients of all releases show.
                 Err(Objection::Loss(why)) => {
-                    return outbox.answer(id, wire::Outcome::BadRequest(format!("{DENIED}: {why}")));
+                    return outbox
+                        .answer(id, wire::Outcome::BadRequest(format!("{DENIED}: {why}")));
                 }
                 Err(Objection::Undecided) => Refusal::Busy,
             },

@@ -122,7 +122,7 @@ pub(super) async fn ended_access(node: &Node, targets: &[Target], ending: Ending
         Ending::User => node.change(json!({ "remove_user": user })).await,
         Ending::Permission => node.change(json!({ "revoke": [user, everything] })).await,
         Ending::Token => {
-            until("the token expires", async || (!node.accepts(&token).await).then_some(())).await
+            until("the token expires", async || (!node.accepts(&token).await).then_some(())).await;
         }
     }
     node.write_secrets().await;

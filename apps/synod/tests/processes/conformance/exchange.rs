@@ -255,7 +255,7 @@ impl Call {
                     &client,
                     AuthenticateRequest { name: name.into(), password: String::new() },
                 )
-                .await?
+                .await?;
             }
             "dense" => {
                 let success = vec![RequestOp::default(); ELEMENTS];
