@@ -483,5 +483,5 @@ fn many_watches_of_one_large_value_get_it_in_turns() {
         assert!(out.len() < 2 * MAX_GROUP_BYTES);
         received.parse(&mut out);
     }
-    assert!((0..40).all(|id| received.deliveries[&id].len() == 1));
+    assert!((0..40).all(|id| received.revisions(id) == [1]));
 }
