@@ -25,7 +25,7 @@ async fn a_refused_peer_gets_the_reason() {
     write(&[&node], "it leads").await;
     assert_eq!(refusal(exchange(address, &hello(2, ClusterId(9), 1, 2))), 0, "wrong cluster");
     assert_eq!(refusal(exchange(address, &hello(2, CLUSTER, 1, 3))), 1, "wrong node");
-    assert_eq!(refusal(exchange(address, &hello(9, CLUSTER, 1, 2))), 2, "unknown version");
+    assert_eq!(refusal(exchange(address, &hello(999, CLUSTER, 1, 2))), 2, "unknown version");
     assert_eq!(refusal(exchange(address, &hello(2, CLUSTER, 5, 2))), 3, "stranger");
     assert_eq!(refusal(exchange(address, &hello(2, CLUSTER, 1, 2))), 3, "listed, but no member");
     let mut another = Vec::new();
