@@ -11,7 +11,7 @@ use {synod_raft as raft, synod_zab as zab};
 
 /// Amount added to a term or a round, to exceed any that the lost majority may have reached.
 const LEAP: u64 = 1 << 20;
-/// The same for ZAB, where a node that joins accepts epochs only up to 2^24.
+/// Amount added to an epoch of ZAB. A node that joins accepts epochs only up to 2^24.
 const ZAB_LEAP: u64 = 1 << 14;
 /// Size from which a record takes no further entries.
 const BATCH_BYTES: usize = 256 << 10;

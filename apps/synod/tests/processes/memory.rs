@@ -187,7 +187,7 @@ async fn a_node_with_512_mib_is_filled_through_each_service() {
     let mut node = Node::start("ulimit -d 524288", "").await;
     assert_eq!(node.gauge("memory_quota"), 64 << 20);
 
-    // These two refuse nothing for good: the cache evicts, and the store's rows are on disk.
+    // The cache evicts and the store keeps its rows on disk, so neither has a lasting refusal.
     let cache = synod_cache_client::Client::new(node.cluster.https.clone(), TIMEOUT);
     let value = "v".repeat(500_000);
     for key in (0..1_200).map(|key: u32| key.to_string()) {

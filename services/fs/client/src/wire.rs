@@ -38,7 +38,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_MESSAGE_BYTES: usize = 8 << 20;
 /// Maximum bytes of a user's request outside its names and contents.
 const MAX_DENSE_BYTES: usize = 256 << 10;
-/// The same for [`Command::Inode`], whose only list has the ids of a mount's open files.
+/// The higher limit for [`Command::Inode`], whose only list has the ids of a mount's open files.
 const MAX_DENSE_INODE_BYTES: usize = 1 << 20;
 const HEAD_BYTES: usize = 12;
 const DAMAGED: &str = "bytes were damaged on their way";
