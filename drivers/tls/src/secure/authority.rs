@@ -76,7 +76,7 @@ impl Authority {
         if dir.join(CA).exists() {
             return Err(about(dir, "there is an authority already"));
         }
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = new_key()?;
         let params = own_params(&format!("{MADE_HERE}{}", hexadecimal(&random()?[..4])), valid)?;
         let certificate = params.self_signed(&key).map_err(failed)?;
         write(&dir.join(KEY), &key.serialize_pem(), 0o600)?;
@@ -143,7 +143,7 @@ impl Authority {
         if let Subject::Node(_) = subject {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = new_key()?;
         let signed = params.signed_by(&key, &self.issuer).map_err(failed)?;
         let path = self.dir.join(format!("{name}.pem"));
         let certificate = describe(&path, signed.der())?;
@@ -253,6 +253,12 @@ fn own_params(name: &str, valid: Duration) -> Result<CertificateParams, String> 
 
 fn random() -> Result<[u8; 12], String> {
     generate(&SystemRandom::new()).map(ring::rand::Random::expose).map_err(failed)
+}
+
+/// Generates a P-256 key, which is as strong as the key exchange and the cipher. With rcgen's default,
+/// P-384, handshakes are so slow that the nodes of a busy machine spend all their time on retries.
+fn new_key() -> Result<KeyPair, String> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)
 }
 
 fn failed(error: impl std::fmt::Display) -> String {

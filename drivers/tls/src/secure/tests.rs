@@ -47,6 +47,16 @@ impl Cluster {
     }
 }
 
+#[test]
+fn new_keys_use_the_curve_with_cheap_handshakes() {
+    let cluster = Cluster::new();
+    for name in ["ca.key", "one.key", "ann.key"] {
+        let text = std::fs::read_to_string(cluster.path(name)).unwrap();
+        let key = rcgen::KeyPair::from_pem(&text).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256, "{name}");
+    }
+}
+
 fn client(files: Files) -> Connector {
     Connector::new(Tls::client(files).unwrap())
 }
