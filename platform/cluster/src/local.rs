@@ -17,8 +17,9 @@ use crate::layout::{self, LocalOptions};
 use crate::lock::DirLock;
 use crate::processes::{Processes, Program};
 
-/// Interval between readiness checks.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Bounds of the interval between readiness checks. A check's timeout is ten times the interval.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time after which a cluster whose services have leaders counts as ready even if some nodes are not.
 /// A node with a low disk stays unready, and reports the reason to clients.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -85,10 +86,14 @@ pub(crate) fn ready(
     let addresses: Vec<_> = described.nodes.iter().map(|node| node.client.clone()).collect();
     let needs_health = services.profiles().any(|profile| profile.reports_readiness);
     let cluster = Some(ClusterId(described.cluster));
-    let options = Options { cluster, open_timeout_ms: 500, ..Options::default() };
     connector.clone().scope(async move {
         let begin = Instant::now();
         loop {
+            // Each check costs every node a TLS handshake, even if it times out. Checks of a slow
+            // cluster therefore become rarer and wait longer.
+            let pause = (begin.elapsed() / 20).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
+            let open_timeout_ms = u64::try_from(10 * pause.as_millis()).unwrap_or(u64::MAX);
+            let options = Options { cluster, open_timeout_ms, ..Options::default() };
             let mut nodes = survey(addresses.clone(), &options).await;
             nodes.retain(|node| {
                 let report = node.report.as_ref();
@@ -101,7 +106,7 @@ pub(crate) fn ready(
                 && (is_late || !needs_health || are_services_ready(&nodes, &options).await);
             match reports().find(|report| report.log.role == Role::Leader) {
                 Some(leader) if is_ready => return leader.log.node.0,
-                _ => sleep(POLL_INTERVAL).await,
+                _ => sleep(pause).await,
             }
         }
     })
