@@ -5,12 +5,14 @@
 
 mod cluster;
 pub(crate) mod console;
+mod elections;
 mod machines;
 mod services;
 #[cfg(test)]
 mod tests;
 
-use std::time::Instant;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
 use serde_json::json;
@@ -25,6 +27,10 @@ use crate::args::NodesArgs;
 use crate::finding::{Finding, show};
 use crate::http::{get_json, get_page};
 use crate::survey::{Node, Survey};
+
+/// Maximum number of further examinations after elections, and the pause that lets an election end.
+const MAX_REPEATS: usize = 2;
+const REPEAT_PAUSE: Duration = Duration::from_secs(1);
 
 type Check = fn(&Examined) -> Vec<Finding>;
 
@@ -47,6 +53,8 @@ const CHECKS: &[(&str, Check)] = &[
 #[derive(Default)]
 struct Examined {
     survey: Survey,
+    /// Services whose leadership changed while the data was collected.
+    elections: BTreeSet<String>,
     hosts: Vec<Host>,
     /// Nodes that did not report on their machines, each with the reason.
     unreported: Vec<(u64, String)>,
@@ -69,7 +77,16 @@ struct Host {
 }
 
 pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
-    let examined = examine(&args.target()?).await?;
+    let target = args.target()?;
+    let mut examined = examine(&target).await?;
+    for _ in 0..MAX_REPEATS {
+        if examined.elections.is_empty() {
+            break;
+        }
+        tokio::time::sleep(REPEAT_PAUSE).await;
+        examined = examine(&target).await?;
+    }
+
     let mut exit = Exit::Done;
     let checks = CHECKS.iter().map(|(name, check)| (*name, check(&examined)));
     for (name, findings) in checks.chain(services::problems(&examined)) {
@@ -107,6 +124,7 @@ async fn examine(target: &Target) -> Result<Examined> {
         // A node that refuses this route also refuses `/machine`, which is reported.
         examined.unreachable.extend(ports.into_iter().flatten().map(|port| (node, port)));
     }
+    examined.elections = elections::since(target, &examined.survey).await;
     Ok(examined)
 }
 

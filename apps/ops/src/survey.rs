@@ -52,6 +52,8 @@ pub(crate) struct Tls {
 #[derive(Clone, Default, Deserialize)]
 pub(crate) struct Service {
     pub(crate) leader: Option<u64>,
+    #[serde(default)]
+    pub(crate) term: u64,
     pub(crate) commit: u64,
     pub(crate) applied: u64,
     pub(crate) ready: bool,

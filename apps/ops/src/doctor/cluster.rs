@@ -67,15 +67,17 @@ fn member(Examined { survey, healths, .. }: &Examined, member: &Member) -> Optio
 }
 
 /// Every service has a leader.
-pub(super) fn leaders(Examined { survey, .. }: &Examined) -> Vec<Finding> {
+pub(super) fn leaders(examined: &Examined) -> Vec<Finding> {
+    let survey = &examined.survey;
     let is_led = |name: &&str| {
         let leader = |status: &Status| status.services.get(*name)?.leader;
         statuses(survey).any(|status| leader(status).is_some())
     };
-    let advice =
-        "a majority must be up and connected; if it is lost for good, `synod restore` a backup";
+    let advice = "a majority must be up and connected; if it is lost for good, run `synod recover` \
+                  on a survivor, or `synod restore` a backup";
     let unled = survey.services().into_iter().filter(|name| !is_led(name));
-    unled.map(|name| Finding::problem(format!("{name} has no leader"), advice)).collect()
+    let problems = unled.map(|name| Finding::problem(format!("{name} has no leader"), advice));
+    problems.chain(super::elections::findings(examined)).collect()
 }
 
 /// Running nodes are connected to each other, and no node runs twice.

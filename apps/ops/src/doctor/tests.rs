@@ -16,7 +16,7 @@ fn healthy() -> Examined {
     for node in 1..=3 {
         let peer = |node| Peer { node, connected: true, doubled: false };
         let peers = (1..=3).filter(|other| *other != node).map(peer).collect();
-        let service = Service { leader: Some(1), commit: 900, applied: 890, ready: true };
+        let service = Service { leader: Some(1), term: 1, commit: 900, applied: 890, ready: true };
         let services = [("kv".to_owned(), service.clone()), ("queue".to_owned(), service)].into();
         let status = Status { node, peers, services, ..Status::default() };
         examined.survey.nodes.push(Node { status, ..Node::default() });
@@ -42,6 +42,22 @@ fn found(inject: fn(&mut Examined)) -> Vec<String> {
 
 fn third(examined: &mut Examined) -> &mut Status {
     &mut examined.survey.nodes[2].status
+}
+
+#[test]
+fn an_election_during_the_examination_is_reported() {
+    fn elect(examined: &mut Examined, leader: Option<u64>, term: u64) {
+        let mut after = third(examined).clone();
+        after.services.insert("queue".into(), Service { leader, term, ..Service::default() });
+        examined.elections = elections::between(third(examined), &after);
+    }
+
+    let warning =
+        ["Warning leaders: queue had an election meanwhile, so its problems may be missing here"];
+    assert_eq!(found(|examined| elect(examined, Some(1), 1)), [""; 0]);
+    assert_eq!(found(|examined| elect(examined, None, 1)), warning);
+    assert_eq!(found(|examined| elect(examined, Some(2), 2)), warning);
+    assert_eq!(found(|examined| elect(examined, Some(1), 2)), warning);
 }
 
 #[test]
@@ -72,7 +88,7 @@ fn faults_of_a_cluster_are_found() {
     );
     let lags = |examined: &mut Examined| {
         third(examined).reason = Some("catching up".into());
-        let service = Service { leader: Some(1), commit: 200, applied: 100, ready: false };
+        let service = Service { leader: Some(1), term: 1, commit: 200, applied: 100, ready: false };
         third(examined).services.insert("kv".into(), service);
     };
     assert_eq!(found(lags), ["Problem lag: node 3 lacks 800 entries of kv: catching up"]);
