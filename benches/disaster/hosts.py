@@ -1,0 +1,113 @@
+"""The machines of the drill: five hosts for nodes and one for the operator, at the manual's addresses."""
+
+import contextlib
+import json
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from typing import Any
+
+from lan import Lan
+
+# A host is named by the last byte of its address. The operator is in the firewall's set of clients.
+NODES = (1, 2, 3, 4, 5)
+OPERATOR = 129
+ALL = (*NODES, OPERATOR)
+TIMEOUT_S = 240
+
+
+def address(host: int) -> str:
+    return f"10.77.0.{host}"
+
+
+def until(what: str, is_true: Callable[[], object]) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not is_true():
+        if time.monotonic() > deadline:
+            sys.exit(f"FAILED: timed out waiting until {what}")
+        time.sleep(2)
+
+
+class Hosts(Lan):
+    """Runs shell commands on the hosts, and records them in the file `commands`."""
+
+    def __init__(self, folder: pathlib.Path, program: str) -> None:
+        self.folder = folder
+        # The hosts that the operator names in SYNOD_CLUSTER.
+        self.members: tuple[int, ...] = NODES
+
+        # The nodes' user may be unable to read the repository.
+        folder.chmod(0o755)
+        shutil.copytree(pathlib.Path(__file__).parent / "bin", folder / "bin")
+        shutil.copy(program, folder / "bin/synod")
+        for host in ALL:
+            self.install_system(host)
+        super().__init__(len(ALL))
+
+    @staticmethod
+    def address(place: int) -> str:
+        return address(ALL[place])
+
+    @staticmethod
+    def namespace(host: int) -> str:
+        return f"synod-{os.getpid()}-{ALL.index(host)}"
+
+    def home(self, host: int) -> pathlib.Path:
+        return self.folder / address(host)
+
+    def install_system(self, host: int) -> None:
+        home = self.home(host)
+        (home / "etc/synod").mkdir(parents=True)
+        (home / "var/lib").mkdir(parents=True)
+        (home / "namespace").write_text(self.namespace(host))
+        (home / "etc/passwd").write_text("root:x:0:0::/:/bin/sh\nsynod:x:10001:10001::/:/bin/sh\n")
+        (home / "etc/group").write_text("root:x:0:\nsynod:x:10001:\n")
+        (home / "etc/protocols").write_text("icmp 1\ntcp 6\nipv6-icmp 58\n")
+
+    def attempt(self, script: str, host: int = OPERATOR) -> subprocess.CompletedProcess[str]:
+        cluster = ",".join(f"{address(member)}:7101" for member in self.members)
+        login = f"export SYNOD_CLUSTER={cluster} SYNOD_CA=certs/ca.pem SYNOD_CERT=certs/root.pem\n"
+        command = [str(self.folder / "bin/ssh"), address(host), login + script if host == OPERATOR else script]
+        variables = {"DRILL": str(self.folder), "PATH": f"{self.folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+        ran = subprocess.run(command, env=variables, input="", capture_output=True, text=True, timeout=600, check=False)
+        with open(self.folder / "commands", "a") as log:
+            log.write(f"{time.strftime('%T')} {address(host)}# {script}\n{ran.stdout}{ran.stderr}[{ran.returncode}]\n")
+        return ran
+
+    def run(self, script: str, host: int = OPERATOR) -> str:
+        ran = self.attempt(script, host)
+        if ran.returncode != 0:
+            sys.exit(f"FAILED: exit code {ran.returncode} on {address(host)}:\n{script}\n{ran.stdout}{ran.stderr}")
+        return ran.stdout.strip()
+
+    def synod(self, words: str) -> str:
+        """Runs one of the operator's commands, with a timeout that suits a busy machine."""
+        command, _, rest = words.partition(" ")
+        return self.run(f"synod {command} --timeout 2m {rest}")
+
+    def objects(self, words: str) -> list[Any]:
+        return [json.loads(line) for line in self.synod(f"{words} --json").splitlines()]
+
+    def wait_for(self, script: str) -> None:
+        until(f"`{script}` succeeds", lambda: self.attempt(script).returncode == 0)
+
+    def processes(self, host: int) -> list[int]:
+        return [int(pid) for pid in subprocess.check_output(["ip", "netns", "pids", self.namespace(host)]).split()]
+
+    def destroy(self, *hosts: int) -> None:
+        """Unplugs the hosts, so that peers get no resets, and erases their processes, data, settings and keys."""
+        for host in hosts:
+            self.run("ip link set eth0 down", host)
+        for host in hosts:
+            while pids := self.processes(host):
+                for pid in pids:
+                    with contextlib.suppress(ProcessLookupError):
+                        os.kill(pid, signal.SIGKILL)
+            for name in ("etc", "var"):
+                shutil.rmtree(self.home(host) / name)
+            self.install_system(host)
