@@ -100,13 +100,16 @@ pub(crate) async fn take(args: &BackupArgs) -> Result<Exit> {
 /// A stopped node supersedes nothing, since it may have stopped before the old backup was taken.
 fn set_aside(path: &Path, new: &Manifest) -> io::Result<()> {
     let Some(old) = saved::manifest(path) else { return Ok(()) };
-    // Nodes that have lost all their disks start empty, under the same cluster id.
+    // Nodes that have lost all their disks start empty, under the same cluster id. If an older
+    // program has taken the backup, only their shorter logs show that.
+    let is_same_founding = old.cluster == new.cluster
+        && (old.incarnations.is_empty() || !old.incarnations.is_disjoint(&new.incarnations));
     let has_all_states = old.services.iter().all(|earlier| {
         new.services.iter().any(|held| held.name == earlier.name && held.index >= earlier.index)
     });
     if !new.is_from_stopped_node
         && has_all_states
-        && old.cluster == new.cluster
+        && is_same_founding
         && old.copied.iter().all(|name| new.copied.contains(name))
     {
         return Ok(());
@@ -161,7 +164,7 @@ async fn fetch_with_retries(
         let mut whys = Vec::new();
         for node in candidates(&survey, plan.node)? {
             let mut decoder = Decoder::default();
-            let why = match fetch(plan, target, node, &settings, &mut decoder, out).await {
+            let why = match fetch(plan, target, &survey, node, &settings, &mut decoder, out).await {
                 Ok(draft) => {
                     match survey.services().iter().copied().find(|name| !draft.names(name)) {
                         Some(service) => format!("its backup lacks the service {service}"),
@@ -222,6 +225,7 @@ enum FetchError {
 async fn fetch(
     plan: Plan<'_>,
     target: &Target,
+    survey: &Survey,
     node: &Node,
     settings: &[NodeSettings],
     decoder: &mut Decoder,
@@ -247,7 +251,11 @@ async fn fetch(
         loop {
             let chunk = decoder.chunk().map_err(flawed)?;
             if let (None, Some(manifest)) = (&draft, decoder.manifest()) {
-                let manifest = Manifest { settings: settings.to_vec(), ..manifest.clone() };
+                let manifest = Manifest {
+                    settings: settings.to_vec(),
+                    incarnations: survey.incarnations_around(&node.status),
+                    ..manifest.clone()
+                };
                 draft = Some(Draft::begin(manifest, plan, out).map_err(FetchError::Out)?);
             }
             let (Some(draft), Some((service, chunk))) = (&mut draft, chunk) else { break };

@@ -15,7 +15,7 @@ mod tests;
 mod writer;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -34,6 +34,8 @@ const EXTENSION: &str = "list";
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub(crate) cluster: String,
+    /// The incarnations in the manifest, and in earlier backups of the same founding.
+    incarnations: BTreeSet<String>,
     pub(crate) taken_ms: u64,
     /// The last log index of each service whose replicated state the backup has.
     indexes: BTreeMap<String, u64>,
@@ -48,6 +50,7 @@ impl Summary {
         let services = saved.manifest.services.iter();
         Self {
             cluster: saved.manifest.cluster.clone(),
+            incarnations: saved.manifest.incarnations.clone(),
             taken_ms: saved.manifest.taken_ms,
             indexes: services.map(|held| (held.name.clone(), held.index)).collect(),
             copied: saved.manifest.copied.clone(),
@@ -59,9 +62,14 @@ impl Summary {
         self.missing == 0
     }
 
-    /// Whether this backup is of the same cluster as `other`, and leaves out no service that it has.
+    /// Whether both backups are of one cluster, and it has not started empty between them.
+    pub(crate) fn is_same_founding(&self, other: &Self) -> bool {
+        self.cluster == other.cluster && !self.incarnations.is_disjoint(&other.incarnations)
+    }
+
+    /// Whether this backup is of the same founding as `other`, and leaves out no service that it has.
     fn covers(&self, other: &Self) -> bool {
-        self.cluster == other.cluster
+        self.is_same_founding(other)
             && other.indexes.keys().all(|name| self.indexes.contains_key(name))
             && other.copied.iter().all(|name| self.copied.contains(name))
     }

@@ -142,6 +142,15 @@ pub(crate) fn choose(dir: &Path) -> Result<PathBuf> {
     if chosen.path != newest.path {
         note!("{} is newer, but incomplete", newest.path.display());
     }
+
+    // The chosen backup may be that of a cluster that has lost its data.
+    let mut complete = contents.backups.iter().filter(|backup| backup.summary.is_complete());
+    if let Some(earlier) = complete.find(|old| !old.summary.is_same_founding(&chosen.summary)) {
+        note!(
+            "{} is of an earlier cluster, and may hold data that this backup lacks",
+            earlier.path.display()
+        );
+    }
     Ok(chosen.path.clone())
 }
 

@@ -81,6 +81,7 @@ fn read(lock: &Lock, file: Option<&Node>) -> std::result::Result<States, String>
         voters: members.quorum().iter().count() as u64,
         settings: vec![settings],
         is_from_stopped_node: true,
+        incarnations: [format!("{:016x}", identity.incarnation.0)].into(),
         ..Manifest::default()
     };
 

@@ -151,6 +151,17 @@ impl Survey {
         self.nodes.iter().map(|node| &node.status).find(|status| status.node == id)
     }
 
+    /// The incarnations of `node` and of the peers that accept it. A node that is left from an
+    /// earlier founding may answer too, but refuses the new directories.
+    pub(crate) fn incarnations_around(&self, node: &Status) -> BTreeSet<String> {
+        let is_connected = |from: &Status, to: &Status| {
+            from.peers.iter().any(|peer| peer.node == to.node && peer.connected)
+        };
+        let others = self.nodes.iter().map(|other| &other.status);
+        let peers = others.filter(|other| is_connected(node, other) && is_connected(other, node));
+        peers.chain([node]).map(|status| status.incarnation.clone()).collect()
+    }
+
     /// The services that any node takes part in.
     pub(crate) fn services(&self) -> BTreeSet<&str> {
         let names = self.nodes.iter().flat_map(|node| node.status.services.keys());

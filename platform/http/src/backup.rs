@@ -183,11 +183,9 @@ impl Sources {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             engine: self.engine.to_owned(),
             voters: members.quorum().iter().count() as u64,
-            services: Vec::new(),
-            copied: Vec::new(),
             left_out: self.left_out.iter().filter(|service| !is_absent(service)).cloned().collect(),
             settings: Vec::from_iter(server.node_settings().cloned()),
-            is_from_stopped_node: false,
+            ..Manifest::default()
         }
     }
 }

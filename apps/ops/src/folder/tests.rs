@@ -7,7 +7,15 @@ const B: &[u8] = &[2; 10_000];
 
 fn summary(taken_ms: u64, missing: u64) -> Summary {
     let indexes = BTreeMap::from([("kv".to_owned(), 10)]);
-    Summary { cluster: "c1".into(), taken_ms, indexes, copied: vec!["fs".into()], missing }
+    let incarnations = BTreeSet::from(["a".to_owned()]);
+    Summary {
+        cluster: "c1".into(),
+        incarnations,
+        taken_ms,
+        indexes,
+        copied: vec!["fs".into()],
+        missing,
+    }
 }
 
 fn open(dir: &Path) -> io::Result<Writer> {
@@ -81,6 +89,16 @@ fn backups_of_another_cluster_or_with_more_services_are_kept() {
         add(dir.path(), summary(time, 0), &[B]);
     }
     assert_eq!(times(dir.path()), [5, 4, 2, 1, 0]);
+}
+
+#[test]
+fn replaced_members_continue_a_founding_and_empty_nodes_begin_another() {
+    let dir = tempfile::tempdir().unwrap();
+    for (time, members) in (1..).zip(["ab", "bc", "cd", "xy", "xy", "xy"]) {
+        let incarnations = members.chars().map(String::from).collect();
+        add(dir.path(), Summary { incarnations, ..summary(time, 0) }, &[A]);
+    }
+    assert_eq!(times(dir.path()), [6, 5, 3, 2]);
 }
 
 #[test]

@@ -166,15 +166,22 @@ impl Writer {
     }
 
     /// Makes the backup durable, deletes the oldest ones, and returns the path of its list.
-    pub(crate) fn commit(mut self, summary: Summary) -> io::Result<PathBuf> {
+    pub(crate) fn commit(mut self, mut summary: Summary) -> io::Result<PathBuf> {
         // Nodes that have lost all their disks start empty, under the id in their configuration.
-        // Their backups must not displace the last copies of the data.
+        // The failure alerts the operator, and a restore still chooses the backup with the data.
         let earlier = Contents::read(&self.dir)?.backups;
         if let Some(ahead) = earlier.iter().find(|old| summary.is_behind(&old.summary)) {
             return Err(io::Error::other(format!(
                 "the cluster has lost writes that {} has; restore that backup, or use another folder",
                 ahead.path.display()
             )));
+        }
+
+        // Members are replaced one by one, so an old backup may be related only through later ones.
+        for old in &earlier {
+            if summary.is_same_founding(&old.summary) {
+                summary.incarnations.extend(old.summary.incarnations.iter().cloned());
+            }
         }
 
         self.write_pack()?;

@@ -12,7 +12,7 @@
 //! An incomplete backup has one more frame for each item that could not be read. Readers that do not know that
 //! frame refuse the file, so none of them takes a part of a file for the whole.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -68,6 +68,10 @@ pub struct Manifest {
     /// Whether the backup was read from a node's directory, which may lack acknowledged writes.
     #[serde(default)]
     pub is_from_stopped_node: bool,
+    /// The incarnations of some members' directories. Two foundings of a cluster have none in common,
+    /// even under one cluster id. Empty if they are unknown.
+    #[serde(default)]
+    pub incarnations: BTreeSet<String>,
 }
 
 /// The configuration of one node.

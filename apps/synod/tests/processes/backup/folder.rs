@@ -87,6 +87,8 @@ async fn a_cluster_that_starts_empty_under_its_old_id_displaces_no_backup() {
         assert_eq!(cluster.synod_with_long_timeout(&words(command)).code, Some(0), "{command}");
     }
     cluster.kill_all();
+    fs::copy(cluster.path("saved"), cluster.path("copy")).unwrap();
+    let good = files(&cluster.path("folder"), "list").remove(0);
     fs::remove_dir_all(cluster.path("node1")).unwrap();
     cluster.run(1);
     cluster.ready().await;
@@ -95,6 +97,18 @@ async fn a_cluster_that_starts_empty_under_its_old_id_displaces_no_backup() {
     assert!(folder.code == Some(6) && folder.err.contains("has lost writes"), "{folder:?}");
     assert!(cluster.synod(&words("backup folder --verify")).out.contains("keys 1,"));
     assert!(file.code == Some(0) && file.err.contains("it is now saved."), "{file:?}");
+
+    let synod = |command| cluster.synod_with_long_timeout(&words(command));
+    until("the new log has outgrown the saved one", async || {
+        synod("kv put other value");
+        (synod(backups[0]).code == Some(0)).then_some(())
+    })
+    .await;
+    assert_eq!(synod(backups[0]).code, Some(0));
+    assert_eq!(files(&cluster.path("folder"), "list").len(), 2);
+    assert_eq!(cluster.synod(&["backup", good.to_str().unwrap(), "--verify"]).code, Some(0));
+    assert!(synod("backup folder --verify").err.contains("is of an earlier cluster"));
+    assert!(synod("backup copy").err.contains("it is now copy."));
 }
 
 #[tokio::test]
