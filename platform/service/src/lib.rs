@@ -20,6 +20,7 @@ mod front;
 mod offline;
 mod service;
 mod startup;
+pub mod survivors;
 
 pub use base::Base;
 pub use front::{Attachment, Front, Open};

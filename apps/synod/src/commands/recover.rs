@@ -44,6 +44,12 @@ fn recover(args: &RecoverArgs) -> Result<Exit> {
     }
     let recovery = Recovery::plan(&survivors[0], &survivors[1..]).map_err(failed)?;
     let identity = recovery.execute().map_err(failed)?;
+    for other in &survivors[1..] {
+        // The recovery has succeeded, and must still be reported.
+        if let Err(error) = synod_service::survivors::record(&args.dir, other.identity().node) {
+            synod_cli::note!("{dir}: {error}; take no backup until all survivors have joined");
+        }
+    }
     synod_host::adopt_identity(&args.dir, &identity).map_err(|why| {
         Failure::new(Exit::Data, format!("{why}; run this command again, with {dir} alone"))
     })?;

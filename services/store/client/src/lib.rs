@@ -143,6 +143,15 @@ impl Client {
         self.try_nodes(true, |node| node.json("/store/status", None)).await
     }
 
+    /// The nodes that have yet to bring their rows after `synod recover`. Only the node on which that
+    /// command ran knows them.
+    pub async fn awaited_survivors(&self) -> Result<Vec<u64>, Error> {
+        let status: serde_json::Value =
+            self.try_nodes(true, |node| node.json("/store/status", None)).await?;
+        let nodes = status["awaited_survivors"].as_array().into_iter().flatten();
+        Ok(nodes.filter_map(serde_json::Value::as_u64).collect())
+    }
+
     /// Creates a keyspace, unless an identical one exists. Requires a majority of the nodes.
     pub async fn create(&self, keyspace: &Keyspace) -> Result<(), Error> {
         self.until(|view| view.ring.epoch > 0).await?;

@@ -15,6 +15,7 @@ use synod_store_core::Ring;
 use synod_store_core::export::Share;
 use synod_tls::DENIED;
 
+use crate::survivors::Survivors;
 use crate::tables::Tables;
 
 /// The functions that back up and restore rows.
@@ -77,7 +78,20 @@ pub(crate) fn save_stopped<'a>(
     sink: &'a mut dyn Sink,
 ) -> Step<'a> {
     let ring = state.state::<Ring>().expect("the store's log holds its ring");
-    Box::pin(async move { save_tables(&dir.join("store"), ring, sink) })
+    Box::pin(async move {
+        report_awaited(&Survivors::read(dir).awaited(), sink)?;
+        save_tables(&dir.join("store"), ring, sink)
+    })
+}
+
+fn report_awaited(survivors: &[u64], sink: &mut dyn Sink) -> Result<(), String> {
+    survivors.iter().try_for_each(|node| {
+        let why = format!(
+            "the node has not brought them since `synod recover`; if it never will, delete \
+             survivor-{node} in the recovered node's directory"
+        );
+        sink.missing(&format!("rows of node {node}"), &why)
+    })
 }
 
 fn save_tables(dir: &Path, ring: &Ring, sink: &mut dyn Sink) -> Result<(), String> {
@@ -124,7 +138,14 @@ struct Rows {
 impl Transfer for Rows {
     fn save<'a>(&'a self, sink: &'a mut dyn Sink) -> Step<'a> {
         Box::pin(async move {
-            for keyspace in self.keyspaces().await? {
+            let keyspaces = self.keyspaces().await?;
+
+            // Rows that arrive during the scan may be missed, so the nodes are asked before it.
+            let answers = join_all(self.nodes.iter().map(Client::awaited_survivors)).await;
+            for awaited in answers.into_iter().flatten() {
+                report_awaited(&awaited, sink)?;
+            }
+            for keyspace in keyspaces {
                 self.save_keyspace(keyspace, sink).await?;
             }
             Ok(())

@@ -25,7 +25,7 @@ pub(crate) fn shown(server: &Server, rings: Rings) -> Hosted {
         ("/keys/{keyspace}", get(one)),
         ("/keys/{keyspace}/{*key}", get(one).put(one).delete(one)),
         ("/v1/calls", post(many)),
-        ("/status", get(status)),
+        ("/status", get(status).layer(Extension(rings.clone()))),
     ];
     let calls = Calls::new(rings.clone());
     let drop = calls.write(|Named { name }| RingChange::Drop(name));
@@ -155,10 +155,18 @@ async fn many(
     Ok(bytes)
 }
 
-async fn status(State(server): State<Server>) -> Result<Response, Refused> {
+async fn status(
+    State(server): State<Server>,
+    Extension(rings): Extension<Rings>,
+) -> Result<Response, Refused> {
     let mut view = server.view().await.map_err(Refused)?;
     view.ring.keyspaces.retain(|keyspace| !keyspace.is_dropped());
-    Ok(page(&json!(view)))
+
+    // A client that sees the merged ring must not find its survivors awaited.
+    server.survivors.observe(&view.ring, &rings);
+    let mut status = json!(view);
+    status["awaited_survivors"] = json!(server.survivors.awaited());
+    Ok(page(&status))
 }
 
 fn page(value: &Value) -> Response {

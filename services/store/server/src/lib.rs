@@ -20,6 +20,7 @@ mod relay;
 mod server;
 mod service;
 mod space;
+mod survivors;
 mod tables;
 mod worker;
 

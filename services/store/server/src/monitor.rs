@@ -29,6 +29,7 @@ pub(crate) async fn run(server: &Server, rings: &Rings) {
         }
         if let Ok(view) = server.view().await {
             server.mail.lock().history.observe(&view, Instant::now());
+            server.survivors.observe(&view.ring, rings);
             let lines = summary(&view);
             lines.difference(&logged).for_each(|line| tracing::info!("store: {line}"));
             logged = lines;

@@ -18,6 +18,7 @@ use crate::lifecycle::{History, StoreLifecycle};
 use crate::metrics::Metrics;
 use crate::relay::{self, ProposerHandle};
 use crate::space::Volume;
+use crate::survivors::Survivors;
 use crate::worker::{Condition, Worker};
 use crate::{http, monitor};
 
@@ -36,6 +37,7 @@ pub fn seed(node: &NodeConfig, rings: GroupId, group: GroupId) -> (AnySeed, Dorm
         seed.follows(rings),
         Dormant {
             volume: Volume::of(node),
+            survivors: Survivors::read(&node.dir),
             config,
             groups: (rings, group),
             mail,
@@ -48,6 +50,7 @@ pub fn seed(node: &NodeConfig, rings: GroupId, group: GroupId) -> (AnySeed, Dorm
 /// A store whose node does not run yet.
 pub struct Dormant {
     volume: Volume,
+    survivors: Survivors,
     config: Config,
     groups: (GroupId, GroupId),
     mail: Mail,
@@ -81,11 +84,11 @@ impl Dormant {
     /// If `node` does not host the two groups.
     #[must_use]
     pub fn open(self, node: &mut AnyNode) -> Hosted {
-        let Self { volume, config, groups, mail, batches, proposer } = self;
+        let Self { volume, survivors, config, groups, mail, batches, proposer } = self;
         let rings: Rings = node.group(groups.0).expect("the node hosts the log of rings");
         let engine = node.engine(groups.1).expect("the node was started with the seed");
         mail.lock().metrics.register(&mut node.metrics);
-        let server = Server { engine: engine.clone(), mail };
+        let server = Server { engine: engine.clone(), mail, survivors: survivors.into() };
         let lifecycle = StoreLifecycle { server: server.clone(), rings: rings.clone() };
         let shown = http::shown(&server, rings.clone()).with_lifecycle(lifecycle);
         synod_io::task::spawn(async move {
@@ -176,6 +179,7 @@ impl User<Store> for Listener {
 pub(crate) struct Server {
     engine: EngineHandle<Store>,
     pub(crate) mail: Mail,
+    pub(crate) survivors: Arc<Survivors>,
 }
 
 impl Server {

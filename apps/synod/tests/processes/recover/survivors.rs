@@ -36,6 +36,11 @@ fn copy_logs(cluster: &Cluster, node: &str) {
 
 /// Recovers node 1 with the logs in `copy`, and lets node 2 join.
 async fn recover(cluster: &mut Cluster) {
+    recover_first(cluster).await;
+    join_second(cluster).await;
+}
+
+async fn recover_first(cluster: &mut Cluster) {
     let ran = cluster.synod(&["recover", "--accept-data-loss", "--json", "node1", "copy"]);
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let report: Value = serde_json::from_str(&ran.out).unwrap();
@@ -48,6 +53,9 @@ async fn recover(cluster: &mut Cluster) {
 
     cluster.run(1);
     cluster.ready().await;
+}
+
+async fn join_second(cluster: &mut Cluster) {
     cluster.run(2);
     up(cluster, 2).await;
     members(cluster, &["add", &cluster.clients[1]]).await;
@@ -126,11 +134,18 @@ async fn the_second_survivor_brings_rows_and_chunks_that_the_first_lacks() {
     cluster.kill_all();
 
     copy_logs(&cluster, "node2");
-    recover(&mut cluster).await;
+    recover_first(&mut cluster).await;
+    store.until(|view| view.is_settled() && view.ring.nodes.len() == 1).await.unwrap();
+    let early = cluster.synod_with_long_timeout(&["backup", "early", "--without", "fs"]);
+    assert!(early.code == Some(4) && early.err.contains("rows of node 2"), "{early:?}");
+
+    join_second(&mut cluster).await;
     store.until(|view| view.is_settled() && view.ring.nodes.len() == 2).await.unwrap();
     assert_eq!(store.scan("", 0).await.unwrap().entries.len(), ROWS);
     let is_read = async || (cluster.synod(&["fs", "cat", "/file"]).out == contents).then_some(());
     until("the file is read", is_read).await;
+    let is_complete = || cluster.synod(&["backup", "late", "--without", "fs"]).code == Some(0);
+    until("a backup is complete", async || is_complete().then_some(())).await;
 }
 
 #[tokio::test]
