@@ -5,10 +5,14 @@ use synod_consensus::{Refusal, StateMachine};
 use synod_fs_client::wire::Declined;
 use synod_fs_namespace::inode::InodeError;
 use synod_fs_namespace::{Command, Done, Error, Namespace, Response};
+use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_runtime::MemoryReservation;
 
 use crate::master::Master;
+
+/// The least amount by which a restore may exceed the quota. Any node can be a few MiB above it.
+const MIN_RESTORE_EXCESS_BYTES: usize = 16 << 20;
 
 /// Reserves memory for `command`, whose log entry is `entry`, or returns the response that refuses it.
 pub(crate) async fn admit(
@@ -28,6 +32,10 @@ pub(crate) async fn admit(
         && let Ok(reservation) = quota.reserve(estimate_bytes)
     {
         return Ok(Ok(reservation));
+    }
+
+    if !refuses_contents && estimate_bytes < usize::MAX && has_room_for_restore(master)? {
+        return Ok(Ok(MemoryReservation::default()));
     }
 
     // The command may repeat one that has taken effect, which only a current state shows. The size
@@ -51,4 +59,18 @@ pub(crate) async fn admit(
         Err(_) => Err(Error::TooManyFiles),
     };
     Ok(Err(refusal))
+}
+
+/// Whether files are being restored, and may exceed the quota. A full cluster is somewhat above its
+/// quota, and its files come back last. The excess is limited, because the new machine may be smaller.
+fn has_room_for_restore(master: &Master) -> Result<bool, Declined> {
+    let is_restoring =
+        lock(&master.cluster_state).as_ref().map(|cluster| cluster.unrestored.contains("fs"));
+    let is_restoring = is_restoring.ok_or_else(|| {
+        Declined::Refused("this node has not caught up with the cluster yet".into())
+    })?;
+
+    let quota = master.group.memory();
+    let excess_bytes = quota.node_bytes().saturating_sub(quota.limit_bytes());
+    Ok(is_restoring && excess_bytes < MIN_RESTORE_EXCESS_BYTES.max(quota.limit_bytes() / 2))
 }

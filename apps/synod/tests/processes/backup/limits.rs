@@ -6,9 +6,9 @@ use futures_util::{StreamExt, stream};
 use synod_fs_client::inode::Op;
 use synod_fs_client::{Change, Error, Layout, Path, Refusal};
 
-use super::outside::{Both, path};
+use super::outside::{Both, SERVICES, path};
 use super::{json_output, words};
-use crate::cluster::until;
+use crate::cluster::{Cluster, TIMEOUT, until};
 
 async fn start() -> Both {
     let both = Both::start(1).await;
@@ -90,4 +90,39 @@ async fn a_cluster_that_refuses_writes_for_lack_of_space_is_saved() {
     assert!(ran.err.contains("no snapshot") && !ran.err.contains("may be left"), "{ran:?}");
     let new = both.restored("saved").await;
     assert!((new.rows().await, new.tree().await) == expected);
+}
+
+#[tokio::test]
+async fn a_cluster_at_its_memory_quota_is_restored_with_that_quota() {
+    let settings = format!("{SERVICES}\n[limits]\nmemory_quota_bytes = 4194304");
+    let both = Both::of(Cluster::start_with(1, &settings).await).await;
+    until("the level is 3", async || both.files.is_extended().await.ok()?.then_some(())).await;
+
+    // The files take more than the share that each service has in a full node.
+    for number in 0..8 {
+        let file = path(&format!("/{number}"));
+        both.files.create(&file, Layout::default()).await.unwrap();
+        let value = Some(vec![0; 60_000].into());
+        let set = Op::SetAttribute {
+            subject: (&file).into(),
+            name: "user.a".into(),
+            value,
+            exists: None,
+        };
+        both.files.perform(set).await.unwrap();
+    }
+    let clerk = both.cluster.clerk(TIMEOUT).await;
+    for key in 0..4 {
+        clerk.put(key.to_string(), vec![0; 1 << 20]).await.unwrap();
+    }
+    let tree = both.tree().await;
+    json_output(&both.synod("backup saved --json").await);
+
+    let new = both.restored_with("saved", "--json").await;
+    assert!(new.tree().await == tree);
+    until("the quota applies again", async || {
+        let made = new.files.create(&path("/more"), Layout::default()).await;
+        matches!(made, Err(Error::Refused(Refusal::TooManyFiles))).then_some(())
+    })
+    .await;
 }

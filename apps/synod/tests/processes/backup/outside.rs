@@ -46,11 +46,15 @@ impl Both {
     }
 
     /// Replaces the cluster by one that is restored from `backup`.
-    pub(super) async fn restored(mut self, backup: &str) -> Self {
+    pub(super) async fn restored(self, backup: &str) -> Self {
+        self.restored_with(backup, "--default-settings --json").await
+    }
+
+    pub(super) async fn restored_with(mut self, backup: &str, flags: &str) -> Self {
         self.cluster.kill_all();
         let backup = self.cluster.path(backup).display().to_string();
         let dir = tempfile::tempdir().unwrap();
-        let options = format!("--dir {} --port 0 --default-settings --json", dir.path().display());
+        let options = format!("--dir {} --port 0 {flags}", dir.path().display());
         json_output(&self.synod(&format!("restore {backup} {options}")).await);
         let mut cluster = Cluster::adopt(dir);
         cluster.run_all();
