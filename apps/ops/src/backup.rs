@@ -14,12 +14,11 @@ use synod_cli::note;
 use synod_cli::target::Target;
 use synod_http::backup::external::Transfer;
 use synod_http::backup::format::{Decoder, Manifest, NodeSettings};
-use synod_net::http::StatusCode;
 
 use crate::args::{BackupArgs, node_timeout};
 use crate::destination::Destination;
+use crate::download::{Download, FetchError};
 use crate::draft::{Draft, Plan};
-use crate::http::{failure_reason, get};
 use crate::saved::{self, Saved};
 use crate::survey::{Node, Survey};
 use crate::{folder, settings, stopped};
@@ -141,7 +140,7 @@ pub(crate) async fn save(
     while let Some(mut sink) = draft.next_copy(plan, out) {
         let mut transfer = sink.copy.connect(target, &survey);
         if let Some(node) = plan.scheduled_by {
-            transfer.schedule_by(node);
+            transfer.schedule_by(node.id);
         }
         transfers.push(transfer);
         let copied = transfers.last().expect("one was just added").save(&mut sink).await;
@@ -212,16 +211,6 @@ fn candidates(survey: &Survey, wanted: Option<u64>) -> Result<Vec<&Node>> {
     Ok(nodes)
 }
 
-/// The side of a transfer that failed.
-enum FetchError {
-    Node(String),
-    /// The cluster must not be backed up now. Every node would refuse.
-    Refused(String),
-    /// The user may not take backups.
-    Denied(String),
-    Out(io::Error),
-}
-
 async fn fetch(
     plan: Plan<'_>,
     target: &Target,
@@ -232,30 +221,19 @@ async fn fetch(
     out: &mut Destination,
 ) -> std::result::Result<Draft, FetchError> {
     let flawed = |flaw| FetchError::Node(format!("invalid response: {flaw}"));
-    let node_failed = |error: synod_net::Error| FetchError::Node(error.reason);
-    let mut response = get(target, &node.address, "/backup").await.map_err(node_failed)?;
-    let status = response.status();
-    if !status.is_success() {
-        let why = failure_reason(response, "/backup").await;
-        return Err(match status {
-            StatusCode::CONFLICT => FetchError::Refused(why),
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-                FetchError::Denied(format!("{why}; nothing was changed"))
-            }
-            _ => FetchError::Node(why),
-        });
-    }
+    let mut download = Download::begin(target, node, plan.scheduled_by).await?;
     let mut draft = None;
-    while let Some(bytes) = response.chunk().await.map_err(node_failed)? {
+    while let Some(bytes) = download.chunk().await? {
         decoder.feed(&bytes);
         loop {
             let chunk = decoder.chunk().map_err(flawed)?;
             if let (None, Some(manifest)) = (&draft, decoder.manifest()) {
-                let manifest = Manifest {
-                    settings: settings.to_vec(),
-                    incarnations: survey.incarnations_around(&node.status),
-                    ..manifest.clone()
-                };
+                let mut manifest = manifest.clone();
+                manifest.incarnations = survey.incarnations_around(&node.status);
+                // The node has sent its own settings, which remain if all requests were denied.
+                if !settings.is_empty() {
+                    manifest.settings = settings.to_vec();
+                }
                 draft = Some(Draft::begin(manifest, plan, out).map_err(FetchError::Out)?);
             }
             let (Some(draft), Some((service, chunk))) = (&mut draft, chunk) else { break };

@@ -11,6 +11,7 @@ use synod_http::backup::format::{Encoder, Manifest, Missing};
 
 use crate::backup::{not_taken, unwritten};
 use crate::destination::Destination;
+use crate::download::OwnNode;
 use crate::external::ServiceCopy;
 use crate::saved::Saved;
 
@@ -29,7 +30,7 @@ pub(crate) struct Plan<'a> {
     /// Whether a failed copy makes the backup incomplete, instead of ending it.
     pub(crate) skips_failed_services: bool,
     /// The node that takes the backup on its schedule. Its standard error is a log.
-    pub(crate) scheduled_by: Option<u64>,
+    pub(crate) scheduled_by: Option<&'a OwnNode>,
 }
 
 impl Plan<'_> {

@@ -8,13 +8,14 @@
 //! | `folder`, `schedule` | a folder of backups that share their unchanged parts; the thread with which a node fills one |
 //! | `external`, `refill` | copy the services whose data is not in their log, and write that data back |
 //! | `doctor`, `check` | examine a running cluster, and a node's file; both report `finding`s |
-//! | `survey`, `http` | find the nodes of a cluster, and query them |
+//! | `survey`, `http`, `download` | find the nodes of a cluster, query them, and receive a node's backup |
 
 mod args;
 mod backup;
 mod check;
 mod destination;
 mod doctor;
+mod download;
 mod draft;
 mod external;
 mod finding;

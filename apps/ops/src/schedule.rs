@@ -22,6 +22,7 @@ use synod_cli::output::cannot_start;
 use synod_cli::target::Target;
 use synod_cluster::config::{Cluster, Node, Profile, TableType};
 use synod_http::HttpServer;
+use synod_http::backup::Sources;
 use synod_http::backup::format::NodeSettings;
 use synod_io::sync::lock;
 use synod_io::{clock, duration};
@@ -30,6 +31,7 @@ use synod_runtime::DiskReserve;
 
 use crate::backup::{save, unwritten};
 use crate::destination::Destination;
+use crate::download::OwnNode;
 use crate::draft::Plan;
 use crate::external::ServiceCopy;
 use crate::folder::{Contents, Writer};
@@ -82,7 +84,7 @@ impl Backups {
     ///
     /// # Errors
     /// If no thread can be started.
-    pub fn start(self, server: &HttpServer, reserve: DiskReserve) -> Result<()> {
+    pub fn start(self, server: &HttpServer, sources: Sources, reserve: DiskReserve) -> Result<()> {
         let Some(schedule) = self.schedule else {
             server.configure_backups(self.settings, None);
             return Ok(());
@@ -90,10 +92,14 @@ impl Backups {
         let progress = schedule.progress.clone();
         let health = move || lock(&progress).health(clock::now_ms());
         server.configure_backups(self.settings, Some(Box::new(health)));
+        let own = OwnNode { id: schedule.node.id, server: server.clone(), sources };
 
         // A folder on a network can block for any time, so only this thread touches it.
         let thread = thread::Builder::new().name("synod-schedule".into());
-        thread.spawn(move || schedule.run(&reserve)).map(drop).map_err(|error| cannot_start(&error))
+        thread
+            .spawn(move || schedule.run(&own, &reserve))
+            .map(drop)
+            .map_err(|error| cannot_start(&error))
     }
 }
 
@@ -133,7 +139,7 @@ impl Schedule {
         Ok(Some(Self { dir, every, keep, without, node: node.clone(), progress }))
     }
 
-    fn run(&self, reserve: &DiskReserve) {
+    fn run(&self, own: &OwnNode, reserve: &DiskReserve) {
         // The age is known at once, while the first backup waits for the cluster to form. That
         // attempt reports a folder that cannot be read.
         self.is_due().ok();
@@ -141,7 +147,7 @@ impl Schedule {
         let mut pause = poll;
         loop {
             thread::sleep(pause);
-            let failure = self.back_up_if_due(reserve).err().map(|failure| failure.what);
+            let failure = self.back_up_if_due(own, reserve).err().map(|failure| failure.what);
 
             // An attempt may read all data before it fails, so attempts become rarer.
             pause = match &failure {
@@ -166,7 +172,7 @@ impl Schedule {
         Ok(lock(&self.progress).update(contents, clock::now_ms()))
     }
 
-    fn back_up_if_due(&self, reserve: &DiskReserve) -> Result<()> {
+    fn back_up_if_due(&self, own: &OwnNode, reserve: &DiskReserve) -> Result<()> {
         if !self.is_due()? {
             return Ok(());
         }
@@ -179,18 +185,18 @@ impl Schedule {
 
         // Another node may have finished a backup just before this one got the lock.
         if self.is_due()? {
-            block_on(self.back_up(Destination::folder(writer)))?;
+            block_on(self.back_up(own, Destination::folder(writer)))?;
         }
         self.is_due().map(drop)
     }
 
-    async fn back_up(&self, mut out: Destination) -> Result<()> {
+    async fn back_up(&self, own: &OwnNode, mut out: Destination) -> Result<()> {
         let plan = Plan {
             path: &self.dir,
             without: &self.without,
             node: None,
             skips_failed_services: true,
-            scheduled_by: Some(self.node.id),
+            scheduled_by: Some(own),
         };
         let mut transfers = Vec::new();
         let saved = save(plan, &self.target(), &mut out, &mut transfers).await;

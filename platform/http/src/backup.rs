@@ -77,6 +77,7 @@ impl HttpServer {
 }
 
 /// The inputs for a backup of this node.
+#[derive(Clone)]
 pub struct Sources {
     /// The name of the replicated log.
     pub engine: &'static str,

@@ -190,7 +190,7 @@ fn with_backups(
     reserve: &DiskReserve,
 ) -> Result<HttpServer> {
     #[cfg(feature = "ops")]
-    synod_ops::Backups::of(config)?.start(&http, reserve.clone())?;
+    synod_ops::Backups::of(config)?.start(&http, sources.clone(), reserve.clone())?;
     Ok(http.operated(sources.routes()))
 }
 

@@ -11,7 +11,7 @@ use synod_kv_etcd::messages::{
 use synod_kv_etcd::{Code, Status};
 
 use super::{Members, gateway, put, range};
-use crate::cluster::until;
+use crate::cluster::{Cluster, until};
 
 /// Adds root, and the user `ann` who may use the keys from `a` up to `c`. Each password is the
 /// user's name. Then enables authentication.
@@ -138,6 +138,29 @@ async fn the_other_protocols_lose_the_keys_while_authentication_is_enabled() {
     assert!(log.contains("nodes do not authenticate each other"), "{log}");
     log_in(&members.client(0).await, "root").await.call(&AuthDisableRequest {}).await.unwrap();
     assert_eq!(members.synod("kv get a").out, "1\n");
+}
+
+#[tokio::test]
+async fn a_node_takes_its_scheduled_backups_while_authentication_is_enabled() {
+    let outside = tempfile::tempdir().unwrap();
+    let folder = outside.path().join("volume/backups");
+    let services = "services = ['kv', 'etcd', 'store', 'fs']";
+    let settings = format!("{services}\n[backup]\ndir = {folder:?}\nevery = '1s'");
+    let cluster = Cluster::start_with(1, &settings).await;
+    cluster.led().await;
+    let client = Client::connect(&cluster.clients[0]).await.unwrap();
+    until("the API takes a key", async || client.call(&put("a", "1")).await.ok()).await;
+    enable(&client).await;
+    let is_denied = || cluster.synod(&["backup", "file"]).err.contains("protects the keys");
+    until("others get no backup", async || is_denied().then_some(())).await;
+
+    // No backup can begin before the volume exists.
+    std::fs::create_dir(outside.path().join("volume")).unwrap();
+    let verify = || cluster.synod(&["backup", folder.to_str().unwrap(), "--verify"]);
+    let ran =
+        until("a backup is complete", async || Some(verify()).filter(|ran| ran.code == Some(0)))
+            .await;
+    assert!(ran.out.contains("kv: keys 1,") && ran.out.contains("auth:"), "{ran:?}");
 }
 
 #[tokio::test]

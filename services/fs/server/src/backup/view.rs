@@ -29,6 +29,7 @@ use tokio::time::sleep;
 
 use super::Done;
 use crate::master::{Answered, Master};
+use crate::permit::is_unrestricted;
 
 pub(crate) const ROUTE: &str = "/fs/backup";
 
@@ -66,7 +67,10 @@ async fn serve(
     Extension(caller): Extension<Caller>,
     body: Bytes,
 ) -> Response {
-    if let Err(denial) = caller.may(PERMISSION) {
+    // Without TLS, a node with a schedule is anonymous. The etcd API's login denies backups to such
+    // callers, but leaves them all files.
+    let has_open_files = caller.name().is_none() && is_unrestricted(&caller);
+    if !has_open_files && let Err(denial) = caller.may(PERMISSION) {
         return denial.into_response();
     }
     let answer = match synod_codec::decode::<(u64, Call)>(&body) {
