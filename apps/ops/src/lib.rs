@@ -41,7 +41,7 @@ pub use schedule::{BACKUP_TABLE, Backups};
 pub fn run(mut command: Command) -> Result<Exit> {
     // The choice is made once, since the folder may get a newer backup while the command runs.
     if let Command::Backup(BackupArgs { file, verify: true, nodes: NodesArgs { json, .. }, .. })
-    | Command::Restore(RestoreArgs { file: Some(file), json, .. }) = &mut command
+    | Command::Restore(RestoreArgs { file: Some(file), into: None, json, .. }) = &mut command
         && file.is_dir()
     {
         *file = saved::choose(file).map_err(|failure| failure.in_json(*json))?;

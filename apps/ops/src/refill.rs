@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use serde_json::json;
@@ -17,6 +18,8 @@ use synod_kv_client::Operator;
 use synod_lifecycle::ClusterCommand;
 
 use crate::args::{RestoreArgs, node_timeout};
+use crate::folder::Contents;
+use crate::restore::backup_id;
 use crate::saved::{self, Reader, Saved};
 use crate::survey::Survey;
 
@@ -24,7 +27,11 @@ use crate::survey::Survey;
 const MAX_NAMED: u64 = 100;
 
 pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
-    let (file, refused) = (args.file(), |why: &str| format!("{why}; nothing was changed"));
+    let refused = |why: &str| format!("{why}; nothing was changed");
+    let file = &match args.file().is_dir() {
+        true => choose(args.file(), &Survey::of(&args.target(cluster)?).await?)?,
+        false => args.file().to_owned(),
+    };
     if file.as_os_str() == "-" || file.metadata().is_ok_and(|found| !found.is_file()) {
         return Err(Failure::usage(refused("--into reads FILE twice, so it takes no pipe")));
     }
@@ -50,7 +57,13 @@ pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
         };
         return Err(Failure::new(Exit::NotDone, refused(&why)));
     }
-    write_back(args, &saved, &target, &survey).await?;
+    let id = backup_id(&saved.manifest.cluster, saved.manifest.taken_ms);
+    if first_step(&survey).is_some_and(|first| first != id) {
+        note!(
+            "the cluster was created from another backup, so its services will be of different times"
+        );
+    }
+    write_back(file, &saved, &target, &survey).await?;
     let written = saved.copies.iter().map(|copy| copy.name);
     let unrestored = unrestored(&survey);
     for name in written.filter(|name| unrestored.contains(name)) {
@@ -74,18 +87,34 @@ pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
     Ok(if saved.missing.is_empty() { Exit::Done } else { Exit::Unknown })
 }
 
-async fn write_back(
-    args: &RestoreArgs,
-    saved: &Saved,
-    target: &Target,
-    survey: &Survey,
-) -> Result<()> {
+/// The id of the backup with which an unfinished restore has begun.
+fn first_step(survey: &Survey) -> Option<&str> {
+    let mut unfinished = survey.nodes.iter().filter(|node| !node.status.unrestored.is_empty());
+    unfinished.find_map(|node| node.status.restored_from.as_deref())
+}
+
+/// The backup in a folder that continues the cluster's restore. The folder may have newer ones by now.
+fn choose(dir: &Path, survey: &Survey) -> Result<PathBuf> {
+    let Some(id) = first_step(survey) else { return saved::choose(dir) };
+    let refused = |why: &str| {
+        Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", dir.display()))
+    };
+    let backups = Contents::read(dir).map_err(|error| refused(&error.to_string()))?.backups;
+    let chosen = backups
+        .into_iter()
+        .find(|backup| backup_id(&backup.summary.cluster, backup.summary.taken_ms) == id)
+        .ok_or_else(|| refused("the backup that this cluster was created from is not there; restore anew, or name a list"))?;
+    note!("reading {}", chosen.path.display());
+    Ok(chosen.path)
+}
+
+async fn write_back(file: &Path, saved: &Saved, target: &Target, survey: &Survey) -> Result<()> {
     let in_part = |why| {
         let what =
             format!("{why}; some data may have been written: repeat the command with --overwrite");
         Failure::new(Exit::Unknown, what)
     };
-    let (mut reader, refusals) = (Reader::open(args.file())?, Cell::new(0));
+    let (mut reader, refusals) = (Reader::open(file)?, Cell::new(0));
     let refused = |name: &str, why: &str| {
         if refusals.replace(refusals.get() + 1) < MAX_NAMED {
             note!("{name:?} is refused: {why}");
@@ -98,7 +127,7 @@ async fn write_back(
         let written = copy.connect(target, survey).write_back(source).await;
         written.map_err(|why| in_part(format!("{}: {why}", copy.name)))?;
     }
-    reader.end().map_err(|why| in_part(format!("{}: {why}", args.file().display())))?;
+    reader.end().map_err(|why| in_part(format!("{}: {why}", file.display())))?;
     let advice = match unrestored(survey).is_empty() {
         true => "",
         false => "; the restore stays unfinished until --overwrite succeeds, or --abandon ends it",

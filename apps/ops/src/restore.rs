@@ -15,13 +15,13 @@ use synod_cli::program::{program, shell_quote};
 use synod_cli::{note, outln};
 use synod_cluster::LocalOptions;
 use synod_cluster::config::{AUTH, Cluster, Node, Profile};
-use synod_cluster::layout::{CLUSTER_FILE, node_file, prepare};
+use synod_cluster::layout::{CLUSTER_FILE, node_dir, node_file, prepare};
 use synod_engines::EngineName;
 use synod_host::Service;
 use synod_host::backup::{Loaded, facts, found};
 use synod_http::backup::WITHOUT_TLS;
 use synod_http::backup::format::{Manifest, NodeSettings};
-use synod_io::file::sync_dir;
+use synod_io::file::{sync_dir, write_durably};
 
 use crate::args::RestoreArgs;
 use crate::{saved, settings};
@@ -30,6 +30,13 @@ use crate::{saved, settings};
 pub(crate) const MAX_NODES: u64 = 64;
 /// The subfolder in which the cluster is built.
 const UNFINISHED: &str = "unfinished-restore";
+/// The file in each new node's directory that holds the backup's id, for the second step.
+pub(crate) const ORIGIN_FILE: &str = "restored-from";
+
+/// Identifies a backup, whatever its file is called.
+pub(crate) fn backup_id(cluster: &str, taken_ms: u64) -> String {
+    format!("{cluster}-{taken_ms}")
+}
 
 pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
     is_empty(dir).map_err(|error| unusable(dir, &error))?;
@@ -37,7 +44,8 @@ pub(crate) fn run(args: &RestoreArgs, dir: &Path) -> Result<Exit> {
     let saved = saved::read(args.file(), |service| loaded.push(service))?;
     let options = cluster_options(args, &saved.manifest, &loaded)?;
     let settings = (!args.default_settings).then_some(&saved.manifest.settings[..]);
-    let (cluster, notes) = make(dir, &options, &loaded, settings)?;
+    let origin = backup_id(&saved.manifest.cluster, saved.manifest.taken_ms);
+    let (cluster, notes) = make(dir, &options, &origin, &loaded, settings)?;
     let (id, nodes, engine) = (cluster.cluster, cluster.nodes.len(), cluster.engine);
     let revision = loaded.iter().find_map(|loaded| facts(&loaded.state).remove("revision"));
     let revision = revision.unwrap_or_default();
@@ -132,6 +140,7 @@ fn cluster_options(
 fn make(
     dir: &Path,
     options: &LocalOptions,
+    origin: &str,
     loaded: &[Loaded],
     saved: Option<&[NodeSettings]>,
 ) -> Result<(Cluster, Vec<String>)> {
@@ -139,7 +148,7 @@ fn make(
     let missing: Vec<_> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
     let unfinished = dir.join(UNFINISHED);
     fs::create_dir_all(dir).and_then(|()| fs::create_dir(&unfinished)).map_err(failed)?;
-    let made = build(&unfinished, options, loaded, saved);
+    let made = build(&unfinished, options, origin, loaded, saved);
     let made =
         made.and_then(|made| move_up(&unfinished, dir, &made.0).map(|()| made).map_err(failed));
     // Errors are ignored: leftovers are harmless, or keep the next attempt from starting.
@@ -153,12 +162,15 @@ fn make(
 fn build(
     dir: &Path,
     options: &LocalOptions,
+    origin: &str,
     loaded: &[Loaded],
     saved: Option<&[NodeSettings]>,
 ) -> Result<(Cluster, Vec<String>)> {
     let (cluster, _hold) = prepare(dir, options)?;
     for member in &cluster.nodes {
         found(&Node::read(&node_file(dir, member.id))?, loaded)?;
+        write_durably(&node_dir(dir, member.id).join(ORIGIN_FILE), origin.as_bytes())
+            .map_err(|error| unusable(dir, &error))?;
     }
     let notes = saved.map(|saved| settings::restore(saved, dir, cluster.nodes.len() as u64));
     let notes = notes.transpose().map_err(|error| unusable(dir, &error))?;

@@ -35,6 +35,7 @@ use crate::download::OwnNode;
 use crate::draft::Plan;
 use crate::external::ServiceCopy;
 use crate::folder::{Contents, Writer};
+use crate::restore::ORIGIN_FILE;
 use crate::settings;
 use progress::Progress;
 
@@ -64,6 +65,7 @@ struct Table {
 /// A node's part in backups: it supplies its settings, and may have a schedule.
 pub struct Backups {
     settings: NodeSettings,
+    restored_from: Option<String>,
     schedule: Option<Schedule>,
 }
 
@@ -77,7 +79,8 @@ impl Backups {
         let table = node.settings(BACKUP).map_err(Failure::usage)?;
         let schedule = Schedule::of(table, node).map_err(invalid)?;
         let settings = settings::of_node(node).map_err(|why| Failure::new(Exit::Data, why))?;
-        Ok(Self { settings, schedule })
+        let restored_from = std::fs::read_to_string(node.dir.join(ORIGIN_FILE)).ok();
+        Ok(Self { settings, restored_from, schedule })
     }
 
     /// Starts the schedule, which runs until the process ends. Call it before `server` serves.
@@ -86,12 +89,12 @@ impl Backups {
     /// If no thread can be started.
     pub fn start(self, server: &HttpServer, sources: Sources, reserve: DiskReserve) -> Result<()> {
         let Some(schedule) = self.schedule else {
-            server.configure_backups(self.settings, None);
+            server.configure_backups(self.settings, self.restored_from, None);
             return Ok(());
         };
         let progress = schedule.progress.clone();
         let health = move || lock(&progress).health(clock::now_ms());
-        server.configure_backups(self.settings, Some(Box::new(health)));
+        server.configure_backups(self.settings, self.restored_from, Some(Box::new(health)));
         let own = OwnNode { id: schedule.node.id, server: server.clone(), sources };
 
         // A folder on a network can block for any time, so only this thread touches it.

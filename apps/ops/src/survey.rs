@@ -31,6 +31,8 @@ pub(crate) struct Status {
     /// Services whose data a restore has not written back yet.
     #[serde(default)]
     pub(crate) unrestored: Vec<String>,
+    /// The [id](crate::restore::backup_id) of the backup from which the node's directory was created.
+    pub(crate) restored_from: Option<String>,
 }
 
 impl Status {

@@ -54,13 +54,20 @@ pub type ScheduleHealth = Box<dyn Fn() -> Health + Send + Sync>;
 /// The parts of backups that come from the node's configuration.
 pub(crate) struct Configured {
     settings: NodeSettings,
+    restored_from: Option<String>,
     schedule: Option<ScheduleHealth>,
 }
 
 impl HttpServer {
-    /// Adds the node's settings to its backups, and its schedule to its health. Call it before serving.
-    pub fn configure_backups(&self, settings: NodeSettings, schedule: Option<ScheduleHealth>) {
-        self.common.backups.get_or_init(|| Configured { settings, schedule });
+    /// Adds the node's settings to its backups, the backup that it was restored from to its status,
+    /// and its schedule to its health. Call it before serving.
+    pub fn configure_backups(
+        &self,
+        settings: NodeSettings,
+        restored_from: Option<String>,
+        schedule: Option<ScheduleHealth>,
+    ) {
+        self.common.backups.get_or_init(|| Configured { settings, restored_from, schedule });
     }
 
     /// The report on scheduled backups, under the name that it has among the services.
@@ -69,6 +76,10 @@ impl HttpServer {
         let mut report = ServiceHealth::default();
         report.health = schedule();
         Some((BACKUP.to_owned(), report))
+    }
+
+    pub(crate) fn restored_from(&self) -> Option<String> {
+        self.common.backups.get()?.restored_from.clone()
     }
 
     fn node_settings(&self) -> Option<&NodeSettings> {

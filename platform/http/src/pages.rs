@@ -114,6 +114,9 @@ struct Document {
     /// Services whose data a restore has not written back yet.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unrestored: Vec<String>,
+    /// The backup from which the node's directory was created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restored_from: Option<String>,
     pid: u32,
     version: &'static str,
     uptime_ms: u64,
@@ -222,6 +225,7 @@ async fn status(State(server): State<HttpServer>) -> Response {
         state: first.state(),
         tls: server.security().state(),
         unrestored: Vec::from_iter(server.cluster().unrestored),
+        restored_from: server.restored_from(),
         pid: std::process::id(),
         version: env!("CARGO_PKG_VERSION"),
         uptime_ms: server.common.started.elapsed().as_millis() as u64,

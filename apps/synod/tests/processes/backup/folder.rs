@@ -51,6 +51,35 @@ async fn unchanged_files_and_rows_are_not_stored_again() {
 }
 
 #[tokio::test]
+async fn both_steps_of_a_restore_read_the_same_backup_of_a_folder() {
+    let mut old = Both::start(1).await;
+    let dir = tempfile::tempdir().unwrap();
+    let first_step = format!("restore folder --dir {} --port 0", dir.path().display());
+    let succeed = async |command: &str| {
+        let ran = old.synod(command).await;
+        assert_eq!(ran.code, Some(0), "{command}: {ran:?}");
+    };
+    for command in ["fs mkdir /early", "backup folder --keep 2", &first_step] {
+        succeed(command).await;
+    }
+    let mut cluster = Cluster::adopt(dir);
+    for command in ["fs mkdir /late", "backup folder --keep 2", "backup other --keep 1"] {
+        succeed(command).await;
+    }
+    old.cluster.kill_all();
+
+    cluster.run_all();
+    cluster.led().await;
+    let new = Both::of(cluster).await;
+    let second_step =
+        |name| format!("restore {} --into cluster.toml", old.cluster.path(name).display());
+    let ran = new.synod(&second_step("other")).await;
+    assert!(ran.code == Some(6) && ran.err.contains("is not there"), "{ran:?}");
+    assert_eq!(new.synod(&second_step("folder")).await.code, Some(0));
+    assert_eq!(Vec::from_iter(new.tree().await.into_keys()), [path("/early")]);
+}
+
+#[tokio::test]
 async fn scheduled_backups_report_a_missing_volume_and_go_on_without_the_leader() {
     let outside = tempfile::tempdir().unwrap();
     let folder = outside.path().join("volume/backups");
