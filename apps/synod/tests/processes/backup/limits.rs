@@ -3,7 +3,7 @@
 use std::fs;
 
 use futures_util::{StreamExt, stream};
-use synod_fs_client::inode::Op;
+use synod_fs_client::inode::{Op, Stat};
 use synod_fs_client::{Change, Error, Layout, Path, Refusal};
 
 use super::outside::{Both, SERVICES, path};
@@ -17,7 +17,7 @@ async fn start() -> Both {
 }
 
 #[tokio::test]
-async fn the_longest_path_is_saved_and_a_longer_one_is_reported() {
+async fn the_longest_path_is_saved_and_cannot_be_lengthened() {
     let both = start().await;
     let longest = path(&format!("/{}", "d".repeat(199)).repeat(40));
     both.files.create(&longest, Layout::default()).await.unwrap().write(0, "deep").await.unwrap();
@@ -29,21 +29,59 @@ async fn the_longest_path_is_saved_and_a_longer_one_is_reported() {
 
     let top = &longest.as_str()[..200];
     let longer = path(&format!("{top}x"));
-    let lengthen = Change::Rename { to: longer.clone(), replace: false };
+    let lengthen = Change::Rename { to: longer, replace: false };
     assert_eq!(
         both.files.change(&path(top), lengthen).await,
         Err(Error::Refused(Refusal::BadPath))
     );
 
-    // A mount's rename is not checked, as on a local file system.
-    let rename = Op::Rename { from: (&path(top)).into(), to: (&longer).into(), replace: false };
-    both.files.perform(rename).await.unwrap();
-    both.files.create(&path("/a/later"), Layout::default()).await.unwrap();
-    let ran = both.synod("backup partial").await;
-    let is_named = ran.err.matches("MISSING").count() == 1 && ran.err.contains("too long");
-    assert!(ran.code == Some(4) && is_named && ran.out.contains("files 1"), "{ran:?}");
-
     assert!(both.restored("saved").await.tree().await == tree);
+}
+
+/// The inodes from the root down through the last entry of each directory.
+async fn last_entries(both: &Both) -> Vec<Stat> {
+    let mut stats = vec![both.files.stat(&Path::root()).await.unwrap()];
+    while let Some(last) = stats.last().filter(|last| last.status.is_directory()) {
+        let (_, mut page) = both.files.entries_after(last.status.id, "").await.unwrap();
+        stats.push(page.pop().unwrap().1);
+    }
+    stats
+}
+
+#[tokio::test]
+async fn paths_that_renames_have_pushed_beyond_the_limit_are_restored() {
+    let both = start().await;
+    let chain = format!("/{}", "d".repeat(249)).repeat(24);
+    let file = path(&format!("/c{chain}/file"));
+    both.files.create(&file, Layout::default()).await.unwrap().write(0, "deep").await.unwrap();
+
+    // The walk reaches this second name after the first, whose path grows to 18,000 bytes.
+    both.files.make_directory(&path("/0")).await.unwrap();
+    both.files.perform(Op::Link((&file).into(), (&path("/0/link")).into())).await.unwrap();
+    for (inner, outer) in [("/c", "/b"), ("/b", "/a")] {
+        let to = path(&format!("{outer}{chain}{inner}"));
+        both.files.make_directory(&to.parent()).await.unwrap();
+        // A mount's rename is not checked, as on a local file system.
+        let rename = Op::Rename { from: (&path(inner)).into(), to: (&to).into(), replace: false };
+        both.files.perform(rename).await.unwrap();
+    }
+    let outline = |stats: &[Stat]| {
+        Vec::from_iter(stats.iter().map(|stat| (stat.status.size, stat.links, stat.modified)))
+    };
+    // The first backup would otherwise change the root's time.
+    both.files.make_directory(&path("/.snapshot")).await.unwrap();
+    let expected = outline(&last_entries(&both).await);
+    json_output(&both.synod("backup saved --json").await);
+    let saved = fs::read(both.cluster.path("saved")).unwrap();
+
+    let new = both.restored("saved").await;
+    assert_eq!(outline(&last_entries(&new).await), expected);
+    fs::write(new.cluster.path("saved"), saved).unwrap();
+    json_output(&new.synod("restore saved --into cluster.toml --overwrite --json").await);
+    let stats = last_entries(&new).await;
+    assert_eq!(outline(&stats), expected);
+    let file = new.files.file(&Path::root(), stats.last().unwrap()).unwrap();
+    assert_eq!(file.read(0..4).await.unwrap(), b"deep");
 }
 
 #[tokio::test]

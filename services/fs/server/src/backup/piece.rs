@@ -58,6 +58,8 @@ pub(super) enum Extension {
     Details(Box<Details>),
     /// The piece is another name of the file that the backup has at this earlier path.
     HardLink(Path),
+    /// The backup has this directory at a shorter, temporary path, from which it must be moved.
+    MovedFrom(Path),
 }
 
 /// The attributes that a [`Status`] lacks.
@@ -132,14 +134,14 @@ impl Piece {
     pub(super) fn original(&self) -> Option<&Path> {
         match &self.extension {
             Some(Extension::HardLink(original)) => Some(original),
-            Some(Extension::Details(_)) | None => None,
+            Some(Extension::Details(_) | Extension::MovedFrom(_)) | None => None,
         }
     }
 
     fn details(&self) -> Option<&Details> {
         match &self.extension {
             Some(Extension::Details(details)) => Some(details),
-            Some(Extension::HardLink(_)) | None => None,
+            Some(Extension::HardLink(_) | Extension::MovedFrom(_)) | None => None,
         }
     }
 
@@ -154,6 +156,9 @@ impl Piece {
         let path = &self.path;
         if let Some(original) = self.original() {
             return self.link(client, original).await;
+        }
+        if let Some(Extension::MovedFrom(temporary)) = &self.extension {
+            return self.move_from(client, temporary).await;
         }
         if let Some(kind) = self.special() {
             let mut make = Make::new(path, kind.clone());
@@ -221,6 +226,19 @@ impl Piece {
                 self.add_name(client, link).await
             }
             result => result,
+        }
+    }
+
+    async fn move_from(&self, client: &Client, temporary: &Path) -> Done {
+        // Unlike `Change::Rename`, this operation accepts long paths below the directory.
+        let rename = Op::Rename { from: temporary.into(), to: (&self.path).into(), replace: false };
+        match client.perform(rename.clone()).await {
+            // No name can be added at such a depth, so two trees cannot be merged.
+            Err(Error::Refused(Refusal::Exists)) => {
+                client.change(&self.path, Change::Delete { recursive: true }).await?;
+                client.perform(rename).await.map(drop)
+            }
+            result => result.map(drop),
         }
     }
 

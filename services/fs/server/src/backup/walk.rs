@@ -1,6 +1,9 @@
 //! Walks a tree and saves its pieces. An entry that cannot be saved is reported, and the walk goes on.
 //!
 //! No request is in flight while the sink is called, since a slow sink would make it time out.
+//!
+//! A rename can push entries beyond the longest path that can be created. Their directory is saved
+//! under a short path, and the last pieces of the backup repeat such a rename.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,12 +11,14 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use synod_fs_client::{Chunk, Error, InodeId, Path, Refusal, Status};
 use synod_http::backup::external::Sink;
+use synod_io::random;
 
 use super::piece::{Extension, Piece, is_hard_linked};
 use super::tree::{Extent, Inode, Tree};
 use super::{Done, PARALLEL, about, linked_to, named};
 
 const PIECE_BYTES: u64 = 4 << 20;
+const MAX_NAME_BYTES: usize = 255;
 const TOO_LONG: &str = "the path is too long; give a directory above it a shorter path";
 
 /// A name in the tree, with its piece that has no contents yet.
@@ -29,12 +34,16 @@ struct Walk<'a> {
     originals: BTreeMap<InodeId, Path>,
     /// The files that could not be read.
     lost: BTreeSet<Path>,
+    /// The pieces that move a directory to its place and reset its parent's time. Outer ones are first.
+    moves: Vec<[Piece; 2]>,
 }
 
 pub(super) async fn save(tree: Tree<'_>, sink: &mut dyn Sink) -> Result<(), String> {
     let inode = about(Path::root(), tree.root()).await?;
     let piece = about(Path::root(), tree.describe(Path::root(), &inode)).await?;
-    let mut walk = Walk { tree, sink, originals: BTreeMap::new(), lost: BTreeSet::new() };
+    let mut walk =
+        Walk { tree, sink, originals: BTreeMap::new(), lost: BTreeSet::new(), moves: Vec::new() };
+    let root = piece.clone();
 
     // Directories, each with the name after which its listing resumes.
     let mut stack = vec![(Entry { piece, inode }, String::new())];
@@ -53,16 +62,57 @@ pub(super) async fn save(tree: Tree<'_>, sink: &mut dyn Sink) -> Result<(), Stri
         };
 
         let entries = walk.describe(path, page).await?;
-        let (directories, files): (Vec<_>, Vec<_>) =
+        let (mut directories, files): (Vec<_>, Vec<_>) =
             entries.into_iter().partition(|entry| entry.inode.status.is_directory());
+        for child in &mut directories {
+            if about(child.piece.path.clone(), has_long_paths(tree, child)).await? {
+                walk.shorten(child, &directory.piece);
+            }
+        }
         stack.push((directory, last));
         stack.extend(directories.into_iter().map(|entry| (entry, String::new())));
         walk.save_files(files).await?;
     }
+
+    // Hard links and inner moves name the temporary paths, so those must last until now. Each move
+    // also changes the root's time.
+    if !walk.moves.is_empty() {
+        for piece in walk.moves.iter().rev().flatten().chain([&root]) {
+            piece.save(walk.sink)?;
+        }
+    }
     Ok(())
 }
 
+/// Whether the path of one of the directory's own entries is too long.
+async fn has_long_paths(tree: Tree<'_>, directory: &Entry) -> Done<bool> {
+    let path = &directory.piece.path;
+    // A plain snapshot is read by path, so it cannot reach such entries anyway.
+    if matches!(tree, Tree::PlainSnapshot(_)) || path.join(&"n".repeat(MAX_NAME_BYTES)).is_ok() {
+        return Ok(false);
+    }
+    let mut after = String::new();
+    loop {
+        let mut page = tree.list(path, directory.inode.status.id, &after).await?;
+        if page.iter().any(|(name, _)| path.join(name).is_err()) {
+            return Ok(true);
+        }
+        let Some((last, _)) = page.pop() else { return Ok(false) };
+        after = last;
+    }
+}
+
 impl Walk<'_> {
+    /// Gives the directory a temporary path. It is random, so that no user can have taken it.
+    fn shorten(&mut self, directory: &mut Entry, parent: &Piece) {
+        let name = format!(".deep-{:016x}", random::u64());
+        let temporary = Path::root().join(&name).expect("this is a valid name");
+        let mut moved = directory.piece.clone();
+        moved.extension = Some(Extension::MovedFrom(temporary.clone()));
+        self.moves.push([moved, parent.clone()]);
+        directory.piece.path = temporary;
+    }
+
     async fn describe(
         &mut self,
         directory: &Path,
@@ -71,7 +121,7 @@ impl Walk<'_> {
         let tree = self.tree;
         let mut entries = Vec::new();
         for (name, inode) in page {
-            // A rename can push entries beyond the longest path that a restore can create.
+            // The directories of a plain snapshot are not shortened.
             let Ok(path) = directory.join(&name) else {
                 self.sink.missing(&format!("{directory}/{name}"), TOO_LONG)?;
                 continue;
