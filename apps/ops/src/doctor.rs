@@ -16,7 +16,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
 use serde_json::json;
+use synod_auth_core::BACKUP;
 use synod_cli::exit::{Exit, Result};
+use synod_cli::outln;
 use synod_cli::output::print_json;
 use synod_cli::target::Target;
 use synod_http::{Machine, Unreachable};
@@ -98,7 +100,22 @@ pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
             false => show(name, &findings),
         }
     }
+
+    // This is no finding, because a job outside the cluster may take the backups.
+    if !args.json && has_no_schedule(&examined) {
+        outln!("hint     {BACKUP}: no node takes scheduled backups");
+        outln!(
+            "         unless you take them otherwise, set `dir` under [{BACKUP}] in the nodes' files"
+        );
+    }
     Ok(exit)
+}
+
+/// Whether every member has reported, and none on a schedule of backups.
+fn has_no_schedule(Examined { survey, healths, .. }: &Examined) -> bool {
+    let reports = healths.iter().filter_map(|(_, health)| health.as_ref().ok());
+    let without = reports.filter(|health| !health.services.contains_key(BACKUP)).count();
+    without > 0 && without == survey.members.len()
 }
 
 async fn examine(target: &Target) -> Result<Examined> {

@@ -30,6 +30,7 @@ async fn the_doctor_finds_members_that_are_refused_full_or_down() {
     let mut cluster = Cluster::start(3).await;
     doctor_reports(&cluster, 0, &["ok       members", "ok       machines", "ok       clocks"])
         .await;
+    doctor_reports(&cluster, 0, &["hint     backup: no node takes"]).await;
     let metrics = get(&cluster.https[0], "/metrics");
     for read in ["\nsynod_log_sync_seconds_count ", "\nsynod_log_sync_seconds_bucket{le=\"0.08"] {
         assert!(metrics.contains(read), "the doctor reads {read:?} in {metrics}");

@@ -92,6 +92,7 @@ async fn scheduled_backups_report_a_missing_volume_and_go_on_without_the_leader(
     .await;
     let doctor = cluster.synod_with_long_timeout(&["doctor"]);
     assert!(doctor.code == Some(1) && doctor.out.contains("no complete backup"), "{doctor:?}");
+    assert!(!doctor.out.contains("no node takes"), "{doctor:?}");
 
     fs::create_dir(outside.path().join("volume")).unwrap();
     until("a backup is there", async || files(&folder, "list").pop()).await;
