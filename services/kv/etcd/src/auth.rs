@@ -224,7 +224,7 @@ impl Permissions {
         let permissions = Self(self.0.for_request());
         // A snapshot holds all services. Its password hashes are not for anonymous callers, even
         // where those may use all other data.
-        permissions.check_admin("*")?;
+        permissions.check(synod_http::backup::PERMISSION)?;
         if permissions.name().is_none() {
             permissions.check_admin(AUTH)?;
         }

@@ -4,12 +4,14 @@ use std::path::Path;
 use std::process::Command;
 
 use synod_kv_etcd::client::Client;
-use synod_kv_etcd::messages::{AuthDisableRequest, AuthRoleGetRequest, AuthStatusRequest};
+use synod_kv_etcd::messages::{
+    AuthDisableRequest, AuthRoleGetRequest, AuthStatusRequest, SnapshotRequest,
+};
 use synod_kv_etcd::{Code, Status};
 use synod_tls::{Connector, Files, Tls};
 
 use super::{Members, auth, peer, put, range};
-use crate::cluster::{run, synod};
+use crate::cluster::{run, synod, until};
 use crate::secure::Secure;
 
 /// Connects with the authority in `certs`, and with the certificate of this name.
@@ -37,6 +39,15 @@ async fn a_secure_cluster_applies_its_users_and_roles_to_the_api() {
     assert_eq!(root.call(&AuthDisableRequest {}).await.unwrap_err().code, Code::FailedPrecondition);
     let granted = root.call(&AuthRoleGetRequest { role: "writers".into() }).await.unwrap().perm;
     assert_eq!((granted.len(), &granted[0].range_end[..]), (1, &b"a0"[..]));
+
+    let snapshot = async || {
+        let (mut sender, mut pieces) = ann.stream().await.unwrap();
+        sender.send(&SnapshotRequest {}).unwrap();
+        pieces.next().await
+    };
+    assert_eq!(snapshot().await.err(), Some(Status::PERMISSION_DENIED));
+    secure.done("roles grant writers admin backup");
+    until("the snapshot is allowed", async || snapshot().await.ok().flatten()).await;
 
     if let Some(etcdctl) = peer("etcdctl") {
         let line = format!(
