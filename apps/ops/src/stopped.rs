@@ -64,7 +64,7 @@ pub(crate) async fn save(plan: Plan<'_>, node: &Path, out: &mut Destination) -> 
 fn read(lock: &Lock, file: Option<&Node>) -> std::result::Result<States, String> {
     let identity = lock.read().map_err(|error| error.to_string())?.ok_or("it has no identity")?;
     let engine = EngineName::read(identity.engine.as_deref()).ok_or("its engine is unknown")?;
-    let mut logs = StoredLog::read_all(lock, identity.node, engine)?;
+    let mut logs = StoredLog::read_all(lock, engine)?;
     let members = logs.get(&SERVICES[0].group).map(|log| log.members.clone());
     let members = members.filter(|members| !members.is_arbiter(identity.node));
     let members = members.ok_or("the node has no data: it is an arbiter, or not a member yet")?;

@@ -1,4 +1,4 @@
-//! One survivor's copy of a replicated log, in a form that all three protocols share.
+//! A stopped node's copy of a replicated log, in a form that all three protocols share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +22,8 @@ pub(crate) struct History {
     pub(crate) snapshot: Option<Snapshot>,
     /// All memberships in the records, oldest first.
     pub(crate) memberships: Vec<Arc<Membership>>,
+    /// The membership of the last checkpoint.
+    base_members: Option<Arc<Membership>>,
     entries: BTreeMap<Index, (Epoch, Payload)>,
     /// The highest epoch in any record.
     promised: Epoch,
@@ -114,6 +116,7 @@ impl History {
 
     fn checkpoint(&mut self, epoch: Epoch, members: Arc<Membership>, snapshot: Option<Snapshot>) {
         self.promise(epoch);
+        self.base_members = Some(members.clone());
         self.memberships.push(members);
         self.snapshot = snapshot;
     }
@@ -124,11 +127,21 @@ impl History {
 
     /// The entries after the snapshot, up to the first gap. A gap in Multi-Paxos may stand for a
     /// chosen value, on which the later ones depend.
-    fn tail(&self) -> impl Iterator<Item = (Index, Epoch, &Payload)> {
+    pub(crate) fn tail(&self) -> impl Iterator<Item = (Index, Epoch, &Payload)> {
         (self.base().0 + 1..).map(Index).map_while(|index| {
             let (epoch, payload) = self.entries.get(&index)?;
             Some((index, *epoch, payload))
         })
+    }
+
+    /// The membership after the last entry.
+    pub(crate) fn members(&self) -> Option<&Arc<Membership>> {
+        let mut newest_first = self.entries.range(self.base().next()..).rev();
+        let changed = newest_first.find_map(|(_, (_, payload))| match payload {
+            Payload::Members(members) => Some(members),
+            Payload::Noop | Payload::Command(_) => None,
+        });
+        changed.or(self.base_members.as_ref())
     }
 
     /// The last epoch and index.
