@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 
 use synod_consensus::Refusal;
+use synod_engine::ClusterId;
 use synod_kv_core::limits::MAX_VALUE_BYTES;
 use synod_kv_core::message::{Command, Op, Rejected, SessionId};
 use synod_kv_core::wire;
@@ -34,6 +35,8 @@ pub(crate) struct CallState {
     reads: VecDeque<Call>,
     in_flight: Table<InFlight>,
     session: SessionState,
+    /// The cluster of the latest connection.
+    cluster: Option<ClusterId>,
     /// The reason reported to calls that time out.
     pub(crate) why: Reason,
     doubt: Doubt,
@@ -69,6 +72,7 @@ impl CallState {
             reads: VecDeque::new(),
             in_flight: Table::new(),
             session: SessionState::Absent,
+            cluster: None,
             why: Reason::Deadline(Trouble::default()),
             doubt: Doubt::default(),
             low: None,
@@ -261,6 +265,17 @@ impl CallState {
     /// Whether neither a call nor a session is left.
     pub(crate) fn is_done(&self) -> bool {
         self.len() == 0 && matches!(self.session, SessionState::Absent)
+    }
+
+    /// Abandons the session if a new connection leads to another cluster.
+    pub(crate) fn on_connected(&mut self, cluster: ClusterId) {
+        // That cluster may have given the same id to another client. Each client would then get the
+        // other's stored responses, for writes that were never applied.
+        if self.cluster.replace(cluster) != Some(cluster)
+            && let SessionState::Open(session) = &self.session
+        {
+            self.lose_session(session.id);
+        }
     }
 
     /// Requeues the in-flight calls of a lost connection.

@@ -20,6 +20,7 @@ use crate::error::{ConnectError, ReadError, Reason, Trouble, WriteError};
 use crate::options::{Options, bounded};
 use crate::route::{Route, Servers};
 use crate::search::{Search, SearchTarget};
+use crate::seen::Seen;
 use crate::watch::{Happened, Waiting, WatchError, WatchOptions, Watcher};
 use crate::watching::NewWatch;
 
@@ -32,7 +33,7 @@ pub struct Clerk {
     aside: Arc<Aside>,
     permits: Arc<Semaphore>,
     /// The newest revision that the clerk has received.
-    seen: Arc<AtomicU64>,
+    seen: Arc<Seen>,
     limit: Limit,
     reads: Reads,
 }
@@ -135,7 +136,7 @@ impl Clerk {
         let (asks, asked) = mpsc::unbounded_channel();
         let permits = Arc::new(Semaphore::new(options.max_in_flight()));
         let limit = Limit { timeout: options.timeout(), deadline: None };
-        let seen = Arc::new(AtomicU64::new(0));
+        let seen = Arc::new(Seen::default());
         let servers = route.servers().clone();
         let (made, watches) = (OnceLock::new(), AtomicU64::new(0));
         let aside = Aside {
@@ -159,7 +160,7 @@ impl Clerk {
     /// The newest revision that this clerk and its clones have received.
     #[must_use]
     pub fn seen(&self) -> Revision {
-        self.seen.load(Ordering::Relaxed)
+        self.seen.revision()
     }
 
     /// Clones the clerk with another timeout per call.

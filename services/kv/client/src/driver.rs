@@ -3,7 +3,6 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use synod_kv_core::wire::{FromServer, WatchMessage};
@@ -17,6 +16,7 @@ use crate::error::{Reason, Trouble};
 use crate::options::Options;
 use crate::route::Route;
 use crate::search::{Search, SearchTarget};
+use crate::seen::Seen;
 use crate::watch::WatchError;
 use crate::watching::{NewWatch, Watching};
 
@@ -57,7 +57,7 @@ pub(crate) struct Driver {
     watching: Watching,
     target: SearchTarget,
     /// The newest revision that the clerk has received.
-    seen: Arc<AtomicU64>,
+    seen: Arc<Seen>,
     route: Route,
     link: Link,
     /// The driver sends nothing before this time.
@@ -87,7 +87,7 @@ impl Driver {
     pub(crate) fn new(
         options: Arc<Options>,
         asks: mpsc::UnboundedReceiver<Ask>,
-        seen: Arc<AtomicU64>,
+        seen: Arc<Seen>,
         target: SearchTarget,
         route: Route,
     ) -> Self {
@@ -165,7 +165,7 @@ impl Driver {
         let Link::Up(connection) = &mut self.link else { return Ok(()) };
         let was_waiting = self.calls.is_waiting();
         self.calls.send(connection, now);
-        self.watching.send(connection, &self.seen);
+        self.watching.send(connection, self.seen.revision());
         let mut wake = self.calls.keep_alive(connection, now).unwrap_or(self.wake);
         if self.closing.is_some() {
             self.calls.close(connection);
@@ -226,11 +226,7 @@ impl Driver {
         if let Some(error) = search.rejection() {
             self.watching.end(&WatchError::Refused(error.to_string()));
         } else if let Some(other) = search.other_cluster() {
-            self.watching.end(&WatchError::Refused(format!(
-                "cluster {:016x} answers in place of the one that was watched; if that was restored from a \
-                 backup, read what the keys hold and watch from there",
-                other.0
-            )));
+            self.watching.end(&WatchError::replaced_by(other));
         }
     }
 
@@ -258,7 +254,11 @@ impl Driver {
                 self.calls.why = Reason::Deadline(Trouble::Silence);
                 self.learn_trouble();
                 match found {
-                    Some(connection) => self.link = Link::Up(connection),
+                    Some(connection) => {
+                        self.seen.on_connected(connection.welcome.cluster);
+                        self.calls.on_connected(connection.welcome.cluster);
+                        self.link = Link::Up(connection);
+                    }
                     None => {
                         self.end_hopeless_watches();
                         self.lost();
@@ -288,7 +288,7 @@ impl Driver {
                 FromServer::Reply(reply) => reply,
                 FromServer::Told(id, update) => {
                     if let WatchMessage::Events { through, .. } = &update {
-                        self.seen.fetch_max(*through, Ordering::Relaxed);
+                        self.seen.raise(*through);
                     }
                     self.watching.on_message(id, update, connection);
                     continue;
@@ -305,7 +305,7 @@ impl Driver {
                 FromServer::Welcome(_) => return Err(OpenError::NoWelcome),
             };
             if let Some(revision) = reply.outcome.revision() {
-                self.seen.fetch_max(revision, Ordering::Relaxed);
+                self.seen.raise(revision);
             }
             match (self.calls.on_reply(reply, now), &next) {
                 (Next::GoOn, _) => self.route.succeeded(),

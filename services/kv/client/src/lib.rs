@@ -73,6 +73,7 @@ mod options;
 mod route;
 pub mod script;
 mod search;
+mod seen;
 mod services;
 mod session;
 mod survey;

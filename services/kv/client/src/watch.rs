@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use synod_engine::ClusterId;
 use synod_kv_core::message::{Event, Revision, Span};
 use synod_kv_core::wire::{Ended, Filter};
 use tokio::sync::mpsc;
@@ -200,6 +201,15 @@ impl Drop for Watcher {
 }
 
 impl WatchError {
+    /// The watched cluster was replaced by `other`.
+    pub(crate) fn replaced_by(other: ClusterId) -> Self {
+        Self::Refused(format!(
+            "cluster {:016x} answers in place of the one that was watched; if that was restored from a \
+             backup, read what the keys hold and watch from there",
+            other.0
+        ))
+    }
+
     /// No server took the watch, for this reason.
     pub(crate) fn not_taken(why: Reason) -> Self {
         match why {

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
+use synod_engine::ClusterId;
 use synod_kv_core::message::{Event, Revision};
 use synod_kv_core::wire::{Watch, WatchMessage, write_cancel, write_watch};
 use tokio::sync::mpsc;
@@ -40,8 +41,8 @@ struct Live {
     watch: NewWatch,
     /// The first revision not completely delivered; `None` until a server has chosen the start.
     next: Option<Revision>,
-    /// Whether the program has been notified of the start.
-    has_begun: bool,
+    /// The cluster in which the watch began; `None` until the program is notified of the start.
+    cluster: Option<ClusterId>,
     asked: Asked,
 }
 
@@ -66,7 +67,7 @@ impl Watching {
     /// Registers a new watch.
     pub(crate) fn accept(&mut self, watch: NewWatch) {
         let next = watch.options.from;
-        self.watches.insert(watch.id, Live { watch, next, has_begun: false, asked: Asked::No });
+        self.watches.insert(watch.id, Live { watch, next, cluster: None, asked: Asked::No });
     }
 
     /// Removes a watch and cancels it at the server.
@@ -91,7 +92,7 @@ impl Watching {
     }
 
     /// Sends pending watch requests. `seen` is the newest revision that the clerk knows.
-    pub(crate) fn send(&mut self, connection: &mut Connection, seen: &AtomicU64) {
+    pub(crate) fn send(&mut self, connection: &mut Connection, seen: Revision) {
         for live in self.watches.values_mut().filter(|live| live.asked == Asked::No) {
             if !connection.has_room() {
                 return;
@@ -100,8 +101,7 @@ impl Watching {
             live.asked = Asked::As(self.last_id);
             self.asked.insert(self.last_id, live.watch.id);
             let WatchOptions { keys, filter, prev, .. } = live.watch.options.clone();
-            let (from, seen) = (live.next, seen.load(Ordering::Relaxed));
-            let watch = Watch { keys, from, seen, filter, prev };
+            let watch = Watch { keys, from: live.next, seen, filter, prev };
             connection.write(|out| write_watch(self.last_id, &watch, out));
         }
     }
@@ -123,11 +123,17 @@ impl Watching {
     ) {
         let Some(id) = self.asked.get(&asked).copied() else { return };
         let Some(live) = self.watches.get_mut(&id) else { return };
+        let cluster = connection.welcome.cluster;
         match message {
+            // The revisions of another cluster do not continue those that were delivered.
+            WatchMessage::Begun { .. } if live.cluster.is_some_and(|first| first != cluster) => {
+                live.notify(Update::Ended(WatchError::replaced_by(cluster)));
+                self.forget(id, Some(connection));
+            }
             WatchMessage::Begun { from } => {
                 live.asked = Asked::Begun(asked);
                 live.next.get_or_insert(from);
-                if !std::mem::replace(&mut live.has_begun, true) {
+                if live.cluster.replace(cluster).is_none() {
                     live.notify(Update::Begun(from));
                 }
             }

@@ -92,6 +92,7 @@ pub(crate) struct Fake {
 }
 
 struct Script {
+    cluster: ClusterId,
     acts: VecDeque<Act>,
     then: Act,
     lease_ms: Option<u64>,
@@ -127,6 +128,7 @@ impl Fake {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let script = Script {
+            cluster: CLUSTER,
             acts: VecDeque::new(),
             then: Act::Answer,
             lease_ms: None,
@@ -166,6 +168,12 @@ impl Fake {
     /// Sets the lease reported to clients, whatever they request.
     pub(crate) fn grant_lease_ms(&self, lease_ms: u64) {
         self.script.lock().unwrap().lease_ms = Some(lease_ms);
+    }
+
+    /// Becomes a server of a new, empty cluster. Each old connection breaks when it is next used.
+    pub(crate) fn start_over(&self) {
+        *self.world.0.lock().unwrap() = Default::default();
+        self.script.lock().unwrap().cluster.0 += 1;
     }
 
     /// Refuses to open sessions.
@@ -234,7 +242,8 @@ impl Fake {
         let mut output = Vec::new();
         let mut watched = Vec::new();
         let mut sent_events = 0;
-        loop {
+        let cluster = self.script.lock().unwrap().cluster;
+        while cluster == self.script.lock().unwrap().cluster {
             while let Ok(Some(message)) = FromClient::read(&mut input, MAX_COMMAND_BYTES) {
                 let goes_on = match message {
                     FromClient::Hello(hello) => self.on_hello(hello, &mut output),
@@ -304,11 +313,11 @@ impl Fake {
     }
 
     fn on_hello(&self, hello: Hello, output: &mut Vec<u8>) -> bool {
-        if hello.cluster.is_some_and(|cluster| cluster != CLUSTER) {
-            Goodbye::OtherCluster { cluster: CLUSTER }.write(output);
+        let script = self.script.lock().unwrap();
+        if hello.cluster.is_some_and(|cluster| cluster != script.cluster) {
+            Goodbye::OtherCluster { cluster: script.cluster }.write(output);
             return false;
         }
-        let script = self.script.lock().unwrap();
         if script.is_mute {
             return true;
         }
@@ -321,7 +330,7 @@ impl Fake {
             return false;
         }
         let limits = Limits { max_request_bytes: MAX_COMMAND_BYTES as u64, max_in_flight: 10_000 };
-        let (protocol, cluster, node) = (hello.protocol, CLUSTER, self.node);
+        let (protocol, cluster, node) = (hello.protocol, script.cluster, self.node);
         let me = || Leader { node, address: Some(self.address.clone()) };
         let is_led = script.is_led && !(script.acts.is_empty() && script.then == NO_LEADER);
         let leader = is_led.then(|| script.leader.clone().unwrap_or_else(me));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_kv_client::{Clerk, Event, Reads, Span, WatchError, WatchOptions, Watcher};
 use synod_kv_core::limits::MAX_VALUE_BYTES;
 
-use crate::fake::{Act, Fake, World, clerk};
+use crate::fake::{Act, Fake, World, clerk, promptly};
 
 async fn put(clerk: &Clerk, writes: u64) {
     for number in 1..=writes {
@@ -51,6 +51,25 @@ async fn a_watch_survives_its_servers_without_a_gap_or_a_repeat() {
     let mut watcher = watch(&clerk, 1).await;
     put(&clerk, 40).await;
     assert_eq!(revisions(&mut watcher, 40).await, (1..=40).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn a_new_cluster_at_the_same_address_continues_no_session_and_no_watch() {
+    let server = Fake::start(&World::default()).await;
+    let old = clerk(&[&server]).await;
+    put(&old, 5).await;
+    let mut watcher = watch(&old, 6).await;
+
+    server.start_over();
+    let ended = promptly(watcher.next()).await;
+    assert!(matches!(ended, Err(WatchError::Refused(_))), "{ended:?}");
+    assert_eq!(old.watch(WatchOptions::key("k")).await.unwrap().1, 1);
+
+    // The new session has the id of the old one, and uses its next number.
+    let new = clerk(&[&server]).await;
+    put(&new, 6).await;
+    assert_eq!(old.get("mine").await, Ok(None));
+    assert_eq!(old.put("mine", "kept").await, Ok(7));
 }
 
 #[tokio::test]
