@@ -73,7 +73,10 @@ pub struct Watcher {
     pub(crate) asks: mpsc::UnboundedSender<Ask>,
     pub(crate) updates: mpsc::UnboundedReceiver<Update>,
     pub(crate) waiting: Arc<Waiting>,
+    /// The events that `next` has left of the latest batch.
     events: VecDeque<Event>,
+    /// The revision up to which that batch is complete.
+    through: Revision,
     end: Option<WatchError>,
 }
 
@@ -135,7 +138,7 @@ impl Watcher {
         updates: mpsc::UnboundedReceiver<Update>,
         waiting: Arc<Waiting>,
     ) -> Self {
-        Self { id, asks, updates, waiting, events: VecDeque::new(), end: None }
+        Self { id, asks, updates, waiting, events: VecDeque::new(), through: 0, end: None }
     }
 
     /// Waits until a server has accepted the watch. Returns the first revision that it covers.
@@ -157,7 +160,9 @@ impl Watcher {
             if let Some(event) = self.events.pop_front() {
                 return Ok(event);
             }
-            self.events = self.next_batch().await?.events.into();
+            let batch = self.next_batch().await?;
+            self.through = batch.through;
+            self.events = batch.events.into();
         }
     }
 
@@ -168,6 +173,10 @@ impl Watcher {
     /// # Errors
     /// [`WatchError`]: the watch has ended.
     pub async fn next_batch(&mut self) -> Result<Happened, WatchError> {
+        if !self.events.is_empty() {
+            let events = std::mem::take(&mut self.events).into();
+            return Ok(Happened { through: self.through, events });
+        }
         if let Some(end) = &self.end {
             return Err(end.clone());
         }

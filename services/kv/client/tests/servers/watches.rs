@@ -41,6 +41,18 @@ async fn a_watch_receives_events_from_its_revision_on() {
 }
 
 #[tokio::test]
+async fn a_batch_continues_after_a_single_event() {
+    let clerk = clerk(&[&Fake::start(&World::default()).await]).await;
+    put(&clerk, 6).await;
+    let mut watcher = watch(&clerk, 1).await;
+    assert_eq!(revisions(&mut watcher, 1).await, [1]);
+
+    let batch = watcher.next_batch().await.unwrap();
+    assert_eq!(Vec::from_iter(batch.events.iter().map(Event::revision)), [2, 3]);
+    assert_eq!(batch.through, 3);
+}
+
+#[tokio::test]
 async fn a_watch_survives_its_servers_without_a_gap_or_a_repeat() {
     let world = World::default();
     let servers = [Fake::start(&world).await, Fake::start(&world).await];
