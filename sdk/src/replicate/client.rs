@@ -135,7 +135,12 @@ impl Shared {
 
     async fn open_session(&self, deadline: Instant) -> Result<Session, Error> {
         match self.ask(&Request::Propose(Entry::Open), deadline).await? {
-            Reply::Applied(Applied::Opened(id)) => Ok(Session { id, next_number: 1 }),
+            Reply::Applied(Applied::Opened(id)) => {
+                // A group that starts over, empty or from copied directories, issues this id again.
+                // With equal numbers, one client's command would pass for a repetition of another's.
+                // With distant ones, the client with the lower number just opens a new session.
+                Ok(Session { id, next_number: synod_io::random::u64() / 2 + 1 })
+            }
             _ => Err(unexpected(ErrorKind::Refused)),
         }
     }

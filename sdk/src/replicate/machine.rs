@@ -25,7 +25,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 pub(crate) enum Entry {
     /// Opens a session. Its id is the index of this entry, so a dropped session never returns.
     Open,
-    /// The commands of a session are numbered from 1, and sent one at a time.
+    /// The commands of a session have rising numbers above 0, and are sent one at a time.
     Write { session: Index, number: u64, command: Bytes },
 }
 

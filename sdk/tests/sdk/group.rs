@@ -83,6 +83,12 @@ impl Group {
         self.nodes.insert(id, Node::start::<Ledger>(&self.configs[&id]).unwrap());
     }
 
+    /// Stops a node, and deletes its directory.
+    pub(crate) fn wipe(&mut self, id: u64) {
+        self.nodes.remove(&id);
+        std::fs::remove_dir_all(self.dir.path().join(id.to_string())).unwrap();
+    }
+
     pub(crate) async fn leader(&self) -> u64 {
         until(|| self.nodes.iter().find(|(_, node)| node.is_leader()).map(|(id, _)| *id)).await
     }

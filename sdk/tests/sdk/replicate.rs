@@ -143,8 +143,7 @@ async fn a_client_is_redirected_and_replaces_a_node_that_lost_its_directory() {
     client(&Cluster::new([&group.peers[&follower]])).write(Push(1)).await.unwrap();
 
     let ledger = client(&group.cluster());
-    group.nodes.remove(&3);
-    std::fs::remove_dir_all(group.dir.path().join("3")).unwrap();
+    group.wipe(3);
     ledger.remove_member(3).await.unwrap();
     group.configs.get_mut(&3).unwrap().joins = true;
     group.restart(3);
@@ -156,6 +155,23 @@ async fn a_client_is_redirected_and_replaces_a_node_that_lost_its_directory() {
     group.nodes.remove(&1);
     ledger.write(Push(2)).await.unwrap();
     assert_eq!(ledger.read(()).await.unwrap(), [1, 2]);
+}
+
+#[tokio::test]
+async fn a_client_that_outlives_its_group_loses_no_write_in_the_next() {
+    let mut group = Group::start(1, |_, _| ());
+    let old = client(&group.cluster());
+    old.write(Push(0)).await.unwrap();
+    group.wipe(1);
+    group.restart(1);
+
+    // The sessions of both clients have the same id.
+    let new = client(&group.cluster());
+    assert!(old.read(()).await.unwrap().is_empty());
+    for (ledger, value) in [&new, &new, &old, &old, &new].into_iter().zip(1..) {
+        ledger.write(Push(value)).await.unwrap();
+    }
+    assert_eq!(new.read(()).await.unwrap(), [1, 2, 3, 4, 5]);
 }
 
 #[tokio::test]
