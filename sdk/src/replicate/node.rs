@@ -44,10 +44,8 @@ impl Node {
         let peers = config.addresses().ok_or_else(|| invalid("two peers have the same id"))?;
         let address = peers.get(&config.id).cloned();
         let address = address.ok_or_else(|| invalid("the node's id is not among the peers"))?;
-        let initial_voters = (!config.joins).then(|| peers.keys().copied().collect());
-        let part = Part { node: config.id, initial_voters, incarnation: None };
-        (config.log.seed)(config, Part::founder(config.id, peers.keys().copied()), empty.clone())
-            .map_err(invalid)?;
+        let part = Part::founder(config.id, peers.keys().copied());
+        (config.log.seed)(config, part.clone(), empty.clone()).map_err(invalid)?;
         if let Err(error) = empty.service.load(&empty.service.save()) {
             return Err(invalid(format!(
                 "the state cannot be read from its own snapshot: {error}"
@@ -70,8 +68,10 @@ impl Node {
             Endpoints::default().peers(peers).advertise(&address, &address).connector(connector);
         let node = start_mixed(&settings, endpoints, |identity| {
             let mut part = Part { incarnation: Some(identity.incarnation), ..part };
+            // The directory records whether it joined. A founder that obeyed a later `joins` would
+            // not find itself among the members, and could never lead again.
             // A repaired node may have lost its promises, and must not vote as a founder.
-            if identity.is_repaired() {
+            if identity.incarnation.is_newcomer() || identity.is_repaired() {
                 part = part.reborn(identity.incarnation);
             }
             vec![(config.log.seed)(config, part, empty).expect("the settings were checked")]

@@ -125,6 +125,13 @@ impl Server {
             Outcome::Refused(Refusal::NotLeader { leader }) => {
                 Err(Declined::NotLeader(leader.and_then(|node| self.handle.client_address(node))))
             }
+            // The text of this refusal names a command that works only on the nodes of `synod`.
+            Outcome::Refused(Refusal::BadChange(BadChange::Founder(node))) => {
+                Err(Declined::Refused(format!(
+                    "{node} created its directory without `joins`: remove the member, and start \
+                     it with `joins` and an empty directory"
+                )))
+            }
             Outcome::Refused(refusal @ (Refusal::TooLarge { .. } | Refusal::BadChange(_))) => {
                 Err(Declined::Refused(refusal.to_string()))
             }

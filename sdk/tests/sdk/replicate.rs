@@ -175,6 +175,16 @@ async fn a_client_that_outlives_its_group_loses_no_write_in_the_next() {
 }
 
 #[tokio::test]
+async fn a_founder_still_leads_after_it_is_configured_to_join() {
+    let mut group = Group::start(1, |_, _| ());
+    let ledger = client(&group.cluster());
+    ledger.write(Push(1)).await.unwrap();
+    group.configs.get_mut(&1).unwrap().joins = true;
+    group.restart(1);
+    assert_eq!(ledger.read(()).await.unwrap(), [1]);
+}
+
+#[tokio::test]
 async fn invalid_requests_leave_the_node_running() {
     let group = Group::start(1, |_, _| ());
     let ledger = client(&group.cluster());
