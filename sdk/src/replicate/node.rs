@@ -1,15 +1,18 @@
 //! Starts and stops one replica.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 use std::{fmt, io};
 
-use synod_consensus::{Contact, Role};
+use synod_consensus::{Contact, Role, Status};
 use synod_log::Part;
 use synod_net::{Port, SharedPorts};
 use synod_runtime::{AnyNode, Endpoints, NodeConfig, Resolver, StopReason, start_mixed};
 use synod_tls::{Connector, Mode};
+use tokio::task::coop::unconstrained;
 
 use super::config::GROUP;
 use super::machine::Machine;
@@ -98,7 +101,22 @@ impl Node {
     /// Whether this node considers itself the leader. Another may already have replaced it.
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.server.handle.status().log.role == Role::Leader
+        self.status().is_some_and(|status| status.role == Role::Leader)
+    }
+
+    /// The id of the leader, as far as this node knows. Use it in a health check: it stays `None`
+    /// on a node that has failed, or that its peers refuse because it lost its directory.
+    #[must_use]
+    pub fn leader(&self) -> Option<u64> {
+        self.status()?.leader.map(|leader| leader.0)
+    }
+
+    /// `None` once the node has stopped, because its last status stays published.
+    fn status(&self) -> Option<Status> {
+        // Without `unconstrained`, a task that has used up Tokio's budget would always see `Pending`.
+        let stopped = pin!(unconstrained(self.node.stopped()));
+        let is_running = stopped.poll(&mut Context::from_waker(Waker::noop())).is_pending();
+        is_running.then(|| self.server.handle.status().log)
     }
 
     /// Waits until the node stops by itself, for example after a disk error, and returns the cause.

@@ -185,6 +185,22 @@ async fn a_founder_still_leads_after_it_is_configured_to_join() {
 }
 
 #[tokio::test]
+async fn a_node_whose_service_panicked_does_not_lead() {
+    let group = Group::start(1, |_, _| ());
+    let node = &group.nodes[&1];
+    assert_eq!(until(|| node.leader()).await, 1);
+
+    // The length of this response overflows.
+    let ledger = client(&group.cluster());
+    tokio::select! {
+        written = ledger.write(Repeat("xx".into(), usize::MAX)) => panic!("{written:?}"),
+        cause = node.failed() => assert!(cause.to_string().contains("panicked"), "{cause}"),
+    }
+    assert!(!node.is_leader());
+    assert_eq!(node.leader(), None);
+}
+
+#[tokio::test]
 async fn invalid_requests_leave_the_node_running() {
     let group = Group::start(1, |_, _| ());
     let ledger = client(&group.cluster());
