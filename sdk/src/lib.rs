@@ -20,6 +20,8 @@ pub mod coordinate;
 mod error;
 #[cfg(feature = "local")]
 pub mod local;
+#[cfg(any(feature = "elect", feature = "replicate"))]
+mod peers;
 #[cfg(feature = "protocol")]
 pub mod protocol;
 #[cfg(feature = "replicate")]

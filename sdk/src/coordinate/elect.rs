@@ -24,6 +24,8 @@ use std::time::Instant;
 pub use synod_elect_server::Algorithm;
 use synod_runtime::StopReason;
 
+use crate::peers::{self, invalid};
+
 /// The settings of one participant. The public fields must be the same for all.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -67,7 +69,8 @@ pub struct Lease {
     pub until: Instant,
 }
 
-/// A participant in an election, which runs on its own thread.
+/// A participant in an election, which runs on its own thread. A dropped one leaves in the
+/// background, so await [`stop`](Self::stop) before you use its directory or address again.
 pub struct Campaign(synod_elect_server::Campaign);
 
 impl Campaign {
@@ -77,9 +80,9 @@ impl Campaign {
     /// If the settings are invalid, or the address or the directory cannot be used.
     pub fn start(config: &Config) -> io::Result<Self> {
         let Config { id, peers, dir, name, algorithm, timeout_ms } = config.clone();
+        peers::check(id, &peers)?;
         if !(100..=3_600_000).contains(&timeout_ms) {
-            let reason = "timeout_ms must be between 100 and 3,600,000";
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
+            return Err(invalid("timeout_ms must be between 100 and 3,600,000"));
         }
         let defaults = synod_elect_server::Config::new(id, peers);
         let config = synod_elect_server::Config { dir, name, algorithm, timeout_ms, ..defaults };

@@ -21,7 +21,7 @@ pub(super) const GROUP: GroupId = GroupId(0);
 pub struct Config {
     pub(super) name: String,
     pub(super) id: NodeId,
-    pub(super) peers: Vec<(NodeId, String)>,
+    pub(super) peers: Vec<(u64, String)>,
     pub(super) dir: PathBuf,
     /// The address to listen on. Default: this node's address among the peers.
     pub listen: Option<SocketAddr>,
@@ -55,7 +55,7 @@ impl Config {
         Self {
             name: name.into(),
             id: NodeId(id),
-            peers: peers.into_iter().map(|(id, address)| (NodeId(id), address.into())).collect(),
+            peers: peers.into_iter().map(|(id, address)| (id, address.into())).collect(),
             dir: dir.into(),
             listen: None,
             joins: false,
@@ -66,11 +66,8 @@ impl Config {
         }
     }
 
-    /// The addresses by node. `None` if an id is repeated.
-    pub(super) fn addresses(&self) -> Option<BTreeMap<NodeId, String>> {
-        let mut addresses = BTreeMap::new();
-        addresses.extend(self.peers.iter().cloned());
-        (addresses.len() == self.peers.len()).then_some(addresses)
+    pub(super) fn addresses(&self) -> BTreeMap<NodeId, String> {
+        self.peers.iter().map(|(id, address)| (NodeId(*id), address.clone())).collect()
     }
 
     fn timing(&self) -> Timing {

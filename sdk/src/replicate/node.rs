@@ -1,11 +1,11 @@
 //! Starts and stops one replica.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
-use std::{fmt, io};
 
 use synod_consensus::{Contact, Role, Status};
 use synod_log::Part;
@@ -19,6 +19,7 @@ use super::machine::Machine;
 use super::server::{CheckCommand, Server};
 use super::wire::{Hello, Welcome, cluster_id};
 use super::{Config, Service};
+use crate::peers::{self, invalid};
 
 /// Interval between reads of the certificates and the revocation list.
 const TLS_REFRESH: Duration = Duration::from_secs(1);
@@ -44,9 +45,8 @@ impl Node {
 
     fn start_any(config: &Config, empty: Machine, check_command: CheckCommand) -> io::Result<Self> {
         // Check everything before the directory is created, which fixes some of the settings.
-        let peers = config.addresses().ok_or_else(|| invalid("two peers have the same id"))?;
-        let address = peers.get(&config.id).cloned();
-        let address = address.ok_or_else(|| invalid("the node's id is not among the peers"))?;
+        let address = peers::check(config.id.0, &config.peers)?.to_owned();
+        let peers = config.addresses();
         let part = Part::founder(config.id, peers.keys().copied());
         (config.log.seed)(config, part.clone(), empty.clone()).map_err(invalid)?;
         if let Err(error) = empty.service.load(&empty.service.save()) {
@@ -139,10 +139,6 @@ fn into_result(reason: StopReason) -> io::Result<()> {
         StopReason::Shutdown => Ok(()),
         StopReason::Damaged(cause) | StopReason::Fatal(cause) => Err(io::Error::other(cause)),
     }
-}
-
-fn invalid(reason: impl fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, format!("{reason}; nothing was changed"))
 }
 
 fn load_tls(config: &Config) -> io::Result<Option<synod_tls::Tls>> {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use synod_sdk::coordinate::elect;
 use synod_sdk::replicate::{Client, Config, Log, Node, Service};
 use synod_sdk::{Cluster, Error, ErrorKind};
 use tokio::task::{JoinHandle, JoinSet};
@@ -273,12 +274,28 @@ fn invalid_settings_create_no_directory() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("node");
     let config =
-        |ids: &[u64]| Config::new("ledger", 1, ids.iter().map(|id| (*id, "127.0.0.1:0")), &dir);
+        |ids: &[u64]| Config::new("ledger", 1, ids.iter().map(|id| (*id, free_address())), &dir);
     let mut hasty = config(&[1]);
     hasty.leader_timeout_ms = 0;
     for config in [config(&[2]), config(&[1, 1]), hasty] {
         let error = Node::start::<Ledger>(&config).err().unwrap();
         assert_eq!(error.kind(), std::io::ErrorKind::InvalidInput, "{error}");
+        assert!(!dir.exists());
+    }
+}
+
+#[tokio::test]
+async fn replicas_and_elections_refuse_a_peer_that_can_never_be_reached() {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("node");
+    for wrong in ["127.0.0.1", "127.0.0.1:0", ":3", "http://127.0.0.1:3", "127.0.0.1:2"] {
+        let peers = [(1, "127.0.0.1:1"), (2, "127.0.0.1:2"), (3, wrong)];
+        for error in [
+            Node::start::<Ledger>(&Config::new("ledger", 1, peers, &dir)).err().unwrap(),
+            elect::Campaign::start(&elect::Config::new(1, peers, &dir)).err().unwrap(),
+        ] {
+            assert_eq!(error.kind(), std::io::ErrorKind::InvalidInput, "{error}");
+        }
         assert!(!dir.exists());
     }
 }
