@@ -44,10 +44,11 @@
 //! # }
 //! ```
 
+use std::io;
 use std::time::Duration;
 
 pub use synod_consensus::{BadChange, Refusal};
-use synod_kv_client::{Clerk, Options};
+use synod_kv_client::{Clerk, ConnectError, OpenError, Options};
 pub use synod_kv_client::{
     Entry, Event, Expect, Filter, Happened, Lease, Lock, LockError, Lost, ReadError, Reads, Reason,
     Relation, RequestError, Revision, Span, Swap, Trouble, WatchError, WatchOptions, Watcher,
@@ -60,8 +61,12 @@ pub use synod_kv_core::mvcc::{
     Page, Put, Range, Settings, SortOrder, SortTarget, Stats, Target, Txn,
 };
 use synod_net::Outcome;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{Bytes, Cluster, Error};
+
+/// Pause after no node has accepted the first connection.
+const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A client of the key-value store. Clones share a connection and a session.
 #[derive(Clone)]
@@ -71,16 +76,30 @@ impl Client {
     /// Connects to any node, and discovers the others.
     ///
     /// # Errors
-    /// If no node accepts the connection.
+    /// If no node accepts the connection within the cluster's timeout. The call is refused at once
+    /// if access is denied, or if no address has the form `host:port`.
     pub async fn connect(cluster: &Cluster) -> Result<Self, Error> {
         let options =
             Options { timeout_ms: cluster.timeout.as_millis() as u64, ..Options::default() };
-        let connecting = Clerk::connect(cluster.addresses.clone(), options);
-        cluster.connector.clone().scope(connecting).await.map(Self).map_err(|error| {
-            let is_denied = error.attempts.iter().any(|(_, attempt)| attempt.is_lasting_denial());
-            let outcome = if is_denied { Outcome::Denied } else { Outcome::NotSent };
-            Error::of_request(synod_net::Error::new(outcome, "", error))
-        })
+        let attempt = || {
+            let connecting = Clerk::connect(cluster.addresses.clone(), options.clone());
+            cluster.connector.clone().scope(connecting)
+        };
+
+        // An attempt fails at once while all ports are closed, as during a restart of the cluster.
+        let deadline = Instant::now() + cluster.timeout;
+        let mut result = attempt().await;
+        while result.as_ref().is_err_and(|error| outcome(error) == Outcome::NotSent) {
+            let retry = async {
+                sleep(CONNECT_PAUSE).await;
+                attempt().await
+            };
+            let Ok(retried) = timeout_at(deadline, retry).await else { break };
+            result = retried;
+        }
+        result
+            .map(Self)
+            .map_err(|error| Error::of_request(synod_net::Error::new(outcome(&error), "", error)))
     }
 
     /// Clones the client with another read consistency.
@@ -127,5 +146,16 @@ impl Client {
     /// Ends the session of this client and its clones, which would otherwise expire.
     pub async fn close(self) {
         self.0.close().await;
+    }
+}
+
+fn outcome(error: &ConnectError) -> Outcome {
+    let is_malformed = |attempt: &OpenError| matches!(attempt, OpenError::Io(error) if error.kind() == io::ErrorKind::InvalidInput);
+    if error.attempts.iter().any(|(_, attempt)| attempt.is_lasting_denial()) {
+        Outcome::Denied
+    } else if error.attempts.iter().all(|(_, attempt)| is_malformed(attempt)) {
+        Outcome::Refused
+    } else {
+        Outcome::NotSent
     }
 }
