@@ -83,7 +83,12 @@ async fn push(
         return client.write_all(b"too long").await;
     }
 
-    let command = Command::Push(Push { client: None, number: 0, work: work.into() });
-    let outcome = queue.write(command.encode()).await;
+    let command = Command::Push(Push { client: None, number: 0, work: work.into() }).encode();
+    // The reservation counts against the memory quota until the command is applied.
+    let _memory = match queue.admit(&command, 2 * command.len()).await {
+        Ok(reservation) => reservation,
+        Err(full) => return client.write_all(full.to_string().as_bytes()).await,
+    };
+    let outcome = queue.write(command).await;
     client.write_all(format!("{outcome:?}").as_bytes()).await
 }
