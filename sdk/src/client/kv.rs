@@ -21,6 +21,22 @@
 //! # }
 //! ```
 //!
+//! # Watches
+//!
+//! ```no_run
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use synod_sdk::Cluster;
+//! use synod_sdk::client::kv::{Client, WatchOptions};
+//!
+//! let kv = Client::connect(&Cluster::new(["127.0.0.1:7301"])).await?;
+//! let (mut watcher, _) = kv.watch(WatchOptions::prefix("config/")).await?;
+//! let revision = kv.put("config/colour", "green").await?;
+//! assert_eq!(watcher.next().await?.revision(), revision);
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! # Leases and locks
 //!
 //! ```no_run
