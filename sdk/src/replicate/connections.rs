@@ -56,7 +56,11 @@ impl Connections {
     ) -> Result<Delivered, Error> {
         let request = &framed(request);
         let is_repeated = &AtomicBool::new(false);
-        let retry = Retry::within(deadline - Instant::now(), RETRY_PAUSE).repeatable(true);
+
+        // No attempt starts in the last tenth of the time. If the deadline interrupted it, a series
+        // of clear refusals, such as those of a full disk, would end as an unknown outcome.
+        let retry =
+            Retry::within((deadline - Instant::now()) * 9 / 10, RETRY_PAUSE).repeatable(true);
         let attempts = self.nodes.run(retry, |address| async move {
             self.attempt(&address, request, deadline).await.inspect_err(|error| {
                 is_repeated.fetch_or(error.outcome == Outcome::Unknown, Ordering::Relaxed);
