@@ -173,6 +173,7 @@ impl Operator<'_> {
                 return Err(Failure::new(Exit::NotDone, what));
             }
             note!("removing {name} with the last copies of:{losses}");
+            return self.client.abandon_disks(&disks).await.about(name);
         }
         self.set(&disks, DiskState::Removed).await
     }

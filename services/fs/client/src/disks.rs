@@ -54,12 +54,27 @@ impl Client {
         }
     }
 
-    /// Sets the state of all `disks`, or of none if one is unknown. Check the
-    /// [`departure`](Self::departure) before [`DiskState::Removed`], which may drop last copies.
+    /// Sets the state of all `disks`, or of none if one is unknown. [`DiskState::Removed`] fails with
+    /// [`Error::Denied`] if the disks hold last copies, which [`departure`](Self::departure) lists.
     pub async fn set_disks(&self, disks: &BTreeSet<NodeId>, state: DiskState) -> Result<(), Error> {
+        self.change_disks(DiskCommand::Set(disks.clone(), state)).await
+    }
+
+    /// Removes `disks`, and accepts the loss of data that only they hold.
+    pub async fn abandon_disks(&self, disks: &BTreeSet<NodeId>) -> Result<(), Error> {
+        // A leader of an earlier release knows only the plain removal, and does not check it.
+        match self.set_disks(disks, DiskState::Removed).await {
+            Err(Error::Denied(_) | Error::Unknown(_)) => {
+                self.change_disks(DiskCommand::Abandon(disks.clone())).await
+            }
+            done => done,
+        }
+    }
+
+    async fn change_disks(&self, command: DiskCommand) -> Result<(), Error> {
         self.require_extended().await?;
         let id = self.begin_request();
-        let request = Request::Command(Command::Disk(id, DiskCommand::Set(disks.clone(), state)));
+        let request = Request::Command(Command::Disk(id, command));
         let response: Response = self.links().master(&request, self.timeout()).await?;
         self.end_request(id);
         let Done::Disk(_) = response? else { return Err(Error::unexpected()) };

@@ -75,6 +75,9 @@ pub enum DiskCommand {
     /// Sets the state of all these disks, or of none if one is [`Error::NotFound`].
     /// [`DiskState::Restarting`] affects only those that are active.
     Set(BTreeSet<NodeId>, DiskState),
+    /// Removes these disks even if they hold last copies. Earlier releases cannot read this
+    /// variant, so the server writes [`Set`](Self::Set) to the log in its place.
+    Abandon(BTreeSet<NodeId>),
 }
 
 /// A change that the leader proposes.
@@ -324,6 +327,7 @@ impl<R: Rules> Namespace<R> {
         match command {
             DiskCommand::Add => self.add_disk(),
             DiskCommand::Set(ids, state) => self.set_disks(&ids, state),
+            DiskCommand::Abandon(_) => Err(Error::Malformed),
         }
         .map(Done::Disk)
     }

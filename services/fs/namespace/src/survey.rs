@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 use synod_fs_chunks::{Handle, Rules};
 
-use crate::disks::{Check, DamagedFile};
+use crate::disks::{Check, DamagedFile, DiskState};
 use crate::tree::ROOT;
 use crate::{Error, Health, Namespace, Path, Reports, ServerHealth};
 
@@ -138,6 +138,8 @@ impl<R: Rules> Namespace<R> {
         // A removed server that still runs may be switched off at any moment.
         let members = &reports.roster.members;
         running.retain(|id| members.is_empty() || members.contains(id));
+        // The roster follows the removal of a disk only at the next tick.
+        running.retain(|id| self.disk_state(*id) != Some(DiskState::Removed));
         let (mut movable, mut only_copies) = (BTreeSet::new(), BTreeSet::new());
         for handle in leaving.iter().flat_map(|id| self.held_by(*id, Handle::default())) {
             let chunk = &self.chunks[&handle];

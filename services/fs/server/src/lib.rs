@@ -32,6 +32,7 @@ mod owner;
 mod permit;
 mod push;
 mod quota;
+mod removal;
 mod rounds;
 mod scan;
 mod server;

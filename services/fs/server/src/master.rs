@@ -49,6 +49,8 @@ pub(crate) struct Master {
     pub(crate) cluster_state: Mutex<Option<ClusterState>>,
     pub(crate) callers: Callers,
     pub(crate) stalls: Mutex<Stalls>,
+    /// Held while a removal of disks is checked and applied.
+    pub(crate) removals: tokio::sync::Mutex<()>,
     survey: Scan<Survey>,
     disk_usage: Scan<DiskUsage>,
     check: Scan<Result<Check, Error>, (Path, u64)>,
@@ -65,6 +67,7 @@ impl Master {
             cluster_state: Mutex::default(),
             callers: Callers::new(Connector::current().tls().cloned()),
             stalls: Mutex::default(),
+            removals: tokio::sync::Mutex::default(),
             survey: Scan::default(),
             disk_usage: Scan::default(),
             check: Scan::default(),
@@ -107,7 +110,7 @@ impl Master {
         self.group.look(move |state| state.logged(handle, stamp)).await.flatten()
     }
 
-    pub(crate) async fn command(&self, command: Command) -> Result<Response, Declined> {
+    pub(crate) async fn command(&self, mut command: Command) -> Result<Response, Declined> {
         match command {
             Command::Duty(..) => return Ok(Err(Error::Malformed)),
             Command::Change(..) if self.makes_long_path(&command).await => {
@@ -122,6 +125,8 @@ impl Master {
             }
             _ => {}
         }
+        let _turn = crate::removal::admit(self, &mut command).await?;
+
         let (started_at, mut entry) = (Instant::now(), Entry { now_ms: 0, command });
         loop {
             entry.now_ms = synod_io::clock::now_ms();

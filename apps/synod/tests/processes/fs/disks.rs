@@ -4,7 +4,8 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 
 use serde_json::Value;
-use synod_fs_client::{Client, Layout};
+use synod_fs_client::disks::DiskState;
+use synod_fs_client::{Client, Error, Layout, NodeId};
 
 use super::storage::{StorageNode, id, start_master};
 use super::{ALL, healthy, noise, path, put, read};
@@ -37,6 +38,16 @@ async fn first_holder(client: &Client, file: &str) -> u64 {
     client.open(&path(file)).await.unwrap().chunks(ALL).await.unwrap()[0].1.holders[0].0
 }
 
+/// Sends a bare removal, as a program of an earlier release does, until it is refused.
+async fn removal_is_refused(client: &Client, disks: &[u64]) {
+    let disks = disks.iter().copied().map(NodeId).collect();
+    until("the leader refuses", async || {
+        let error = client.set_disks(&disks, DiskState::Removed).await.unwrap_err();
+        matches!(error, Error::Denied(why) if why.contains("last copies")).then_some(())
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn disks_are_shown_checked_drained_and_removed_without_losing_data_unasked() {
     let (cluster, client) = start_master().await;
@@ -48,6 +59,7 @@ async fn disks_are_shown_checked_drained_and_removed_without_losing_data_unasked
         .await
         .unwrap();
     show_space(&cluster);
+    removal_is_refused(&client, &DISKS.map(|disk| id(&cluster, disk))).await;
     find_damage(&cluster, &client).await;
     for number in 0..SINGLES {
         let layout = Layout { copies: 1, ..Layout::default() };
@@ -149,8 +161,10 @@ async fn remove_dead_disk(cluster: &Cluster, client: &Client) {
     let files = format!(":\n  {}\n", lost.join("\n  "));
     let refusal = expect(cluster, "disks remove --host c", 3, &files);
     assert!(refusal.contains("--accept-data-loss"), "{refusal}");
+    removal_is_refused(client, &[c1]).await;
     assert!(!expect(cluster, "disks", 0, "down").contains("removed"));
     expect(cluster, "disks remove --host c --accept-data-loss", 0, &files);
     expect(cluster, "disks", 0, "removed");
+    client.set_disks(&[NodeId(c1)].into(), DiskState::Removed).await.expect("a repeat succeeds");
     assert_eq!(read(client, "/d/double").await.unwrap(), noise(0, 100_000));
 }
