@@ -16,7 +16,7 @@ use serde::Deserialize;
 use serde_json::json;
 use synod_auth_core::Kind;
 use synod_http::{Awaited, Calls, Hosted, JsonService, Needs, Page};
-use synod_queue::{Answer, Command, Done, Query, Queue, Response, Take, Watch};
+use synod_queue::{Command, Done, Query, Queue, Response, Take, Watch};
 use synod_runtime::{Handle, Oneshot};
 use synod_service::backup::{Facts, StateBackup, load};
 use synod_service::{Profile, Service};
@@ -58,7 +58,7 @@ struct Wait {
     take: Take,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 struct Attempt {
     attempt: u64,
 }
@@ -72,25 +72,23 @@ fn shown(handle: Handle<Queue, Oneshot<Queue>>) -> JsonService<Queue> {
     };
     let take = |Wait { wait_ms, take }| (Command::Take(take), wait_ms.unwrap_or(WAIT_MS));
 
-    let attempts = Attempts::default();
+    let attempts = Attempts::start(handle.clone());
     let present = {
         let attempts = attempts.clone();
-        let handle = handle.clone();
-        move |response| attempts.present(response, &handle.status())
+        move |response| attempts.clone().present(response)
     };
     let working = {
         let attempts = attempts.clone();
-        move |Attempt { attempt }| Query::Working(attempts.resolve(attempt))
+        move |Attempt { attempt }| attempts.clone().working(attempt)
     };
-    let done =
-        move |done: Done| Command::Done(Done { attempt: attempts.resolve(done.attempt), ..done });
+    let done = move |done: Done| attempts.clone().done(done);
 
     JsonService::new("queue", handle, Query::Size)
         .shows(|queue| json!({ "waiting": queue.waiting(), "taken": queue.taken() }))
         .route("/push", calls.write(Command::Push))
         .route("/take", calls.write_when_then(awaited, take, present))
-        .route("/working", calls.read_of_leader(|answer| *answer == Answer::AskLeader, working))
+        .route("/working", calls.steps(working))
         .route("/size", calls.read(|(): ()| Query::Size))
-        .route("/done", calls.write(done))
+        .route("/done", calls.steps(done))
         .needs("/queue/size", Needs::Right(Kind::Read))
 }

@@ -115,17 +115,18 @@ where
         Q: DeserializeOwned + 'static,
         C: Serialize + 'static,
     {
-        self.write_when_then(awaited, command, |response| response)
+        self.write_when_then(awaited, command, std::future::ready)
     }
 
     /// Like `write_when`. `present` rewrites the response, at the node that proposed the command.
-    pub fn write_when_then<Q, C>(
+    pub fn write_when_then<Q, C, F>(
         &self,
         awaited: Awaited<S>,
         command: impl Fn(Q) -> (C, u64) + Clone + Send + Sync + 'static,
-        present: impl Fn(S::Response) -> S::Response + Clone + Send + Sync + 'static,
+        present: impl Fn(S::Response) -> F + Clone + Send + Sync + 'static,
     ) -> MethodRouter
     where
+        F: Future<Output = S::Response> + Send + 'static,
         Q: DeserializeOwned + 'static,
         C: Serialize + 'static,
     {
@@ -149,7 +150,7 @@ where
                 }
                 drop(turn);
             }
-            let mut answer = json(&present(response));
+            let mut answer = json(&present(response).await);
             answer.headers_mut().insert(WAITED, (waited.as_millis() as u64).into());
             Ok::<_, Response>(answer)
         })
@@ -187,6 +188,25 @@ where
                 outcome => outcome,
             };
             let answer = request.execute(&calls.handle, read).await?;
+            Ok::<_, Response>(json(&answer))
+        })
+    }
+
+    /// `POST` a `Q`, which `call` answers in several steps. If a step is refused because this node does
+    /// not lead, the whole request is repeated at the leader. The memory quota is not checked.
+    pub fn steps<Q, T, F>(
+        &self,
+        call: impl Fn(Q) -> F + Clone + Send + Sync + 'static,
+    ) -> MethodRouter
+    where
+        Q: DeserializeOwned + Clone + Send + Sync + 'static,
+        T: Serialize + Send + 'static,
+        F: Future<Output = Outcome<T>> + Send + 'static,
+    {
+        let calls = self.clone();
+        post(async move |request: JsonRequest| {
+            let body: Q = request.parse()?;
+            let answer = request.execute(&calls.handle, || call(body.clone())).await?;
             Ok::<_, Response>(json(&answer))
         })
     }

@@ -172,6 +172,33 @@ async fn the_number_of_a_task_ends_no_attempt() {
 }
 
 #[tokio::test]
+async fn the_number_of_a_task_is_refused_by_a_later_leader_that_misses_a_member() {
+    let mut cluster = Cluster::start_with(3, r#"services = ["kv", "queue"]"#).await;
+    let take = |cluster: &Cluster| {
+        expect(cluster, "queue push work", 0);
+        objects(cluster, "queue take --silence 10m", 0).remove(0)
+    };
+    // Attempts are short until the leader has met all members.
+    let first = until("the leader refuses a task's number", async || {
+        let offer = take(&cluster);
+        let ran = cluster.synod_with_long_timeout(&["queue", "done", &offer["task"].to_string()]);
+        (ran.code == Some(1)).then_some(offer)
+    })
+    .await;
+
+    cluster.kill_all();
+    cluster.run(1);
+    cluster.run(2);
+    expect(&cluster, &format!("queue done {}", first["task"]), 1);
+    for offer in [first, take(&cluster)] {
+        for verb in ["working", "done"] {
+            expect(&cluster, &format!("queue {verb} {}", offer["task"]), 1);
+            expect(&cluster, &format!("queue {verb} {}", offer["attempt"]), 0);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_task_that_was_taken_before_an_upgrade_is_finished_after_it() {
     let older = "peer_version = 8";
     let settings = format!("services = [\"kv\", \"queue\"]\n[limits]\n{older}");
