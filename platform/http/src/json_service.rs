@@ -94,6 +94,10 @@ where
         Some(self.handle.memory().clone())
     }
 
+    fn is_removed(&self) -> bool {
+        self.handle.is_removed()
+    }
+
     fn twins(&self) -> Vec<NodeId> {
         self.handle.twins()
     }

@@ -2,7 +2,7 @@
 //!
 //! | route | answers |
 //! |---|---|
-//! | `/healthz` | 200 while the thread that serves clients answers; else 503 |
+//! | `/healthz` | 200 while the thread that serves clients answers and the node is not removed; else 503 |
 //! | `/readyz` | 200 while the node is ready for traffic; else 503 with the reason |
 //! | `/metrics` | all counters, in Prometheus's text format |
 //! | `/status` | the state of the node and its services, as JSON |
@@ -42,9 +42,9 @@ pub(crate) fn routes(server: &HttpServer) -> Router {
 }
 
 async fn healthz(State(server): State<HttpServer>) -> (StatusCode, String) {
-    match server.serves().await {
-        true => (StatusCode::OK, "ok\n".to_owned()),
-        false => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", Unready::Stuck)),
+    match server.check_health().await {
+        None => (StatusCode::OK, "ok\n".to_owned()),
+        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
     }
 }
 
@@ -282,14 +282,28 @@ enum Traffic {
 }
 
 impl HttpServer {
+    /// Returns the reason why the node must get no requests, not even those that need no leader.
+    async fn check_health(&self) -> Option<Unready> {
+        if !self.serves().await {
+            return Some(Unready::Stuck);
+        }
+
+        // A liveness probe must not restart a node that joins. Such a node knows no members at
+        // first, and then follows a leader through earlier memberships.
+        let first = &self.services[0].service;
+        let log = first.status().log;
+        let may_be_joining = log.members.is_empty() || log.leader.is_some();
+        (first.is_removed() && !may_be_joining).then_some(Unready::Removed)
+    }
+
     /// Checks readiness now. Returns the first reason why any service is not ready.
     pub(crate) async fn check_readiness(&self) -> Option<String> {
         self.check_readiness_for(Traffic::All).await
     }
 
     async fn check_readiness_for(&self, traffic: Traffic) -> Option<String> {
-        if !self.serves().await {
-            return Some(Unready::Stuck.to_string());
+        if let Some(why) = self.check_health().await {
+            return Some(why.to_string());
         }
         let (mut reason, is_alone) = (None, self.present().count() == 1);
         for hosted in self.present() {

@@ -25,6 +25,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) enum Unready {
     /// The thread that serves clients does not answer.
     Stuck,
+    /// The node is no longer a member.
+    Removed,
     /// No leader is known.
     Leaderless,
     /// Committed entries are not applied yet.
@@ -39,6 +41,7 @@ impl fmt::Display for Unready {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stuck => write!(f, "stuck: the thread that serves clients does not answer"),
+            Self::Removed => write!(f, "removed: this node is no member of the cluster"),
             Self::Leaderless => write!(f, "no leader is known"),
             Self::Behind { applied, commit } => write!(
                 f,

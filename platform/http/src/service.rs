@@ -32,6 +32,12 @@ pub trait Service: Send + Sync + 'static {
     /// Runs a linearizable read as a readiness probe, and marks `probe` if it succeeds.
     fn ask(&self, probe: ReadinessProbe);
 
+    /// Whether this node knows that it is no member: see
+    /// [`Handle::is_removed`](synod_runtime::Handle::is_removed). Only the first service is asked.
+    fn is_removed(&self) -> bool {
+        false
+    }
+
     /// The reason why clients are currently refused, if any.
     fn is_full(&self) -> Option<String> {
         None

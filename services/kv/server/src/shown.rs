@@ -37,6 +37,10 @@ impl Service for Shown {
         Some(self.handle.memory().clone())
     }
 
+    fn is_removed(&self) -> bool {
+        self.handle.is_removed()
+    }
+
     fn twins(&self) -> Vec<NodeId> {
         self.handle.twins()
     }

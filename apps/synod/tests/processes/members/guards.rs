@@ -116,3 +116,29 @@ async fn an_addition_outlasts_a_leader_that_dies_at_its_start() {
     };
     assert_eq!(ran.code, Some(0), "{ran:?}");
 }
+
+#[tokio::test]
+async fn a_removed_node_fails_both_probes_and_one_that_waits_to_join_is_alive() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.kill(3);
+    members(&cluster, &["remove", "3"]).await;
+    members(&cluster, &["remove", "2"]).await;
+    cluster.run(3);
+    cluster.join();
+    for (node, path, answer) in [
+        (1, "/healthz", "200 OK"),
+        (2, "/healthz", "removed: "),
+        (2, "/readyz", "removed: "),
+        (3, "/healthz", "removed: "),
+        (3, "/readyz", "removed: "),
+        (4, "/healthz", "200 OK"),
+    ] {
+        up(&cluster, node).await;
+        let page = until(&format!("{path} of node {node} says {answer}"), async || {
+            let page = crate::serving::get(&cluster.https[node - 1], path);
+            page.contains(answer).then_some(page)
+        })
+        .await;
+        assert_eq!(page.starts_with("HTTP/1.1 503"), answer != "200 OK", "{page}");
+    }
+}
