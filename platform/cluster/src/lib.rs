@@ -44,6 +44,7 @@ pub mod lock;
 pub mod notify;
 pub mod ports;
 pub mod processes;
+mod removed;
 pub mod running;
 
 pub use background::Background;

@@ -69,7 +69,7 @@ impl Local {
         Ok(Self { described, nodes, connector, services, _lock: lock })
     }
 
-    /// Waits until every service has a leader and every reachable node is ready. Returns the leader
+    /// Waits until every service has a leader and every reachable member is ready. Returns the leader
     /// of the key-value store. Other processes at these addresses are ignored.
     pub fn ready(&self) -> impl Future<Output = u64> + use<> {
         ready(&self.described, self.nodes.pids(), self.services.clone(), &self.connector)
@@ -95,9 +95,12 @@ pub(crate) fn ready(
             let open_timeout_ms = u64::try_from(10 * pause.as_millis()).unwrap_or(u64::MAX);
             let options = Options { cluster, open_timeout_ms, ..Options::default() };
             let mut nodes = survey(addresses.clone(), &options).await;
+            // A node that is no member never becomes ready.
+            let members = crate::removed::members(&nodes).unwrap_or_default();
             nodes.retain(|node| {
-                let report = node.report.as_ref();
-                report.is_ok_and(|report| pids.get(&report.log.node.0) == Some(&report.pid))
+                let report = node.report.as_ref().ok();
+                let report = report.filter(|report| members.contains(&report.log.node.0));
+                report.is_some_and(|report| pids.get(&report.log.node.0) == Some(&report.pid))
             });
             let reports = || nodes.iter().flat_map(|node| &node.report);
             let is_late = begin.elapsed() > READY_TIMEOUT;

@@ -211,6 +211,13 @@ impl Processes {
         }
     }
 
+    /// Asks one node to stop. It then exits with code 0, and is not restarted.
+    pub fn interrupt(&self, node: u64) {
+        if let Some(child) = self.running.get(&node) {
+            child.signal(Signal::INT);
+        }
+    }
+
     /// Kills the remaining nodes.
     pub fn kill(&mut self) {
         self.signal(Signal::KILL);

@@ -12,7 +12,7 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use synod_engine::ClusterId;
-use synod_kv_client::{Options, status_of};
+use synod_kv_client::{Options, status_of, survey};
 use tokio::time::sleep;
 
 use crate::config::{AUTH, Cluster, Member, Node, Setting};
@@ -62,6 +62,26 @@ pub fn check(
     Ok(cluster)
 }
 
+/// Takes the nodes that are down and were removed out of `cluster`, and returns them. A node whose
+/// file has `join = true` stays, because it may be meant to be added again.
+///
+/// # Errors
+/// If the cluster's certificates cannot be read.
+pub async fn take_removed(dir: &Path, cluster: &mut Cluster) -> Result<Vec<u64>> {
+    let options = Options { cluster: Some(ClusterId(cluster.cluster)), ..Options::default() };
+    let addresses = Vec::from_iter(cluster.nodes.iter().map(|node| node.client.clone()));
+    let nodes = cluster.own_connector()?.scope(survey(addresses, &options)).await;
+    // Without a leader, any node may be the one that the majority lacks.
+    let Some(members) = crate::removed::members(&nodes) else { return Ok(Vec::new()) };
+
+    let is_removed = |node: &mut Member| {
+        !members.contains(&node.id)
+            && node_process(dir, node.id).is_none()
+            && Node::read(&layout::node_file(dir, node.id)).is_ok_and(|file| !file.join)
+    };
+    Ok(cluster.nodes.extract_if(.., is_removed).map(|node| node.id).collect())
+}
+
 /// Has the missing nodes started, and waits without a time limit until the cluster is ready.
 /// Returns the pids of those nodes.
 ///
@@ -82,8 +102,10 @@ pub async fn start_missing(dir: &Path, cluster: &Cluster) -> Result<BTreeMap<u64
         }
     }
 
-    let first = Node::read(&layout::node_file(dir, cluster.nodes[0].id))?;
-    local::ready(cluster, pids, first.services, &connector).await;
+    if let Some(first) = cluster.nodes.first() {
+        let first = Node::read(&layout::node_file(dir, first.id))?;
+        local::ready(cluster, pids, first.services, &connector).await;
+    }
     Ok(started)
 }
 

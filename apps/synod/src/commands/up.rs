@@ -3,6 +3,7 @@
 //! [`synod_cluster`] runs the cluster, and `output` prints its events. With `--detach`,
 //! `background` starts another `synod up` and leaves it; [`down`] stops it.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -152,6 +153,10 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
         output::show_cluster(&cluster.described, &args.dir);
     }
     let mut is_ready = false;
+    // The nodes whose membership has not been checked since their start, and those that are being
+    // stopped because they were removed.
+    let mut unchecked = BTreeSet::from_iter(cluster.nodes.pids().into_keys());
+    let mut removed = BTreeSet::new();
     loop {
         tokio::select! {
             leader = cluster.ready(), if !is_ready => {
@@ -164,12 +169,28 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
                 }
             }
             node = cluster.start_requested(&args.dir) => match cluster.start_again(&args.dir, node) {
-                Ok(pid) => output::show_restarted(node, pid, args.json),
+                Ok(pid) => {
+                    unchecked.insert(node);
+                    output::show_restarted(node, pid, args.json);
+                }
                 Err(error) => note!("{error}"),
+            },
+            node = cluster.find_removed(&unchecked), if is_ready && !unchecked.is_empty() => match node {
+                Some(node) => {
+                    unchecked.remove(&node);
+                    removed.insert(node);
+                    cluster.nodes.interrupt(node);
+                }
+                None => unchecked.clear(),
             },
             ended = cluster.nodes.ended() => {
                 let event = output::ended_as_json(&ended, &cluster.nodes);
-                if args.json { print_json(&event) } else { output::show_ended(&event) }
+                unchecked.insert(ended.node);
+                match removed.take(&ended.node) {
+                    Some(node) => output::show_removed(node, args.json),
+                    None if args.json => print_json(&event),
+                    None => output::show_ended(&event),
+                }
                 if cluster.nodes.is_empty() {
                     let Ended { node, how, code, .. } = ended;
                     let what = format!("every node has ended; the last was node {node}, {how}");

@@ -1,5 +1,7 @@
 //! `synod up`: starts, survives, restarts and stops a whole cluster.
 
+mod removed;
+
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Stdio};

@@ -48,8 +48,11 @@ pub(super) async fn start(args: &UpArgs, log_format: LogFormat) -> Result<Exit> 
 /// Starts the missing nodes of a cluster that `holder` runs.
 pub(super) async fn complete(args: &UpArgs, holder: Holder) -> Result<Exit> {
     let dir = &args.dir;
-    let cluster = running::check(dir, holder, &args.options(), &args.flags.settings())?;
+    let mut cluster = running::check(dir, holder, &args.options(), &args.flags.settings())?;
     args.warn_of_ignored_port(&cluster);
+    for node in running::take_removed(dir, &mut cluster).await? {
+        output::show_removed(node, args.json);
+    }
     let mut stop = Stop::listen()?;
     let started = tokio::select! {
         started = timeout(READY_TIMEOUT, running::start_missing(dir, &cluster)) => {

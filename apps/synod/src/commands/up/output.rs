@@ -164,6 +164,17 @@ pub(super) fn show_restarted(node: u64, pid: u32, json: bool) {
     }
 }
 
+/// Reports a node that stays down because it is no member.
+pub(super) fn show_removed(node: u64, json: bool) {
+    match json {
+        true => print_json(&json!({ "event": "removed", "node": node })),
+        false => outln!(
+            "node {node} was removed and stays down; before adding it again, run `synod repair \
+             --force` on its directory and set `join = true` in its file"
+        ),
+    }
+}
+
 /// The pids in a `started` event.
 pub(super) fn pids(event: &Value) -> Pids {
     let nodes = event["nodes"].as_array().map_or(&[][..], Vec::as_slice);
