@@ -30,15 +30,8 @@ fn signal(child: &Child, signal: Signal) {
     kill_process(Pid::from_child(child), signal).unwrap();
 }
 
-fn count_children(parent: &Child) -> usize {
-    let line = format!("\nPPid:\t{}\n", parent.id());
-    let processes = std::fs::read_dir("/proc").unwrap().flatten();
-    let statuses = processes.flat_map(|entry| std::fs::read_to_string(entry.path().join("status")));
-    statuses.filter(|status| status.contains(&line)).count()
-}
-
 /// Waits for a command, and for all processes that have inherited its output.
-async fn finish(child: Child) -> Ran {
+pub(crate) async fn finish(child: Child) -> Ran {
     let output = tokio::task::spawn_blocking(|| child.wait_with_output().unwrap());
     Ran::of(timeout(TIMEOUT, output).await.expect("a process is left").unwrap())
 }
@@ -164,10 +157,13 @@ async fn a_command_does_not_outlive_its_lock() {
 
     let (killed, _) = start(&cluster, "killed", "1h");
     expect(&cluster, "kv get --prefix killed/", 0);
-    // The watchdog starts just after the command.
-    until("the watchdog runs", async || (count_children(&killed) == 2).then_some(())).await;
     signal(&killed, Signal::KILL);
     assert_eq!(finish(killed).await.code, None);
+
+    // The watchdog runs before the command's first step.
+    let script = "kill -9 $PPID; echo; sleep 600";
+    let (at_once, _) = spawn(&cluster, &["kv", "lock", "at-once", "--", "sh", "-c", script]);
+    assert_eq!(finish(at_once).await.code, None);
 
     let (cut_off, _) = start(&cluster, "cut-off", "4s");
     cluster.kill(1);

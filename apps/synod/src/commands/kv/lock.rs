@@ -21,7 +21,8 @@ use super::lease::{format_id, parse_ttl};
 
 mod command;
 
-use command::Running;
+pub(super) use command::run_as_gate;
+use command::{Running, cannot_start};
 
 /// Maximum time between SIGTERM and SIGKILL after the lock is lost.
 const MAX_GRACE: Duration = Duration::from_secs(1);
@@ -69,12 +70,9 @@ pub(super) async fn run(clerk: &Clerk, args: LockArgs, json: bool) -> Result<Exi
             lost = lock.lost() => Err(Interrupted::Lost(lost)),
             () = stop.requested() => Ok(ExitStatus::default()),
         },
-        Some((program, arguments)) => match Running::start(program, arguments, environment) {
+        Some((program, arguments)) => match Running::start(program, arguments, environment, json) {
             Ok(command) => supervise(command, &lock, &mut stop).await,
-            Err(error) => Err(Interrupted::Failed(Failure::usage(format!(
-                "cannot start {}: {error}; nothing was changed",
-                program.display()
-            )))),
+            Err(error) => Err(Interrupted::Failed(cannot_start(program, &error))),
         },
     };
     // Without a cluster, a release would only delay the exit.

@@ -1,14 +1,47 @@
 //! The command that runs under a lock. It must not outlive the process that holds the lock.
+//!
+//! A watchdog kills the command if this process dies, and needs the command's pid for that. The child
+//! therefore begins as a *gate*: a copy of this program that turns into the command only once the
+//! watchdog runs.
 
 use std::ffi::{OsStr, OsString};
-use std::io::{self, IsTerminal};
-use std::process::{ExitStatus, Stdio};
+use std::fs::File;
+use std::io::{self, IsTerminal, Read, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
+use std::process::{ExitCode, ExitStatus, Stdio};
 
+use rustix::io::{FdFlags, fcntl_setfd};
+use synod_cli::exit::{Exit, Failure};
 use synod_io::process::{self, Child, Signal};
 use tokio::process::Command;
 
 /// Kills its argument once its input is closed, which happens when this process dies.
 const WATCHDOG: &str = r#"read -r _; kill -s KILL -- "$1""#;
+/// The program name of a gate. Its arguments are the path of a pipe, `json` or `text` for the
+/// format of errors, and the command.
+const GATE: &str = "synod-kv-lock-gate";
+
+/// If this process is a gate, waits for a byte from the lock's holder, and executes the command.
+pub(crate) fn run_as_gate() -> Option<ExitCode> {
+    let mut words = std::env::args_os();
+    words.next().filter(|name| name == GATE)?;
+    let pipe = words.next()?;
+    let json = words.next()? == "json";
+    let program = words.next()?;
+
+    // The pipe ends without a byte if the holder has died.
+    let error = match File::open(pipe).and_then(|mut pipe| pipe.read_exact(&mut [0])) {
+        Ok(()) => std::process::Command::new(&program).args(words).exec(),
+        Err(error) => error,
+    };
+    cannot_start(&program, &error).in_json(json).report();
+    Some(Exit::Usage.into())
+}
+
+pub(super) fn cannot_start(program: &OsStr, error: &io::Error) -> Failure {
+    Failure::usage(format!("cannot start {}: {error}; nothing was changed", program.display()))
+}
 
 /// A started command.
 pub(super) struct Running {
@@ -25,20 +58,33 @@ impl Running {
         program: &OsStr,
         arguments: &[OsString],
         environment: impl IntoIterator<Item = (&'static str, String)>,
+        json: bool,
     ) -> io::Result<Self> {
         let has_group = !io::stdin().is_terminal();
-        let mut command = Command::new(program);
+        let (gate, mut opener) = io::pipe()?;
+        fcntl_setfd(&gate, FdFlags::empty())?;
+        // An upgrade may have replaced the program's file during the wait for the lock.
+        let mut command = match cfg!(target_os = "linux") {
+            true => Command::new("/proc/self/exe"),
+            false => Command::new(std::env::current_exe()?),
+        };
+        command.arg0(GATE).arg(format!("/dev/fd/{}", gate.as_raw_fd()));
+        command.arg(if json { "json" } else { "text" }).arg(program);
         command.args(arguments).envs(environment).kill_on_drop(true);
         if has_group {
             command.process_group(0);
         }
         let process = command.spawn()?;
+        drop(gate);
+
         let pid = process.id().expect("a new child has not been reaped");
         let target = if has_group { format!("-{pid}") } else { pid.to_string() };
         let mut watchdog = Command::new("/bin/sh");
         watchdog.args(["-c", WATCHDOG, "synod-kv-lock", &target]);
         watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let watchdog = Child::spawn(&mut watchdog)?;
+
+        opener.write_all(&[1])?;
         Ok(Self { process, group: has_group.then_some(pid), _watchdog: watchdog })
     }
 
