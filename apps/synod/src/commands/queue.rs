@@ -3,6 +3,7 @@
 //! Requests are numbered, so one that gets no answer is repeated at another node and applied once.
 
 use std::fmt::Debug;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -198,6 +199,10 @@ impl Queue {
     /// Sends a command that the node may hold for `wait`.
     async fn write(&self, route: &str, body: &Value, wait: Duration) -> Result<Response> {
         let response = self.post(route, body, wait).await.map_err(|error| match error.outcome {
+            Outcome::Unknown if route == "take" => Failure::new(
+                Exit::Unknown,
+                format!("{error}; if a task was taken, it is offered again after --silence"),
+            ),
             Outcome::Unknown => {
                 Failure::new(Exit::Unknown, format!("{error}; it may or may not have taken effect"))
             }
@@ -221,15 +226,28 @@ impl Queue {
         let timeouts = Timeouts::new(self.timeout / 4, wait + self.timeout / 2);
         let client = &Client::new(Connector::current(), timeouts);
         let request = &Request::post_json(format!("/queue/{route}"), body.to_string());
+        let denial = &OnceLock::new();
         let attempt = |address: String| async move {
             let response = client.send(&address, request).await?;
             if response.status() == StatusCode::NOT_FOUND {
                 let why = "this node hosts no queue; `synod up queue` starts one";
                 return Err(Error::new(Outcome::Refused, &address, why));
             }
-            response.success().await?.bytes(MAX_RESPONSE_BYTES).await
+            let is_denied =
+                matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+            let response = response.success().await.inspect_err(|error| {
+                if is_denied {
+                    denial.get_or_init(|| error.clone());
+                }
+            });
+            response?.bytes(MAX_RESPONSE_BYTES).await
         };
-        self.nodes.run(Retry::within(wait + self.timeout, PAUSE).repeatable(true), attempt).await
+        let retry = Retry::within(wait + self.timeout, PAUSE).repeatable(true);
+        self.nodes.run(retry, attempt).await.map_err(|error| match denial.get() {
+            // The end of a user's access interrupts a request, and only the retry is plainly denied.
+            Some(denial) => Error::new(error.outcome, &denial.address, &denial.reason),
+            None => error,
+        })
     }
 }
 

@@ -96,6 +96,16 @@ impl WriteError {
     }
 }
 
+impl RequestError {
+    /// Whether the user lacks a permission, was removed, or has a credential that is no longer valid.
+    #[must_use]
+    pub fn is_denial(&self) -> bool {
+        // The protocol marks a denial only by this prefix.
+        let prefix = format!("{}:", synod_tls::DENIED);
+        matches!(self, Self::NotDone(Reason::BadRequest(why)) if why.starts_with(&prefix))
+    }
+}
+
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -49,6 +49,9 @@ pub enum Lost {
     /// for the holder to stop its work.
     #[error("the cluster did not confirm a renewal in time")]
     Unconfirmed,
+    /// As [`Unconfirmed`](Self::Unconfirmed), because the cluster denied the renewals.
+    #[error("permission denied: the user was removed, or its token or permission has ended")]
+    Denied,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -203,24 +206,30 @@ async fn renew_until_lost(clerk: Clerk, id: LeaseId, ttl: Duration, state: watch
     let lost = loop {
         let renewed_at = state.borrow().renewed_at;
         sleep_until(renewed_at + ttl / 4).await;
-        match timeout_at(renewed_at + ttl * 4 / 5, renew(&clerk, id)).await {
+        let mut cause = Lost::Unconfirmed;
+        let renewed = timeout_at(renewed_at + ttl * 4 / 5, renew(&clerk, id, &mut cause)).await;
+        match renewed {
             Ok(Ok(sent_at)) => state.send_modify(|state| state.renewed_at = sent_at),
             Ok(Err(lost)) => break lost,
-            Err(_) => break Lost::Unconfirmed,
+            Err(_) => break cause,
         }
     };
     state.send_modify(|state| state.lost = Some(lost));
 }
 
-/// Retries until a renewal is confirmed. Returns the time at which that renewal was sent.
-async fn renew(clerk: &Clerk, id: LeaseId) -> Result<Instant, Lost> {
+/// Retries until a renewal is confirmed. Returns the time at which that renewal was sent. Sets
+/// `cause` to the reason for the retries.
+async fn renew(clerk: &Clerk, id: LeaseId, cause: &mut Lost) -> Result<Instant, Lost> {
     loop {
         let sent_at = Instant::now();
         match clerk.renew(id).await {
             Ok(_) => return Ok(sent_at),
             Err(RequestError::Store(mvcc::Error::LeaseNotFound)) => return Err(Lost::Ended),
             Err(RequestError::NotDone(Reason::Closed)) => return Err(Lost::Unconfirmed),
-            Err(_) => sleep(RETRY_PAUSE).await,
+            // The lease is still valid, and the permission may be granted again in time.
+            Err(error) if error.is_denial() => *cause = Lost::Denied,
+            Err(_) => {}
         }
+        sleep(RETRY_PAUSE).await;
     }
 }

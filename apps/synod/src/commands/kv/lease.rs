@@ -131,7 +131,7 @@ async fn keep_alive(clerk: &Clerk, id: LeaseId, once: bool, json: bool) -> Resul
     loop {
         sleep(ttl / 4).await;
         while let Err(error) = clerk.renew(id).await {
-            if let RequestError::Store(_) = error {
+            if matches!(error, RequestError::Store(_)) || error.is_denial() {
                 return Err(error.into());
             }
             note!("warning: the lease was not renewed, trying again: {error}");

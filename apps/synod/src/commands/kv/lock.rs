@@ -75,8 +75,8 @@ pub(super) async fn run(clerk: &Clerk, args: LockArgs, json: bool) -> Result<Exi
             Err(error) => Err(Interrupted::Failed(cannot_start(program, &error))),
         },
     };
-    // Without a cluster, a release would only delay the exit.
-    if !matches!(held, Err(Interrupted::Lost(Lost::Unconfirmed)))
+    // Without a cluster or a permission, a release would only delay the exit.
+    if !matches!(held, Err(Interrupted::Lost(Lost::Unconfirmed | Lost::Denied)))
         && let Err(error) = lock.unlock().await
     {
         note!("warning: the lock is released only when its lease expires: {error}");
