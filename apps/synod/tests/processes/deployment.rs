@@ -160,6 +160,24 @@ async fn systemd_restarts_a_node_whose_certificate_is_out_of_date() {
     assert!(unit.contains("\nStartLimitIntervalSec=0\n"));
 }
 
+/// No test runs systemd or a kubelet, so only the files can show these settings.
+#[test]
+fn the_shipped_files_allow_for_wrong_clocks_killed_tasks_and_low_disks() {
+    for (file, setting) in [
+        ("systemd/synod.service", "After=network-online.target time-sync.target"),
+        ("systemd/synod.service", "OOMPolicy=continue"),
+        ("systemd/synod.service", "OOMScoreAdjust=-"),
+        ("systemd/synod.service", "Delegate=cpu memory"),
+        ("kubernetes/synod.yaml", "httpHeaders: [{name: synod-ready-for, value: reads}]"),
+    ] {
+        let text = fs::read_to_string(root().join("deploy").join(file)).unwrap();
+        assert!(
+            text.lines().any(|line| line.trim().starts_with(setting)),
+            "{file} lacks {setting}"
+        );
+    }
+}
+
 fn children(pid: &str) -> Vec<String> {
     let list = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
     list.split_whitespace().map(Into::into).collect()
