@@ -1,5 +1,6 @@
 //! A cluster is upgraded node by node while clients write.
 
+mod older_commands;
 mod services;
 
 use std::collections::BTreeSet;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_consensus::{Change, Refusal, Role, Status};
+use synod_consensus::{Change, MemberRole, Refusal, Role, Status};
 use synod_engine::NodeId;
 use synod_http::{Caller, HttpServer};
 use synod_kv_client::{Operator, Options};
@@ -112,10 +112,17 @@ impl Inquiry {
             for (service, answer) in self.departures(node).await {
                 match answer {
                     Some(answer) if !answer.losses.is_empty() => {
+                        // The command of release 218941b demotes a node before it removes it.
+                        let hint = match members.member(node).map(|member| member.seat) {
+                            Some(MemberRole::Learner) => {
+                                ". The node is a learner now: `synod members promote` gives it a vote"
+                            }
+                            _ => "",
+                        };
                         return Err(Objection::Loss(format!(
                             "node {id} may hold the last copies of data in {service}. Upgrade this \
                              program and run `synod members remove {id}`, which moves the data \
-                             first, or gives it up with --accept-data-loss"
+                             first, or gives it up with --accept-data-loss{hint}"
                         )));
                     }
                     // Each answer assumes that all other members stay.

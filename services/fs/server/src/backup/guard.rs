@@ -11,8 +11,8 @@ use super::piece::{is_hard_linked, is_plain};
 use super::snapshot_time_s;
 use crate::master::Master;
 
-const OUTDATED: &str = "this listing of a backup's snapshot would omit links, special files or \
-    attributes; upgrade the program that takes the backup";
+const OUTDATED: &str = "this listing of a backup's snapshot would omit links, special files, \
+    attributes, numeric owners or times in nanoseconds; upgrade the program that takes the backup";
 
 impl Master {
     /// Decides on a request of a backup. Returns `None` if the usual permissions decide.
