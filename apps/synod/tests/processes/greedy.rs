@@ -120,7 +120,7 @@ async fn a_transaction_that_would_block_all_others_is_refused_with_the_reason() 
     let why = refused.await.unwrap_err().to_string();
     assert!(why.contains("more than 100000 keys"), "{why}");
 
-    // A deletion of any size is accepted, as in etcd.
+    // Deletions have a far higher limit.
     clerk
         .execute(mvcc::Write::Delete(mvcc::Delete { keys: Span::all(), prev: false }))
         .await

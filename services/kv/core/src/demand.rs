@@ -4,17 +4,18 @@
 use bytes::Bytes;
 use synod_codec::decode;
 
+use crate::key::Key;
 use crate::keys::Keys;
 use crate::limits::MAX_RANGE_ENTRIES;
 use crate::message::{self, Action, Command, Span};
-use crate::mvcc::{Import, KeyValue, Op, Put, Txn, Write};
+use crate::mvcc::{Delete, Import, KeyValue, Op, Put, Txn, Write};
 use crate::reads::Budget;
 use crate::rules::Rules;
 use crate::{Store, wire};
 
 /// The memory of a key beside its bytes: its record, and its share of a half-filled tree node.
 const KEY_BYTES: usize = 256;
-/// The memory of a lease, with the leader's timer.
+/// The memory of a lease, with the leader's timer. The root of its tree of keys takes as much again.
 const LEASE_BYTES: usize = 256;
 /// The memory that attaches a key to its lease.
 const ATTACHMENT_BYTES: usize = 96;
@@ -137,6 +138,50 @@ impl<R: Rules> Store<R> {
         }
         Some(max_keys - tally.budget.0 + tally.other_work)
     }
+
+    /// Whether an encoded command may delete more than `max_keys` keys, or adds a key to a lease that
+    /// has as many. Both branches of a transaction count. A revocation is never too large.
+    #[must_use]
+    pub fn has_too_many_keys(&self, command: &[u8], max_keys: usize) -> bool {
+        if self.keys() < max_keys {
+            return false;
+        }
+        // The store itself limits the size of plain transactions.
+        let Ok(Command::Apply(write) | Command::Once { write, .. }) = decode(command) else {
+            return false;
+        };
+
+        let overfills = |put: &Put| {
+            let keys = put.lease.and_then(|id| self.keys.leases.attached.by_lease().get(&id));
+            keys.is_some_and(|keys| {
+                keys.len() >= max_keys && keys.get(&Key::from(&put.key)).is_none()
+            })
+        };
+        let mut left = max_keys;
+        let mut exceeds = |delete: &Delete| {
+            let Span::Range { start, end } = &delete.keys else { return false };
+            let end = end.as_ref().map(Key::from);
+            let count = self.keys.records.count(&Key::from(start), end.as_ref(), left);
+            left -= count.unwrap_or(0);
+            count.is_none()
+        };
+        match &write {
+            Write::Put(put) => overfills(put),
+            Write::Delete(delete) => exceeds(delete),
+            Write::Txn(txn) => txn.any(&mut |op| match op {
+                Op::Put(put) => overfills(put),
+                Op::Delete(delete) => exceeds(delete),
+                Op::Range(_) | Op::Txn(_) => false,
+            }),
+            _ => false,
+        }
+    }
+
+    /// The number of keys that have a lease.
+    #[must_use]
+    pub fn leased_keys(&self) -> usize {
+        self.keys.leases.attached.len()
+    }
 }
 
 /// Adds up the work of a command. Both branches of a transaction count, because the state may change
@@ -146,7 +191,7 @@ struct Tally<'a> {
     /// The keys that comparisons and unbounded reads may still examine.
     budget: Budget,
     max_keys: usize,
-    /// The work of deletions and bounded reads, which are never refused.
+    /// The work of deletions and bounded reads, which may exceed `max_keys`.
     other_work: usize,
 }
 
@@ -202,7 +247,7 @@ impl Keys {
         size_of::<Self>()
             + self.size_bytes
             + KEY_BYTES * self.records.len()
-            + LEASE_BYTES * self.leases.table.len()
+            + LEASE_BYTES * (self.leases.table.len() + self.leases.attached.by_lease().len())
             + ATTACHMENT_BYTES * self.leases.attached.len()
             + self.staged.as_ref().map_or(0, |staged| staged.keys.memory_bytes())
     }

@@ -85,6 +85,15 @@ impl History {
         chunk.events.push(event);
     }
 
+    /// Adds many events of the newest revision.
+    pub(crate) fn extend(&mut self, events: impl Iterator<Item = Event>) {
+        let chunk = self.newest();
+        let mut added_bytes = 0;
+        chunk.events.extend(events.inspect(|event| added_bytes += event.size_bytes()));
+        chunk.bytes += added_bytes;
+        self.bytes += added_bytes;
+    }
+
     /// Completes the newest revision, and drops old chunks beyond the byte limit.
     pub(crate) fn complete(&mut self, max_bytes: usize) {
         self.open_chunk();

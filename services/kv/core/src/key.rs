@@ -28,6 +28,15 @@ impl From<&Bytes> for Key {
     }
 }
 
+impl From<&Key> for Bytes {
+    fn from(key: &Key) -> Self {
+        match key {
+            Key::Short { .. } => Self::copy_from_slice(key),
+            Key::Long(bytes) => bytes.clone(),
+        }
+    }
+}
+
 impl Deref for Key {
     type Target = [u8];
 

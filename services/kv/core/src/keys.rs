@@ -147,6 +147,14 @@ impl Keys {
         is_there
     }
 
+    /// Adds the events of records that were removed and detached, at the next revision.
+    pub(crate) fn record_deletions(&mut self, removed: Vec<Arc<Record>>) {
+        self.history.extend(removed.into_iter().map(|record| {
+            self.size_bytes -= record.key.len() + record.entry.value.len();
+            Event::deleted(self.revision + 1, record)
+        }));
+    }
+
     /// Makes `revision` the current revision, after all its changes are made.
     pub(crate) fn complete(&mut self, revision: Revision) {
         self.revision = revision;
@@ -175,10 +183,10 @@ impl Keys {
             return;
         }
         if let Some(old) = old.filter(|old| old.lease != NO_LEASE) {
-            self.leases.attached.remove(&(old.lease, old.key.clone()));
+            self.leases.attached.detach(old, old);
         }
         if let Some(new) = new.filter(|new| new.lease != NO_LEASE) {
-            self.leases.attached.insert((new.lease, new.key.clone()));
+            self.leases.attached.attach(new);
         }
     }
 

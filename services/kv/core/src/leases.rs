@@ -6,22 +6,24 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use synod_consensus::{Epoch, Index};
 
+use crate::attachments::Attachments;
+use crate::key::Key;
 use crate::keys::Keys;
 use crate::limits::{MAX_TTL_S, MIN_TTL_S};
 use crate::message::Expiry;
 use crate::mvcc::{Error, LeaseId, LeaseInfo, NO_LEASE, Output};
 use crate::reads::Budget;
+use crate::tree::Tree;
 
 /// All leases.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Leases {
     pub(crate) table: OrdMap<LeaseId, Lease>,
-    /// The keys that have a lease, ordered by lease.
-    pub(crate) attached: OrdSet<(LeaseId, Bytes)>,
+    pub(crate) attached: Attachments,
     pub(crate) fence: Option<Fence>,
 }
 
@@ -102,14 +104,13 @@ impl Leases {
         let elapsed_ms = clock_ms.saturating_sub(start_ms).max(1);
         let remaining_s = ttl_s.saturating_sub(elapsed_ms.div_ceil(1_000));
         let keys = self.keys(id).take_while(|_| with_keys);
-        let keys = keys.map(|key| budget.spend(1).map(|()| key.clone()));
+        let keys = keys.map(|key| budget.spend(1).map(|()| Bytes::from(key)));
         Ok(LeaseInfo { ttl_s, remaining_s, keys: keys.collect::<Result<_, _>>()? })
     }
 
     /// The keys of a lease, in order.
-    pub(crate) fn keys(&self, id: LeaseId) -> impl Iterator<Item = &Bytes> {
-        let attached = self.attached.range((id, Bytes::new())..);
-        attached.take_while(move |(lease, _)| *lease == id).map(|(_, key)| key)
+    pub(crate) fn keys(&self, id: LeaseId) -> impl Iterator<Item = &Key> {
+        self.attached.by_lease().get(&id).into_iter().flat_map(Tree::iter).map(|(key, ())| key)
     }
 
     /// Whether a store could have these leases.
@@ -118,7 +119,7 @@ impl Leases {
             *id != NO_LEASE && (MIN_TTL_S..=MAX_TTL_S).contains(&lease.ttl_s)
         };
         self.table.iter().all(is_possible)
-            && self.attached.iter().all(|(id, _)| self.table.contains_key(id))
+            && self.attached.by_lease().keys().all(|id| self.table.contains_key(id))
     }
 }
 
@@ -126,13 +127,16 @@ impl Keys {
     /// Ends a lease, and deletes its keys at one revision. A lease without keys takes no revision.
     pub(crate) fn revoke(&mut self, id: LeaseId) -> Result<Output, Error> {
         self.leases.table.remove(&id).ok_or(Error::LeaseNotFound)?;
-        let keys: Vec<_> = self.leases.keys(id).cloned().collect();
-        let revision = self.revision + 1;
-        for key in &keys {
-            self.remove(revision, key);
-        }
-        if !keys.is_empty() {
-            self.complete(revision);
+        if let Some(keys) = self.leases.attached.take(id) {
+            let mut removed = Vec::with_capacity(keys.len());
+            for (position, (key, ())) in keys.iter().enumerate() {
+                // The keys of a lease are often neighbours, so an earlier run may have taken this one.
+                if position == removed.len() {
+                    self.records.remove_run(key, &|_, record| record.lease == id, &mut removed);
+                }
+            }
+            self.record_deletions(removed);
+            self.complete(self.revision + 1);
         }
         Ok(Output::Revoked { lease: id })
     }

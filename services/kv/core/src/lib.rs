@@ -45,6 +45,7 @@
 
 extern crate alloc;
 
+mod attachments;
 mod compare;
 mod demand;
 mod history;

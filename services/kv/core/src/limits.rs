@@ -64,6 +64,11 @@ pub const MAX_TXN_ACTIONS: usize = 128;
 /// check is local and does not apply to commands in the log.
 pub const MAX_COMPARED_KEYS: usize = 100_000;
 
+/// Maximum number of keys that one write may delete, because other writes wait for it. An expiry
+/// cannot be refused, so this also limits the keys of a lease. The check is local and does not apply
+/// to commands in the log.
+pub const MAX_DELETED_KEYS: usize = 2_000_000;
+
 /// Number of examined or deleted keys at which a write takes about a millisecond.
 pub(crate) const LONG_WRITE_KEYS: usize = 1_000;
 

@@ -19,6 +19,7 @@ use crate::key::Key;
 use branch::{BRANCH, Branch, split_for};
 
 mod branch;
+mod runs;
 
 /// Maximum entries per leaf. Their tags fill one cache line.
 const LEAF: usize = 64;
@@ -139,12 +140,17 @@ impl<V: Clone> Tree<V> {
         self.get(key)?;
         let old = Node::remove(Arc::make_mut(&mut self.root), key)?;
         self.len -= 1;
+        self.lower_root();
+        Some(old)
+    }
+
+    /// Removes the levels above the first node that has several children.
+    fn lower_root(&mut self) {
         while let Node::Branch(branch) = &*self.root
             && let [only] = &branch.children[..]
         {
             self.root = only.clone();
         }
-        Some(old)
     }
 }
 
@@ -409,6 +415,29 @@ mod tests {
                 assert_eq!(tree.count(&start, Some(&end), count), Some(count));
                 assert!(count == 0 || tree.count(&start, None, count - 1).is_none());
             }
+        }
+    }
+
+    #[test]
+    fn runs_of_any_length_are_removed_as_from_a_map() {
+        let mut random = Random::new(5);
+        let mut tree = Tree::default();
+        let mut model = Model::new();
+        for max_length in [1, 70, 500, 9_000, 90_000].repeat(6) {
+            for number in (0..5_000).map(|_| random.below(30_000)) {
+                tree.replace(key(number), |_| number);
+                model.insert(key(number), number);
+            }
+            let before = (tree.clone(), model.clone());
+            let first = *model.values().nth(random.below(2) as usize * 999).unwrap();
+            let run = first..=first + random.below(max_length);
+
+            let mut removed = Vec::new();
+            tree.remove_run(&key(first), &|_, number| run.contains(number), &mut removed);
+            assert!(removed.iter().eq(model.values().filter(|number| run.contains(number))));
+            model.retain(|_, number| !run.contains(number));
+            assert_same(&tree, &model);
+            assert_same(&before.0, &before.1);
         }
     }
 

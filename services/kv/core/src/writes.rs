@@ -5,12 +5,13 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::key::Key;
 use crate::keys::Keys;
 use crate::leases::Moment;
 use crate::limits::{
     ETCD_HISTORY_BYTES, HISTORY_LIMIT_RANGE, MAX_METADATA_BYTES, MAX_SETTINGS_ENTRIES,
 };
-use crate::message::Revision;
+use crate::message::{Revision, Span};
 use crate::mvcc::{
     Alarm, Configure, Delete, Done, Error, KeyValue, NO_LEASE, Op, Output, Put, Reply, Write,
 };
@@ -89,11 +90,25 @@ impl Keys {
 
     /// Deletes keys at the next revision.
     pub(crate) fn delete_range(&mut self, Delete { keys, prev }: &Delete) -> Output {
-        let gone: Vec<_> = self.within(keys).map(KeyValue::of).collect();
-        for record in &gone {
-            self.remove(self.revision + 1, record.key());
+        let mut removed = Vec::new();
+        let first = self.within(keys).next().map(|record| Key::from(&record.key));
+        if let Some(first) = first {
+            let end: Option<&[u8]> = match keys {
+                Span::One(key) => Some(key),
+                Span::Range { end, .. } => end.as_deref(),
+            };
+            self.records.remove_run(
+                &first,
+                &|key, _| end.is_none_or(|end| **key < *end),
+                &mut removed,
+            );
         }
-        Output::Delete { deleted: gone.len() as u64, prev: if *prev { gone } else { Vec::new() } }
+
+        let deleted = removed.len() as u64;
+        let prev = if *prev { removed.iter().map(KeyValue::of).collect() } else { Vec::new() };
+        self.leases.attached.detach_range(&removed);
+        self.record_deletions(removed);
+        Output::Delete { deleted, prev }
     }
 
     /// A revision that only the history's limit has dropped can still be compacted, so that the

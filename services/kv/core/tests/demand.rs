@@ -46,3 +46,25 @@ fn many_deleted_keys_make_a_write_long_and_many_read_keys_make_it_excessive() {
     log.execute(&Write::Revoke { lease }).unwrap();
     assert_eq!(log.store.memory_bytes(), empty_bytes);
 }
+
+#[test]
+fn deletions_and_leases_have_a_limit_that_spares_revocations() {
+    let mut log = Log::upgraded();
+    let full = log.grant(60);
+    let other = log.grant(60);
+    let put = |key: &str, lease| Write::Put(Put::new(key.to_owned(), "v").with_lease(lease));
+    for key in 100..300 {
+        log.execute(&put(&key.to_string(), full)).unwrap();
+    }
+
+    let is_refused = |write: Write| log.store.has_too_many_keys(&encode_write(&write), 100);
+    let delete = |prefix: &'static str| Delete { keys: Span::prefix(prefix), prev: false };
+    assert!(!is_refused(Write::Delete(delete("1"))));
+    assert!(is_refused(Write::Delete(delete(""))));
+    let success = ["1", "200"].map(delete).map(mvcc::Op::Delete).into();
+    assert!(is_refused(Write::Txn(mvcc::Txn { success, ..mvcc::Txn::default() })));
+
+    assert!(is_refused(put("new", full)));
+    assert!(!is_refused(put("100", full)) && !is_refused(put("new", other)));
+    assert!(!is_refused(Write::Revoke { lease: full }));
+}

@@ -3,20 +3,22 @@
 //!
 //! A write that adds data needs room in the memory quota. A long write, which examines or deletes
 //! many keys, also waits until the long writes before it are answered. Other writes therefore never
-//! queue behind more than [`MAX_WORK_IN_FLIGHT`], or one larger deletion.
+//! queue behind more than [`MAX_WORK_IN_FLIGHT`], or one deletion of up to [`MAX_DELETED_KEYS`].
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Refusal;
-use synod_kv_core::limits::MAX_COMPARED_KEYS;
+use synod_kv_core::limits::{MAX_COMPARED_KEYS, MAX_DELETED_KEYS};
 use synod_kv_core::wire::Outcome;
-use synod_kv_core::{Demand, mvcc};
+use synod_kv_core::{Demand, Store, mvcc};
 use synod_runtime::{MemoryQuota, MemoryReservation, QuotaExceeded};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
+use crate::feed::Feed;
 use crate::handle::{CallError, StoreHandle};
+use crate::mvcc::leases_of;
 use crate::watched::MAX_INLINE_KEYS;
 
 /// Maximum [work](synod_kv_core::Store::work) of the unanswered long writes of a node.
@@ -38,6 +40,7 @@ pub(crate) struct Admitted {
 pub(crate) enum NotAdmitted {
     Full(QuotaExceeded),
     TooExpensive,
+    TooManyKeys,
     /// The write may pass later.
     Busy,
 }
@@ -54,6 +57,23 @@ impl Admitted {
 
     pub(crate) fn is_long(&self) -> bool {
         self.turn.is_some()
+    }
+}
+
+/// The demand of `write` on this node's store.
+pub(crate) fn demand_of(write: &mvcc::Write, feed: &Feed) -> Demand {
+    let mut demand = Demand::of_write(write);
+    // A put needs a look at the state only once its lease can be full.
+    demand.has_ranges |= feed.sizes.leased_keys.get() as usize >= MAX_DELETED_KEYS
+        && demand.growth_bytes > 0
+        && !leases_of(write).is_empty();
+    demand
+}
+
+fn check_keys(store: &Store, command: &[u8]) -> Result<(), NotAdmitted> {
+    match store.has_too_many_keys(command, MAX_DELETED_KEYS) {
+        true => Err(NotAdmitted::TooManyKeys),
+        false => Ok(()),
     }
 }
 
@@ -80,15 +100,21 @@ impl StoreHandle {
         let weight = 1 + command.len() / COMPARED_BYTES_PER_KEY;
         let max_keys = MAX_INLINE_KEYS / weight;
         let copy = command.clone();
-        let work = self.look(move |store| store.work(&copy, max_keys)).await;
-        if work.ok_or(NotAdmitted::Busy)?.is_some_and(|work| work <= max_keys) {
-            return Ok(None);
+        let check_if_short = move |store: &Store| {
+            let is_short = store.work(&copy, max_keys).is_some_and(|work| work <= max_keys);
+            is_short.then(|| check_keys(store, &copy))
+        };
+        if let Some(checked) = self.look(check_if_short).await.ok_or(NotAdmitted::Busy)? {
+            return checked.map(|()| None);
         }
 
         // The full estimate takes as long as the write, so it stays off the apply thread.
         let copy = command.clone();
-        let work = self.look_at_copy(move |store| store.work(&copy, MAX_COMPARED_KEYS)).await;
-        let work = work.ok_or(NotAdmitted::Busy)?.ok_or(NotAdmitted::TooExpensive)?;
+        let estimate = move |store: &Store| {
+            check_keys(store, &copy)?;
+            store.work(&copy, MAX_COMPARED_KEYS).ok_or(NotAdmitted::TooExpensive)
+        };
+        let work = self.look_at_copy(estimate).await.ok_or(NotAdmitted::Busy)??;
         let permits = work.saturating_mul(weight).min(MAX_WORK_IN_FLIGHT) as u32;
         let turn = self.feed().work.clone().acquire_many_owned(permits).await;
         Ok(Some(turn.expect("the semaphore is never closed")))
@@ -106,6 +132,7 @@ impl NotAdmitted {
                  keys, and all other writes would wait for it: compare fewer, ask whether any was \
                  modified since a revision, or read outside the transaction"
             )),
+            Self::TooManyKeys => Outcome::BadRequest(mvcc::Error::TooManyKeys.to_string()),
             Self::Busy => Outcome::Refused { refusal: Refusal::Busy, leader: None },
         }
     }
@@ -116,6 +143,7 @@ impl From<NotAdmitted> for CallError {
         match reason {
             NotAdmitted::Full(_) => mvcc::Error::NoSpace.into(),
             NotAdmitted::TooExpensive => mvcc::Error::TooExpensive.into(),
+            NotAdmitted::TooManyKeys => mvcc::Error::TooManyKeys.into(),
             NotAdmitted::Busy => Self::Refused(Refusal::Busy),
         }
     }

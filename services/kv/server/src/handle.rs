@@ -9,17 +9,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Refusal;
+use synod_kv_core::Store;
 use synod_kv_core::message::{Response, Revision};
 use synod_kv_core::mvcc::{self, Configure, Done, Read, Reply, Settings, Write};
 use synod_kv_core::wire::encode_write;
-use synod_kv_core::{Demand, Store};
 use synod_lifecycle::ClusterCommand;
 use synod_runtime::{Answer, Call, Handle, Leadership, NodeStatus, Operation, Outcome};
 use tokio::sync::{oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::admission::NotAdmitted;
+use crate::admission::{NotAdmitted, demand_of};
 use crate::cluster;
 use crate::feed::Feed;
 use crate::outbox::ReplyTo;
@@ -80,7 +80,7 @@ impl StoreHandle {
         let command = Bytes::from(encode_write(write));
         let deadline = Instant::now() + TIMEOUT;
         let _admitted = loop {
-            match self.admit(&command, Demand::of_write(write)).await {
+            match self.admit(&command, demand_of(write, &self.feed)).await {
                 // Near the quota, a write waits until those in flight have shown their real size.
                 Err(NotAdmitted::Busy) if Instant::now() < deadline => sleep(RETRY_DELAY).await,
                 admitted => break admitted?,

@@ -24,6 +24,7 @@ const INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub(crate) struct Sizes {
     keys: Gauge,
+    pub(crate) leased_keys: Gauge,
     history_bytes: Gauge,
     unacknowledged_bytes: Gauge,
 }
@@ -38,6 +39,7 @@ impl Sizes {
 
     pub(crate) fn update(&self, store: &Store) {
         self.keys.set(store.keys() as i64);
+        self.leased_keys.set(store.leased_keys() as i64);
         self.history_bytes.set(store.history_bytes() as i64);
         self.unacknowledged_bytes.set(store.unacknowledged_bytes() as i64);
     }

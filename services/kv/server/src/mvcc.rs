@@ -18,7 +18,8 @@ use synod_kv_core::mvcc::{
 };
 use synod_runtime::{MemoryQuota, Outcome, Reply as _};
 
-use crate::admission::Admitted;
+use crate::admission::{Admitted, demand_of};
+use crate::feed::Feed;
 use crate::handle::{CallError, Consistency, StoreHandle};
 use crate::memory::max_history_bytes;
 use crate::outbox::ReplyTo;
@@ -38,7 +39,12 @@ pub(crate) enum Task {
 }
 
 /// Routes an encoded [`Command::Apply`] or [`Command::Once`].
-pub(crate) fn route_write(command: Bytes, caller: &Caller, quota: &MemoryQuota) -> Route {
+pub(crate) fn route_write(
+    command: Bytes,
+    caller: &Caller,
+    quota: &MemoryQuota,
+    feed: &Feed,
+) -> Route {
     let write = match synod_codec::decode(&command) {
         // Only a session bounds the size of their answers.
         Ok(Command::Apply(Write::Put(_) | Write::Delete(_) | Write::Txn(_))) => {
@@ -53,7 +59,7 @@ pub(crate) fn route_write(command: Bytes, caller: &Caller, quota: &MemoryQuota) 
         return Route::invalid("the history may take a quarter of memory_quota_bytes at most");
     }
     let leases = if caller.is_restricted() { leases_of(&write) } else { BTreeSet::new() };
-    route(command, Demand::of_write(&write), leases, caller, quota)
+    route(command, demand_of(&write, feed), leases, caller, quota)
 }
 
 /// Routes a write that uses `leases`. Only one that needs a look at the state becomes a task.
@@ -76,7 +82,7 @@ pub(crate) fn route(
 }
 
 /// The existing leases that `write` uses.
-fn leases_of(write: &Write) -> BTreeSet<LeaseId> {
+pub(crate) fn leases_of(write: &Write) -> BTreeSet<LeaseId> {
     let mut leases = BTreeSet::new();
     match write {
         Write::Put(put) => leases.extend(put.lease),

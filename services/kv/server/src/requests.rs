@@ -137,7 +137,7 @@ fn route_write(shared: &Shared, permit: &mut Permit, command: &[u8]) -> Route {
     let quota = shared.handle.memory();
     let unveiled = permit.unveiled(command);
     if wire::is_mvcc_write(command) {
-        return mvcc::route_write(unveiled, &permit.caller, quota);
+        return mvcc::route_write(unveiled, &permit.caller, quota, &shared.feed);
     }
     mvcc::route(unveiled, Demand::of_command(command), BTreeSet::new(), &permit.caller, quota)
 }

@@ -4,7 +4,9 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{MAX_ANSWER_BYTES, MAX_PAIR_BYTES, MAX_TTL_S, MAX_TXN_ACTIONS};
+use crate::limits::{
+    MAX_ANSWER_BYTES, MAX_DELETED_KEYS, MAX_PAIR_BYTES, MAX_TTL_S, MAX_TXN_ACTIONS,
+};
 use crate::message::Revision;
 
 /// The reason why a request failed. Nothing was changed.
@@ -54,6 +56,8 @@ pub enum Error {
     NoImport,
     /// An import has a key with impossible revisions, or not the announced number of keys.
     BadImport,
+    /// A deletion or a lease would exceed [`MAX_DELETED_KEYS`]. No command in the log has this result.
+    TooManyKeys,
 }
 
 impl fmt::Display for Error {
@@ -97,6 +101,11 @@ impl fmt::Display for Error {
                 f,
                 "an import needs a store without keys and leases, at a revision no higher than \
                  that of the source"
+            ),
+            Self::TooManyKeys => write!(
+                f,
+                "a write deletes at most {MAX_DELETED_KEYS} keys, and a lease has at most as many, \
+                 because all other writes wait for a deletion: use smaller ranges, or more leases"
             ),
             Self::NoImport => write!(f, "a write or another import has ended the import"),
             Self::BadImport => write!(f, "the imported keys are inconsistent or incomplete"),
