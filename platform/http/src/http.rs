@@ -33,6 +33,7 @@ use tokio::time::timeout;
 
 use crate::accept::{Protocol, SharedProtocol, accept_shared};
 use crate::admission::{ConnectionAuth, admit};
+use crate::buffers::BufferPool;
 use crate::download::Downloads;
 use crate::health::Environment;
 use crate::health_metrics::HealthMetrics;
@@ -131,6 +132,7 @@ pub(crate) struct Common {
     pub(crate) environment: OnceLock<Environment>,
     pub(crate) started: Instant,
     pub(crate) slots: Arc<ConnectionSlots>,
+    pub(crate) buffers: Arc<BufferPool>,
     /// Limits the requests to services that are in flight.
     pub(crate) requests: Arc<Semaphore>,
     security: Arc<Security>,
@@ -167,6 +169,8 @@ impl HttpServer {
         registry.register_collector(Box::new(MemoryMetrics(first.service.memory())));
         let health_metrics = HealthMetrics::default();
         registry.register_collector(Box::new(health_metrics.clone()));
+        let quota_bytes = first.service.memory().map_or(usize::MAX, |quota| quota.limit_bytes());
+        let buffers = BufferPool::new(quota_bytes, &mut registry);
         let common = Common {
             cluster,
             node,
@@ -179,6 +183,7 @@ impl HttpServer {
             environment: OnceLock::new(),
             started: Instant::now(),
             slots,
+            buffers,
             requests: Arc::new(Semaphore::new((max - max / 4) as usize)),
             security: Arc::default(),
             sessions: Sessions::new(cluster, node),
@@ -369,10 +374,13 @@ impl Http {
                 return Ended::ByServer;
             }
         };
+        let auth = Arc::new(ConnectionAuth::new(Origin::of(&stream)));
+        let buffers = server.buffers(&auth.origin);
         let answer = {
-            let (slot, auth) = (slot.clone(), Arc::new(ConnectionAuth::new(Origin::of(&stream))));
+            let slot = slot.clone();
+            let buffers = buffers.clone();
             service_fn(move |mut request| {
-                let context = RequestContext::new(&server, &slot, &auth, &request);
+                let context = RequestContext::new(&server, &slot, &auth, &buffers, &request);
                 request.extensions_mut().insert(context);
                 let (method, downloads) = (request.method().clone(), downloads.clone());
                 let response = routes.call(request);
@@ -391,11 +399,15 @@ impl Http {
         tokio::select! {
             // An error here means that the client left mid-request, and needs no report.
             _ = connection.as_mut() => return Ended::ByProtocol,
+            () = buffers.evicted() => return Ended::ByServer,
             () = slot.evicted() => {}
             () = stopping => {}
         }
         connection.as_mut().graceful_shutdown();
-        while timeout(EVICTION_GRACE, connection.as_mut()).await.is_err() && !slot.is_idle() {}
+        while timeout(EVICTION_GRACE, connection.as_mut()).await.is_err()
+            && !slot.is_idle()
+            && !buffers.is_evicted()
+        {}
         Ended::ByServer
     }
 }

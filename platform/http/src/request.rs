@@ -1,7 +1,7 @@
 //! The context and the limits of an HTTP request to a service.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -13,14 +13,22 @@ use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use hyper::body::{Frame, SizeHint};
 use serde_json::json;
+use synod_io::sync::lock;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, timeout};
 
 use crate::admission::ConnectionAuth;
+use crate::buffers::{BufferCharge, Buffers};
 use crate::http::HttpServer;
 use crate::slots::ConnectionSlot;
+
+/// Size up to which a body is not counted, like the connection's own buffer.
+const SMALL_BODY_BYTES: usize = 16 << 10;
+/// The most memory that a request counts. Routes stream the bodies that are longer.
+const MAX_REQUEST_BYTES: usize = 8 << 20;
 
 /// The context of a request. Routes receive it as an `Extension`.
 #[derive(Clone)]
@@ -28,6 +36,7 @@ pub struct RequestContext {
     pub(crate) server: HttpServer,
     slot: Arc<ConnectionSlot>,
     pub(crate) auth: Arc<ConnectionAuth>,
+    buffers: Buffers,
     /// The original URI, including the service's name.
     pub(crate) uri: Uri,
 }
@@ -37,12 +46,14 @@ impl RequestContext {
         server: &HttpServer,
         slot: &Arc<ConnectionSlot>,
         auth: &Arc<ConnectionAuth>,
+        buffers: &Buffers,
         request: &axum::http::Request<B>,
     ) -> Self {
         Self {
             server: server.clone(),
             slot: slot.clone(),
             auth: auth.clone(),
+            buffers: buffers.clone(),
             uri: request.uri().clone(),
         }
     }
@@ -51,6 +62,12 @@ impl RequestContext {
     #[must_use]
     pub fn server(&self) -> &HttpServer {
         &self.server
+    }
+
+    /// The account of the request's connection, which lasts beyond an upgrade.
+    #[must_use]
+    pub fn buffers(&self) -> &Buffers {
+        &self.buffers
     }
 
     /// Waits until the node is stopping, so that a waiting request can reply in time.
@@ -87,13 +104,47 @@ pub(crate) async fn limit_requests(
         context.stopping().await;
         sleep(Duration::from_millis(common.limits.drain_ms)).await;
     };
+    let answer = async {
+        let (request, _charge) = charge_body(&context.buffers, request).await;
+        next.run(request).await
+    };
     let response = tokio::select! {
-        response = next.run(request) => response,
+        response = answer => response,
         () = cut_off => {
             refuse(StatusCode::GATEWAY_TIMEOUT, "the node is stopping; the request may or may not take effect")
         }
     };
-    response.map(|body| Body::new(TrackedBody { body, _in_flight: in_flight }))
+    response.map(|body| {
+        Body::new(TrackedBody { body, buffers: context.buffers, _in_flight: in_flight })
+    })
+}
+
+/// Counts the body of a request until the returned charge is dropped.
+async fn charge_body(
+    buffers: &Buffers,
+    request: Request,
+) -> (Request, Option<Arc<Mutex<BufferCharge>>>) {
+    // A route holds the body, its decoded form, and a command.
+    let memory_bytes = |body_bytes: usize| body_bytes.saturating_mul(3).min(MAX_REQUEST_BYTES);
+    let length = request.body().size_hint().exact().map(|length| length as usize);
+    match length {
+        Some(..=SMALL_BODY_BYTES) => (request, None),
+        Some(length) => {
+            let charge = buffers.charge_in_turn(memory_bytes(length)).await;
+            (request, Some(Arc::new(Mutex::new(charge))))
+        }
+        None => {
+            let charge = Arc::new(Mutex::new(buffers.charge(0)));
+            let growing = charge.clone();
+            let mut received_bytes = 0;
+            let count = move |chunk: &Bytes| {
+                received_bytes += chunk.len();
+                lock(&growing).set(memory_bytes(received_bytes));
+            };
+            let counted = |body: Body| Body::from_stream(body.into_data_stream().inspect_ok(count));
+            (request.map(counted), Some(charge))
+        }
+    }
 }
 
 /// Middleware that applies the request timeout.
@@ -126,6 +177,7 @@ impl Drop for InFlight {
 /// A response body that keeps its request in flight until it is sent.
 struct TrackedBody {
     body: Body,
+    buffers: Buffers,
     _in_flight: InFlight,
 }
 
@@ -137,7 +189,11 @@ impl HttpBody for TrackedBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
+        let frame = Pin::new(&mut self.body).poll_frame(context);
+        let hold = |data: Bytes| {
+            if data.len() > SMALL_BODY_BYTES { self.buffers.hold(data) } else { data }
+        };
+        frame.map_ok(|frame| frame.map_data(hold))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -11,6 +11,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use hyper::body::Frame;
 use hyper::upgrade::Upgraded;
 use serde_json::json;
@@ -52,6 +53,7 @@ pub fn serve_upgraded<F: Future<Output = ()> + Send>(
     serve: impl FnOnce(Upgraded) -> F + Send + 'static,
 ) {
     let revoked = request.extensions().get::<Caller>().map(Caller::revoked);
+    let buffers = request.extensions().get().map(crate::RequestContext::buffers).cloned();
     let upgrade = hyper::upgrade::on(request);
     synod_io::task::spawn(async move {
         // An error means that the client has left.
@@ -61,6 +63,7 @@ pub fn serve_upgraded<F: Future<Output = ()> + Send>(
         tokio::select! {
             biased;
             _ = revoked => {}
+            Some(()) = OptionFuture::from(buffers.as_ref().map(crate::Buffers::evicted)) => {}
             () = serve(connection) => {}
         }
     });

@@ -226,7 +226,6 @@ async fn huge_ranges_are_not_assembled_in_memory() {
     let mut unread = Vec::new();
     let load = async {
         for _ in 1..RANGES {
-            // One connection would be refused the fifth range of a million keys.
             let client = connect(&cluster).await;
             let (mut requests, responses) = client.stream::<RangeRequest>().await.unwrap();
             requests.send(&all).unwrap();

@@ -14,6 +14,8 @@ use crate::fs::noise;
 use crate::kv_http::Reply;
 use crate::serving::{counter_of, get, queue};
 
+mod buffers;
+
 const SMALL_QUOTA: &str = "[limits]\nmemory_quota_bytes = 4194304\nlog_segment_bytes = 16777216";
 /// The size of most writes. A multiple of 3 needs no padding in Base64.
 const VALUE_BYTES: usize = 600_000;

@@ -37,6 +37,7 @@ impl LimitSettings {
     pub fn runtime(&self) -> synod_runtime::Limits {
         let mut limits =
             synod_runtime::Limits { max_command_bytes: MAX_COMMAND_BYTES, ..Default::default() };
+        super::memory::fit_queues(&mut limits, super::memory::usable_bytes());
         apply_settings!(
             limits,
             self,

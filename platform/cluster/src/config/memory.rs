@@ -45,6 +45,13 @@ pub(super) fn fit_log(mut settings: LogSettings, memory_bytes: usize) -> LogSett
     settings
 }
 
+/// Lowers the bounds on a group's queues, if they are too large for the memory.
+pub(super) fn fit_queues(limits: &mut synod_runtime::Limits, memory_bytes: usize) {
+    let max_bytes = (memory_bytes / 32).max(2 * limits.max_command_bytes_per_turn);
+    limits.max_queued_request_bytes = limits.max_queued_request_bytes.min(max_bytes);
+    limits.max_undurable_bytes = limits.max_undurable_bytes.min(max_bytes);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

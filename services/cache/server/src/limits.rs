@@ -30,12 +30,13 @@ pub(crate) struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
+        let budget_bytes = (synod_io::capacity::own_memory_bytes() / 8).min(1 << 30);
         Self {
             request: RequestLimits { bytes: (64 << 20) + (64 << 10), arguments: 1 << 20 },
             pipeline_bytes: 128 << 20,
             transaction_bytes: 128 << 20,
-            transaction_output_bytes: 256 << 20,
-            budget_bytes: 1 << 30,
+            transaction_output_bytes: budget_bytes.min(256 << 20),
+            budget_bytes,
             stall_timeout: Duration::from_secs(10),
         }
     }

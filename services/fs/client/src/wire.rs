@@ -274,6 +274,13 @@ impl Connection {
         decode(&body).map_err(io::Error::other)
     }
 
+    /// Waits for the start of the next message, and returns an upper bound on its size.
+    pub async fn next_bytes(&mut self) -> io::Result<usize> {
+        let peek = |buffer: &mut BytesMut| io::Result::Ok(buffer.first_chunk::<4>().copied());
+        let length = u32::from_le_bytes(self.0.receive(peek).await?);
+        Ok(MAX_MESSAGE_BYTES.min(length as usize))
+    }
+
     /// Receives a request, unless it would take much more memory than any request of a user.
     pub async fn receive_from_user(&mut self) -> io::Result<Request> {
         let (_, body) = self.0.receive(parse).await?;

@@ -17,7 +17,7 @@ use synod_fs_client::wire::{
 };
 use synod_fs_namespace::disks::DiskQuery;
 use synod_fs_namespace::{Path, Query};
-use synod_http::{Caller, refuse};
+use synod_http::{BufferCharge, Caller, RequestContext, refuse};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::master::Master;
@@ -65,8 +65,10 @@ impl Node {
             let why = "all connections of the file system are taken";
             return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
         };
+        let context = request.extensions().get::<RequestContext>();
+        let charge = context.map(|context| context.buffers().charge(0));
         synod_http::serve_upgraded(request, move |upgraded| async move {
-            if let Err(error) = self.serve(upgraded, from, permit).await {
+            if let Err(error) = self.serve(upgraded, from, permit, charge).await {
                 tracing::debug!(%error, "a connection of the file system has ended");
             }
         });
@@ -78,6 +80,7 @@ impl Node {
         upgraded: Upgraded,
         mut from: Requester,
         permit: OwnedSemaphorePermit,
+        mut charge: Option<BufferCharge>,
     ) -> io::Result<()> {
         let mut permit = Some(permit);
         let stream = synod_net::http::upgraded(upgraded)?;
@@ -86,8 +89,14 @@ impl Node {
         connection.send(&hello).await?;
         // The report of a disk can list far more chunks than any request of a user has elements.
         let is_node = matches!(&from, Requester::Caller(caller) if caller.is_trusted_as_node());
+        let mut largest_bytes = 0;
         loop {
             let receive = async {
+                // The connection's buffer keeps the size of its largest request.
+                largest_bytes = connection.next_bytes().await?.max(largest_bytes);
+                if let Some(charge) = &mut charge {
+                    charge.set(largest_bytes);
+                }
                 if is_node {
                     connection.receive().await
                 } else {

@@ -150,8 +150,8 @@ impl Node {
             buffers: Mutex::default(),
             primaries: Mutex::new(Primaries::new(id, Sizes::REAL, random::u64())),
             connections: Arc::new(Semaphore::new(MAX_CONNECTIONS as usize)),
-            buffering: Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)),
-            reading: Semaphore::new(MAX_READING_BYTES),
+            buffering: Arc::new(Semaphore::new(fit_memory(MAX_BUFFERED_BYTES))),
+            reading: Semaphore::new(fit_memory(MAX_READING_BYTES)),
             fetching: Semaphore::new(MAX_FETCHING_BYTES),
             standing: watch::Sender::default(),
             hurry_audit: Notify::new(),
@@ -210,4 +210,10 @@ impl Node {
         let store = self.store.clone();
         spawn_blocking(move || work(&store)).await.map_err(|error| Fault::Io(error.to_string()))?
     }
+}
+
+/// Lowers a bound to a sixteenth of a small memory. Four of the largest pieces always fit.
+fn fit_memory(max_bytes: usize) -> usize {
+    let min_bytes = 4 * synod_fs_chunks::MAX_PIECE_BYTES as usize;
+    (synod_io::capacity::own_memory_bytes() / 16).clamp(min_bytes, max_bytes)
 }

@@ -6,19 +6,18 @@ use std::time::Duration;
 
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HeaderValue};
-use synod_http::{HttpServer, Origin};
+use synod_http::{BufferCharge, Buffers, HttpServer, Origin};
 use synod_kv_server::StoreHandle;
 use synod_tls::Stream;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::auth::{self, Permissions, Tokens};
 use crate::grpc::headers::{HAS_LEADER, TOKEN};
-use crate::limits::RESPONSE_BUDGET_KEYS;
 use crate::maintenance::snapshot::Backups;
 use crate::messages::ResponseHeader;
 use crate::metrics::Metrics;
 use crate::options::Options;
+use crate::retained::{Retained, Uncounted};
 use crate::watch::Hub;
 use crate::{Config, Status};
 
@@ -38,10 +37,7 @@ pub(crate) struct Api {
     pub(crate) options: Options,
     pub(crate) tokens: Tokens,
     pub(crate) backups: Backups,
-    /// Bytes that incomplete request messages may still take.
-    pub(crate) receive_budget: Arc<Semaphore>,
-    /// Bytes that unsent responses of the JSON gateway may still take.
-    pub(crate) gateway_budget: Arc<Semaphore>,
+    pub(crate) uncounted: Uncounted,
 }
 
 impl Api {
@@ -72,14 +68,18 @@ impl Api {
 /// The other side of a connection.
 pub(crate) struct Peer {
     pub(crate) origin: Origin,
-    /// Keys that unsent responses may still hold.
-    pub(crate) response_budget: Arc<Semaphore>,
+    pub(crate) buffers: Buffers,
 }
 
 impl Peer {
-    pub(crate) fn of(stream: &Stream) -> Self {
-        let response_budget = Arc::new(Semaphore::new(RESPONSE_BUDGET_KEYS));
-        Self { origin: Origin::of(stream), response_budget }
+    pub(crate) fn of(stream: &Stream, http: &HttpServer) -> Self {
+        let origin = Origin::of(stream);
+        Self { buffers: http.buffers(&origin), origin }
+    }
+
+    /// Counts memory for the connection, or refuses the call that needs it.
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<BufferCharge, Status> {
+        self.buffers.try_charge(bytes).ok_or(Status::TOO_MANY_REQUESTS)
     }
 }
 
@@ -101,6 +101,11 @@ impl Call {
         let token = headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION)).cloned();
         let requires_leader = headers.get(HAS_LEADER).is_some_and(|value| value == "true");
         Self { api, peer, token, permissions: None, requires_leader }
+    }
+
+    /// Notes that a response shares `bytes` with the store at `revision`, or with later events.
+    pub(crate) fn retain(&self, revision: u64, bytes: usize) -> Arc<Retained> {
+        self.api.uncounted.add(self.peer.buffers.clone(), revision, bytes)
     }
 
     pub(crate) fn check_leader(&self) -> Result<(), Status> {

@@ -18,15 +18,24 @@ const MAX_ELEMENTS: usize = 65_536;
 /// The decoder's own limit on nesting.
 const MAX_DEPTH: usize = 100;
 
+/// Memory of a decoded element, with its form for the store.
+const ELEMENT_BYTES: usize = 256;
+
 const MALFORMED: Status = Status::constant(Code::Internal, "grpc: error unmarshalling request");
 
 /// Decodes a client's request.
 pub(crate) fn decode<M: Message>(bytes: Bytes) -> Result<M, Status> {
-    // Each element takes at least a byte, so most requests need no count.
-    if bytes.len() > MAX_OWN_ELEMENTS {
-        count_elements(M::schema(), &bytes, 0)?;
-    }
+    memory_bytes(M::schema(), &bytes)?;
     framing::decode(bytes)
+}
+
+/// Checks the number of elements in a request, and estimates its memory while it is handled.
+pub(crate) fn memory_bytes(schema: &Schema, bytes: &[u8]) -> Result<usize, Status> {
+    // Each element takes at least a byte, so most requests need no count.
+    let elements =
+        if bytes.len() > MAX_OWN_ELEMENTS { count_elements(schema, bytes, 0)? } else { 0 };
+    // A write is also held as a command.
+    Ok(2 * bytes.len() + ELEMENT_BYTES * elements)
 }
 
 fn count_elements(schema: &Schema, mut bytes: &[u8], depth: usize) -> Result<usize, Status> {

@@ -4,7 +4,6 @@
 //! answers with one line for each response, `{"result": ...}`, or for its error, `{"error": ...}`.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -15,12 +14,11 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderName, ORIGIN};
 use hyper::{Request, StatusCode};
 use serde_json::json;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use synod_http::Buffers;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::call::Call;
-use crate::limits::GATEWAY_BUDGET_BYTES;
 use crate::messages::Schema;
 use crate::method::Method;
 use crate::streams::OutboundMessages;
@@ -114,64 +112,47 @@ pub(crate) async fn serve(mut call: Call, request: Request<Incoming>) -> Respons
     call.token = call.token.or_else(|| head.headers.get("grpc-metadata-token").cloned());
     call.requires_leader |=
         head.headers.get("grpc-metadata-hasleader").is_some_and(|value| value == "true");
-    let receive_budget = call.api.receive_budget.clone();
-    let split =
-        |body, max_bytes| requests::messages(body, method.request, max_bytes, receive_budget);
-    let budget = call.api.gateway_budget.clone();
+    let peer = call.peer.clone();
+    let split = |body, max_bytes| requests::messages(body, method.request, max_bytes, peer);
+    let buffers = call.peer.buffers.clone();
     let responses = match method.call(call, body, split).await {
-        Ok(outbound) => outbound.messages(),
+        Ok(outbound) => outbound.messages(buffers.clone()),
         Err(status) => return failure(&status),
     };
     match method.is_streaming() {
-        true => streamed(method, responses).await,
-        false => unary(method, responses, budget).await.unwrap_or_else(|status| failure(&status)),
-    }
-}
-
-/// A response's text, which holds its share of the budget until it has been sent.
-struct Budgeted {
-    text: String,
-    _share: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Budgeted {
-    fn as_ref(&self) -> &[u8] {
-        self.text.as_bytes()
+        true => streamed(method, responses, buffers).await,
+        false => unary(method, responses, &buffers).await.unwrap_or_else(|status| failure(&status)),
     }
 }
 
 async fn unary(
     method: &Method,
     mut responses: OutboundMessages,
-    budget: Arc<Semaphore>,
+    buffers: &Buffers,
 ) -> Result<Response, Status> {
     let message = responses.next().await?.unwrap_or_default();
-    let counted_bytes = message.len().saturating_sub(MAX_INLINE_BYTES).min(GATEWAY_BUDGET_BYTES);
-    let share = budget.try_acquire_many_owned(counted_bytes as u32);
-    let _share = share.map_err(|_| Status::TOO_MANY_REQUESTS)?;
-    let text = to_json(method.response, message, ["", ""]).await?;
-    Ok((JSON, Bytes::from_owner(Budgeted { text, _share })).into_response())
+    Ok((JSON, to_json(method.response, message, ["", ""], buffers).await?).into_response())
 }
 
-async fn streamed(method: &Method, mut responses: OutboundMessages) -> Response {
+async fn streamed(method: &Method, mut responses: OutboundMessages, buffers: Buffers) -> Response {
     let (schema, first) = (method.response, timeout(HEAD_DELAY, responses.next()).await.ok());
     let status = match &first {
         Some(Err(status)) => http_status(status.code),
         _ => StatusCode::OK,
     };
-    let lines = stream::unfold(Some((first, responses)), move |state| async move {
-        let (first, mut responses) = state?;
+    let lines = stream::unfold(Some((first, responses, buffers)), move |state| async move {
+        let (first, mut responses, buffers) = state?;
         let response = match first {
             Some(first) => first,
             None => responses.next().await,
         };
         let line = match response.transpose()? {
-            Ok(message) => to_json(schema, message, ["{\"result\":", "}\n"]).await,
+            Ok(message) => to_json(schema, message, ["{\"result\":", "}\n"], &buffers).await,
             Err(status) => Err(status),
         };
         Some(match line {
-            Ok(line) => (line, Some((None, responses))),
-            Err(status) => (error_line(&status), None),
+            Ok(line) => (line, Some((None, responses, buffers))),
+            Err(status) => (Bytes::from(error_line(&status)), None),
         })
     });
     let body = Body::from_stream(lines.map(Ok::<_, Infallible>));
@@ -183,14 +164,19 @@ async fn to_json(
     schema: &'static Schema,
     message: Bytes,
     [prefix, suffix]: [&'static str; 2],
-) -> Result<String, Status> {
+    buffers: &Buffers,
+) -> Result<Bytes, Status> {
+    let mut charge = buffers.charge(2 * message.len());
     let is_large = message.len() > MAX_INLINE_BYTES;
     let convert = move || {
         let mut text = prefix.to_owned();
         json::write(schema, &message, &mut text).map(|()| text + suffix)
     };
     let text = if is_large { spawn_blocking(convert).await.ok().flatten() } else { convert() };
-    text.ok_or(Status::constant(Code::Internal, "synod: the response has no JSON form"))
+    let text =
+        text.ok_or(Status::constant(Code::Internal, "synod: the response has no JSON form"))?;
+    charge.set(text.len());
+    Ok(charge.attach(text.into()))
 }
 
 /// Builds of etcd differ in the fields of an error, so this has the fields of all.

@@ -66,23 +66,25 @@ pub(crate) async fn compact(
 }
 
 /// Decodes a response for the handlers that make KV calls on behalf of their caller.
-async fn decoded<M: Message + Default>(answer: Outbound) -> Result<M, Status> {
-    grpc::framing::decode(answer.messages().next().await?.unwrap_or_default())
+async fn decoded<M: Message + Default>(call: &Call, answer: Outbound) -> Result<M, Status> {
+    grpc::framing::decode(
+        answer.messages(call.peer.buffers.clone()).next().await?.unwrap_or_default(),
+    )
 }
 
 pub(crate) async fn range(call: Call, request: RangeRequest) -> Result<RangeResponse, Status> {
-    decoded(serve_range(call, request).await?).await
+    decoded(&call, serve_range(call.clone(), request).await?).await
 }
 
 pub(crate) async fn txn(call: Call, request: TxnRequest) -> Result<TxnResponse, Status> {
-    decoded(serve_txn(call, request).await?).await
+    decoded(&call, serve_txn(call.clone(), request).await?).await
 }
 
 pub(crate) async fn delete_range(
     call: Call,
     request: DeleteRangeRequest,
 ) -> Result<DeleteRangeResponse, Status> {
-    decoded(serve_delete_range(call, request).await?).await
+    decoded(&call, serve_delete_range(call.clone(), request).await?).await
 }
 
 /// Whether a read-only transaction has operations, and all of them accept a stale state.
@@ -97,13 +99,13 @@ async fn read(call: &Call, read: Read, is_serializable: bool) -> Result<Outbound
     let consistency =
         if is_serializable { Consistency::Serializable } else { Consistency::Linearizable };
     let done = call.api.read(read, consistency).await?;
-    response::encode(&call.api, done, |keys| response::reserve(call, keys).map(Some)).await
+    response::encode(call, done, |keys| response::reserve(call, keys).map(Some)).await
 }
 
 async fn write(call: &Call, request: &impl Message, write: Write) -> Result<Outbound, Status> {
     if request.encoded_len() > MAX_REQUEST_BYTES {
         return Err(Status::REQUEST_TOO_LARGE);
     }
-    let permit = admission::admit(call, &write).await?;
-    response::encode(&call.api, call.api.write(&write).await?, |_| Ok(permit)).await
+    let charge = admission::admit(call, &write).await?;
+    response::encode(call, call.api.write(&write).await?, |_| Ok(charge)).await
 }

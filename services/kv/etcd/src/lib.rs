@@ -30,6 +30,7 @@ mod method;
 mod metrics;
 mod options;
 mod queue;
+mod retained;
 mod server;
 mod service;
 mod status;

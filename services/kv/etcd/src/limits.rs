@@ -1,4 +1,4 @@
-//! Bounds on requests and connections.
+//! Bounds on requests and connections. Their total memory is bounded by [`synod_http::Buffers`].
 
 /// Maximum size of a write, as etcd's default `--max-request-bytes`.
 pub(crate) const MAX_REQUEST_BYTES: usize = 3 << 19;
@@ -9,8 +9,8 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = MAX_REQUEST_BYTES + (512 << 10);
 /// Maximum size of a login, the only message that is decoded for an unidentified caller.
 pub(crate) const MAX_LOGIN_BYTES: usize = 16 << 10;
 
-/// Maximum total size of the incomplete request messages on a node.
-pub(crate) const RECEIVE_BUDGET_BYTES: usize = 256 << 20;
+/// Memory of an open call: its tasks, queues and HTTP/2 stream.
+pub(crate) const CALL_BYTES: usize = 8 << 10;
 
 /// Maximum number of concurrent calls on a connection. Clients queue further calls.
 pub(crate) const MAX_STREAMS: u32 = 16_384;
@@ -27,16 +27,8 @@ pub(crate) const MAX_RESPONSE_BYTES: usize = i32::MAX as usize;
 /// Size at which encoded responses are passed to the transport.
 pub(crate) const CHUNK_BYTES: usize = 32 << 10;
 
-/// Maximum number of keys, 16 bytes each, in the unsent responses of a connection. One
-/// response alone may have more.
-pub(crate) const RESPONSE_BUDGET_KEYS: usize = 4 << 20;
-
-/// Maximum memory of the watches on a node.
-pub(crate) const WATCH_BUDGET_BYTES: usize = 256 << 20;
+/// Memory of a watch besides its keys.
+pub(crate) const WATCH_BYTES: usize = 512;
 
 /// Maximum number of keys that a transaction with a write may compare or read in ranges.
 pub(crate) const MAX_KEYS_READ_BY_WRITE: usize = 100_000;
-
-/// Maximum total size of the large responses that the JSON gateway holds, before their conversion.
-/// One response alone may be larger.
-pub(crate) const GATEWAY_BUDGET_BYTES: usize = 256 << 20;

@@ -12,11 +12,12 @@ use hyper::body::Incoming;
 use tokio::time::timeout;
 
 use crate::call::Call;
-use crate::decoding::decode;
+use crate::decoding::memory_bytes;
+use crate::grpc::framing::decode;
 use crate::limits::{MAX_LOGIN_BYTES, MAX_MESSAGE_BYTES};
 use crate::messages::{AuthenticateRequest, Message, Rpc, Schema, WatchRequest};
 use crate::queue::without_code;
-use crate::streams::{Inbound, NOT_ONE_REQUEST, Outbound, Requests, Responses};
+use crate::streams::{Inbound, NOT_ONE_REQUEST, Outbound, Requests, Responses, read_ahead};
 use crate::{Code, Status, auth, watch};
 
 /// Time for which the request of a refused caller is received and discarded.
@@ -59,8 +60,13 @@ impl Method {
         F: Future<Output = Result<(), Status>> + Send + 'static,
     {
         Self::new::<Q>(Handler::Streaming(Box::new(move |call, inbound| {
-            Outbound::spawn(|responses| {
-                call.clone().run_stream(handler(call, Requests::new(inbound), responses))
+            Outbound::spawn(&call.clone(), |responses| async move {
+                let (inbound, receiving) = read_ahead(inbound, call.peer.clone());
+                tokio::select! {
+                    biased;
+                    never = receiving => match never {},
+                    outcome = call.clone().run_stream(handler(call, Requests::new(inbound), responses)) => outcome,
+                }
             })
         })))
     }
@@ -98,6 +104,7 @@ impl Method {
             Handler::Unary(handler) => handler,
         };
         let request = requests.next().await.ok_or(NOT_ONE_REQUEST)??;
+        let _charge = call.peer.reserve(memory_bytes(self.request, &request)?)?;
         // Answering before the end of the request would reset its HTTP/2 stream.
         if requests.next().await.transpose()?.is_some() {
             return Err(NOT_ONE_REQUEST);
@@ -143,7 +150,7 @@ impl Method {
         let is_lock_or_election = self.path.starts_with("/v3");
         let status = if is_lock_or_election { without_code(status) } else { status };
         match self.is_streaming() {
-            true => Ok(Outbound::spawn(|_: Responses<()>| ready(Err(status)))),
+            true => Ok(Outbound::spawn(call, |_: Responses<()>| ready(Err(status)))),
             false => Err(status),
         }
     }

@@ -16,17 +16,16 @@ use synod_kv_server::StoreHandle;
 use synod_net::{Arrival, Port};
 use synod_tls::{Refused, send_and_close};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::auth::Tokens;
 use crate::call::Api;
 use crate::connection::{self, DRAIN_TIMEOUT};
-use crate::limits::{GATEWAY_BUDGET_BYTES, RECEIVE_BUDGET_BYTES};
 use crate::maintenance::housekeeping;
 use crate::maintenance::snapshot::Backups;
 use crate::metrics::Metrics;
 use crate::options::Options;
+use crate::retained::Uncounted;
 use crate::watch::Hub;
 
 /// Idle time after which a connection may be evicted, in milliseconds.
@@ -81,8 +80,7 @@ impl Server {
             metrics: self.metrics.clone(),
             hub: Hub::new(store.feed().clone(), self.metrics.watches.clone()),
             has_caught_up: false.into(),
-            receive_budget: Arc::new(Semaphore::new(RECEIVE_BUDGET_BYTES)),
-            gateway_budget: Arc::new(Semaphore::new(GATEWAY_BUDGET_BYTES)),
+            uncounted: Uncounted::default(),
             tokens: Tokens::default(),
             backups: Backups::new(backups),
             options,
@@ -96,6 +94,7 @@ impl Server {
             tokio::select! {
                 _ = accepting => {}
                 () = api.hub.run() => {}
+                () = api.uncounted.run(api.store.feed()) => {}
                 () = housekeeping::run(&api) => {}
                 () = api.http.stopping() => {}
             }

@@ -1,26 +1,67 @@
 //! The messages of a call, as handlers and transports see them.
 
-use std::future::poll_fn;
+use std::convert::Infallible;
+use std::future::{pending, poll_fn};
 use std::marker::PhantomData;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, stream};
+use synod_http::{BufferCharge, Buffers};
+use synod_kv_core::mvcc::KeyValue;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use crate::call::{Call, Peer};
 use crate::decoding::decode;
 use crate::grpc::framing::{self, Deframer};
+use crate::kv::encoding::KeyFields;
 use crate::limits::CHUNK_BYTES;
 use crate::messages::Message;
+use crate::retained::Retained;
 use crate::{Code, Status};
 
 pub(crate) const NOT_ONE_REQUEST: Status =
     Status::constant(Code::Internal, "grpc: the method takes one request message");
 
+const CANCELED: Status = Status::constant(Code::Canceled, "context canceled");
+const RESPONSE_TOO_LARGE: Status = Status::constant(
+    Code::ResourceExhausted,
+    "synod: the request was executed, but its response exceeds this node's buffers; ask for fewer keys, or use gRPC",
+);
+
+/// Memory of a queued message or chunk, beside its bytes.
+const QUEUED_BYTES: usize = 256;
+
 /// The encoded requests of a call, without prefixes.
 pub(crate) type Inbound = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
+
+/// Receives requests also while their handler waits, as long as the future is polled. They would
+/// otherwise stay in the buffers of HTTP/2, where they are not counted.
+pub(crate) fn read_ahead(
+    mut inbound: Inbound,
+    peer: Arc<Peer>,
+) -> (Inbound, impl Future<Output = Infallible>) {
+    let (sender, mut queue) = mpsc::unbounded_channel();
+    let receiving = async move {
+        while let Some(request) = inbound.next().await {
+            // A copy does not keep the connection's buffer alive.
+            let counted = request.and_then(|request| {
+                let charge = peer.reserve(QUEUED_BYTES + request.len())?;
+                Ok(charge.attach(Bytes::copy_from_slice(&request)))
+            });
+            let is_last = counted.is_err();
+            if sender.send(counted).is_err() || is_last {
+                break;
+            }
+        }
+        drop((inbound, sender));
+        pending().await
+    };
+    (Box::pin(stream::poll_fn(move |context| queue.poll_recv(context))), receiving)
+}
 
 /// The requests that a streaming handler receives.
 pub(crate) struct Requests<M>(Inbound, PhantomData<fn() -> M>);
@@ -42,16 +83,24 @@ impl<M: Message> Requests<M> {
 }
 
 /// The sink for the responses of a handler. Sending waits while the client does not read.
-pub(crate) struct Responses<M>(mpsc::Sender<Bytes>, PhantomData<fn(M)>);
+pub(crate) struct Responses<M> {
+    chunks: mpsc::Sender<Bytes>,
+    buffers: Buffers,
+    message: PhantomData<fn(M)>,
+}
 
 impl<M: Message> Responses<M> {
     pub(crate) async fn send(&self, message: &M) -> Result<(), Status> {
-        self.send_framed(framing::frame(message)).await
+        self.send_framed(self.buffers.hold(framing::frame(message))).await
     }
 
     /// Sends `out`, the next bytes of a sequence of framed messages, and leaves it empty.
     pub(crate) async fn flush(&self, out: &mut Vec<u8>) -> Result<(), Status> {
-        if out.is_empty() { Ok(()) } else { self.send_framed(std::mem::take(out).into()).await }
+        if out.is_empty() {
+            return Ok(());
+        }
+        let charge = self.buffers.charge(QUEUED_BYTES + out.capacity());
+        self.send_framed(charge.attach(std::mem::take(out).into())).await
     }
 
     /// Like [`flush`](Self::flush), once `out` has the size of a chunk.
@@ -59,9 +108,42 @@ impl<M: Message> Responses<M> {
         if out.len() < CHUNK_BYTES { Ok(()) } else { self.flush(out).await }
     }
 
-    /// Sends the next bytes of a sequence of framed messages.
-    pub(crate) async fn send_framed(&self, chunk: Bytes) -> Result<(), Status> {
-        self.0.send(chunk).await.map_err(|_| Status::new(Code::Canceled, "context canceled"))
+    /// Sends `out`, and then `key` as the field `tag`. Its value is not copied, so a large value
+    /// takes memory only once, however many calls send it.
+    pub(crate) async fn send_shared(
+        &self,
+        tag: u32,
+        key: &KeyValue,
+        retained: &Arc<Retained>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Status> {
+        KeyFields::of(key).put_up_to_value(tag, out);
+        self.flush(out).await?;
+        let value = SharedValue { key: key.clone(), _retained: retained.clone() };
+        self.send_framed(Bytes::from_owner(value)).await
+    }
+
+    async fn send_framed(&self, chunk: Bytes) -> Result<(), Status> {
+        // Thousands of handlers may run before the task that closes the connection. An error could
+        // still reach the client, in the middle of a message, so this one waits to be aborted.
+        if self.buffers.is_evicted() {
+            drop(chunk);
+            self.chunks.closed().await;
+            return Err(CANCELED);
+        }
+        self.chunks.send(chunk).await.map_err(|_| CANCELED)
+    }
+}
+
+/// A value in the store's own memory.
+struct SharedValue {
+    key: KeyValue,
+    _retained: Arc<Retained>,
+}
+
+impl AsRef<[u8]> for SharedValue {
+    fn as_ref(&self) -> &[u8] {
+        self.key.value()
     }
 }
 
@@ -90,12 +172,14 @@ impl<M: Message> From<M> for Outbound {
 
 impl Outbound {
     /// Runs `produce` as a task, which stays at most one chunk ahead of the reader.
-    pub(crate) fn spawn<M, F>(produce: impl FnOnce(Responses<M>) -> F) -> Self
+    pub(crate) fn spawn<M, F>(call: &Call, produce: impl FnOnce(Responses<M>) -> F) -> Self
     where
         F: Future<Output = Result<(), Status>> + Send + 'static,
     {
         let (sender, chunks) = mpsc::channel(1);
-        Self::Produced(chunks, Producer(tokio::spawn(produce(Responses(sender, PhantomData)))))
+        let responses =
+            Responses { chunks: sender, buffers: call.peer.buffers.clone(), message: PhantomData };
+        Self::Produced(chunks, Producer(tokio::spawn(produce(responses))))
     }
 
     /// The next bytes. `Ok(None)` or an error ends the call, and must not be followed by a poll.
@@ -115,8 +199,13 @@ impl Outbound {
     }
 
     /// Reads whole messages instead of chunks.
-    pub(crate) fn messages(self) -> OutboundMessages {
-        OutboundMessages { outbound: self, deframer: Deframer::new(usize::MAX) }
+    pub(crate) fn messages(self, buffers: Buffers) -> OutboundMessages {
+        OutboundMessages {
+            outbound: self,
+            deframer: Deframer::new(usize::MAX),
+            buffers,
+            incomplete: None,
+        }
     }
 }
 
@@ -124,14 +213,23 @@ impl Outbound {
 pub(crate) struct OutboundMessages {
     outbound: Outbound,
     deframer: Deframer,
+    buffers: Buffers,
+    /// The memory of the message that is being assembled.
+    incomplete: Option<BufferCharge>,
 }
 
 impl OutboundMessages {
     /// The next response. `Ok(None)` or an error ends the call. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
+            self.incomplete = None;
             if let Some(message) = self.deframer.next()? {
                 return Ok(Some(message));
+            }
+            // The reader needs as much again, to decode the message or to convert it.
+            if let bytes @ 1.. = self.deframer.buffered_bytes() {
+                self.incomplete =
+                    Some(self.buffers.try_charge(2 * bytes).ok_or(RESPONSE_TOO_LARGE)?);
             }
             match poll_fn(|context| self.outbound.poll_chunk(context)).await? {
                 Some(chunk) => self.deframer.push(chunk),

@@ -16,6 +16,7 @@ use std::future::ready;
 use bytes::Bytes;
 use futures_util::stream;
 use prost::Message;
+use synod_http::BufferCharge;
 use synod_kv_core::message::{Revision, Span};
 use synod_kv_server::Compacted;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -24,6 +25,7 @@ use crate::auth::{self, OpenCall};
 use crate::call::Call;
 use crate::grpc::framing::{decode, put_frame};
 use crate::kv::convert::span;
+use crate::limits::WATCH_BYTES;
 use crate::messages::{FilterType, WatchAction, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::streams::{Outbound, Requests, Responses};
 use crate::{Code, Status};
@@ -49,6 +51,7 @@ struct Watch {
     is_quiet: bool,
     /// A compacted watch delivers nothing, and keeps its id until the client cancels it.
     is_compacted: bool,
+    _charge: BufferCharge,
 }
 
 struct Stream {
@@ -118,7 +121,7 @@ pub(crate) fn refuse(call: &Call, status: Status) -> Outbound {
         cancel_reason: status.to_string(),
         ..WatchResponse::default()
     };
-    Outbound::spawn(|responses: Responses<WatchResponse>| async move {
+    Outbound::spawn(call, |responses: Responses<WatchResponse>| async move {
         responses.send(&response).await.and(Err(status))
     })
 }
@@ -130,7 +133,8 @@ pub(crate) async fn next_events(
 ) -> Result<WatchResponse, Status> {
     let request = WatchRequest { request_union: Some(WatchAction::Create(request)) };
     let requests = Requests::new(Box::pin(stream::once(ready(Ok(request.encode_to_vec().into())))));
-    let mut responses = Outbound::spawn(|sink| watch(call.clone(), requests, sink)).messages();
+    let outbound = Outbound::spawn(call, |sink| watch(call.clone(), requests, sink));
+    let mut responses = outbound.messages(call.peer.buffers.clone());
     loop {
         let response: WatchResponse = decode(responses.next().await?.ok_or(Status::STOPPED)?)?;
         if response.compact_revision != 0 {
@@ -194,7 +198,9 @@ impl Stream {
         };
         let revision = self.call.api.store.revision();
         let start = if start == 0 { revision + 1 } else { start };
-        self.subscription.add(id, &keys, start).map_err(|status| status.to_string())?;
+        let charge = self.call.peer.reserve(WATCH_BYTES + key.len() + range_end.len());
+        let charge = charge.map_err(|status| status.to_string())?;
+        self.subscription.add(id, &keys, start);
         let watch = Watch {
             keys,
             start,
@@ -205,6 +211,7 @@ impl Stream {
             wants_progress: request.progress_notify,
             is_quiet: true,
             is_compacted: false,
+            _charge: charge,
         };
         self.watches.insert(id, watch);
         Ok((id, revision))
@@ -256,7 +263,7 @@ impl Stream {
                 continue;
             };
             let sink = (&self.responses, &mut self.out);
-            let sent = delivery::send(&self.call.api, id, watch, revisions, sink).await?;
+            let sent = delivery::send(&self.call, id, watch, revisions, sink).await?;
             if let Err(Compacted(compacted)) = sent {
                 self.end_as_compacted(id, compacted);
             }

@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use synod_http::{ConnectionSlot, Origin, send_and_close};
 use synod_kv_core::wire::{
     self, FromClient, Garbled, Goodbye, Hello, Limits, MEMBERS_PROTOCOL, OLDEST_PROTOCOL, PROTOCOL,
@@ -18,14 +17,13 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::input::Input;
 use crate::outbox::Overflowed;
 use crate::permit::Permit;
 use crate::queue::Queue;
 use crate::requests::{MAX_REQUEST_BYTES, follow_rights, hand_over, submit};
 use crate::server::Shared;
 use crate::watches::Watches;
-
-const READ_BYTES: usize = 64 << 10;
 
 /// The reason why a connection ends.
 pub(crate) enum End {
@@ -67,15 +65,17 @@ pub(crate) async fn run(shared: &Arc<Shared>, arrival: Arrival, place: &Connecti
         }
     };
     let hello = hello_deadline(shared);
-    let mut input = BytesMut::with_capacity(READ_BYTES);
-    let end = match timeout_at(hello, welcome(shared, &mut stream, &mut input)).await {
-        Ok(Ok((protocol, permit))) => {
-            let (Ok(end) | Err(end)) =
-                converse(shared, &mut stream, &mut input, protocol, permit, place).await;
-            end
-        }
-        Ok(Err(end)) => end,
-        Err(_) => End::Part(late()),
+    let buffers = shared.http.buffers(&Origin::of(&stream));
+    let serve = async {
+        let mut input = Input::new(&buffers);
+        let welcomed = timeout_at(hello, welcome(shared, &mut stream, &mut input)).await;
+        let (protocol, permit) = welcomed.map_err(|_| End::Part(late()))??;
+        converse(shared, &mut stream, &mut input, protocol, permit, place).await
+    };
+    let (Ok(end) | Err(end)) = tokio::select! {
+        end = serve => end,
+        // A reply may be half sent, so no goodbye can follow. A clerk repeats its requests.
+        () = buffers.evicted() => return,
     };
     match end {
         End::Gone => {}
@@ -112,18 +112,14 @@ async fn part(mut stream: Stream, goodbye: &Goodbye) {
 }
 
 /// Finds out who the client is. Over TLS, a password or a token may come before the hello.
-async fn identify(
-    shared: &Shared,
-    stream: &mut Stream,
-    input: &mut BytesMut,
-) -> Result<Permit, End> {
+async fn identify(shared: &Shared, stream: &mut Stream, input: &mut Input) -> Result<Permit, End> {
     let mut authorization = None;
     if stream.is_secure() {
         let mut first = [0; Credential::MARK.len()];
         stream.read_exact(&mut first).await?;
         match first {
             Credential::MARK => authorization = Some(Credential::read_header(stream).await?),
-            _ => input.extend_from_slice(&first),
+            _ => input.bytes.extend_from_slice(&first),
         }
     }
     let caller =
@@ -135,17 +131,17 @@ async fn identify(
 async fn welcome(
     shared: &Shared,
     stream: &mut Stream,
-    input: &mut BytesMut,
+    input: &mut Input,
 ) -> Result<(u16, Permit), End> {
     let permit = identify(shared, stream, input).await?;
     let Hello { protocol, cluster } = loop {
-        match FromClient::read(input, MAX_REQUEST_BYTES)? {
+        match FromClient::read(&mut input.bytes, MAX_REQUEST_BYTES)? {
             Some(FromClient::Hello(hello)) => break hello,
             Some(FromClient::Request(_)) => {
                 let what = "a request came before the hello".into();
                 return Err(End::Part(Goodbye::Malformed(what)));
             }
-            None if stream.read_buf(input).await? == 0 => return Err(End::Gone),
+            None if stream.read_buf(input.prepare(0)).await? == 0 => return Err(End::Gone),
             None => {}
         }
     };
@@ -195,7 +191,7 @@ impl Members {
 async fn converse(
     shared: &Shared,
     stream: &mut Stream,
-    input: &mut BytesMut,
+    input: &mut Input,
     protocol: u16,
     mut permit: Permit,
     place: &ConnectionSlot,
@@ -238,13 +234,13 @@ async fn converse(
         let rests = in_flight == 0 && unsent.is_empty() && watches.is_empty();
         place.set_idle(rests);
         let (wake, is_owed) = (drained_by.unwrap_or(progress + stall_timeout), !unsent.is_empty());
-        input.reserve(READ_BYTES);
+        let room = input.prepare(queue.size_bytes() + watches.size_bytes());
         tokio::select! {
             count = writer.write(unsent), if !unsent.is_empty() => {
                 sent += count?;
                 progress = Instant::now();
             }
-            count = reader.read_buf(input), if is_listening => {
+            count = reader.read_buf(room), if is_listening => {
                 if count? == 0 {
                     return Ok(End::Gone);
                 }

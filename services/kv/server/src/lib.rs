@@ -33,6 +33,7 @@ mod deprecated;
 mod feed;
 mod handle;
 mod http;
+mod input;
 mod limits;
 mod memory;
 mod metrics;

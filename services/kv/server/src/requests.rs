@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use synod_kv_core::Demand;
 use synod_kv_core::limits::{MAX_COMMAND_BYTES, MAX_KEY_BYTES};
 use synod_kv_core::message::Query;
@@ -19,6 +19,7 @@ use synod_runtime::{Call, Operation};
 use crate::admin;
 use crate::admission::Admitted;
 use crate::connection::End;
+use crate::input::Input;
 use crate::mvcc;
 use crate::outbox::{Outbox, ReplyTo};
 use crate::permit::Permit;
@@ -45,7 +46,7 @@ pub(crate) fn submit(
     permit: &mut Permit,
     watches: &mut Watches,
     queue: &mut Queue,
-    input: &mut BytesMut,
+    input: &mut Input,
     output: &mut Vec<u8>,
 ) -> Result<(), End> {
     follow_rights(permit, watches, output);
@@ -57,7 +58,7 @@ pub(crate) fn submit(
         queue.push(Asked { id, ask });
     };
     let garbled = loop {
-        let Request { id, ask } = match read_from_client(input, MAX_REQUEST_BYTES) {
+        let Request { id, ask } = match read_from_client(&mut input.bytes, MAX_REQUEST_BYTES) {
             Ok(Some(Message::Clerk(FromClient::Request(request)))) => request,
             Ok(Some(Message::Admin(request))) if outbox.expect_admin() => {
                 admin::spawn(shared, outbox, &permit.caller, &request);

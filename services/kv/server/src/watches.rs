@@ -86,6 +86,10 @@ impl Watches {
         self.watches.is_empty()
     }
 
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Starts a watch, or writes the reason for refusing it.
     pub(crate) fn begin(&mut self, id: u64, watch: Watch, out: &mut Vec<u8>) {
         let Watch { keys, from, seen, filter, prev } = watch;

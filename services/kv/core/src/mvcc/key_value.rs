@@ -36,6 +36,12 @@ impl KeyValue {
         Self { has_value, ..self }
     }
 
+    /// The memory that this reference keeps alive after the store has dropped the key.
+    #[must_use]
+    pub fn retained_bytes(&self) -> usize {
+        size_of::<Record>() + self.record.key.len() + self.record.entry.value.len()
+    }
+
     /// The key.
     #[must_use]
     pub fn key(&self) -> &Bytes {

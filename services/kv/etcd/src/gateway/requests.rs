@@ -6,9 +6,9 @@ use bytes::{Buf, Bytes};
 use futures_util::{Stream, stream};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::json;
+use crate::call::Peer;
 use crate::messages::Schema;
 use crate::{Code, Status};
 
@@ -17,9 +17,9 @@ pub(super) fn messages(
     body: Incoming,
     schema: &'static Schema,
     max_bytes: usize,
-    budget: Arc<Semaphore>,
+    peer: Arc<Peer>,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static {
-    let objects = Objects { body, chunk: Bytes::new(), max_bytes, budget };
+    let objects = Objects { body, chunk: Bytes::new(), max_bytes, peer };
     Box::pin(stream::try_unfold((objects, true), move |(mut objects, is_first)| async move {
         let message = match objects.next().await? {
             Some(object) => encode(schema, &object, max_bytes)?,
@@ -51,15 +51,13 @@ struct Objects {
     chunk: Bytes,
     /// Maximum size of an encoded message.
     max_bytes: usize,
-    /// The node's budget for incomplete requests.
-    budget: Arc<Semaphore>,
+    peer: Arc<Peer>,
 }
 
 impl Objects {
     /// The text of the next object; `None` at the end of the body.
     async fn next(&mut self) -> Result<Option<Vec<u8>>, Status> {
         let (mut object, mut scanner) = (Vec::new(), Scanner::default());
-        let mut _reserved: Option<OwnedSemaphorePermit> = None;
         loop {
             if object.is_empty() {
                 self.chunk.advance(self.chunk.len() - self.chunk.trim_ascii_start().len());
@@ -75,9 +73,8 @@ impl Objects {
             if end.is_some() {
                 return Ok(Some(object));
             }
-            _reserved = None;
-            let permit = self.budget.clone().try_acquire_many_owned(object.len() as u32);
-            _reserved = Some(permit.map_err(|_| Status::TOO_MANY_REQUESTS)?);
+            let _charge =
+                (!object.is_empty()).then(|| self.peer.reserve(object.capacity())).transpose()?;
             match self.body.frame().await {
                 Some(Ok(frame)) => self.chunk = frame.into_data().unwrap_or_default(),
                 Some(Err(error)) => return Err(Status::new(Code::Canceled, error.to_string())),

@@ -56,9 +56,9 @@ impl Deframer {
         self.chunk = chunk;
     }
 
-    /// The number of bytes held of an incomplete message.
+    /// The memory of an incomplete message.
     pub(crate) fn buffered_bytes(&self) -> usize {
-        self.partial.len()
+        self.partial.capacity()
     }
 
     /// Returns the next complete message.

@@ -10,12 +10,12 @@ use futures_util::Stream;
 use hyper::body::{Body, Frame, Incoming};
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, Request, Response};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use synod_http::BufferCharge;
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
 use super::framing::Deframer;
 use super::headers;
-use crate::call::Call;
+use crate::call::{Call, Peer};
 use crate::dispatch;
 use crate::streams::Outbound;
 use crate::{Code, Status};
@@ -51,14 +51,17 @@ async fn start(call: Call, request: Request<Incoming>) -> Result<ResponseBody, S
         return Err(Status::new(Code::Unimplemented, message));
     };
     let deadline = headers::timeout(&head.headers)?.map(|timeout| Instant::now() + timeout);
-    let budget = call.api.receive_budget.clone();
+    let peer = call.peer.clone();
     drop(head);
     let answer =
-        method.call(call, body, |body, max_bytes| RequestBody::new(body, max_bytes, budget));
-    let outbound = match deadline {
+        method.call(call, body, |body, max_bytes| RequestBody::new(body, max_bytes, peer.clone()));
+    let mut outbound = match deadline {
         Some(deadline) => timeout_at(deadline, answer).await.map_err(|_| DEADLINE_EXCEEDED)??,
         None => answer.await?,
     };
+    if let Outbound::Ready(message) = &mut outbound {
+        *message = message.take().map(|message| peer.buffers.hold(message));
+    }
     let deadline = deadline.filter(|_| method.is_streaming()).map(|at| Box::pin(sleep_until(at)));
     Ok(ResponseBody { outbound: Some(outbound), deadline })
 }
@@ -67,23 +70,22 @@ async fn start(call: Call, request: Request<Incoming>) -> Result<ResponseBody, S
 struct RequestBody {
     body: Incoming,
     deframer: Deframer,
-    budget: Arc<Semaphore>,
-    /// The share of the budget for the incomplete message.
-    reserved: Option<OwnedSemaphorePermit>,
+    peer: Arc<Peer>,
+    /// The memory of the incomplete message.
+    reserved: Option<BufferCharge>,
 }
 
 impl RequestBody {
-    fn new(body: Incoming, max_bytes: usize, budget: Arc<Semaphore>) -> Self {
-        Self { body, deframer: Deframer::new(max_bytes), budget, reserved: None }
+    fn new(body: Incoming, max_bytes: usize, peer: Arc<Peer>) -> Self {
+        Self { body, deframer: Deframer::new(max_bytes), peer, reserved: None }
     }
 
-    /// Charges the incomplete message to the budget. Waiting for the budget could deadlock,
+    /// Counts the incomplete message. Waiting for room could deadlock,
     /// because a waiting stream holds part of its connection's window.
     fn reserve(&mut self) -> Result<(), Status> {
         self.reserved = None;
         if let bytes @ 1.. = self.deframer.buffered_bytes() {
-            let permit = self.budget.clone().try_acquire_many_owned(bytes as u32);
-            self.reserved = Some(permit.map_err(|_| Status::TOO_MANY_REQUESTS)?);
+            self.reserved = Some(self.peer.reserve(bytes)?);
         }
         Ok(())
     }

@@ -1,10 +1,10 @@
 //! Admits writes that also read ranges. They cannot be refused once they are in the log, and every
 //! node evaluates them on its apply thread, so their ranges are counted first.
 
+use synod_http::BufferCharge;
 use synod_kv_core::message::Span;
 use synod_kv_core::mvcc::{Delete, Done, Op, Output, Range, Read, SortOrder, Txn, Write};
 use synod_kv_server::Consistency;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::response;
 use crate::call::Call;
@@ -54,11 +54,8 @@ fn is_short(range: &Range) -> bool {
     (1..=100).contains(&range.limit) && range.order == SortOrder::None && filters == [0; 4]
 }
 
-/// Refuses `write`, or reserves the connection's budget for its response.
-pub(super) async fn admit(
-    call: &Call,
-    write: &Write,
-) -> Result<Option<OwnedSemaphorePermit>, Status> {
+/// Refuses `write`, or reserves memory for its response.
+pub(super) async fn admit(call: &Call, write: &Write) -> Result<Option<BufferCharge>, Status> {
     let mut ranges = Ranges::default();
     match write {
         Write::Txn(txn) => ranges.add_txn(txn),

@@ -1,45 +1,46 @@
 //! Encodes the result of a KV call. A large response is sent in chunks, as the client reads it.
 
-use bytes::Bytes;
+use std::sync::Arc;
+
+use synod_http::BufferCharge;
 use synod_kv_core::mvcc::{Done, KeyValue, Output, Page};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 
 use super::encoding::{KeyFields, field_bytes, put_field_start, put_number};
-use crate::call::{Api, Call};
+use crate::call::Call;
 use crate::grpc::framing::{PREFIX_BYTES, put_prefix};
-use crate::limits::{CHUNK_BYTES, MAX_RESPONSE_BYTES, RESPONSE_BUDGET_KEYS};
+use crate::limits::{CHUNK_BYTES, MAX_RESPONSE_BYTES};
 use crate::messages::{RangeResponse, ResponseHeader};
+use crate::retained::Retained;
 use crate::streams::{Outbound, Responses};
 use crate::{Code, Status};
 
 /// A response with more keys is measured in a thread of its own.
 const MAX_INLINE_KEYS: usize = 2_000;
 
-/// Takes `keys` from the budget of the caller's connection.
-pub(super) fn reserve(call: &Call, keys: usize) -> Result<OwnedSemaphorePermit, Status> {
-    let (budget, share) = (call.peer.response_budget.clone(), keys.min(RESPONSE_BUDGET_KEYS));
-    budget.try_acquire_many_owned(share as u32).map_err(|_| Status::TOO_MANY_REQUESTS)
+/// Reserves the memory of a response's list of keys.
+pub(super) fn reserve(call: &Call, keys: usize) -> Result<BufferCharge, Status> {
+    call.peer.reserve(keys * size_of::<KeyValue>())
 }
 
-/// Encodes `done`. A large response holds the permit for its number of keys until it has been sent.
+/// Encodes `done`. A large response holds the charge for its number of keys until it has been sent.
 pub(super) async fn encode(
-    api: &Api,
+    call: &Call,
     done: Done,
-    permit_for: impl FnOnce(usize) -> Result<Option<OwnedSemaphorePermit>, Status>,
+    charge_for: impl FnOnce(usize) -> Result<Option<BufferCharge>, Status>,
 ) -> Result<Outbound, Status> {
-    let (header, keys) = (api.header(done.revision).unwrap_or_default(), count_keys(&done));
-    let (done, length) = if keys <= MAX_INLINE_KEYS {
+    let (header, keys) = (call.api.header(done.revision).unwrap_or_default(), count_keys(&done));
+    let (shared_bytes, done, length) = if keys <= MAX_INLINE_KEYS {
         let length = size_bytes(&header, &done.output);
         if length <= CHUNK_BYTES {
             return Ok(Outbound::Ready(Some(whole(&header, &done.output, length).into())));
         }
-        (done, length)
+        (retained_bytes(&done), done, length)
     } else {
         let header = header.clone();
         let measure = move || {
             let length = size_bytes(&header, &done.output);
-            (done, length)
+            (retained_bytes(&done), done, length)
         };
         spawn_blocking(measure).await.map_err(|_| Status::STOPPED)?
     };
@@ -49,10 +50,11 @@ pub(super) async fn encode(
         );
         return Err(Status::new(Code::ResourceExhausted, message));
     }
-    let permit = permit_for(keys)?;
-    Ok(Outbound::spawn(|responses| async move {
-        let _permit = permit;
-        send_chunks(&header, &done.output, length, responses).await
+    let charge = charge_for(keys)?;
+    let retained = call.retain(done.revision, shared_bytes);
+    Ok(Outbound::spawn(call, |responses| async move {
+        let _charge = charge;
+        send_chunks(&header, &done.output, length, &retained, responses).await
     }))
 }
 
@@ -60,6 +62,13 @@ fn count_keys(done: &Done) -> usize {
     match &done.output {
         Output::Txn { results, .. } => results.iter().map(count_keys).sum(),
         output => keys(output).1.len(),
+    }
+}
+
+fn retained_bytes(done: &Done) -> usize {
+    match &done.output {
+        Output::Txn { results, .. } => results.iter().map(retained_bytes).sum(),
+        output => keys(output).1.iter().map(KeyValue::retained_bytes).sum(),
     }
 }
 
@@ -140,19 +149,11 @@ fn whole(header: &ResponseHeader, output: &Output, length: usize) -> Vec<u8> {
     out
 }
 
-/// A value in the store's own memory.
-struct SharedValue(KeyValue);
-
-impl AsRef<[u8]> for SharedValue {
-    fn as_ref(&self) -> &[u8] {
-        self.0.value()
-    }
-}
-
 async fn send_chunks(
     header: &ResponseHeader,
     output: &Output,
     length: usize,
+    retained: &Arc<Retained>,
     responses: Responses<RangeResponse>,
 ) -> Result<(), Status> {
     let (mut sections, mut out) = (Vec::new(), Vec::new());
@@ -168,10 +169,7 @@ async fn send_chunks(
                 KeyFields::of(key).put(tag, &mut out);
                 responses.flush_if_full(&mut out).await?;
             } else {
-                // A client that does not read would hold a copy of the value for each of its calls.
-                KeyFields::of(key).put_up_to_value(tag, &mut out);
-                responses.flush(&mut out).await?;
-                responses.send_framed(Bytes::from_owner(SharedValue(key.clone()))).await?;
+                responses.send_shared(tag, key, retained, &mut out).await?;
             }
         }
     }

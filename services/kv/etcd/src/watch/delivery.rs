@@ -1,5 +1,7 @@
 //! Reads the events of one watch from the feed, and encodes its responses in chunks.
 
+use std::sync::Arc;
+
 use prost::Message;
 use synod_kv_core::message::Event;
 use synod_kv_core::mvcc::KeyValue;
@@ -10,11 +12,12 @@ use super::events::Events;
 use super::hub::Revisions;
 use super::{Watch, WatchId};
 use crate::Status;
-use crate::call::Api;
+use crate::call::Call;
 use crate::grpc::framing::put_prefix;
 use crate::kv::encoding::{KeyFields, field_bytes, put_field_start, put_number};
-use crate::limits::{MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES};
+use crate::limits::{CHUNK_BYTES, MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES};
 use crate::messages::{EventType, WatchResponse};
+use crate::retained::Retained;
 use crate::streams::Responses;
 
 /// Room in a message for the fields besides the events.
@@ -22,7 +25,7 @@ const ENVELOPE_BYTES: usize = 128;
 
 /// Sends the events of `watch` within `revisions`. `out` holds the bytes that are not sent yet.
 pub(super) async fn send(
-    api: &Api,
+    call: &Call,
     watch_id: WatchId,
     watch: &mut Watch,
     revisions: Revisions,
@@ -32,23 +35,24 @@ pub(super) async fn send(
     let max_bytes = if watch.allows_fragments { MAX_MESSAGE_BYTES } else { MAX_RESPONSE_BYTES };
     let mut after = revisions.first.max(watch.start) - 1;
     while after < revisions.last {
-        let batch = match Events::read(api.store.feed(), after, revisions.last) {
+        let batch = match Events::read(call.api.store.feed(), after, revisions.last) {
             Ok(batch) => batch,
             Err(compacted) => return Ok(Err(compacted)),
         };
+        let batch_bytes: usize = batch.iter().map(Event::size_bytes).sum();
+        let retained = (batch_bytes > CHUNK_BYTES).then(|| call.retain(after, batch_bytes));
         after = batch.through;
         let mut events = batch.iter();
         let mut has_sent = false;
         while let Some((count, bytes, fragment)) = measure(watch, &batch, events.clone(), max_bytes)
         {
-            let header = api.header(after);
+            let header = call.api.header(after);
             let envelope = WatchResponse { header, watch_id, fragment, ..Default::default() };
             put_prefix(envelope.encoded_len() + bytes, out);
             envelope.encode_raw(out);
             for _ in 0..count {
                 let event = events.find(|event| watch.selects(event)).expect("it was counted");
-                Change::of(event, &batch, watch).put(out);
-                responses.flush_if_full(out).await?;
+                Change::of(event, &batch, watch).send(responses, retained.as_ref(), out).await?;
             }
             has_sent = true;
         }
@@ -124,14 +128,28 @@ impl<'a> Change<'a> {
         kind_bytes + self.key().size_bytes() + previous.map_or(0, |key| key.size_bytes())
     }
 
-    /// Appends the event as a field of a `WatchResponse`.
-    fn put(&self, out: &mut Vec<u8>) {
+    /// Sends the event as a field of a `WatchResponse`. A batch with a large value is `retained`.
+    async fn send(
+        &self,
+        responses: &Responses<WatchResponse>,
+        retained: Option<&Arc<Retained>>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Status> {
         let kind = if self.current.is_some() { EventType::Put } else { EventType::Delete };
         put_field_start(11, self.content_bytes(), out);
         put_number(1, kind as u64, out);
-        self.key().put(2, out);
-        if let Some(previous) = &self.previous {
-            KeyFields::of(previous).put(3, out);
+        if self.current.is_none() {
+            self.key().put(2, out);
         }
+        for (tag, key) in [(2, &self.current), (3, &self.previous)] {
+            match (key, retained) {
+                (Some(key), Some(retained)) if key.value().len() > CHUNK_BYTES => {
+                    responses.send_shared(tag, key, retained, out).await?;
+                }
+                (Some(key), _) => KeyFields::of(key).put(tag, out),
+                (None, _) => {}
+            }
+        }
+        responses.flush_if_full(out).await
     }
 }

@@ -13,14 +13,9 @@ use tokio::task::yield_now;
 use super::WatchId;
 use super::events::Events;
 use super::index::Index;
-use crate::Status;
-use crate::limits::WATCH_BUDGET_BYTES;
 
 /// Number of streams that are woken before other tasks get a turn.
 const WAKE_BATCH: usize = 32;
-
-/// Memory of a watch besides its keys.
-const WATCH_OVERHEAD_BYTES: usize = 512;
 
 type StreamId = u64;
 
@@ -51,7 +46,6 @@ struct State {
     /// The streams that wait for `through` to reach a revision.
     waiting: BTreeSet<(Revision, StreamId)>,
     next_id: StreamId,
-    watch_bytes: usize,
 }
 
 #[derive(Default)]
@@ -146,14 +140,6 @@ impl State {
     }
 }
 
-fn size_bytes(keys: &Span) -> usize {
-    let key_bytes = match keys {
-        Span::One(key) => key.len(),
-        Span::Range { start, end } => start.len() + end.as_ref().map_or(0, bytes::Bytes::len),
-    };
-    WATCH_OVERHEAD_BYTES + key_bytes
-}
-
 /// The watches of one stream. Dropping it removes them.
 pub(super) struct Subscription {
     hub: Arc<Shared>,
@@ -165,12 +151,8 @@ pub(super) struct Subscription {
 
 impl Subscription {
     /// Adds a watch that starts at revision `start`.
-    pub(super) fn add(&self, id: WatchId, keys: &Span, start: Revision) -> Result<(), Status> {
+    pub(super) fn add(&self, id: WatchId, keys: &Span, start: Revision) {
         let state = &mut *lock(&self.hub.state);
-        if state.watch_bytes + size_bytes(keys) > WATCH_BUDGET_BYTES {
-            return Err(Status::TOO_MANY_REQUESTS);
-        }
-        state.watch_bytes += size_bytes(keys);
         state.index.insert(keys, (self.id, id));
         let inbox = state.inboxes.entry(self.id).or_default();
         inbox.watches.insert(id, keys.clone());
@@ -178,7 +160,6 @@ impl Subscription {
             inbox.pending.insert(id, Revisions { first: start, last: state.through });
         }
         self.hub.watches.inc();
-        Ok(())
     }
 
     pub(super) fn remove(&self, id: WatchId) {
@@ -186,7 +167,6 @@ impl Subscription {
         let inbox = state.inboxes.entry(self.id).or_default();
         inbox.pending.remove(&id);
         if let Some(keys) = inbox.watches.remove(&id) {
-            state.watch_bytes -= size_bytes(&keys);
             state.index.remove(&keys, (self.id, id));
             self.hub.watches.dec();
         }
@@ -220,7 +200,6 @@ impl Drop for Subscription {
         let state = &mut *lock(&self.hub.state);
         state.waiting.remove(&(self.waits_for, self.id));
         for (id, keys) in state.inboxes.remove(&self.id).unwrap_or_default().watches {
-            state.watch_bytes -= size_bytes(&keys);
             state.index.remove(&keys, (self.id, id));
             self.hub.watches.dec();
         }

@@ -1,0 +1,112 @@
+//! The buffers of clients: those that hold the most are disconnected, and the others are served.
+
+use synod_kv_core::wire::{Hello, PROTOCOL};
+use synod_kv_etcd::client::{Client, Receiver};
+use synod_kv_etcd::messages::{PutRequest, RangeRequest, RangeResponse};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::cluster::{Cluster, TIMEOUT, until};
+use crate::serving::counter_of;
+
+/// Starts a node with 32 MiB of buffers.
+async fn start(services: &str) -> Cluster {
+    let limits = "limits.memory_quota_bytes = 16777216";
+    Cluster::start_with(1, &format!("services = {services}\n{limits}")).await
+}
+
+fn evictions(cluster: &Cluster) -> u64 {
+    counter_of(cluster, 1, "synod_memory_evicted_connections_total").unwrap()
+}
+
+async fn buffers_fall_below(cluster: &Cluster, max_bytes: u64) {
+    let used_bytes = || counter_of(cluster, 1, "synod_memory_buffers_bytes");
+    until("the buffers shrink", async || used_bytes().filter(|bytes| *bytes < max_bytes)).await;
+}
+
+async fn put(client: &Client, key: String, value_bytes: usize) {
+    let value = vec![7; value_bytes].into();
+    let request = PutRequest { key: key.into(), value, ..PutRequest::default() };
+    until("the put succeeds", async || client.call(&request).await.ok()).await;
+}
+
+fn all_keys() -> RangeRequest {
+    RangeRequest { key: "0".into(), range_end: "z".into(), ..RangeRequest::default() }
+}
+
+/// Requests all keys without reading the response. `None` if the connection is closed.
+async fn unread_range(client: &Client) -> Option<Receiver<RangeResponse>> {
+    let (mut requests, responses) = client.stream::<RangeRequest>().await.ok()?;
+    requests.send(&all_keys()).ok()?;
+    requests.finish();
+    Some(responses)
+}
+
+/// Small values are copied into buffers. Large ones are shared, until they leave the history.
+#[tokio::test]
+async fn an_etcd_client_that_never_reads_loses_its_connection_and_no_other_does() {
+    for (keys, value_bytes, calls, further_calls) in [(60, 30_000, 200, 10), (3, 1 << 20, 12, 3)] {
+        let cluster = start("['kv', 'etcd']").await;
+        let bystander = Client::connect(&cluster.clients[0]).await.unwrap();
+        for key in 0..keys {
+            put(&bystander, key.to_string(), value_bytes).await;
+        }
+
+        let greedy = Client::connect(&cluster.clients[0]).await.unwrap();
+        let mut unread = Vec::new();
+        for _ in 0..calls {
+            unread.push(unread_range(&greedy).await);
+        }
+        until("the connection is closed", async || {
+            put(&bystander, "0".into(), value_bytes).await;
+            // The node may refuse further calls first. Then another connection fills the buffers.
+            // Each holds more than the bystander.
+            let another = Client::connect(&cluster.clients[0]).await.unwrap();
+            for _ in 0..further_calls {
+                unread.push(unread_range(&another).await);
+            }
+            (evictions(&cluster) > 0).then_some(())
+        })
+        .await;
+        buffers_fall_below(&cluster, 32 << 20).await;
+
+        drop((greedy, unread));
+        buffers_fall_below(&cluster, 100_000).await;
+        let all = until("the read succeeds", async || bystander.call(&all_keys()).await.ok()).await;
+        assert_eq!(all.kvs.len(), keys);
+    }
+}
+
+#[tokio::test]
+async fn incomplete_requests_of_every_protocol_share_one_bound() {
+    let cluster = start("['kv', 'fs']").await;
+    let length = 2_000_000_u32.to_le_bytes();
+    let mut hello = Vec::new();
+    Hello { protocol: PROTOCOL, cluster: None }.write(&mut hello);
+    let files = b"GET /fs/connect HTTP/1.1\r\nconnection: upgrade\r\nupgrade: synod-fs/1\r\n\r\n";
+    let put = b"PUT /kv/k HTTP/1.1\r\ncontent-length: 1000000\r\n\r\n";
+    let protocols: [(&str, &[u8], &[u8]); 3] = [
+        (&cluster.clients[0], &hello, &length),
+        (&cluster.https[0], files, &length),
+        (&cluster.https[0], b"GET /healthz HTTP/1.1\r\n\r\n", put),
+    ];
+    for (address, greeting, start_of_request) in protocols {
+        let before = evictions(&cluster);
+        let mut stalled = Vec::new();
+        until("a connection is closed", async || {
+            while stalled.len() < 30 {
+                let mut stream = TcpStream::connect(address).await.ok()?;
+                stream.write_all(greeting).await.ok()?;
+                stream.read_u8().await.ok()?;
+                stream.write_all(start_of_request).await.ok()?;
+                stalled.push(stream);
+            }
+            (evictions(&cluster) > before).then_some(())
+        })
+        .await;
+        cluster.clerk(TIMEOUT).await.put("k", vec![7; 1 << 20]).await.unwrap();
+
+        drop(stalled);
+        buffers_fall_below(&cluster, 1 << 20).await;
+    }
+}

@@ -1,0 +1,52 @@
+//! Counts the records that only unread responses keep in memory.
+//!
+//! A response shares its records with the store, and later with the history, so it costs nearly
+//! nothing. Once the history has dropped the response's revision, the response counts in full.
+
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
+
+use synod_http::{BufferCharge, Buffers};
+use synod_io::sync::lock;
+use synod_kv_core::message::Revision;
+use synod_kv_server::Feed;
+
+/// Interval between checks of the history.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// The records of one response. Keep this as long as any of them.
+pub(crate) struct Retained {
+    /// The history holds the records while it has all events after this revision.
+    revision: Revision,
+    bytes: usize,
+    buffers: Buffers,
+    charge: OnceLock<BufferCharge>,
+}
+
+/// The responses of a node whose records are not counted yet.
+#[derive(Default)]
+pub(crate) struct Uncounted(Mutex<Vec<Weak<Retained>>>);
+
+impl Uncounted {
+    pub(crate) fn add(&self, buffers: Buffers, revision: Revision, bytes: usize) -> Arc<Retained> {
+        let retained = Arc::new(Retained { revision, bytes, buffers, charge: OnceLock::new() });
+        lock(&self.0).push(Arc::downgrade(&retained));
+        retained
+    }
+
+    /// Charges the responses that outlive their history. Never returns.
+    pub(crate) async fn run(&self, feed: &Feed) {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let compacted = feed.compacted();
+            lock(&self.0).retain(|response| {
+                let Some(response) = response.upgrade() else { return false };
+                let is_shared = compacted <= response.revision;
+                if !is_shared {
+                    response.charge.get_or_init(|| response.buffers.charge(response.bytes));
+                }
+                is_shared
+            });
+        }
+    }
+}
