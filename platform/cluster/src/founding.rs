@@ -80,7 +80,7 @@ pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, Gr
 }
 
 fn key(service: &str) -> String {
-    format!("synod/services/{service}")
+    format!("{}{service}", synod_kv_server::FOUNDERS_PREFIX)
 }
 
 /// Deletes the lists of founders that have all begun their service. Returns `None` if one may be left.

@@ -150,6 +150,15 @@ fn limits(flags: &Flags) -> std::result::Result<LimitSettings, String> {
     // A lower quota raises etcd's alarm first. A higher one must not be cut short by the default.
     let default_bytes = LimitSettings::default().memory_quota_bytes() as u64;
     let quota_bytes = flags.number("quota-backend-bytes")?.filter(|bytes| *bytes > default_bytes);
+
+    // Installers set the flag whatever the machine, and their members must still start.
+    let safe_bytes = default_bytes / 3 * 4;
+    if let Some(bytes) = quota_bytes.filter(|bytes| *bytes > safe_bytes) {
+        tracing::warn!(
+            "--quota-backend-bytes is {bytes}, but all keys are kept in memory, which holds about \
+             {safe_bytes} bytes of them: lower the flag or add memory, or a full store gets this member killed"
+        );
+    }
     let limits = serde_json::json!({ "etcd_progress_notify_ms": interval_ms, "memory_quota_bytes": quota_bytes });
     serde_json::from_value(limits).map_err(|error| format!("--{FLAG}: {error}"))
 }

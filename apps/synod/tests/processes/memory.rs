@@ -69,7 +69,10 @@ impl Node {
     async fn http(&self, request: &str, body: &str) -> Result<String, String> {
         let address = &self.cluster.https[0];
         let reply = Reply::open(&Connector::default(), address, request, "", body.as_bytes()).await;
-        if reply.code < 300 { Ok(reply.text().await) } else { Err(reply.text().await) }
+        match reply.code {
+            ..300 => Ok(reply.text().await),
+            code => Err(format!("{code} {}", reply.text().await)),
+        }
     }
 
     async fn post(&self, path: &str, body: Value) -> Result<String, String> {
@@ -234,6 +237,41 @@ async fn a_cluster_above_its_quota_opens_and_keeps_leases_members_and_other_serv
     assert_eq!(added.code, Some(0), "{added:?}");
     clerk.delete_prefix("", |_| {}).await.unwrap();
     clerk.put("k", "v").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_full_store_shows_an_alarm_limits_roles_and_lets_a_service_be_added() {
+    let cluster = Cluster::make(1, &format!("services = ['kv', 'etcd']\n{SMALL_QUOTA}"));
+    let mut node = Node { cluster, ulimit: "true" };
+    node.run().await;
+    node.fill(Load::Keys).await;
+    assert!(node.add(Load::Keys, 0).await.unwrap_err().starts_with("507"));
+    let etcd = async |node: &Node, route: &str, body: Value| {
+        until(route, async || node.post(&format!("/v3/{route}"), body.clone()).await.ok()).await
+    };
+    assert!(etcd(&node, "maintenance/alarm", json!({})).await.contains("NOSPACE"));
+    assert!(etcd(&node, "maintenance/status", json!({})).await.contains("NOSPACE"));
+
+    // Roles get their sixteenth of the quota, which is about 32 of these ranges.
+    etcd(&node, "auth/role/add", json!({ "name": "large" })).await;
+    for range in 0.. {
+        let keys = json!({ "key": format!("{range:A>5400}"), "range_end": "z".repeat(5_400) });
+        match node.post("/v3/auth/role/grant", json!({ "name": "large", "perm": keys })).await {
+            Err(why) if why.contains("memory quota") => break,
+            outcome => assert!(range < 50, "{outcome:?}"),
+        }
+    }
+    etcd(&node, "auth/role/delete", json!({ "role": "large" })).await;
+
+    node.cluster.kill(1);
+    let settings = fs::read_to_string(node.cluster.config(1)).unwrap();
+    fs::write(node.cluster.config(1), settings.replace("'etcd'", "'etcd', 'queue'")).unwrap();
+    node.run().await;
+    let push = async || node.post("/queue/push", json!({ "work": "w" })).await.ok();
+    until("the new service runs", push).await;
+
+    node.http("DELETE /kv?prefix=k", "").await.unwrap();
+    assert!(!etcd(&node, "maintenance/alarm", json!({})).await.contains("NOSPACE"));
 }
 
 #[tokio::test]

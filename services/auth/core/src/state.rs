@@ -17,6 +17,7 @@ use crate::{
 use etcd::EtcdState;
 
 mod etcd;
+mod memory;
 
 const MAX_USERS: usize = 10_000;
 const MAX_ROLES: usize = 1_000;
@@ -292,6 +293,17 @@ impl StateMachine for Rights {
                 .collect(),
             key_grants: self.key_grants.clone().into_iter().collect(),
         }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.used_bytes()
+    }
+
+    fn growth_bytes(&self, command: &[u8]) -> usize {
+        // A failed command changes nothing, and its caller gets the reason from the log.
+        let mut changed = self.clone();
+        changed.apply(Index::ZERO, command).ok();
+        changed.used_bytes().saturating_sub(self.used_bytes())
     }
 
     fn freeze(&self) -> Self {

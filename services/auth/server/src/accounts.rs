@@ -1,6 +1,8 @@
 //! Access to users and roles for the etcd API.
 
+use bytes::Bytes;
 use synod_auth_core::{Batch, Digest, Password, Response};
+use synod_consensus::Refusal;
 use synod_http::{Accounts, Pending};
 use synod_io::task::spawn_blocking;
 use synod_runtime::Outcome;
@@ -32,7 +34,14 @@ impl Accounts for GroupAccounts {
     }
 
     fn change(&self, batch: &Batch) -> Pending<'_, Outcome<Response>> {
-        Box::pin(self.group.write(batch.encode()))
+        let command = Bytes::from(batch.encode());
+        Box::pin(async move {
+            match self.group.admit(&command, 2 * command.len()).await {
+                Ok(_memory) => self.group.write(command.clone()).await,
+                Err(exceeded) if exceeded.is_transient() => Outcome::Refused(Refusal::Busy),
+                Err(exceeded) => Outcome::Done(Err(exceeded.to_string())),
+            }
+        })
     }
 
     fn hash(&self, password: String) -> Pending<'_, Option<Password>> {

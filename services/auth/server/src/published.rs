@@ -61,6 +61,14 @@ impl StateMachine for Published {
         self.rights.read(&())
     }
 
+    fn memory_bytes(&self) -> usize {
+        self.rights.memory_bytes()
+    }
+
+    fn growth_bytes(&self, command: &[u8]) -> usize {
+        self.rights.growth_bytes(command)
+    }
+
     fn freeze(&self) -> Rights {
         self.rights.freeze()
     }

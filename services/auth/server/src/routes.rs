@@ -164,6 +164,7 @@ async fn change(
         let body = to_bytes(body, MAX_BYTES).await.unwrap_or_default();
         let outcome = match serde_json::from_slice::<synod_auth_core::Response>(&body) {
             Ok(Ok(())) => "changed",
+            Err(_) if head.status == StatusCode::INSUFFICIENT_STORAGE => "not changed",
             Err(_) if head.status != StatusCode::SERVICE_UNAVAILABLE => "may have changed",
             Ok(Err(_)) | Err(_) => "not changed",
         };

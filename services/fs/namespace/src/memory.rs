@@ -1,12 +1,13 @@
 //! Estimates the memory of the state, and what a command adds to it, for the node's quota.
 //!
-//! A row costs a fixed amount, which includes its share of a half-filled B-tree node. Names, paths,
+//! A row costs a fixed amount, which includes its share of a half-filled B-tree node. Names,
 //! attributes and locks are counted in `heap_bytes` as they change. No result of a command depends
 //! on these figures.
 
 use synod_fs_chunks::Rules;
 
-use crate::inode::{LockMode, Op};
+use crate::inode::{LockMode, Op, Renewal};
+use crate::path::MAX_PATH_BYTES;
 use crate::tree::{Inode, MAX_SNAPSHOT_ROWS};
 use crate::update::Details;
 use crate::{Access, Attribute, Change, Command, InodeId, Namespace, Path};
@@ -19,6 +20,11 @@ const CHUNK_BYTES: usize = 384;
 const OPEN_FILE_BYTES: usize = 16;
 /// The rows of a new file or directory, with its name.
 const FILE_BYTES: usize = 1 << 10;
+/// Memory that the paths in the trash may take beyond the quota, and so may the lists of open files.
+/// Deleting and reading need them, and must work on a full node.
+const ALLOWANCE_BYTES: usize = 16 << 20;
+/// The part of the allowance that one renewal may take. Renewals in flight do not see each other.
+const RENEWAL_ALLOWANCE_BYTES: usize = 64 << 10;
 
 impl Access {
     /// Inodes share equal values, but each is charged, because clients can make them all differ.
@@ -29,7 +35,7 @@ impl Access {
 
 impl Command {
     /// An estimate of the memory that the command adds to any state. It is 0 for the commands that
-    /// work beyond the quota, and `usize::MAX` if it depends on the state.
+    /// always work beyond the quota, and `usize::MAX` if it depends on the state.
     #[must_use]
     pub fn max_growth_bytes(&self) -> usize {
         match self {
@@ -56,7 +62,8 @@ impl Change {
             }
             Self::Snapshot(_) => usize::MAX,
             Self::Set(attributes) => attributes.iter().map(attribute_bytes).sum(),
-            Self::Rename { .. } | Self::Delete { .. } | Self::Purge => 0,
+            Self::Rename { .. } | Self::Delete { .. } => MAX_PATH_BYTES,
+            Self::Purge => 0,
         }
     }
 }
@@ -80,28 +87,28 @@ impl Op {
             Self::SetAttribute { name, value: Some(value), .. } => name.len() + value.len(),
             Self::Undelete { to, .. } => FILE_BYTES * to.names().count(),
             Self::Lock(_, lock) if lock.mode != LockMode::Free => size_of_val(lock),
-            Self::SetAttribute { .. }
-            | Self::Lock(..)
-            | Self::Remove { .. }
-            | Self::Rename { .. }
-            | Self::Renew(_)
-            | Self::Release => 0,
+            Self::Remove { .. } | Self::Rename { .. } => MAX_PATH_BYTES,
+            Self::Renew(Renewal { open: Some(open), .. }) => OPEN_FILE_BYTES * open.len(),
+            Self::SetAttribute { .. } | Self::Lock(..) | Self::Renew(_) | Self::Release => 0,
         }
     }
 }
 
 impl<R: Rules> Namespace<R> {
     pub(crate) fn used_bytes(&self) -> usize {
-        let open_files: usize =
-            self.mounts.sessions.values().map(|session| session.open.len()).sum();
         INODE_BYTES * self.inodes.len()
             + ENTRY_BYTES * (self.entries.len() + self.parents.len() + self.trash.len())
             + DETAILS_BYTES * self.details.len()
             + SLOT_BYTES * self.slots.len()
             + CHUNK_BYTES * (self.chunks.len() + self.grants.len())
-            + OPEN_FILE_BYTES * open_files
+            + self.open_bytes()
+            + self.trash_bytes
             + self.logged.bytes
             + self.heap_bytes
+    }
+
+    fn open_bytes(&self) -> usize {
+        self.mounts.sessions.values().map(|session| OPEN_FILE_BYTES * session.open.len()).sum()
     }
 
     pub(crate) fn growth_of(&self, command: &Command) -> usize {
@@ -112,6 +119,20 @@ impl<R: Rules> Namespace<R> {
             Command::Change(_, path, Change::MakeDirectory(_)) if self.find(path).is_some() => 0,
             Command::Change(_, path, Change::Snapshot(_)) => {
                 self.find(path).map_or(0, |root| self.tree_bytes(root))
+            }
+            Command::Change(_, _, Change::Delete { .. } | Change::Rename { .. })
+            | Command::Inode(_, _, Op::Remove { .. } | Op::Rename { .. })
+                if self.trash_bytes < ALLOWANCE_BYTES =>
+            {
+                0
+            }
+            Command::Inode(_, _, Op::Renew(Renewal { session, open: Some(open), .. })) => {
+                // The new list replaces the old one.
+                let listed = self.mounts.sessions.get(session).map_or(0, |old| old.open.len());
+                let bytes = OPEN_FILE_BYTES * open.len().saturating_sub(listed);
+                let is_allowed =
+                    bytes <= RENEWAL_ALLOWANCE_BYTES && self.open_bytes() < ALLOWANCE_BYTES;
+                if is_allowed { 0 } else { bytes }
             }
             _ => command.max_growth_bytes(),
         }

@@ -87,6 +87,8 @@ pub struct Namespace<R = Sound> {
     pub(crate) locks: OrdMap<InodeId, Vec<Lock>>,
     /// The memory of the rows beyond their fixed sizes: see `memory`.
     pub(crate) heap_bytes: usize,
+    /// The size of the paths in the trash.
+    pub(crate) trash_bytes: usize,
     /// Lets inodes share their equal `Access`. It saves memory and has no other effect.
     pub(crate) interned: OrdSet<Arc<Access>>,
 }
@@ -125,6 +127,7 @@ impl<R: Rules> Namespace<R> {
             is_extended: false,
             disks: Disks::default(),
             draining: BTreeSet::new(),
+            trash_bytes: 0,
             heap_bytes: root.access.heap_bytes(),
             inodes: OrdMap::unit(ROOT, root),
             details: OrdMap::new(),

@@ -55,14 +55,14 @@ impl<R: Rules> Namespace<R> {
     }
 
     pub(crate) fn insert_trashed(&mut self, number: u64, trashed: Trashed) {
-        self.heap_bytes += trashed.path.as_str().len();
+        self.trash_bytes += trashed.path.as_str().len();
         self.trashed.insert(trashed.root);
         self.trash.insert(number, trashed);
     }
 
     fn take_trashed(&mut self, number: u64) -> Option<InodeId> {
         let trashed = self.trash.remove(&number)?;
-        self.heap_bytes -= trashed.path.as_str().len();
+        self.trash_bytes -= trashed.path.as_str().len();
         self.trashed.remove(&trashed.root)
     }
 

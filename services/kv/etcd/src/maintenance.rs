@@ -1,9 +1,11 @@
 //! The Maintenance service.
 
+use std::collections::BTreeSet;
+
 use synod_auth_core::{CLUSTER, KV};
 use synod_consensus::MemberRole;
 use synod_engine::NodeId;
-use synod_kv_core::mvcc::{Alarm, Configure, Output, Read, Stats, Write};
+use synod_kv_core::mvcc::{Alarm, Configure, Output, Read, Settings, Stats, Write};
 use synod_kv_server::Consistency;
 use synod_runtime::Operation;
 
@@ -22,6 +24,10 @@ pub(crate) mod snapshot;
 
 const BAD_TRANSFEREE: Status =
     Status::constant(Code::FailedPrecondition, "etcdserver: bad leader transferee");
+const STILL_FULL: Status = Status::constant(
+    Code::FailedPrecondition,
+    "synod: the memory quota is used up; this alarm ends by itself when data is deleted",
+);
 const UNEXPECTED: Status =
     Status::constant(Code::Internal, "synod: unexpected answer of the store");
 
@@ -45,7 +51,7 @@ pub(crate) async fn status(call: Call, _: StatusRequest) -> Result<StatusRespons
         raft_applied_index: log.applied.0,
         errors: no_leader
             .into_iter()
-            .chain(api.store.settings().alarms.iter().map(describe))
+            .chain(shown_alarms(api, &api.store.settings()).iter().map(describe))
             .collect(),
         is_learner: cluster::is_learner(api),
     })
@@ -57,6 +63,18 @@ async fn size_bytes(api: &Api) -> Result<u64, Status> {
         Output::Stats(Stats { key_bytes, history_bytes, .. }) => Ok(key_bytes + history_bytes),
         _ => Err(UNEXPECTED),
     }
+}
+
+/// Whether the memory quota of this node refuses new keys.
+fn is_full(api: &Api) -> bool {
+    api.store.group().memory().reserve(1).is_err_and(|exceeded| !exceeded.is_transient())
+}
+
+/// The stored alarms, and NOSPACE while this node is full. That one is not stored, so that writes
+/// resume as soon as there is room.
+fn shown_alarms(api: &Api, settings: &Settings) -> BTreeSet<(u64, Alarm)> {
+    let own = is_full(api).then(|| (api.http.ids().1.0, Alarm::NoSpace));
+    settings.alarms.iter().copied().chain(own).collect()
 }
 
 pub(crate) fn alarm_name(alarm: Alarm) -> &'static str {
@@ -84,7 +102,7 @@ pub(crate) async fn alarm(call: Call, request: AlarmRequest) -> Result<AlarmResp
         AlarmType::NoSpace => Some(Alarm::NoSpace),
         AlarmType::Corrupt => Some(Alarm::Corrupt),
     };
-    let (member, raised) = (request.member_id, settings.alarms.iter().copied());
+    let (member, raised) = (request.member_id, shown_alarms(api, &settings).into_iter());
     let alarms: Vec<_> = match (action, wanted) {
         (AlarmAction::Get, _) => {
             raised.filter(|(_, alarm)| wanted.is_none_or(|wanted| wanted == *alarm)).collect()
@@ -97,6 +115,7 @@ pub(crate) async fn alarm(call: Call, request: AlarmRequest) -> Result<AlarmResp
             api.write(&Write::Configure(Configure::ClearAlarm(member, alarm))).await?;
             vec![(member, alarm)]
         }
+        (AlarmAction::Deactivate, Some(Alarm::NoSpace)) if is_full(api) => return Err(STILL_FULL),
         (AlarmAction::Activate | AlarmAction::Deactivate, _) => Vec::new(),
     };
     let message = |(member_id, alarm)| match alarm {

@@ -55,6 +55,7 @@ pub use feed::{Batch, Compacted, Feed};
 pub use handle::{CallError, Consistency, StoreHandle};
 pub use limits::Limits;
 pub use outbox::ReplyTo;
+pub use requests::FOUNDERS_PREFIX;
 pub use server::{Config, Server};
 pub use ticks::{ClockTimer, SessionClock};
 pub use watched::{Answered, Question, Watched};

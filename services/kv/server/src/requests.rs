@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_kv_core::Demand;
 use synod_kv_core::limits::{MAX_COMMAND_BYTES, MAX_KEY_BYTES};
-use synod_kv_core::message::Query;
+use synod_kv_core::message::{Command, Op, Query};
 use synod_kv_core::wire::admin::{Message, read_from_client};
 use synod_kv_core::wire::{
     self, Ended, FromClient, Goodbye, Outcome, Request, WatchMessage, write_watch_message,
@@ -31,6 +31,9 @@ use crate::watches::Watches;
 
 /// Longest request: the longest command that the store takes.
 pub(crate) const MAX_REQUEST_BYTES: usize = MAX_COMMAND_BYTES;
+
+/// The start of the key that lists the founding members of a service. The name of the service follows.
+pub const FOUNDERS_PREFIX: &str = "synod/services/";
 
 /// Refreshes the client's permissions, and ends watches that are no longer permitted.
 pub(crate) fn follow_rights(permit: &mut Permit, watches: &mut Watches, output: &mut Vec<u8>) {
@@ -140,7 +143,28 @@ fn route_write(shared: &Shared, permit: &mut Permit, command: &[u8]) -> Route {
     if wire::is_mvcc_write(command) {
         return mvcc::route_write(unveiled, &permit.caller, quota, &shared.feed);
     }
-    mvcc::route(unveiled, Demand::of_command(command), BTreeSet::new(), &permit.caller, quota)
+    match mvcc::route(unveiled, Demand::of_command(command), BTreeSet::new(), &permit.caller, quota)
+    {
+        Route::Refuse(_) if stores_founders(shared, command) => {
+            Route::Propose(permit.unveiled(command), Admitted::default())
+        }
+        route => route,
+    }
+}
+
+/// Whether `command` stores the founding members of a service that this node waits to begin. It is
+/// exempt from the quota, like a change of members, and adds one small key for each service.
+fn stores_founders(shared: &Shared, command: &[u8]) -> bool {
+    const MAX_BYTES: usize = 64 << 10;
+    if command.len() <= MAX_BYTES
+        && let Ok(Command::Write { op: Op::Cas { key, .. }, .. }) = synod_codec::decode(command)
+        && let Some(name) = key.strip_prefix(FOUNDERS_PREFIX.as_bytes())
+    {
+        let mut waiting =
+            shared.services().into_iter().filter(|service| service.log.members.is_empty());
+        return waiting.any(|service| service.name.as_bytes() == name);
+    }
+    false
 }
 
 /// Submits queued requests while the window and the outbox have room.

@@ -1,5 +1,6 @@
 //! Operations on inodes, scenario by scenario. `random` mixes them with all other commands.
 
+mod memory;
 mod random;
 
 use bytes::Bytes;

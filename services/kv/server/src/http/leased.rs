@@ -2,9 +2,10 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use synod_kv_client::{Clerk, Reads, RequestError, WriteError};
+use synod_kv_client::{Clerk, Reads, Reason, RequestError, WriteError};
 use synod_kv_core::message::{Action, Entry, Revision, Span};
 use synod_kv_core::mvcc::{Compare, LeaseId, NO_LEASE, Op, Output, Put, Target, Txn, Write};
+use synod_tls::DENIED;
 
 use super::request::Conditions;
 use super::response::Refusal;
@@ -31,7 +32,12 @@ impl Gateway {
         let clerk = self.clerk().await?;
         if conditions.if_match.is_none() || !self.supports_leases(clerk).await? {
             let put = Action::Put { key: key.clone(), value, prev: false };
-            return self.write(conditional(&key, put, conditions)).await;
+            return match clerk.txn(conditional(&key, put, conditions)).await {
+                Ok(done) if done.succeeded => Ok(done.revision),
+                Ok(_) => Err(Refusal::differs()),
+                Err(WriteError::NotDone(reason)) => Err(refused_put(reason)),
+                Err(error) => Err(error.into()),
+            };
         }
 
         // `If-Match` edits an existing key. Without its lease, a lock would outlive its holder.
@@ -42,7 +48,11 @@ impl Gateway {
         });
         let compares = compares.collect();
         let success = vec![Op::Put(Put { lease: None, ..Put::new(key, value) })];
-        let done = clerk.execute(Write::Txn(Txn { compares, success, failure: vec![] })).await?;
+        let done = clerk.execute(Write::Txn(Txn { compares, success, failure: vec![] })).await;
+        let done = done.map_err(|error| match error {
+            RequestError::NotDone(reason) => refused_put(reason),
+            error => error.into(),
+        })?;
         match done.output {
             Output::Txn { succeeded: true, .. } => Ok(done.revision),
             _ => Err(Refusal::differs()),
@@ -52,6 +62,17 @@ impl Gateway {
     async fn supports_leases(&self, clerk: &Clerk) -> Result<bool, Refusal> {
         // A node that is catching up may not have applied the upgrade yet.
         Ok(self.feed.is_upgraded() || clerk.supports_leases().await?)
+    }
+}
+
+fn refused_put(reason: Reason) -> Refusal {
+    match reason {
+        // The native protocol has no code for the quota. It is the only reason for which a leader
+        // refuses a well-formed and permitted put of one key in this way.
+        Reason::BadRequest(why) if !why.starts_with(DENIED) => {
+            Refusal::unchanged(StatusCode::INSUFFICIENT_STORAGE, why)
+        }
+        reason => WriteError::NotDone(reason).into(),
     }
 }
 
