@@ -187,10 +187,16 @@ async fn a_node_with_a_small_quota_is_filled_through_each_service() {
     Node::start("true", SMALL_QUOTA).await.fill_through_each_service().await;
 }
 
+/// `SYNOD_TEST_CGROUP=DIR` puts the node into that cgroup of 512 MiB instead of using `ulimit`. Files in
+/// a tmpfs count as its memory, so `TMPDIR` must then be on a disk.
 #[tokio::test]
 async fn a_node_with_512_mib_is_filled_through_each_service() {
-    let mut node = Node::start("ulimit -d 524288", "").await;
-    assert_eq!(node.gauge("memory_quota"), 64 << 20);
+    let (limit, quota_bytes) = match std::env::var("SYNOD_TEST_CGROUP") {
+        Ok(cgroup) => (&*format!("echo $$ > '{cgroup}/cgroup.procs'").leak(), 128 << 20),
+        Err(_) => ("ulimit -d 524288", 64 << 20),
+    };
+    let mut node = Node::start(limit, "").await;
+    assert_eq!(node.gauge("memory_quota"), quota_bytes);
 
     // The cache evicts and the store keeps its rows on disk, so neither has a lasting refusal.
     let cache = synod_cache_client::Client::new(node.cluster.https.clone(), TIMEOUT);
