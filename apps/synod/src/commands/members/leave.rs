@@ -20,6 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const NOTE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time without progress after which the command gives up, unless `--timeout-ms` is given.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time for which data must stay unreadable before a drain counts as stuck.
+const STUCK_TIME: Duration = Duration::from_secs(10);
 /// Timeout for a service's answer when the command can continue without it.
 const OPTIONAL_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time that a node which was just started may take to answer.
@@ -118,13 +120,18 @@ impl Session {
     ) -> Result<DepartureReport> {
         let mut pending = BTreeMap::<String, u64>::new();
         let (mut progress, mut noted_at) = (String::new(), None::<Instant>);
+        let mut movable_at = Instant::now();
         self.extend(STALL_TIMEOUT);
         loop {
             let operator = self.operator();
             let nodes = operator.nodes(ANSWER_TIMEOUT).await;
             let departure = DepartureReport::ask(&operator, &nodes, node).await?;
             let is_late = Instant::now() + POLL_INTERVAL >= self.target.deadline;
-            let is_over = departure.is_stuck() || gives_up(&departure);
+            // The data of a node that has missed a few heartbeats looks unreadable until the next one.
+            if !departure.is_stuck() {
+                movable_at = Instant::now();
+            }
+            let is_over = movable_at.elapsed() >= STUCK_TIME || gives_up(&departure);
             if departure.is_drained() || !is_late && nodes.leader().is_some() && is_over {
                 return Ok(departure);
             }
