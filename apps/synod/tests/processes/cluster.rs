@@ -436,12 +436,14 @@ impl Ran {
 
 /// Waits until `look` finds something; fails the test if it never does.
 pub(crate) async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + TIMEOUT;
+    let start = Instant::now();
     loop {
         if let Some(found) = look().await {
             return found;
         }
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        assert!(start.elapsed() < TIMEOUT, "waited in vain until {what}");
+        // A look often starts a process. The pause grows, to leave the processor to the nodes.
+        let pause = Duration::from_millis(10) + start.elapsed() / 10;
+        tokio::time::sleep(pause.min(Duration::from_millis(200))).await;
     }
 }
