@@ -72,7 +72,10 @@ async fn load(client: Client, writer: u64, rounds: Arc<AtomicU64>, stop: Arc<Ato
 
 #[tokio::test]
 async fn no_acknowledged_byte_is_lost_when_the_leader_and_chunk_servers_are_killed_under_load() {
-    let (mut cluster, client) = start(5, QUICK).await;
+    // The default allows each server 128 small repairs a second. Five unoptimised servers on one
+    // machine cannot keep up with that, and writes then time out behind the repairs.
+    let settings = format!("{QUICK}repair_bytes_per_s = {}", 8 << 20);
+    let (mut cluster, client) = start(5, &settings).await;
     put(&client, "/shared", SMALL, &vec![0; 200_000]).await.unwrap();
     put(&client, "/log", SMALL, &[]).await.unwrap();
     let (rounds, stop, mut writers) =
