@@ -82,16 +82,16 @@ impl Operator {
         let refused = |why: &str| Err(NotOperated::NotDone(format!("{why}; nothing was changed")));
         let mut was_sent = false;
         loop {
-            let is_last = Instant::now() + 2 * PAUSE >= self.deadline;
             let options = self.rest(ANSWER);
             let trouble = match leader_of(self.addresses.clone(), &options).await {
                 Err(error) => error.to_string(),
                 Ok(leader) => match ask_admin(&leader, &request, &options).await {
                     Ok(Some(AdminReply::Changed)) => return Ok(()),
-                    Ok(Some(AdminReply::NotUpgraded(why)))
-                        if !is_last && start.elapsed() < LEVEL_DELAY =>
+                    Ok(Some(AdminReply::NotUpgraded(_)))
+                        if self.may_retry() && start.elapsed() < LEVEL_DELAY =>
                     {
-                        why
+                        sleep(PAUSE).await;
+                        continue;
                     }
                     Ok(Some(AdminReply::NotUpgraded(why) | AdminReply::Refused(why))) => {
                         return refused(&why);
@@ -112,7 +112,7 @@ impl Operator {
                     }
                 },
             };
-            if Instant::now() + PAUSE >= self.deadline {
+            if !self.may_retry() {
                 let what = format!("not done in time: {trouble}; it is safe to try again");
                 return Err(if was_sent {
                     NotOperated::Unknown(what)

@@ -10,6 +10,7 @@ use synod_engine::NodeId;
 use synod_kv_core::wire::Operation;
 use tokio::time::sleep;
 
+use crate::connection::OpenError;
 use crate::error::{Reason, Trouble};
 use crate::nodes::Nodes;
 use crate::operator::{Operated, leader_of, operate, status_of};
@@ -20,6 +21,9 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
 /// Timeout for one server's answer.
 pub(crate) const ANSWER: Duration = Duration::from_secs(2);
+
+/// Time that must be left for a repeated attempt, unless a tenth of the call timeout is less.
+const MIN_ATTEMPT_TIME: Duration = Duration::from_millis(500);
 
 /// Time allowed for a newly started node to begin answering.
 const BEGINS: Duration = Duration::from_secs(3);
@@ -155,11 +159,15 @@ impl Operator {
         loop {
             let nodes = self.nodes(ANSWER).await;
             let Err(why) = nodes.led() else { return Ok(nodes) };
-            // The last attempt may be too short for any answer, although the cluster runs.
-            if nodes.iter().any(|node| node.report.is_ok()) {
+            let errors = || nodes.iter().map(|node| node.report.as_ref().err());
+
+            // A report or a denial explains more than the timeout of a later attempt.
+            if errors().any(|error| error.is_none_or(OpenError::is_denial)) {
                 reported = Some(why.clone());
             }
-            if Instant::now() + PAUSE >= self.deadline {
+            // One node's denial is not final, because its list of users may be out of date.
+            let is_denied = errors().all(|error| error.is_some_and(OpenError::is_lasting_denial));
+            if is_denied || !self.may_retry() {
                 return Err(reported.unwrap_or(why).and("nothing was changed"));
             }
             sleep(PAUSE).await;
@@ -249,19 +257,23 @@ impl Operator {
     /// # Errors
     /// [`NotOperated`] if a service has not done so by the deadline.
     pub async fn followed(&self) -> Result<(), NotOperated> {
+        let mut pending = String::from("no node has reported on the services");
         loop {
             let nodes = self.nodes(ANSWER).await;
             let services = nodes.services();
-            let Some(last) = services.iter().find(|service| !service.has_followed()) else {
-                return Ok(());
-            };
-            if Instant::now() + PAUSE >= self.deadline {
-                let steps: Vec<_> = last.changes.iter().map(Change::to_string).collect();
+            match services.iter().find(|service| !service.has_followed()) {
+                Some(last) => {
+                    let steps: Vec<_> = last.changes.iter().map(Change::to_string).collect();
+                    pending = format!("{} takes them over yet ({})", last.name, steps.join(", "));
+                }
+                None if nodes.iter().any(|node| node.report.is_ok()) => return Ok(()),
+                // Without any report, the empty list of services proves nothing.
+                None => {}
+            }
+            if !self.may_retry() {
                 return Err(NotOperated::NotDone(format!(
-                    "the members of the cluster are changed, and {} takes them over yet ({}); it goes on by itself: \
-                     `synod status` shows how",
-                    last.name,
-                    steps.join(", ")
+                    "the members of the cluster are changed, and {pending}; it goes on by itself: \
+                     `synod status` shows how"
                 )));
             }
             sleep(PAUSE).await;
@@ -282,15 +294,20 @@ impl Operator {
         Options { timeout_ms: left.as_millis() as u64, ..self.options.clone() }
     }
 
+    /// Whether time is left for a pause and another attempt. An attempt that the deadline cuts
+    /// short would replace a server's refusal by a timeout, or by an unknown outcome.
+    pub(crate) fn may_retry(&self) -> bool {
+        Instant::now() + PAUSE + MIN_ATTEMPT_TIME.min(self.options.timeout() / 10) < self.deadline
+    }
+
     /// Asks the node at `address` for its id and contact details.
     async fn newcomer(&self, address: &str) -> Result<(NodeId, Contact), NotOperated> {
         let begin = Instant::now();
         loop {
-            let options = self.rest(ANSWER);
-            match status_of(address, &options).await {
+            match status_of(address, &self.rest(ANSWER)).await {
                 Ok(report) => return Ok((report.log.node, report.contact)),
                 // The node may have just been started.
-                Err(_) if options.timeout_ms > 0 && begin.elapsed() < BEGINS => sleep(PAUSE).await,
+                Err(_) if self.may_retry() && begin.elapsed() < BEGINS => sleep(PAUSE).await,
                 Err(error) => {
                     return Err(NotOperated::Unreachable(format!(
                         "{address} does not report its identity: {error}; nothing was changed; start the node \
@@ -306,7 +323,8 @@ impl Operator {
         let (mut least, mut is_unknown, mut is_unreachable) = (Least::default(), false, false);
         let mut trouble = String::from("nobody answered");
         let mut was_reached = false;
-        while Instant::now() < self.deadline {
+        let mut may_begin = Instant::now() < self.deadline;
+        while may_begin {
             let options = self.rest(ANSWER);
             let leader = match leader_of(self.addresses.clone(), &options).await {
                 Ok(leader) => leader,
@@ -315,6 +333,7 @@ impl Operator {
                     is_unreachable = !was_reached
                         && matches!(error.0, Reason::Deadline(Trouble::Unreachable(_)));
                     trouble = error.to_string();
+                    may_begin = self.may_retry();
                     sleep(PAUSE).await;
                     continue;
                 }
@@ -349,6 +368,7 @@ impl Operator {
                 }
                 Err(error) => (is_unknown, trouble) = (true, format!("{leader}: {error}")),
             }
+            may_begin = self.may_retry();
             sleep(PAUSE).await;
         }
         let describe = |effect: &str| {
@@ -391,7 +411,7 @@ impl Operator {
                 }
                 Err(error) => error.to_string(),
             };
-            if Instant::now() + PAUSE >= self.deadline {
+            if !self.may_retry() {
                 return Err(NotOperated::NotDone(format!(
                     "the node at {address} is a member, and not ready yet: {how}; `synod status` shows \
                      how it gets on"
@@ -411,9 +431,10 @@ impl Operator {
 }
 
 impl NotOperated {
-    /// Appends `more` to the message.
+    /// Appends `more` to the message, unless a refusal already ends with it.
     fn and(self, more: &str) -> Self {
         match self {
+            Self::NotDone(what) if what.ends_with(more) => Self::NotDone(what),
             Self::Unreachable(what) => Self::Unreachable(format!("{what}; {more}")),
             Self::NotDone(what) => Self::NotDone(format!("{what}; {more}")),
             Self::Unknown(what) => Self::Unknown(format!("{what}; {more}")),

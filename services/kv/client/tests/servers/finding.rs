@@ -84,6 +84,22 @@ async fn a_successor_that_was_slow_is_called_again_and_one_that_is_gone_is_not()
 }
 
 #[tokio::test]
+async fn an_operator_reports_a_denial_by_all_servers_at_once() {
+    let server = Fake::start(&World::default()).await;
+    server.denies("permission denied: TLS only");
+    let operator = Operator::new([server.address.clone()], patient());
+    let denial = NotOperated::NotDone("permission denied: TLS only; nothing was changed".into());
+    assert_eq!(promptly(operator.led()).await.unwrap_err(), denial);
+}
+
+#[tokio::test]
+async fn silence_does_not_show_that_the_services_have_followed() {
+    let (_kept, address) = silent();
+    let operator = Operator::new([address], Options { timeout_ms: 200, ..patient() });
+    assert!(promptly(operator.followed()).await.is_err());
+}
+
+#[tokio::test]
 async fn all_calls_end_by_the_deadline_of_their_clerk() {
     let server = Fake::start(&World::default()).await;
     server.will([], Act::Silence);
