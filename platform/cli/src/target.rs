@@ -18,6 +18,9 @@ use crate::exit::{Exit, Failure, Result};
 /// Default timeout of a command, in milliseconds.
 const DEFAULT_TIMEOUT_MS: u64 = 5_000;
 
+/// Longest wait for one node's handshake, in milliseconds. A node that hangs can cost this long.
+const MAX_OPEN_TIMEOUT_MS: u64 = 5_000;
+
 /// Upper limit on timeouts, so that adding one to an instant cannot overflow.
 const YEAR_MS: u64 = 365 * 86_400_000;
 
@@ -76,7 +79,10 @@ impl ClusterArgs {
     fn find(&self) -> Result<Target> {
         let timeout_ms = self.timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS);
         let deadline = Instant::now() + Duration::from_millis(timeout_ms.min(YEAR_MS));
-        let options = Options { timeout_ms, ..Options::default() };
+        // A longer time limit also gives a slow node longer for its handshake.
+        let open_timeout_ms =
+            (timeout_ms / 5).clamp(Options::default().open_timeout_ms, MAX_OPEN_TIMEOUT_MS);
+        let options = Options { timeout_ms, open_timeout_ms, ..Options::default() };
         let file = match &self.cluster {
             Some(name) if Path::new(name).exists() => PathBuf::from(name),
             Some(typed) if typed.contains(':') => {

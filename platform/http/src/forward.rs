@@ -26,6 +26,8 @@ const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(1), Duration::MAX);
 
 /// Time for reading a request of the console, and for the response of the node that it is sent to.
 const CONSOLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time for connecting to that node, including TLS. The console's requests get only one attempt.
+const CONSOLE_CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
 const MAX_CONSOLE_BYTES: usize = 1 << 20;
 
 /// Repeats the request at `address` (`host:port`) under this node's identity. The caller's rights
@@ -57,7 +59,7 @@ pub async fn follow_redirect(request: axum::extract::Request, next: Next) -> Res
     let response = next.run(axum::extract::Request::from_parts(head, body.clone().into())).await;
     let Some((address, path)) = redirect_target(&response) else { return response };
     let request = if is_post { Request::post_json(path, body) } else { Request::get(path) };
-    let timeouts = Timeouts::new(Duration::from_secs(1), CONSOLE_TIMEOUT);
+    let timeouts = Timeouts::new(CONSOLE_CONNECT_TIMEOUT, CONSOLE_TIMEOUT);
     match Client::new(Connector::current(), timeouts).send(&address, &request).await {
         Ok(response) if response.status() == StatusCode::TEMPORARY_REDIRECT => {
             let why = "the leader is changing; nothing was changed; try again";
