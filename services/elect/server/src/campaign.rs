@@ -247,7 +247,9 @@ impl NodeSetup {
             },
             ..NodeConfig::new(*node, *cluster, dir, *address, BTreeMap::new())
         };
-        let endpoints = Endpoints::default().peers(names.clone());
+        // Peers must dial only the addresses in their own lists, as with the other algorithms. An
+        // advertised address would lead them around a proxy or a tunnel.
+        let endpoints = Endpoints::default().peers(names.clone()).advertise("", "");
         let settings = LogSettings {
             election_timeout_min_ms: Some(timeout_ms),
             election_timeout_max_ms: Some(timeout_ms * 3 / 2),
