@@ -179,7 +179,11 @@ impl<R: Rules> Scheduler<R> {
             return false;
         }
         let task = attempt.task;
-        if let Some(assignment) = self.running.get(&attempt) {
+        // The start of an adopted attempt is unknown. The time since its adoption is too short, and
+        // would make ordinary tasks look like stragglers.
+        if attempt.epoch == self.tasks.epoch()
+            && let Some(assignment) = self.running.get(&attempt)
+        {
             let (duration, bytes) = (now.since(assignment.since), self.size(task));
             self.stats[task.phase as usize].record(duration, bytes);
         }
