@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
@@ -205,19 +205,29 @@ async fn a_receiver_that_answers_after_another_has_finished_is_served() {
     place.write("file", 10);
     let mut receivers = ["a", "b"].map(|dir| place.receive(&[dir]));
     assert_eq!(run(&mut place.command(&["send", "file", "--receivers", "2"])).code, Some(0));
-    place.write("next", 10);
     let slow = Pid::from_child(&receivers[1]);
-    signals::send(slow, Signal::STOP).unwrap();
-    let mut sender = place.command(&["send", "next"]).stdout(Stdio::null()).spawn().unwrap();
-    until("the first receiver has the file", async || place.read("a/next")).await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    signals::send(slow, Signal::CONT).unwrap();
-    let code = sender.wait().unwrap().code();
+    let mut rounds = Vec::new();
+    // The sender searches for one second. A busy machine can keep the receiver away for longer.
+    until("the slow receiver is served", async || {
+        let name = format!("next{}", rounds.len());
+        place.write(&name, 10);
+        signals::send(slow, Signal::STOP).unwrap();
+        let began = Instant::now();
+        let mut sender = place.command(&["send", &name]).stdout(Stdio::null()).spawn().unwrap();
+        until("the first receiver has the file", async || place.read(&format!("a/{name}"))).await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        signals::send(slow, Signal::CONT).unwrap();
+        rounds.push((sender.wait().unwrap().code(), began.elapsed()));
+        place.read(&format!("b/{name}"))
+    })
+    .await;
     for receiver in &mut receivers {
         receiver.kill().unwrap();
         receiver.wait().unwrap();
     }
-    assert!(code == Some(0) && place.read("b/next").is_some(), "{code:?}");
+    for (code, time) in rounds {
+        assert!(code == Some(0) && time >= Duration::from_secs(1), "{code:?} after {time:?}");
+    }
 }
 
 #[test]

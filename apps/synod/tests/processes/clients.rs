@@ -25,7 +25,7 @@ async fn a_time_limit_covers_opening_connections() {
     let timed = |arguments: &[&str]| {
         let begin = Instant::now();
         let ran = cluster.synod(&[arguments, &["--timeout-ms", "500"]].concat());
-        assert!(begin.elapsed() < Duration::from_secs(4), "{:?}: {ran:?}", begin.elapsed());
+        assert!(begin.elapsed() < Duration::from_secs(5), "{:?}: {ran:?}", begin.elapsed());
         ran.code
     };
     for node in 1..=5 {

@@ -30,12 +30,14 @@ const CLUSTER: u64 = 0xc1;
 /// leader throughout.
 pub(crate) fn steady(engine: EngineName) -> &'static str {
     match engine {
-        EngineName::Raft | EngineName::Paxos => {
-            "[log]\nelection_timeout_min_ms = 3000\nelection_timeout_max_ms = 4500"
-        }
+        EngineName::Raft | EngineName::Paxos => STEADY,
         EngineName::Zab => "[log]\nsync_limit_ms = 3000\ninit_limit_ms = 6000",
     }
 }
+
+/// The [`steady`] settings of the default engine.
+pub(crate) const STEADY: &str =
+    "[log]\nelection_timeout_min_ms = 3000\nelection_timeout_max_ms = 4500";
 
 /// Nodes of one cluster.
 pub(crate) struct Cluster {

@@ -81,7 +81,12 @@ async fn founding_members_still_lead_once_all_are_set_to_join() {
     cluster.ready().await;
     crate::verbs::expect(&cluster, "kv put k v", 0);
     // A node that joins hosts every service, and must not found those that its cluster lacks.
-    for node in crate::verbs::objects(&cluster, "status", 0) {
+    let status = until("a node leads, and both answer", async || {
+        let ran = cluster.synod(&["status", "--json-objects"]);
+        (ran.code == Some(0) && ran.out.matches("\"reachable\":true").count() == 2).then_some(ran)
+    });
+    for line in status.await.out.lines() {
+        let node: serde_json::Value = serde_json::from_str(line).unwrap();
         assert_eq!(node["services"].as_array().unwrap().len(), 1, "{node}");
     }
 }

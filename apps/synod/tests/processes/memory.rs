@@ -80,7 +80,7 @@ impl Node {
     }
 
     fn synod(&self, line: &str) -> Result<String, String> {
-        let ran = self.cluster.synod(&Vec::from_iter(line.split(' ')));
+        let ran = self.cluster.synod_with_long_timeout(&Vec::from_iter(line.split(' ')));
         if ran.code == Some(0) { Ok(ran.out) } else { Err(ran.out + &ran.err) }
     }
 
@@ -239,6 +239,7 @@ async fn a_cluster_above_its_quota_opens_and_keeps_leases_members_and_other_serv
     assert!(get(&cluster.https[0], "/metrics").contains("memory_quota_full"));
 
     cluster.join_with(&format!("{services}\n{SMALL_QUOTA}"));
+    crate::members::up(&cluster, 2).await;
     let added = cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[1]]);
     assert_eq!(added.code, Some(0), "{added:?}");
     clerk.delete_prefix("", |_| {}).await.unwrap();

@@ -22,7 +22,7 @@ use synod_kv_client::{Clerk, Options};
 use synod_tls::{Connector, Files, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::cluster::{Cluster, Ran, until};
+use crate::cluster::{Cluster, Ran, STEADY, until};
 
 /// For a node's file. All nodes of a test share one certificate.
 const TLS: &str =
@@ -44,7 +44,9 @@ impl Secure {
     /// Starts nodes that require TLS; commands are root.
     pub(crate) async fn start(nodes: usize, services: &str) -> Self {
         let cache = if services.contains("cache") { crate::cache_cluster::FREE_PORTS } else { "" };
-        Self::start_with(nodes, &format!("services = [{services}]\n{cache}")).await
+        // An election leaves the outcome of a change of rights unknown.
+        let log = if nodes > 1 { STEADY } else { "" };
+        Self::start_with(nodes, &format!("services = [{services}]\n{cache}\n{log}")).await
     }
 
     /// Like `start`, with the settings `knobs` in each node's file.

@@ -21,7 +21,12 @@ use crate::serving::get;
 
 /// A cluster whose agents have these settings besides, once all of them are connected.
 async fn start(nodes: usize, settings: &str) -> Cluster {
-    let mut cluster = Cluster::make(nodes, "services = [\"kv\", \"tasks\"]");
+    start_with(nodes, settings, "").await
+}
+
+/// Like [`start`], with the settings `knobs` in each node's file.
+async fn start_with(nodes: usize, settings: &str, knobs: &str) -> Cluster {
+    let mut cluster = Cluster::make(nodes, &format!("services = [\"kv\", \"tasks\"]\n{knobs}"));
     for node in 1..=nodes {
         let usual = "[master]\nunreachable_ms = 120000\noffer_ms = 120000\n[agent]\ncgroups = []\nresources = { cpus = 4, mem = 4096 }";
         let reserve = if settings.contains("reserve_bytes") { "" } else { "reserve_bytes = 0" };

@@ -212,6 +212,7 @@ async fn a_task_that_was_taken_before_an_upgrade_is_finished_after_it() {
         fs::write(&file, fs::read_to_string(&file).unwrap().replace(older, "")).unwrap();
     }
     cluster.run_all();
+    cluster.ready().await;
     expect_all(
         &cluster,
         &[

@@ -7,16 +7,22 @@ use serde_json::Value;
 use synod_io::process::BlockingGroup;
 
 use super::{SPLIT, SUM, Site};
-use crate::cluster::{Cluster, synod_of, until};
+use crate::cluster::{Cluster, STEADY, synod_of, until};
+
+const SERVICES: &str = r#"services = ["kv", "fs", "jobs"]"#;
 
 /// Starts nodes whose `jobs.toml` has these settings, and makes a site whose jobs run there.
 pub(super) async fn start(nodes: usize, settings: &str) -> (Cluster, Site) {
-    start_with(nodes, settings, "").await
+    start_with(nodes, settings, SERVICES).await
 }
 
-async fn start_with(nodes: usize, settings: &str, more_services: &str) -> (Cluster, Site) {
-    let mut cluster =
-        Cluster::make(nodes, &format!(r#"services = ["kv", "fs", "jobs"{more_services}]"#));
+/// Like [`start`], without elections. A new coordinator may repeat the tasks that are running.
+pub(super) async fn start_steady(nodes: usize, settings: &str) -> (Cluster, Site) {
+    start_with(nodes, settings, &format!("{SERVICES}\n{STEADY}")).await
+}
+
+async fn start_with(nodes: usize, settings: &str, knobs: &str) -> (Cluster, Site) {
+    let mut cluster = Cluster::make(nodes, knobs);
     for node in 1..=nodes {
         fs::create_dir_all(cluster.path(&format!("node{node}"))).unwrap();
         fs::write(cluster.path(&format!("node{node}/jobs.toml")), settings).unwrap();
@@ -187,7 +193,8 @@ async fn a_worker_with_a_full_disk_or_without_the_interpreter_does_not_fail_the_
 
 #[tokio::test]
 async fn workers_run_as_tasks_of_the_cluster_manager() {
-    let (cluster, site) = start_with(1, "worker = false", r#", "tasks""#).await;
+    let (cluster, site) =
+        start_with(1, "worker = false", r#"services = ["kv", "fs", "jobs", "tasks"]"#).await;
     let mut run = words("tasks run --name mapreduce --instances 2 --cpus 0.1 --mem 2G --");
     run.extend([env!("CARGO_BIN_EXE_synod"), "job", "worker", "--cluster", &cluster.https[0]]);
     let ran = cluster.synod_with_long_timeout(&run);

@@ -18,7 +18,7 @@ macro_rules! in_both_places {
         mod on_a_cluster {
             $(#[tokio::test]
             async fn $test() {
-                let (_cluster, site) = crate::job::cluster::start(3, "slots = 2").await;
+                let (_cluster, site) = crate::job::cluster::start_steady(3, "slots = 2").await;
                 super::$test(&site);
             })+
         }

@@ -39,8 +39,12 @@ async fn every_port_refuses_to_drop_last_rows_unless_the_loss_is_accepted() {
     }
     let url = format!("http://{}", cluster.clients[0]);
     let etcd = synod_kv_etcd::client::Client::connect(&url).await.unwrap();
-    let refusal = etcd.call(&MemberRemoveRequest { id: 3 }).await.unwrap_err();
-    assert!(format!("{refusal:?}").contains("synod members remove"), "{refusal:?}");
+    // A leader that gets no answer from the store in time refuses without this advice.
+    until("the etcd API names the command", async || {
+        let refusal = etcd.call(&MemberRemoveRequest { id: 3 }).await.unwrap_err();
+        format!("{refusal:?}").contains("synod members remove").then_some(())
+    })
+    .await;
 
     cluster.kill(3);
     is_refused(&cluster, &[3], "last copies of data in store").await;

@@ -20,7 +20,7 @@ fn keep_writing(clerk: Clerk, stop: &Arc<AtomicBool>) -> JoinHandle<usize> {
         while count == 0 || !stop.load(Ordering::Relaxed) {
             clerk.append("count", "x").await.unwrap();
             count += 1;
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
         count
     })
@@ -41,6 +41,8 @@ async fn roll(secure: &mut Secure, by: &Connector, edit: impl Fn(String) -> Stri
 async fn a_plain_cluster_becomes_secure_while_it_serves() {
     let (mut secure, plain) = (Secure::make(3, ""), Connector::default());
     secure.0.run_all();
+    // A node that is killed before its first record would start anew, and found the users alone.
+    secure.0.ready().await;
     let stop = Arc::new(AtomicBool::new(false));
     let before = keep_writing(secure.clerk(&plain).await, &stop);
     roll(&mut secure, &plain, |text| format!("{text}{TLS}accept_plain = true\n")).await;

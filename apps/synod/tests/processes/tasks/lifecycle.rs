@@ -1,7 +1,7 @@
 //! Tasks while nodes restart, drain, leave and stop.
 
 use super::*;
-use crate::cluster::synod;
+use crate::cluster::{STEADY, synod};
 
 const SERVER: &str = "echo $$; exec sleep 600";
 
@@ -38,11 +38,14 @@ async fn a_task_outlives_sigterm_of_its_node_and_is_taken_over() {
 
 #[tokio::test]
 async fn commands_name_a_dead_agent_and_do_not_trust_its_last_report() {
-    let mut cluster = start(3, "").await;
+    let mut cluster = start_with(3, "", STEADY).await;
     // The master must survive, because a new one has no report of the task.
-    let status = crate::verbs::objects(&cluster, "status", 0).remove(0);
-    let mut services = status["services"].as_array().unwrap().iter();
-    let master = &services.find(|service| service["service"] == "tasks").unwrap()["leader"];
+    let master = until("node 1 knows the master", async || {
+        let status = crate::verbs::objects(&cluster, "status", 0).remove(0);
+        let mut services = status["services"].as_array()?.iter();
+        services.find(|service| service["service"] == "tasks")?["leader"].as_u64()
+    })
+    .await;
     let node = if master == 3 { 2 } else { 3 };
     done(&cluster, &format!("run --name web --on synod.node={node}"), SERVER);
     cluster.kill(node);
