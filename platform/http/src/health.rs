@@ -83,6 +83,12 @@ impl HttpServer {
         join_all(self.present().map(ask).collect::<Vec<_>>()).await.into_iter().collect()
     }
 
+    /// Waits until every service is [prepared](crate::Lifecycle::prepare_stop) for the node's stop.
+    pub async fn prepare_stop(&self) {
+        let waits = Vec::from_iter(self.present().map(|hosted| hosted.lifecycle.prepare_stop()));
+        join_all(waits).await;
+    }
+
     /// Makes every service follow the cluster's state, and give back space when the disk is full.
     /// Returns only if the server was not [attached](Self::attach).
     pub async fn run_lifecycles(&self) {

@@ -11,7 +11,7 @@ use crate::backup::external::ExternalData;
 
 /// A service's part in operating a cluster.
 ///
-/// Only [`page`](Self::page) has a default, so a new service has to answer every question.
+/// The questions that concern every service have no default, so a new service has to answer them.
 /// [`Neutral`] is the implementation for services whose whole state is in the replicated log.
 ///
 /// The associated functions need no running node. The methods run on a running node, possibly at
@@ -58,6 +58,12 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// Gives back the disk space that holds no live data. The node calls it every few seconds while
     /// its [`DiskReserve`](synod_runtime::DiskReserve) leaves no room for services.
     fn reclaim(&self) -> impl Future<Output = ()> + Send;
+
+    /// Waits until the node can stop without a loss of data, or gives up within 15 seconds. The node
+    /// calls it first in a graceful stop, and serves its clients meanwhile.
+    fn prepare_stop(&self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 
     /// The service's page in the web console, if it has one.
     fn page(&self) -> Option<Page> {
@@ -131,6 +137,7 @@ pub(crate) trait DynLifecycle: Send + Sync {
     fn follow<'a>(&'a self, cluster: &'a ClusterState) -> Boxed<'a, ()>;
     fn disk_usage(&self) -> Boxed<'_, DiskUsage>;
     fn reclaim(&self) -> Boxed<'_, ()>;
+    fn prepare_stop(&self) -> Boxed<'_, ()>;
 }
 
 impl<L: Lifecycle> DynLifecycle for L {
@@ -152,5 +159,9 @@ impl<L: Lifecycle> DynLifecycle for L {
 
     fn reclaim(&self) -> Boxed<'_, ()> {
         Box::pin(Lifecycle::reclaim(self))
+    }
+
+    fn prepare_stop(&self) -> Boxed<'_, ()> {
+        Box::pin(Lifecycle::prepare_stop(self))
     }
 }

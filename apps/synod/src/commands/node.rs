@@ -162,8 +162,7 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
         biased;
         signal = stop_request => {
             tracing::info!(node = config.id, signal = signal?, "stopping");
-            notify::stopping();
-            announce_restart(config, &http_server).await;
+            begin_stop(config, &http_server).await;
             server.stop().await;
             for stop in fronts.into_iter().filter_map(|front| front.stop) {
                 stop.await;
@@ -219,6 +218,13 @@ fn attach(
     for attach in fronts.iter_mut().filter_map(|front| front.attach.take()) {
         attach(&attachment);
     }
+}
+
+/// The part of a graceful stop during which the node still serves.
+async fn begin_stop(config: &Node, http: &HttpServer) {
+    notify::stopping();
+    http.prepare_stop().await;
+    announce_restart(config, http).await;
 }
 
 /// Runs the node's periodic work. Never returns.

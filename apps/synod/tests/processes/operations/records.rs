@@ -10,8 +10,7 @@ use synod_kv_etcd::messages::{AuthRoleAddRequest, AuthRoleListRequest, PutReques
 use super::site::{Site, ensure, eventually};
 
 /// The steps after which the cache, which lives in memory, may lack keys.
-const LOSSY_STEPS: [&str; 5] =
-    ["restarts without pauses", "losing a disk", "a full disk", "backup and restore", "recover"];
+const LOSSY_STEPS: [&str; 4] = ["losing a disk", "a full disk", "backup and restore", "recover"];
 /// Enough keys for every shard of the cache to have some.
 const CACHED_KEYS: usize = 16;
 

@@ -9,7 +9,7 @@ use synod_cache_core::{
 };
 use synod_consensus::{MemberRole, Role};
 use synod_election::failover::hosted::Request;
-use synod_engine::{NodeId, Token};
+use synod_engine::{Instant, NodeId, Token};
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, FeatureLevel};
 use synod_runtime::{DutiesSender, EngineHandle, Outcome};
@@ -27,6 +27,11 @@ pub(super) const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum time for which a stopping node waits until its primaries have handed over.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum time for which a stopping node waits until other nodes have copied its keys. The whole
+/// stop must fit into the 30 s that the deployment files allow.
+const COPY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time that a stopping node allows a restarted one to connect.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The control plane of one host.
 pub(super) struct Control {
@@ -229,6 +234,43 @@ impl Control {
         if let Some(duties) = duties {
             duties.try_send(input()).ok();
         }
+    }
+
+    /// Waits while this host has the only complete copy of a shard, and a running host is about to
+    /// get another. A rolling restart is then safe at any pace.
+    pub(super) async fn wait_for_other_copies(&self) {
+        self.state().is_stopping = true;
+        let began = clock::now();
+        while self.is_needed_for_a_copy(began) {
+            if clock::now().since(began) >= COPY_TIMEOUT {
+                tracing::warn!("cache: stopping although a shard has no other complete copy");
+                return;
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    fn is_needed_for_a_copy(&self, stop_began: Instant) -> bool {
+        let report = self.reports.borrow().clone();
+        let picture = self.picture();
+        let peers = self.log.status().peers;
+        let state = self.state();
+        // An older status may be the last one of a process that has since restarted empty.
+        let survey = state.survey.since(stop_began);
+
+        let is_running = |node: NodeId| {
+            // A node reports its start to systemd before it has connected to its peers.
+            let may_connect = clock::now().since(stop_began) < CONNECT_TIMEOUT
+                && state.cluster.as_ref().is_some_and(|cluster| cluster.is_restarting(node));
+            let is_connected = peers.iter().any(|peer| peer.node == node && peer.version.is_some());
+            (is_connected || may_connect) && survey.host(node).is_none_or(|host| !host.is_stopping)
+        };
+        let own = HostStatus::new(&picture, &report).copies;
+        let mut filled = own.iter().filter(|(_, copy)| copy.offset.is_some() && copy.keys > 0);
+        filled.any(|(shard, copy)| {
+            let mut others = copy.hosts.iter().copied().filter(|node| *node != self.me);
+            others.clone().any(is_running) && !others.any(|node| survey.is_current(node, *shard))
+        })
     }
 
     /// Asks the leader to prefer other hosts, and waits until no primary here can hand over.

@@ -70,6 +70,10 @@ impl Lifecycle for CacheLifecycle {
 
     async fn reclaim(&self) {}
 
+    async fn prepare_stop(&self) {
+        self.0.wait_for_other_copies().await;
+    }
+
     fn page(&self) -> Option<Page> {
         Some(Page::new("Cache", include_str!("../page.js")))
     }
