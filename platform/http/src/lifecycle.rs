@@ -6,8 +6,8 @@ use std::pin::Pin;
 use synod_engine::{ClusterId, NodeId};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
 
-use crate::Page;
 use crate::backup::external::ExternalData;
+use crate::{AnnouncedPort, Page};
 
 /// A service's part in operating a cluster.
 ///
@@ -63,6 +63,12 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// calls it first in a graceful stop, and serves its clients meanwhile.
     fn prepare_stop(&self) -> impl Future<Output = ()> + Send {
         async {}
+    }
+
+    /// Lists the ports of the service's running processes outside the members, each under the name
+    /// of its process. `synod doctor` has this node connect to them.
+    fn outside_ports(&self) -> impl Future<Output = Vec<AnnouncedPort>> + Send {
+        async { Vec::new() }
     }
 
     /// The service's page in the web console, if it has one.
@@ -138,6 +144,7 @@ pub(crate) trait DynLifecycle: Send + Sync {
     fn disk_usage(&self) -> Boxed<'_, DiskUsage>;
     fn reclaim(&self) -> Boxed<'_, ()>;
     fn prepare_stop(&self) -> Boxed<'_, ()>;
+    fn outside_ports(&self) -> Boxed<'_, Vec<AnnouncedPort>>;
 }
 
 impl<L: Lifecycle> DynLifecycle for L {
@@ -163,5 +170,9 @@ impl<L: Lifecycle> DynLifecycle for L {
 
     fn prepare_stop(&self) -> Boxed<'_, ()> {
         Box::pin(Lifecycle::prepare_stop(self))
+    }
+
+    fn outside_ports(&self) -> Boxed<'_, Vec<AnnouncedPort>> {
+        Box::pin(Lifecycle::outside_ports(self))
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A port that a service has opened for itself on this node.
+/// A port that a service has opened for itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AnnouncedPort {
     pub(crate) name: String,

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use synod_engine::{ClusterId, NodeId};
-use synod_fs_namespace::disks::is_disk;
+use synod_fs_namespace::disks::{DiskState, is_disk};
 use synod_fs_namespace::{Affected, Drain, Namespace, Survey};
 use synod_http::backup::external::ExternalData;
-use synod_http::{Lifecycle, Page, Setup};
+use synod_http::{AnnouncedPort, Lifecycle, Page, Setup};
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
@@ -99,6 +99,19 @@ impl Lifecycle for FileLifecycle {
     async fn reclaim(&self) {
         // The leader empties the trash early when heartbeats report a full disk.
         self.node.hurry_audit.notify_one();
+    }
+
+    async fn outside_ports(&self) -> Vec<AnnouncedPort> {
+        let Ok(space) = self.node.client.space().await else { return Vec::new() };
+        // The leader reports the disks that are down or restarting.
+        let running = space.servers.into_iter().filter(|(_, disk)| {
+            disk.is_disk && disk.server.is_up && disk.state != DiskState::Restarting
+        });
+        running
+            .map(|(id, disk)| {
+                AnnouncedPort::for_nodes(&format!("disk {}", id.0), disk.server.address)
+            })
+            .collect()
     }
 
     fn page(&self) -> Option<Page> {

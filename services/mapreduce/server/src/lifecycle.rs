@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use synod_engine::{ClusterId, NodeId};
 use synod_http::backup::external::ExternalData;
-use synod_http::{Lifecycle, Page, Setup};
+use synod_http::{AnnouncedPort, Lifecycle, Page, Setup};
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
@@ -113,9 +113,28 @@ impl Lifecycle for JobsLifecycle {
     /// remove the files of failed jobs.
     async fn reclaim(&self) {}
 
+    /// Only the leader knows the workers. Those of members announce their ports themselves.
+    async fn outside_ports(&self) -> Vec<AnnouncedPort> {
+        let (mut workers, _) = self.look().await.unwrap_or_default();
+        // Only workers fetch map output, so a node without one works without these ports.
+        let has_worker = workers.iter().any(|worker| worker.name == worker_name(self.front.me));
+        let announce: fn(&str, String) -> AnnouncedPort =
+            if has_worker { AnnouncedPort::for_nodes } else { AnnouncedPort::for_clients };
+
+        workers.retain(|worker| worker.node.is_none_or(|node| worker.name != worker_name(node)));
+        let port =
+            |worker: WorkerView| announce(&format!("worker {}", worker.name), worker.address);
+        workers.into_iter().map(port).collect()
+    }
+
     fn page(&self) -> Option<Page> {
         Some(Page::new("Jobs", include_str!("page.js")))
     }
+}
+
+/// The name of the worker that runs within a node.
+pub(crate) fn worker_name(node: NodeId) -> String {
+    format!("node {}", node.0)
 }
 
 fn size_of_tree(folder: &Path) -> u64 {

@@ -15,6 +15,7 @@ use synod_tls::Connector;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
+use crate::lifecycle::worker_name;
 use crate::worker::{Options, Worker};
 use crate::{Config, JobsLifecycle, SERVICE};
 
@@ -55,7 +56,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> 
         let others = addresses().map(|(_, other)| other).filter(|other| other != address);
         let nodes = [address.clone()].into_iter().chain(others).collect();
         let host = address.rsplit_once(':').map_or(&**address, |(host, _)| host);
-        let mut options = Options::new(format!("node {}", id.0), dir, nodes, host.into());
+        let mut options = Options::new(worker_name(id), dir, nodes, host.into());
         (options.port, options.slots, options.near) = (config.port, config.slots, Some(id));
         (options.reserve, options.tls) = (reserve, Connector::current().tls().cloned());
         let ((stop, stopped), (running, ended)) = (watch::channel(()), oneshot::channel::<()>());
