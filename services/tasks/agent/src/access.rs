@@ -4,14 +4,25 @@ use std::collections::BTreeMap;
 use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use axum::http::StatusCode;
+use axum::body::{Body, HttpBody, to_bytes};
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderMap, StatusCode};
+use serde_json::Value;
 use synod_io::sync::lock;
 use synod_tasks_core::{ContainerId, ExecutorId, ExecutorKind, FrameworkId};
 use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 
 use crate::container::Monitor;
 use crate::sockets;
+
+const MAX_REQUEST_BYTES: usize = 2 << 20;
+/// Maximum length of a request that is decoded to find the token in it.
+const MAX_LOGIN_BYTES: u64 = 16 << 10;
+
+/// The response to a refused request.
+type Refusal = (StatusCode, String);
 
 /// The other end of a connection to the agent.
 #[derive(Clone)]
@@ -19,15 +30,17 @@ pub(crate) struct Peer {
     /// The peer's address and the agent's.
     addresses: Option<(SocketAddrV4, SocketAddrV4)>,
     uid: Arc<OnceLock<u32>>,
+    /// Counts the connection as unidentified, until one of its requests is authorized.
+    permit: Arc<Mutex<Option<OwnedSemaphorePermit>>>,
 }
 
 impl Peer {
-    pub(crate) fn of(socket: &TcpStream) -> Self {
+    pub(crate) fn of(socket: &TcpStream, permit: Option<OwnedSemaphorePermit>) -> Self {
         let addresses = match (socket.peer_addr(), socket.local_addr()) {
             (Ok(SocketAddr::V4(peer)), Ok(SocketAddr::V4(own))) => Some((peer, own)),
             _ => None,
         };
-        Self { addresses, uid: Arc::default() }
+        Self { addresses, uid: Arc::default(), permit: Arc::new(Mutex::new(permit)) }
     }
 
     async fn uid(&self) -> Option<u32> {
@@ -61,46 +74,81 @@ impl Containers {
         lock(&self.0).values().cloned().collect()
     }
 
-    /// Checks that a caller may act as an executor. The caller must have the container's token, or
+    /// Checks that a caller may act as some executor, without reading its request.
+    pub(crate) async fn identify(&self, token: Option<&str>, peer: &Peer) -> Result<(), Refusal> {
+        check(&self.all(), token, peer).await
+    }
+
+    /// Receives and decodes a request. A long one must come from an identified caller.
+    pub(crate) async fn read_request(
+        &self,
+        peer: &Peer,
+        headers: &HeaderMap,
+        body: Body,
+    ) -> Result<Value, Refusal> {
+        // Finding the caller's user reads the list of all sockets, which is too slow for every call.
+        if body.size_hint().upper().is_none_or(|length| length > MAX_LOGIN_BYTES) {
+            self.identify(bearer(headers), peer).await?;
+        }
+        let text = to_bytes(body, MAX_REQUEST_BYTES).await;
+        let text = text.map_err(|error| (StatusCode::PAYLOAD_TOO_LARGE, error.to_string()))?;
+        synod_http::parse_json(&text).map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))
+    }
+
+    /// Checks that a caller may act as this executor. The caller must have the container's token, or
     /// run as the container's user, the agent's user or root.
     pub(crate) async fn authorize(
         &self,
         executor_key: &(FrameworkId, ExecutorId),
         token: Option<&str>,
         peer: &Peer,
-    ) -> Result<ContainerId, (StatusCode, String)> {
+    ) -> Result<ContainerId, Refusal> {
         let (framework, executor) = executor_key;
         let is_named = |monitor: &&Arc<Monitor>| {
             monitor.container.executor.id == *executor && monitor.container.framework == *framework
         };
         let monitor = lock(&self.0).values().find(is_named).cloned();
-        let started = monitor.as_ref().and_then(|monitor| Some((monitor, monitor.record.get()?)));
-        let Some((monitor, record)) = started else {
+        let Some(monitor) = monitor.filter(|monitor| monitor.record.get().is_some()) else {
             let why = format!("framework {framework} has no executor {executor} here");
             return Err((StatusCode::BAD_REQUEST, why));
         };
-        let setup = record.setup.as_ref();
-        if setup.zip(token).is_some_and(|(setup, token)| is_equal(&setup.token, token)) {
-            return Ok(monitor.container.id);
-        }
-        // A framework's executor that an earlier release started may have changed its user.
-        if setup.is_none() && monitor.container.executor.kind == ExecutorKind::Custom {
-            return Ok(monitor.container.id);
-        }
-        let user = setup.and_then(|setup| setup.user.as_ref()).map(|user| user.uid);
-        match peer.uid().await {
-            Some(uid) if uid == 0 || uid == rustix::process::geteuid().as_raw() => {}
-            Some(uid) if Some(uid) == user => {}
-            Some(uid) => {
-                let why = format!("executor {executor} does not run as the caller's user {uid}");
-                return Err((StatusCode::FORBIDDEN, why));
-            }
-            None => {
-                let why = "the caller's user is not in /proc/net/tcp".into();
-                return Err((StatusCode::SERVICE_UNAVAILABLE, why));
-            }
-        }
+        check(std::slice::from_ref(&monitor), token, peer).await?;
+        *lock(&peer.permit) = None;
         Ok(monitor.container.id)
+    }
+}
+
+/// The token in the header `Authorization`.
+pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
+    headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")
+}
+
+/// Checks that a caller may act for one of these containers.
+async fn check(monitors: &[Arc<Monitor>], token: Option<&str>, peer: &Peer) -> Result<(), Refusal> {
+    let mut users = vec![0, rustix::process::geteuid().as_raw()];
+    for monitor in monitors {
+        let Some(record) = monitor.record.get() else { continue };
+        match &record.setup {
+            Some(setup) if token.is_some_and(|token| is_equal(&setup.token, token)) => {
+                return Ok(());
+            }
+            Some(setup) => users.extend(setup.user.as_ref().map(|user| user.uid)),
+            // A framework's executor that an earlier release started may have changed its user.
+            None if monitor.container.executor.kind == ExecutorKind::Custom => return Ok(()),
+            None => {}
+        }
+    }
+
+    match peer.uid().await {
+        Some(uid) if users.contains(&uid) => Ok(()),
+        Some(uid) => {
+            let why = format!("the executor does not run as the caller's user {uid}");
+            Err((StatusCode::FORBIDDEN, why))
+        }
+        None => {
+            let why = "the caller's user is not in /proc/net/tcp".into();
+            Err((StatusCode::SERVICE_UNAVAILABLE, why))
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
+use axum::http::header::{CONTENT_TYPE, ORIGIN};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
@@ -25,13 +25,16 @@ use synod_tasks_client::write::{self, id, merged, sparse, typed};
 use synod_tasks_core::agent::{Agent, ExecutorCall, Input};
 use synod_tasks_core::{Json, Link, Refusal, Task, ToExecutor};
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::access::{Containers, Peer};
+use crate::access::{Containers, Peer, bearer};
 use crate::fetch::{self, Downloader};
 
 pub(crate) const ROUTE: &str = "/api/v1/executor";
 const MAX_CONNECTIONS: usize = 4_096;
+/// Number of connections without an authorized request beyond which unknown users are refused.
+/// Otherwise any user of the machine could take all connections.
+const MAX_UNIDENTIFIED: usize = 64;
 /// Maximum events queued for one executor. Beyond it the stream is closed, and the executor catches
 /// up when it subscribes again.
 const MAX_UNSENT: usize = 4_096;
@@ -73,11 +76,29 @@ impl Api {
             Router::new().route(ROUTE, post(call)).with_state(api.clone()).merge(downloads);
         // There is no idle timeout: pymesos keeps its connection open, and fails if it is closed.
         let builder = synod_net::http::connection_builder(None);
+        let unidentified = Arc::new(Semaphore::new(MAX_UNIDENTIFIED));
+        let containers = api.containers.clone();
         synod_io::task::spawn(synod_net::serve(listener, MAX_CONNECTIONS, move |socket| {
             // The call fails only if the client has already disconnected.
             socket.set_nodelay(true).ok();
-            let routes = routes.clone().layer(Extension(Peer::of(&socket)));
-            builder.serve_connection(TokioIo::new(socket), TowerToHyperService::new(routes))
+            let permit = unidentified.clone().try_acquire_owned().ok();
+            let is_crowded = permit.is_none();
+            let peer = Peer::of(&socket, permit);
+            let routes = TowerToHyperService::new(routes.clone().layer(Extension(peer.clone())));
+            let connection = builder.serve_connection(TokioIo::new(socket), routes);
+            let containers = containers.clone();
+            async move {
+                // A caller whose user cannot be found may still have a token.
+                let is_refused = is_crowded
+                    && matches!(
+                        containers.identify(None, &peer).await,
+                        Err((StatusCode::FORBIDDEN, _))
+                    );
+                if !is_refused {
+                    // An error means that the client left in the middle of a request.
+                    connection.await.ok();
+                }
+            }
         }));
         api
     }
@@ -109,7 +130,7 @@ async fn call(
     State(api): State<Arc<Api>>,
     Extension(peer): Extension<Peer>,
     headers: HeaderMap,
-    body: Bytes,
+    body: Body,
 ) -> Result<Response, (StatusCode, String)> {
     if headers.contains_key(ORIGIN) {
         return Err((StatusCode::FORBIDDEN, "requests from browsers are not allowed".into()));
@@ -124,15 +145,14 @@ async fn call(
         ));
     }
     let bad = |why: String| (StatusCode::BAD_REQUEST, why);
-    let body: Value = serde_json::from_slice(&body).map_err(|error| bad(error.to_string()))?;
+    let body = api.containers.read_request(&peer, &headers, body).await?;
     let body = Field("call", &body);
     let executor_key =
         (body.at("framework_id").id().map_err(bad)?, body.at("executor_id").id().map_err(bad)?);
     let Some(call) = read_call(body).map_err(bad)? else {
         return Ok(StatusCode::ACCEPTED.into_response());
     };
-    let bearer = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-    let token = body.1["token"].as_str().or_else(|| bearer?.strip_prefix("Bearer "));
+    let token = body.1["token"].as_str().or_else(|| bearer(&headers));
     api.containers.authorize(&executor_key, token, &peer).await?;
     let (link, (reply, replied)) = (Link(random::u64()), oneshot::channel());
     let stream = matches!(call, ExecutorCall::Subscribe(..)).then(|| {

@@ -61,13 +61,14 @@ async fn fetch(
     State(context): State<Arc<Context>>,
     Extension(peer): Extension<Peer>,
     headers: HeaderMap,
-    body: Bytes,
+    body: Body,
 ) -> Result<Response, (StatusCode, String)> {
     if headers.contains_key(ORIGIN) {
         return Err((StatusCode::FORBIDDEN, "requests from browsers are not allowed".into()));
     }
     let bad = |why: String| (StatusCode::BAD_REQUEST, why);
-    let request: Request = serde_json::from_slice(&body).map_err(|error| bad(error.to_string()))?;
+    let body = context.containers.read_request(&peer, &headers, body).await?;
+    let request: Request = serde_json::from_value(body).map_err(|error| bad(error.to_string()))?;
     let key = (request.framework.into(), request.executor.into());
     let container = context.containers.authorize(&key, request.token.as_deref(), &peer).await?;
     let uri = Uri::read(Field("uri", &request.uri)).map_err(bad)?;
