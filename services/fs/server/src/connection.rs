@@ -224,7 +224,9 @@ impl Node {
         } else {
             self.on_disk(move |store| store.read(handle, stamp, range).map(with_checksum)).await
         };
-        to.send(&read.as_ref().map(|(checksum, _)| checksum)).await?;
+        // Other reads wait for this memory, so a client that does not read gets little time.
+        let checksum = read.as_ref().map(|(checksum, _)| checksum);
+        within(TIMEOUT, to.send(&checksum)).await?;
         let Ok((_, bytes)) = read else { return Ok(()) };
         within(TIMEOUT, to.send_bytes(&bytes)).await
     }

@@ -42,6 +42,8 @@ const RENEWAL: Duration = Duration::from_secs(60);
 /// Time for which the client reuses a connection.
 const IDLE: Duration = Duration::from_secs(10);
 const MAX_ANSWER_BYTES: usize = 16 << 20;
+/// Maximum bytes of a request outside its names.
+const MAX_DENSE_BYTES: usize = 64 << 10;
 
 /// A request is the id that the client chose for its view, and a call. Each can be repeated.
 #[derive(Serialize, Deserialize)]
@@ -72,6 +74,9 @@ async fn serve(
     let has_open_files = caller.name().is_none() && is_unrestricted(&caller);
     if !has_open_files && let Err(denial) = caller.may(PERMISSION) {
         return denial.into_response();
+    }
+    if let Err(error) = synod_codec::check_density::<(u64, Call)>(&body, MAX_DENSE_BYTES) {
+        return refuse(StatusCode::BAD_REQUEST, error);
     }
     let answer = match synod_codec::decode::<(u64, Call)>(&body) {
         Ok((id, Call::Open)) => views.open(id).await.map(|()| Vec::new()),
