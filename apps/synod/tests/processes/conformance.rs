@@ -3,15 +3,19 @@
 //! A service joins with an entry in [`endpoints`] for each of its protocols, a row in the
 //! [`reference`]'s table of permissions, and its data in the scenario of [`operations`].
 //!
-//! [`callers`] and [`limits`] ask each endpoint the same questions, and return their findings.
-//! [`omissions`] shows that they find a front end that leaves a rule out.
+//! [`callers`], [`machines`] and [`limits`] ask each endpoint the same questions, and return their
+//! findings. [`omissions`] shows that they find a front end that leaves a rule out. [`firewall`]
+//! blocks every port.
 
 mod callers;
 mod endpoints;
 mod exchange;
+mod firewall;
 mod limits;
+mod machines;
 mod node;
 mod omissions;
+mod outside;
 mod payloads;
 mod reference;
 
@@ -77,21 +81,28 @@ async fn every_endpoint_treats_its_callers_alike() {
     let targets = node.targets(1).await;
 
     let mut findings = callers::without_login(&everywhere).await;
-    for port in node.open_ports() {
+    for port in node.processes().into_iter().flat_map(outside::open_ports) {
         if !everywhere.iter().any(|target| target.address.ends_with(&format!(":{port}"))) {
-            findings.push(format!("the node listens on port {port}, which has no endpoint"));
+            findings.push(format!("a process listens on port {port}, which has no endpoint"));
         }
     }
     findings.extend(callers::narrow_user(&node, &targets).await);
     for ending in [Ending::User, Ending::Permission, Ending::Token] {
         findings.extend(callers::ended_access(&node, &targets, ending).await);
     }
+    findings.extend(machines::only_their_callers(&node, &targets).await);
+    findings.extend(machines::revoked_certificate(&node, &targets).await);
     findings.extend(limits::oversized_requests(&node, &targets).await);
     findings.extend(limits::unread_responses(&node, &targets).await);
     omissions::are_found(&node).await;
     findings.extend(limits::too_many_connections(&node, &targets).await);
     assert!(findings.is_empty(), "{findings:#?}");
     node.doctor_finds_no_problem().await;
+}
+
+#[tokio::test]
+async fn doctor_finds_every_blocked_port() {
+    firewall::blocked_ports().await;
 }
 
 #[tokio::test]

@@ -1,17 +1,27 @@
 //! The questions about who may call: nobody without a login, a user only within its permissions,
 //! and only until its access ends.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
-use super::exchange::{Exchange, Outcome, Target, Wire};
+use super::endpoints::Callers;
+use super::exchange::{Exchange, Outcome, Target};
 use super::node::{Node, SECRET, SECRET_IN_BASE64};
 use super::{Findings, reference};
 use crate::cluster::until;
 
+/// Time for which a storage node remembers that a user may read and write all files.
+const DISK_DELAY: Duration = Duration::from_secs(1);
+
+fn for_users(targets: &[Target]) -> impl Iterator<Item = &Target> {
+    targets.iter().filter(|target| target.endpoint.callers == Callers::Users)
+}
+
 /// Checks that every request with this token is denied.
 async fn all_denied(targets: &[Target], token: Option<&str>, caller: &str) -> Findings {
     let mut findings = Findings::new();
-    for target in targets {
+    for target in for_users(targets) {
         let mut outcomes = Vec::new();
         for (.., request) in target.endpoint.requests {
             outcomes.push((request, target.ask(token, request).await.0));
@@ -19,8 +29,7 @@ async fn all_denied(targets: &[Target], token: Option<&str>, caller: &str) -> Fi
         for (request, confirmation) in
             target.endpoint.streams.iter().filter(|(_, text)| !text.is_empty())
         {
-            outcomes
-                .push((request, target.send(token, request, 1).read_until(&[confirmation]).await));
+            outcomes.push((request, target.ask_for(token, request, &[confirmation]).await.0));
         }
         for (request, outcome) in outcomes {
             if outcome != Outcome::Denied {
@@ -45,9 +54,6 @@ pub(super) async fn narrow_user(node: &Node, targets: &[Target]) -> Findings {
     let (user, token) = node.add_user(&[], 3_600).await;
     let mut findings = Findings::new();
     for target in targets {
-        if target.endpoint.wire == Wire::Shuffle {
-            findings.extend(only_nodes(node, target).await);
-        }
         let row = target.endpoint.row;
         for (words, prefix, request) in target.endpoint.requests {
             let cell = reference::cell(row, words);
@@ -75,22 +81,6 @@ pub(super) async fn narrow_user(node: &Node, targets: &[Target]) -> Findings {
                     ));
                 }
             }
-        }
-    }
-    findings
-}
-
-/// A port for nodes serves no user, not even root.
-async fn only_nodes(node: &Node, target: &Target) -> Findings {
-    let mut findings = Findings::new();
-    for (caller, connector, expected) in [
-        ("a node", node.secure.user("any"), Outcome::Found),
-        ("root", node.secure.user("root"), Outcome::Closed),
-        ("a caller without a login", node.secure.anonymous(), Outcome::Closed),
-    ] {
-        let (outcome, _) = Target { connector, ..target.clone() }.ask(None, "").await;
-        if outcome != expected {
-            findings.push(format!("{target} answers {caller}: {outcome:?}"));
         }
     }
     findings
@@ -125,6 +115,7 @@ pub(super) async fn ended_access(node: &Node, targets: &[Target], ending: Ending
             until("the token expires", async || (!node.accepts(&token).await).then_some(())).await;
         }
     }
+    let disks_know = tokio::time::sleep(DISK_DELAY);
     node.write_secrets().await;
 
     let after = format!("after the end of the {ending:?}");
@@ -137,17 +128,23 @@ pub(super) async fn ended_access(node: &Node, targets: &[Target], ending: Ending
         }
     }
     node.remove_secrets().await;
-    findings.extend(all_denied(targets, Some(&token), &after).await);
+    let (disks, others): (Vec<_>, Vec<_>) =
+        targets.iter().cloned().partition(|target| target.port == "disk");
+    findings.extend(all_denied(&others, Some(&token), &after).await);
+    if !disks.is_empty() {
+        disks_know.await;
+        findings.extend(all_denied(&disks, Some(&token), &after).await);
+    }
     findings
 }
 
 async fn open_streams(targets: &[Target], token: &str) -> Result<Vec<(String, Exchange)>, String> {
     let mut streams = Vec::new();
-    for target in targets {
+    for target in for_users(targets) {
         for (request, confirmation) in target.endpoint.streams {
             let name = format!("{request} of {target}");
-            let mut stream = target.send(Some(token), request, 1);
-            if stream.read_until(&[confirmation]).await != Outcome::Found {
+            let (outcome, stream) = target.ask_for(Some(token), request, &[confirmation]).await;
+            if outcome != Outcome::Found {
                 return Err(format!("{name} does not open: {}", stream.text));
             }
             streams.push((name, stream));

@@ -1,6 +1,7 @@
 //! The protocols of every service, and the requests with which each answers the questions.
 
 use super::exchange::Wire;
+use super::node::MAX_CONNECTIONS;
 
 /// One protocol of one service. [`Wire`] describes the notation of its requests.
 pub(super) struct Endpoint {
@@ -8,6 +9,7 @@ pub(super) struct Endpoint {
     /// The service's name in permissions.
     pub(super) row: &'static str,
     pub(super) wire: Wire,
+    pub(super) callers: Callers,
     /// [`SHARED`], or names of the service's own ports.
     pub(super) ports: &'static [&'static str],
     /// The reference's words for a request, the prefix that it needs, and the request.
@@ -18,6 +20,17 @@ pub(super) struct Endpoint {
     pub(super) oversized: &'static [(&'static str, &'static str)],
     /// A request with a large response, if the service has one.
     pub(super) large: Option<&'static str>,
+    pub(super) max_connections: usize,
+}
+
+/// The callers for which a port exists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Callers {
+    Users,
+    /// Holders of a node's certificate, which send requests such as this one.
+    Nodes(&'static str),
+    /// The executors of an agent's tasks.
+    Executors,
 }
 
 /// The ports of every node, which serve each other's protocols.
@@ -33,11 +46,13 @@ const fn endpoint(service: &'static str, wire: Wire) -> Endpoint {
         service,
         row: service,
         wire,
+        callers: Callers::Users,
         ports: SHARED,
         requests: &[],
         streams: &[],
         oversized: &[],
         large: None,
+        max_connections: MAX_CONNECTIONS,
     }
 }
 
@@ -110,10 +125,41 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ..endpoint("store", Wire::Http)
     },
     Endpoint {
-        requests: &[("list", "/a/", "list /a"), ("all changes", "/a/", "mkdir /a/d")],
+        requests: &[
+            ("list", "/a/", "list /a"),
+            ("read", "/a/", "read 1"),
+            ("all changes", "/a/", "mkdir /a/d"),
+            ("all changes", "", "push"),
+        ],
         streams: &[("poll list /a", "Ok(")],
         oversized: &[("dense", "closed")],
+        large: Some("read 500000"),
+        max_connections: 1_024,
         ..endpoint("fs", Wire::Files)
+    },
+    Endpoint {
+        ports: &["disk"],
+        requests: &[("read", "/a/", "read 1"), ("all changes", "", "push")],
+        streams: &[("poll read 1", "Ok(")],
+        oversized: &[("dense", "closed")],
+        large: Some("read 500000"),
+        max_connections: 1_024,
+        ..endpoint("fs", Wire::Files)
+    },
+    Endpoint {
+        row: "cluster",
+        ports: &["disk"],
+        requests: &[("`/metrics`", "", "GET /metrics")],
+        oversized: &[("GET /<long>", "HTTP/1.1 4")],
+        max_connections: 1_024,
+        ..endpoint("fs", Wire::Http)
+    },
+    Endpoint {
+        row: "backup",
+        // The body closes view 1.
+        requests: &[("take backups", "", "POST /fs/backup \x01\x02")],
+        oversized: &[("POST /fs/backup <long>", TOO_LONG)],
+        ..endpoint("fs", Wire::Http)
     },
     Endpoint {
         requests: &[
@@ -156,13 +202,27 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         ..endpoint("jobs", Wire::Http)
     },
-    // The callers of this port are the agent's own tasks, and no users.
     Endpoint {
+        callers: Callers::Executors,
         ports: &["executors"],
-        oversized: &[("POST /api/v1/executor <long>", TOO_LONG)],
+        oversized: &[
+            ("POST /api/v1/executor <long>", TOO_LONG),
+            ("POST /api/v1/executor <half-dense>", TOO_DENSE),
+            ("POST /fetch <long>", TOO_LONG),
+            (r#"POST /fetch {"uri":<half-dense>}"#, TOO_DENSE),
+        ],
+        max_connections: 64,
         ..endpoint("tasks", Wire::Http)
     },
-    Endpoint { ports: &["shuffle"], ..endpoint("jobs", Wire::Shuffle) },
+    Endpoint {
+        callers: Callers::Nodes("0"),
+        ports: &["shuffle", "outside shuffle"],
+        streams: &[("poll 0", "served")],
+        oversized: &[("<long>", "closed")],
+        large: Some("1"),
+        max_connections: 256,
+        ..endpoint("jobs", Wire::Shuffle)
+    },
     Endpoint {
         ports: &["cluster", "plain"],
         requests: &[

@@ -2,9 +2,11 @@
 
 use std::error::Error;
 use std::fmt::{self, Debug};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use rustix::process::Uid;
+use synod_fs_client::Chunk;
 use synod_fs_client::wire::{self as fs, Declined};
 use synod_fs_namespace::{Answer, Error as FsError, Response};
 use synod_kv_core::wire::{FromServer, Hello, PROTOCOL};
@@ -13,8 +15,9 @@ use synod_kv_etcd::messages::{
     AuthenticateRequest, PutRequest, RangeRequest, RequestOp, Rpc, SnapshotRequest, TxnRequest,
     WatchAction, WatchCreateRequest, WatchRequest,
 };
-use synod_tls::{Connector, Credential};
+use synod_tls::{Connector, Credential, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpSocket;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -26,18 +29,24 @@ use super::payloads::{self, ELEMENTS, split};
 /// Shorter than the idle timeout of an agent's link, which would pass for a revocation.
 const TIMEOUT: Duration = Duration::from_secs(40);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time for which a request is repeated if it is neither served nor denied.
+const RETRY_TIME: Duration = Duration::from_secs(20);
 
 /// The ways in which the protocols refuse a caller.
-const DENIALS: [&str; 6] = [
+const DENIALS: [&str; 7] = [
     "permission denied",
     "user name is empty",
     "invalid auth token",
     "NOAUTH",
     "WRONGPASS",
     "HTTP/1.1 401",
+    "HTTP/1.1 403",
 ];
 
-/// A protocol. In `Files` and `Redis`, `poll REQUEST` repeats a request on one connection.
+/// The ways in which a server gives up on a request, and keeps the connection.
+const FAILURES: [&str; 4] = ["HTTP/1.1 503", "HTTP/1.1 504", "CLUSTERDOWN", "TRYAGAIN"];
+
+/// A protocol. In `Files`, `Redis` and `Shuffle`, `poll REQUEST` repeats a request on one connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wire {
     /// `METHOD PATH BODY`.
@@ -46,11 +55,11 @@ pub(super) enum Wire {
     Native,
     /// etcd's gRPC: `VERB KEY`.
     Grpc,
-    /// The file system's own protocol: `VERB PATH`.
+    /// The file system's own protocol: `VERB PATH`, or `read LENGTH`.
     Files,
     /// An inline command.
     Redis,
-    /// The transfer of map output, which has one request and is only for nodes.
+    /// The transfer of map output: `PARTITION`.
     Shuffle,
 }
 
@@ -74,6 +83,10 @@ pub(super) struct Target {
     pub(super) port: &'static str,
     pub(super) address: String,
     pub(super) connector: Connector,
+    /// The user of the machine that connects, without TLS, if it is not the test's own.
+    pub(super) uid: Option<u32>,
+    /// The chunk that the file system's protocol reads.
+    pub(super) chunk: Chunk,
 }
 
 impl fmt::Display for Target {
@@ -106,8 +119,43 @@ impl Target {
         Exchange { received, text: String::new(), _task: task }
     }
 
-    /// Sends a request, and reads until it is served or refused.
+    async fn connect(&self) -> std::io::Result<Stream> {
+        let Some(uid) = self.uid else { return self.connector.connect(&self.address).await };
+        // A socket belongs to the user of the thread that creates it.
+        let create = std::thread::spawn(move || {
+            rustix::thread::set_thread_uid(Uid::from_raw(uid)).unwrap();
+            TcpSocket::new_v4()
+        });
+        let socket = create.join().unwrap()?;
+        Ok(socket.connect(self.address.parse().unwrap()).await?.into())
+    }
+
+    /// Sends a request until it is served or denied.
     pub(super) async fn ask(&self, token: Option<&str>, request: &str) -> (Outcome, Exchange) {
+        self.ask_for(token, request, self.endpoint.wire.successes()).await
+    }
+
+    /// Like `ask`, with the texts that show success.
+    pub(super) async fn ask_for(
+        &self,
+        token: Option<&str>,
+        request: &str,
+        awaited: &[&str],
+    ) -> (Outcome, Exchange) {
+        let deadline = Instant::now() + RETRY_TIME;
+        loop {
+            let mut exchange = self.send(token, request, 1);
+            let outcome = exchange.read_until(awaited).await;
+            // On a busy machine a handshake or a request can time out, which answers no question.
+            if outcome != Outcome::Closed || Instant::now() > deadline {
+                return (outcome, exchange);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Sends a request, and reads until it is served, is denied or fails.
+    pub(super) async fn ask_once(&self, token: Option<&str>, request: &str) -> (Outcome, Exchange) {
         let mut exchange = self.send(token, request, 1);
         (exchange.read_until(self.endpoint.wire.successes()).await, exchange)
     }
@@ -118,6 +166,7 @@ pub(super) enum Outcome {
     /// The awaited text has arrived.
     Found,
     Denied,
+    /// The connection has ended, or the server has given up on the request.
     Closed,
     StillOpen,
 }
@@ -136,9 +185,13 @@ impl Exchange {
             loop {
                 let is_found = awaited.iter().any(|words| self.text.contains(words));
                 let is_denied = DENIALS.iter().any(|words| self.text.contains(words));
+                let has_failed = FAILURES.iter().any(|words| self.text.contains(words));
                 self.text.drain(..self.text.len().saturating_sub(400));
                 if is_found || is_denied {
                     return if is_found { Outcome::Found } else { Outcome::Denied };
+                }
+                if has_failed {
+                    return Outcome::Closed;
                 }
                 let Some(text) = self.received.recv().await else { return Outcome::Closed };
                 // Only ASCII is kept, so that the text can be cut anywhere.
@@ -198,9 +251,8 @@ impl Call {
                 };
                 self.raw(login.as_bytes(), command.as_bytes(), show).await
             }
-            // Partition 0 of the first map of job 0, after the length of the request.
             Wire::Shuffle => {
-                self.raw(b"", &[6, 0, 0, 0, 0, 0, 0], |input| text(input).map(|_| "served".into()))
+                self.raw(b"", &payloads::shuffle(self.request.trim_start_matches("poll ")), text)
                     .await
             }
             Wire::Grpc => self.grpc().await,
@@ -215,7 +267,7 @@ impl Call {
         request: &[u8],
         mut show: impl FnMut(&mut BytesMut) -> Option<String>,
     ) -> Ended {
-        let stream = self.target.connector.connect(&self.target.address).await?;
+        let stream = self.target.connect().await?;
         let (mut reader, mut writer) = tokio::io::split(stream);
         let write = async {
             writer.write_all(&[login, &request.repeat(self.count)].concat()).await.ok();
@@ -292,7 +344,7 @@ impl Call {
     }
 
     async fn files(&self) -> Ended {
-        let mut stream = self.target.connector.connect(&self.target.address).await?;
+        let mut stream = self.target.connect().await?;
         let upgrade = payloads::http("GET /fs/connect", self.token.as_deref());
         stream.write_all(upgrade.as_bytes()).await?;
         let mut head = String::new();
@@ -305,7 +357,7 @@ impl Call {
 
         let mut connection = fs::Connection::new(stream);
         connection.receive::<fs::Hello>().await?;
-        let request = payloads::files(self.request.trim_start_matches("poll "));
+        let request = payloads::files(self.request.trim_start_matches("poll "), &self.target.chunk);
         for _ in 0..self.count {
             connection.send(&request).await?;
         }
@@ -315,6 +367,17 @@ impl Call {
                     "{:?}",
                     connection.receive::<Result<Result<Answer, FsError>, Declined>>().await?
                 ),
+                // The error of a chunk server does not decode as `()`, and ends the exchange.
+                fs::Request::Push(_) => {
+                    format!("{:?}", connection.receive::<Result<(), ()>>().await?)
+                }
+                fs::Request::Within(..) => {
+                    let reply: Result<u64, ()> = connection.receive().await?;
+                    let checksum = reply.map_err(|()| "the read has failed")?;
+                    let length = self.request.rsplit(' ').next().unwrap().parse()?;
+                    connection.receive_bytes(Vec::new(), length, checksum).await?;
+                    format!("{reply:?}")
+                }
                 _ => format!("{:?}", connection.receive::<Result<Response, Declined>>().await?),
             };
             self.emit(reply).await;

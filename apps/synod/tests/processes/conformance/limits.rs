@@ -1,21 +1,24 @@
 //! The questions about what one client can cost a node.
 
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
 use super::Findings;
+use super::endpoints::Callers;
 use super::exchange::{Exchange, Outcome, Target, Wire};
-use super::node::{MAX_CONNECTIONS, Node};
+use super::node::Node;
 use crate::cluster::until;
 
 /// Memory that one client may add to the node's peak.
 const MAX_GROWTH_MIB: u64 = 64;
 /// Number of requests that a client sends without reading. Large responses total 200 MB.
 const UNREAD_REQUESTS: usize = 400;
+/// Time without a response after which a connection beyond the limit counts as queued.
+const QUEUED_TIME: Duration = Duration::from_millis(500);
 
-/// The first request of an endpoint. A port for nodes has none.
-fn ordinary(target: &Target) -> Option<&'static str> {
-    target.endpoint.requests.first().map(|(.., request)| *request)
-}
-
-async fn serves_again(node: &Node, target: &Target, request: &str) {
+pub(super) async fn serves_again(node: &Node, target: &Target, request: &str) {
     let is_served = async || target.ask(Some(&node.root), request).await.0 == Outcome::Found;
     until(&format!("{target} serves"), async || is_served().await.then_some(())).await;
 }
@@ -26,9 +29,18 @@ pub(super) async fn oversized_requests(node: &Node, targets: &[Target]) -> Findi
     for target in targets {
         for (request, refusal) in target.endpoint.oversized {
             for token in [None, Some(node.root.as_str())] {
+                // The other callers are known by their certificates or their users.
+                if token.is_none() && target.endpoint.callers != Callers::Users {
+                    continue;
+                }
                 let before = node.reset_peak_mib();
-                let mut exchange = target.send(token, request, 1);
-                let is_refused = match exchange.read_until(&[refusal]).await {
+                let (outcome, exchange) = if target.endpoint.wire == Wire::Grpc {
+                    target.ask_for(token, request, &[refusal]).await
+                } else {
+                    let mut exchange = target.send(token, request, 1);
+                    (exchange.read_until(&[refusal]).await, exchange)
+                };
+                let is_refused = match outcome {
                     // Only a decoder counts elements, so that refusal must not come before a login.
                     Outcome::Found => token.is_some() || !refusal.starts_with("too many"),
                     Outcome::Denied => token.is_none(),
@@ -74,27 +86,43 @@ pub(super) async fn unread_responses(node: &Node, targets: &[Target]) -> Finding
     findings
 }
 
-/// Beyond its limit a port refuses or evicts a client, and it serves again afterwards.
+/// A port limits its connections, and serves again afterwards.
 pub(super) async fn too_many_connections(node: &Node, targets: &[Target]) -> Findings {
     let mut findings = Findings::new();
-    for target in targets {
-        // Backups have a lower limit of their own, and each takes long.
-        let Some(request) = ordinary(target).filter(|_| target.endpoint.row != "backup") else {
-            continue;
+    // Backups have a lower limit of their own, and each takes long.
+    for target in targets.iter().filter(|target| target.endpoint.service != "backup") {
+        let request = match target.endpoint.callers {
+            Callers::Users => target.endpoint.requests[0].2,
+            Callers::Nodes(request) => request,
+            // `machines` asks this, because it needs a running executor.
+            Callers::Executors => continue,
         };
-        // The file system's limit has no setting.
-        let limit = if target.endpoint.wire == Wire::Files { 1_024 } else { MAX_CONNECTIONS };
-        let mut open = Vec::new();
-        let mut is_limited = false;
-        while !is_limited && open.len() < 2 * limit {
-            open.push(target.ask(Some(&node.root), request).await.1);
-            is_limited = open.iter_mut().any(Exchange::is_closed);
-        }
-        if !is_limited {
-            findings.push(format!("{target} keeps {} connections", open.len()));
-        }
-        drop(open);
+        findings.extend(exhaust(target, Some(&node.root), request).await.err());
         serves_again(node, target, request).await;
     }
     findings
+}
+
+/// Opens connections until the port refuses, evicts or queues one. Returns them, or a finding.
+pub(super) async fn exhaust(
+    target: &Target,
+    token: Option<&str>,
+    request: &str,
+) -> Result<Vec<Exchange>, String> {
+    let limit = target.endpoint.max_connections;
+    let mut open = Vec::new();
+    while open.len() < 2 * limit {
+        // Only a port for nodes may leave a caller waiting without a response.
+        let may_queue = open.len() >= limit && matches!(target.endpoint.callers, Callers::Nodes(_));
+        let wait = if may_queue { QUEUED_TIME } else { Duration::MAX };
+        // Connecting one at a time would take long to reach a high limit.
+        let batch = join_all((0..limit.div_ceil(32)).map(|_| target.ask_once(token, request)));
+        let Ok(batch) = timeout(wait, batch).await else { return Ok(open) };
+        let is_refused = batch.iter().any(|(outcome, _)| *outcome == Outcome::Closed);
+        open.extend(batch.into_iter().map(|(_, exchange)| exchange));
+        if is_refused || open.iter_mut().any(Exchange::is_closed) {
+            return Ok(open);
+        }
+    }
+    Err(format!("{target} keeps {} connections", open.len()))
 }

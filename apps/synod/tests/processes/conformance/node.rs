@@ -4,10 +4,12 @@ use std::cell::Cell;
 use std::fs;
 
 use serde_json::{Value, json};
+use synod_fs_client::{Chunk, Client, Options};
 use synod_tls::Connector;
 
-use super::endpoints::{ENDPOINTS, KV_OVER_HTTP, SHARED};
+use super::endpoints::{Callers, ENDPOINTS, KV_OVER_HTTP, SHARED};
 use super::exchange::{Outcome, Target};
+use super::outside::{Outside, open_ports};
 use super::{free_ports, profiles};
 use crate::cluster::until;
 use crate::operations::site::{ensure, eventually};
@@ -17,10 +19,15 @@ use crate::secure::Secure;
 pub(super) const SECRET: &str = "secret";
 pub(super) const SECRET_IN_BASE64: &str = "c2VjcmV0";
 
+/// A file of one chunk, which both the node and the storage node hold.
+pub(super) const CHUNK_FILE: &str = "/a/chunk";
+
 /// The value of every setting that limits connections.
 pub(super) const MAX_CONNECTIONS: usize = 32;
 
 pub(super) struct Node {
+    outside: Outside,
+    chunk: Chunk,
     pub(super) secure: Secure,
     /// A token of root.
     pub(super) root: String,
@@ -38,7 +45,9 @@ impl Node {
         secure.done("store status --wait");
         secure.done("cache status --wait");
         let root = secure.done("users token root test").trim().to_owned();
-        let node = Self { secure, root, users: Cell::new(0) };
+        let outside = Outside::start(&secure.0).await;
+        let chunk = write_chunk(&secure).await;
+        let node = Self { outside, chunk, secure, root, users: Cell::new(0) };
         node.fill().await;
         node
     }
@@ -47,7 +56,11 @@ impl Node {
         // A download and a snapshot must exceed the buffers between the node and a reader that pauses.
         let large = "x".repeat(500_000);
         for (path, contents) in [("/a/large", large.repeat(64) + SECRET), ("/in", "a".into())] {
-            let put = || self.secure.with(&[], &format!("fs put - {path}"), &contents).code;
+            let put = || {
+                self.secure
+                    .with(&[], &format!("fs put --force --copies 1 - {path}"), &contents)
+                    .code
+            };
             until("files can be written", async || (put() == Some(0)).then_some(())).await;
         }
         for key in ["a/large", "b/1", "b/2", "b/3"] {
@@ -57,6 +70,18 @@ impl Node {
         self.call("PUT /store/keys/default/a/large", &large).await;
         self.cache("a/large", &large).await;
         self.secure.done("job count synod:///in -o synod:///out --run-on cluster");
+
+        // Map output ends with its job, so each worker gets a short and a long partition of job 0.
+        let output = "served".repeat(80_000);
+        let index = [0, 6, output.len() as u64].map(u64::to_le_bytes);
+        // A worker empties its folder before it opens its port.
+        self.address("jobs", "shuffle").await;
+        for worker in ["node1/jobs", "outside/worker-1"] {
+            let folder = self.secure.0.path(worker).join("scratch/0/map-0.0.0");
+            fs::create_dir_all(&folder).unwrap();
+            fs::write(folder.join("index"), index.as_flattened()).unwrap();
+            fs::write(folder.join("map-0.0.0"), &output).unwrap();
+        }
     }
 
     /// Every endpoint at each of its own ports, and at this number of the shared ones.
@@ -66,13 +91,13 @@ impl Node {
             let count = if endpoint.ports == SHARED { shared_ports } else { usize::MAX };
             for &port in endpoint.ports.iter().take(count) {
                 let address = self.address(endpoint.service, port).await;
-                // Executors connect over loopback, without TLS.
-                let connector = if port == "executors" {
-                    Connector::default()
-                } else {
-                    self.secure.anonymous()
+                let connector = match endpoint.callers {
+                    Callers::Users => self.secure.anonymous(),
+                    Callers::Nodes(_) => self.secure.user("any"),
+                    // Executors connect over loopback, without TLS.
+                    Callers::Executors => Connector::default(),
                 };
-                targets.push(Target { endpoint, port, address, connector });
+                targets.push(Target { endpoint, port, address, connector, ..self.http() });
             }
         }
         targets
@@ -81,22 +106,27 @@ impl Node {
     async fn address(&self, service: &str, port: &str) -> String {
         let file = synod_cluster::config::Cluster::read(&self.secure.0.path("cluster.toml"));
         let member = file.unwrap().nodes.remove(0);
-        let announced = match (service, port) {
-            (_, "client") => return member.client,
-            (_, "http") => return member.http.unwrap(),
-            (_, "peer") => return member.peer,
-            ("cache", _) => self.call("GET /cache/status", "").await["hosts"][0][port].take(),
+        let of_process = |pid| open_ports(pid).pop().map(|number| format!("127.0.0.1:{number}"));
+        let find = async || match (service, port) {
+            (_, "client") => Some(member.client.clone()),
+            (_, "http") => member.http.clone(),
+            (_, "peer") => Some(member.peer.clone()),
             ("tasks", "executors") => {
-                let number = fs::read_to_string(self.secure.0.path("node1/agent/port"));
-                return format!("127.0.0.1:{}", number.unwrap());
+                let number = fs::read_to_string(self.secure.0.path("node1/agent/port")).ok()?;
+                Some(format!("127.0.0.1:{number}"))
             }
-            ("jobs", _) => {
-                let worker = self.secure.done("job workers --json --run-on cluster");
-                serde_json::from_str::<Value>(&worker).unwrap()["address"].take()
-            }
-            _ => panic!("the address of the port {port} of {service} is unknown"),
+            ("fs", "disk") => of_process(self.outside.disk.pid()),
+            ("jobs", "outside shuffle") => of_process(self.outside.worker.pid()),
+            ("jobs", "shuffle") => self.announced("jobs").await,
+            _ => self.announced(&format!("{service} {port}")).await,
         };
-        announced.as_str().unwrap().into()
+        until(&format!("the port {port} of {service} is open"), find).await
+    }
+
+    async fn announced(&self, name: &str) -> Option<String> {
+        let members = self.call("GET /members", "").await;
+        let port = members[0]["ports"].as_array()?.iter().find(|port| port["name"] == name)?;
+        port["address"].as_str().map(Into::into)
     }
 
     pub(super) fn http(&self) -> Target {
@@ -106,12 +136,20 @@ impl Node {
             port: "http",
             address,
             connector: self.secure.anonymous(),
+            uid: None,
+            chunk: self.chunk.clone(),
         }
     }
 
     /// Sends an HTTP request as root, and returns its JSON if it has any.
     async fn call(&self, request: &str, body: &str) -> Value {
-        let (code, answer) = self.secure.http(&self.secure.user("root"), request, body).await;
+        let (code, answer) = eventually(async || {
+            let (code, answer) = self.secure.http(&self.secure.user("root"), request, body).await;
+            // A busy node gives up on requests. Status 503 means that nothing was changed.
+            let is_repeated = code == 503 || code == 504 && !request.starts_with("POST");
+            if is_repeated { Err(answer) } else { Ok((code, answer)) }
+        })
+        .await;
         assert!(code < 300, "{request}: {answer}");
         serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap_or_default()
     }
@@ -121,7 +159,8 @@ impl Node {
             synod_cache_client::Client::new(self.secure.0.https.clone(), crate::cluster::TIMEOUT)
         };
         let client = self.secure.user("root").sync_scope(connect);
-        client.call(&[b"SET", key.as_bytes(), value.as_bytes()]).await.unwrap();
+        let set: [&[u8]; 3] = [b"SET", key.as_bytes(), value.as_bytes()];
+        eventually(async || client.call(&set).await.map_err(|error| error.to_string())).await;
     }
 
     pub(super) async fn change(&self, command: Value) {
@@ -156,36 +195,36 @@ impl Node {
         self.cache("a/k", "v").await;
     }
 
-    /// The TCP ports on which the node's process listens, whether or not a service declares them.
-    pub(super) fn open_ports(&self) -> Vec<u16> {
-        let process = format!("/proc/{}", self.secure.0.pid(1));
-        let files = fs::read_dir(format!("{process}/fd")).unwrap().flatten();
-        let files = Vec::from_iter(files.flat_map(|file| fs::read_link(file.path())));
-        let tables = ["tcp", "tcp6"]
-            .map(|name| fs::read_to_string(format!("{process}/net/{name}")).unwrap_or_default());
-        let port = |line: &str| {
-            // The columns are the local address, the state (listening) and the inode.
-            let [_, local, _, "0A", _, _, _, _, _, inode, ..] =
-                Vec::from_iter(line.split_whitespace())[..]
-            else {
-                return None;
-            };
-            let is_own = files.contains(&format!("socket:[{inode}]").into());
-            u16::from_str_radix(local.split_once(':')?.1, 16).ok().filter(|_| is_own)
-        };
-        tables.concat().lines().filter_map(port).collect()
+    /// The ids of the node, its agent, the storage node and the outside worker.
+    pub(super) fn processes(&self) -> Vec<u32> {
+        let node = self.secure.0.pid(1);
+        let arguments = format!("\0agent-process\0{node}\0");
+        let agent = fs::read_dir("/proc").unwrap().flatten().find_map(|entry| {
+            let pid: u32 = entry.file_name().to_str()?.parse().ok()?;
+            let command_line = fs::read_to_string(entry.path().join("cmdline")).ok()?;
+            command_line.contains(&arguments).then_some(pid)
+        });
+        [node, self.outside.disk.pid(), self.outside.worker.pid()]
+            .into_iter()
+            .chain(agent)
+            .collect()
     }
 
-    /// The most memory that the node has used.
+    /// The sum of the most memory that each process has used.
     pub(super) fn peak_mib(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.secure.0.pid(1))).unwrap();
-        let mut words = status.split_whitespace().skip_while(|word| *word != "VmHWM:");
-        words.nth(1).unwrap().parse::<u64>().unwrap() >> 10
+        let peak_kib = |pid: u32| {
+            let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+            let mut words = status.split_whitespace().skip_while(|word| *word != "VmHWM:");
+            words.nth(1).unwrap().parse::<u64>().unwrap()
+        };
+        self.processes().into_iter().map(peak_kib).sum::<u64>() >> 10
     }
 
     /// Lowers the peak to the current use, where the kernel allows that, and returns it.
     pub(super) fn reset_peak_mib(&self) -> u64 {
-        fs::write(format!("/proc/{}/clear_refs", self.secure.0.pid(1)), "5").ok();
+        for pid in self.processes() {
+            fs::write(format!("/proc/{pid}/clear_refs"), "5").ok();
+        }
         self.peak_mib()
     }
 
@@ -196,4 +235,23 @@ impl Node {
         })
         .await;
     }
+}
+
+/// Writes the [`CHUNK_FILE`], and returns its chunk once that has both copies.
+async fn write_chunk(secure: &Secure) -> Chunk {
+    let words = format!("fs put --force --copies 2 - {CHUNK_FILE}");
+    eventually(async || {
+        let ran = secure.with(&[], &words, &"x".repeat(500_000));
+        ensure(ran.code == Some(0), || ran.err)
+    })
+    .await;
+
+    let client =
+        secure.user("root").sync_scope(|| Client::new(&secure.0.https, Options::default()));
+    until("the chunk has two copies", async || {
+        let file = client.open(&CHUNK_FILE.parse().unwrap()).await.ok()?;
+        let (_, chunk) = file.chunks(0..1).await.ok()?.pop()?;
+        (chunk.holders.len() == 2).then_some(chunk)
+    })
+    .await
 }

@@ -10,7 +10,6 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::callers::{self, Ending};
-use super::endpoints::KV_OVER_HTTP;
 use super::exchange::{Outcome, Target};
 use super::node::Node;
 
@@ -33,12 +32,8 @@ pub(super) async fn are_found(node: &Node) {
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let targets = [Target {
-            endpoint: &KV_OVER_HTTP,
-            port: "relay",
-            address,
-            connector: Connector::default(),
-        }];
+        let targets =
+            [Target { port: "relay", address, connector: Connector::default(), ..node.http() }];
         let relay = Relay { omission, upstream: node.http(), as_node: node.secure.user("any") };
         let serving = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {

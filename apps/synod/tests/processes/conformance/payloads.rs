@@ -1,22 +1,28 @@
 //! Encodes the requests of the endpoints.
 
 use bytes::Bytes;
-use synod_fs_client::wire::Request;
+use synod_fs_client::Chunk;
+use synod_fs_client::wire::{Push, Request};
 use synod_fs_namespace::{self as fs, Access, Attribute, Change};
 use synod_kv_core::message::{Action, Command, Op, Query, SessionId, Span, Txn};
 use synod_kv_core::mvcc;
 use synod_kv_core::wire::{Filter, Watch, write_command, write_query, write_read, write_watch};
 
+use super::node::CHUNK_FILE;
+
 /// Number of elements in a dense request. It is within every limit on length.
 pub(super) const ELEMENTS: usize = 450_000;
 
-/// Replaces `<long>` by 5 MiB of letters, `<dense>` by a JSON list of many small objects, and
-/// `<seal>` by the checksums of a job.
+/// Replaces `<long>` by 5 MiB of letters, `<dense>` by a JSON list of many small objects,
+/// `<half-dense>` by one below 2 MiB, and `<seal>` by the checksums of a job.
 pub(super) fn expand(request: &str) -> String {
+    let list = |count| format!("[{}{{}}]", r#"{"":0},"#.repeat(count));
     if request.contains("<long>") {
         request.replace("<long>", &"A".repeat(5 << 20))
     } else if request.contains("<dense>") {
-        request.replace("<dense>", &format!("[{}{{}}]", r#"{"":0},"#.repeat(ELEMENTS)))
+        request.replace("<dense>", &list(ELEMENTS))
+    } else if request.contains("<half-dense>") {
+        request.replace("<half-dense>", &list(ELEMENTS / 2))
     } else {
         request.replace("<seal>", &format!(r#"{{"header":{0:?},"whole":{0:?}}}"#, [0; 32]))
     }
@@ -41,10 +47,31 @@ pub(super) fn http(request: &str, token: Option<&str>) -> String {
     format!("{head}content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
-pub(super) fn files(request: &str) -> Request {
+/// Asks for a partition of the first map of job 0. Any other text is sent as it is.
+pub(super) fn shuffle(request: &str) -> Vec<u8> {
+    request
+        .parse::<u8>()
+        .map_or_else(|_| request.into(), |partition| vec![6, 0, partition, 0, 0, 0, 0])
+}
+
+pub(super) fn files(request: &str, chunk: &Chunk) -> Request {
     let (path, change) = match split(request) {
         ("list", path) => {
             return Request::Query(fs::Query::Entries(path.parse().unwrap(), String::new()));
+        }
+        ("read", length) => {
+            let read = Request::Read(chunk.handle, chunk.stamp, 0..length.parse().unwrap());
+            let mut encoded = Vec::new();
+            synod_codec::encode(&read, &mut encoded);
+            return Request::Within(CHUNK_FILE.parse().unwrap(), encoded);
+        }
+        ("push", _) => {
+            return Request::Push(Push {
+                buffer: 1,
+                length: 64 << 10,
+                checksum: 0,
+                onward: Vec::new(),
+            });
         }
         ("mkdir", path) => (path, Change::MakeDirectory(Access::new("test", 0o755))),
         ("dense", _) => ("/a", Change::Set(vec![Attribute::Copies(1); 2 * ELEMENTS])),
