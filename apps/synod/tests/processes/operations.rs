@@ -129,6 +129,7 @@ impl Scenario {
                 let is_kept = chunks.all(|(held, later)| !held.contains(&node) || held == later);
                 assert!(is_kept, "a planned restart began repairs: {held:?} became {later:?}");
             }
+            self.site.tolerate_late_agents(node);
             self.site.cluster.run(node);
             self.site.cluster.ready().await;
             self.site.doctor_finds_nothing().await;
@@ -167,6 +168,9 @@ impl Scenario {
         let clients = Clients::connect(&self.site).await;
         eventually(async || {
             self.data.write(&clients).await;
+            // Files are placed at random, so this can take many attempts. Rows are slow to look up.
+            let files = self.data.files_held_only_by(&self.site, &[node]).await;
+            ensure(!files.is_empty(), || format!("node {node} has no last copy of a chunk"))?;
             let held = self.data.held_only_by(&self.site, &[node]).await;
             ensure(!held.rows.is_empty() && !held.files.is_empty(), || format!("{held:?}"))?;
             Ok(held)
@@ -214,6 +218,7 @@ impl Scenario {
         self.site.doctor_finds(&["problem", &losses.files[0]]).await;
 
         self.site.write_settings(node);
+        self.site.tolerate_late_agents(node);
         let disk = SmallDisk::start_node(&mut self.site, node);
         self.site.wait_until_listening(node).await;
         let replace = format!("members replace {node} {}", self.site.address(node));
@@ -295,6 +300,7 @@ impl Scenario {
         self.site.edit(1, |text| text.replace(&format!("{old:016x}"), new));
         self.site.cluster.id = u64::from_str_radix(new, 16).unwrap();
         self.site.set_members([1].into());
+        self.site.tolerate_late_agents(1);
         self.site.cluster.run(1);
         self.site.cluster.ready().await;
         self.give_up(losses).await;

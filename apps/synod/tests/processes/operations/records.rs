@@ -24,7 +24,7 @@ impl Records {
     pub(super) async fn create(site: &Site) -> Self {
         std::fs::write(site.cluster.path("words"), "a b a\n").unwrap();
         site.synod("fs put words /job/in").await;
-        job(site, "count synod:///job/in -o synod:///job/out").await;
+        job(site, "count synod:///job/in -o synod:///job/out").await.unwrap();
         site.synod("fs rm -r /job").await;
         site.synod("fs trash --empty").await;
         Self { names: Vec::new() }
@@ -44,10 +44,10 @@ impl Records {
             .await;
         }
 
-        let jobs = job(site, "list --json").await;
+        let jobs = eventually(async || job(site, "list --json").await).await;
         assert_eq!(jobs.lines().count(), 1, "{step}: {jobs}");
         eventually(async || {
-            let workers = job(site, "workers --json").await;
+            let workers = job(site, "workers --json").await?;
             ensure(workers.lines().count() >= site.members.len(), || workers)
         })
         .await;
@@ -92,9 +92,9 @@ impl Records {
     }
 }
 
-/// Runs `synod job WORDS`, which must succeed. Returns its standard output.
-async fn job(site: &Site, words: &str) -> String {
+/// Runs `synod job WORDS`. Returns its standard output.
+async fn job(site: &Site, words: &str) -> Result<String, String> {
     let ran = site.attempt(&format!("job {words} --run-on cluster")).await;
-    assert_eq!(ran.code, Some(0), "{words}: {ran:?}");
-    ran.out
+    ensure(ran.code == Some(0), || format!("{words}: {ran:?}"))?;
+    Ok(ran.out)
 }

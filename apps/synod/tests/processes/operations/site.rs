@@ -59,6 +59,14 @@ impl Site {
         fs::write(dir.join("tasks.toml"), tasks).unwrap();
     }
 
+    /// From its next start, the node moves no tasks because a busy machine has delayed an agent.
+    pub(crate) fn tolerate_late_agents(&self, node: usize) {
+        let file = self.dir(node).join("tasks.toml");
+        let short = format!("unreachable_ms = {}", SILENCE.as_millis());
+        let text = fs::read_to_string(&file).unwrap().replace(&short, "unreachable_ms = 10000");
+        fs::write(file, text).unwrap();
+    }
+
     /// Replaces the section `[limits]` of a node's file.
     pub(crate) fn set_limits(&self, node: usize, limits: &str) {
         self.edit(node, |text| {
@@ -92,6 +100,7 @@ impl Site {
     pub(crate) async fn start_newcomer(&mut self) -> usize {
         let node = self.cluster.prepare_join(&crate::conformance::free_ports());
         self.write_settings(node);
+        self.tolerate_late_agents(node);
         self.set_members(self.members.clone());
         self.cluster.run(node);
         self.wait_until_listening(node).await;
@@ -161,7 +170,12 @@ impl Site {
     /// Runs `doctor`. Returns its findings as `LEVEL: WHAT` lines, without the warnings that
     /// depend on the test's machine or on the number of voters.
     pub(crate) async fn doctor(&self) -> Vec<String> {
-        let ran = self.attempt("doctor --json").await;
+        // Exit code 5 means that no node has answered in time.
+        let ran = eventually(async || {
+            let ran = self.attempt("doctor --json").await;
+            if ran.code == Some(5) { Err(format!("{ran:?}")) } else { Ok(ran) }
+        })
+        .await;
         let mut findings = Vec::new();
         for line in ran.out.lines() {
             let check: Value = serde_json::from_str(line).unwrap();
