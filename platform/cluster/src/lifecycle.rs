@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use crate::config::Node;
 
 /// Time for which a stopping node tries to announce its restart, in milliseconds.
-const ANNOUNCE_TIMEOUT_MS: u64 = 2_000;
+const ANNOUNCE_TIMEOUT_MS: u64 = 6_000;
 /// Time that the workers of a restarted node get to report to their masters.
 const SETTLE_DELAY: Duration = Duration::from_secs(5);
 
