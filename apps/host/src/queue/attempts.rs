@@ -100,8 +100,14 @@ impl Attempts {
 
     /// Returns whether `attempt` gets a long number. Records the boundary before the first one.
     async fn begin_long(&self, attempt: u64) -> bool {
-        // Without a look at the state, a short number might lie beyond the boundary.
-        let Some(standing) = self.standing().await else { return true };
+        // Without a look at the state, a short number might lie beyond the boundary. It is
+        // still needed beside a member that would not understand the long one.
+        let Some(standing) = self.standing().await else {
+            let members = self.handle.status().log.members;
+            let peers = lock(&self.peers);
+            let mut versions = peers.versions.iter().filter(|(node, _)| members.contains(**node));
+            return versions.all(|(_, version)| *version >= LONG_SINCE);
+        };
         if standing.boundary.is_some() {
             return true;
         }
