@@ -38,10 +38,10 @@ impl Uncounted {
     pub(crate) async fn run(&self, feed: &Feed) {
         loop {
             tokio::time::sleep(INTERVAL).await;
-            let compacted = feed.compacted();
             lock(&self.0).retain(|response| {
                 let Some(response) = response.upgrade() else { return false };
-                let is_shared = compacted <= response.revision;
+                // The feed keeps compacted events for a moment, for watchers that keep up.
+                let is_shared = feed.read(response.revision).is_ok();
                 if !is_shared {
                     response.charge.get_or_init(|| response.buffers.charge(response.bytes));
                 }
