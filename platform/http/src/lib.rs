@@ -87,7 +87,7 @@ pub use memory::refuse_over_quota;
 pub use page::Page;
 pub use ports::AnnouncedPort;
 pub use readiness::{Hosted, ReadinessProbe};
-pub use request::{RequestContext, refuse};
+pub use request::{RequestContext, exempt_body, refuse};
 pub use revocable::serve_upgraded;
 pub use security::{Gate, Origin, Security, Unidentified, Verified};
 pub use service::Service;

@@ -1,7 +1,7 @@
 //! The context and the limits of an HTTP request to a service.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -119,31 +119,42 @@ pub(crate) async fn limit_requests(
     })
 }
 
+/// The charge for a request's body. It is `None` once the route has exempted the body.
+type BodyCharge = Mutex<Option<BufferCharge>>;
+
 /// Counts the body of a request until the returned charge is dropped.
-async fn charge_body(
-    buffers: &Buffers,
-    request: Request,
-) -> (Request, Option<Arc<Mutex<BufferCharge>>>) {
+async fn charge_body(buffers: &Buffers, request: Request) -> (Request, Option<Arc<BodyCharge>>) {
     // A route holds the body, its decoded form, and a command.
     let memory_bytes = |body_bytes: usize| body_bytes.saturating_mul(3).min(MAX_REQUEST_BYTES);
     let length = request.body().size_hint().exact().map(|length| length as usize);
-    match length {
-        Some(..=SMALL_BODY_BYTES) => (request, None),
+    let (mut request, charge) = match length {
+        Some(..=SMALL_BODY_BYTES) => return (request, None),
         Some(length) => {
             let charge = buffers.charge_in_turn(memory_bytes(length)).await;
-            (request, Some(Arc::new(Mutex::new(charge))))
+            (request, Arc::new(BodyCharge::new(Some(charge))))
         }
         None => {
-            let charge = Arc::new(Mutex::new(buffers.charge(0)));
+            let charge = Arc::new(BodyCharge::new(Some(buffers.charge(0))));
             let growing = charge.clone();
             let mut received_bytes = 0;
             let count = move |chunk: &Bytes| {
                 received_bytes += chunk.len();
-                lock(&growing).set(memory_bytes(received_bytes));
+                if let Some(charge) = lock(&growing).as_mut() {
+                    charge.set(memory_bytes(received_bytes));
+                }
             };
             let counted = |body: Body| Body::from_stream(body.into_data_stream().inspect_ok(count));
-            (request.map(counted), Some(charge))
+            (request.map(counted), charge)
         }
+    };
+    request.extensions_mut().insert(Arc::downgrade(&charge));
+    (request, Some(charge))
+}
+
+/// Takes a request's body out of the node's [`Buffers`], for a route that bounds its transfers itself.
+pub fn exempt_body(request: &Request) {
+    if let Some(charge) = request.extensions().get::<Weak<BodyCharge>>().and_then(Weak::upgrade) {
+        *lock(&charge) = None;
     }
 }
 

@@ -1,6 +1,7 @@
 //! Operations that read the bytes of a file, or list their locations.
 
 use std::ops::Range;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -10,13 +11,15 @@ use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use synod_fs_client::inode::{Kind, Stat};
 use synod_fs_client::{Chunk, Client, Error, File, Path, Refusal, Server};
+use synod_io::capacity::own_memory_bytes;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::{Call, Exception, Reply, reply};
 
 /// Bounds the memory of the process: an upload holds up to 24 MiB, a download 5.
-static TRANSFERS: Semaphore = Semaphore::const_new(128);
+static TRANSFERS: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new((own_memory_bytes() / (64 << 20)).clamp(8, 128)));
 
 pub(crate) async fn begin_transfer() -> Result<SemaphorePermit<'static>, Error> {
     let permit = timeout(Duration::from_secs(10), TRANSFERS.acquire()).await;

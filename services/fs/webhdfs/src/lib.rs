@@ -43,6 +43,8 @@ type Reply = Result<Response, Exception>;
 pub fn routes(client: Client, node: NodeId) -> Router {
     let level = Level::default();
     let serve = any(async move |request: Request| {
+        // One upload too many must wait for its turn, not close another that is half done.
+        synod_http::exempt_body(&request);
         let (head, body) = request.into_parts();
         let call = Call::parse(client, level, node, &head)?;
         call.dispatch(head.method.as_str(), body)

@@ -110,3 +110,32 @@ async fn incomplete_requests_of_every_protocol_share_one_bound() {
         buffers_fall_below(&cluster, 1 << 20).await;
     }
 }
+
+#[tokio::test]
+async fn uploads_that_exceed_the_buffers_together_all_finish() {
+    let cluster = start("['kv', 'fs']").await;
+    let files = synod_fs_client::Client::new(&cluster.https, synod_fs_client::Options::default());
+    crate::fs::healthy(&files, 1).await;
+    let contents = vec![7; 3 << 20];
+    let mut uploads = Vec::new();
+    for name in 0..6 {
+        let head = format!(
+            "PUT /webhdfs/v1/{name}?op=CREATE&data=true HTTP/1.1\r\nhost: localhost\r\n\
+             connection: close\r\nexpect: 100-continue\r\ncontent-length: {}\r\n\r\n",
+            contents.len()
+        );
+        let mut upload = TcpStream::connect(&cluster.https[0]).await.unwrap();
+        upload.write_all(head.as_bytes()).await.unwrap();
+        // The interim response shows that the upload has begun.
+        upload.read_u8().await.unwrap();
+        uploads.push(upload);
+    }
+
+    for mut upload in uploads {
+        upload.write_all(&contents).await.unwrap();
+        let mut response = String::new();
+        upload.read_to_string(&mut response).await.unwrap();
+        assert!(response.contains("201 Created"), "{response}");
+    }
+    assert_eq!(evictions(&cluster), 0);
+}
