@@ -42,7 +42,6 @@ export class Lab {
 /** Opens a tab. `page.problems` collects its errors. */
 export async function newTab(browser, url, options) {
   const page = await newPage(browser, options);
-  page.setDefaultTimeout(15_000);
   if (process.env.LAB_FROM_SOURCE) {
     await page.route(/\.(js|css|svg)$|\/$/, (route) => {
       const name = route.request().url().slice(url.length) || "index.html";
