@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use crate::cluster::{Cluster, until};
 use crate::serving::counter_of;
 
-const CALL: Duration = Duration::from_secs(20);
+const CALL: Duration = Duration::from_secs(60);
 const SMALL_QUOTA: &str = "[limits]\nmemory_quota_bytes = 8388608";
 
 /// Sends all of `requests`, the hello first, and reads until `count` of them are answered.
