@@ -68,6 +68,8 @@ pub(crate) struct Session {
     pub is_closing: bool,
     /// Whether the last request may have taken long, so that the batch should end.
     pub was_slow: bool,
+    /// The layout under which a plain port is gathering the replies of all hosts.
+    pub required_layout: Option<u64>,
     id: u64,
     port: PortKind,
     origin: Origin,
@@ -97,6 +99,7 @@ impl Session {
             protocol: Protocol::Resp2,
             is_closing: false,
             was_slow: false,
+            required_layout: None,
             id,
             port,
             origin: Origin::of(stream),

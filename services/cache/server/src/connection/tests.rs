@@ -133,7 +133,7 @@ impl Client {
         match (kind, rest.parse::<usize>()) {
             ("*" | "~", Ok(count)) => format!("[{}]", list(count)),
             ("%", Ok(count)) => format!("{{{}}}", list(2 * count)),
-            ("$" | "=", Ok(length)) => {
+            ("$" | "=" | "!", Ok(length)) => {
                 let mut bytes = vec![0; length + 2];
                 self.0.read_exact(&mut bytes).unwrap();
                 String::from_utf8_lossy(&bytes[..length]).into_owned()

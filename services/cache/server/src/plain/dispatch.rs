@@ -122,7 +122,9 @@ impl Proxy {
             }
         }
         if let Some(queue) = queues.remove(&picture.me) {
+            session.required_layout = layout;
             self.run_here(session, picture.me, queue);
+            session.required_layout = None;
         }
         let settings = Settings { protocol: session.protocol, restriction: session.restriction() };
         let (host, settings, memory, serial) = (&host, &settings, &self.memory, self.round);

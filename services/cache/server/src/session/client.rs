@@ -109,8 +109,9 @@ impl Session {
                 None => reply.error("ERR syntax error"),
             },
             ("forward", layout @ ([] | [_])) if is_from_node => {
-                let own = || crate::plain::layout(&self.host.picture()).to_string();
-                let agrees = layout.iter().all(|layout| *layout == own().as_bytes());
+                let own = layout.first().map(|_| crate::plain::layout(&self.host.picture()));
+                let agrees = own.is_none_or(|own| layout[0] == own.to_string().as_bytes());
+                self.required_layout = own;
                 self.forwarding = if agrees { Forwarding::Running } else { Forwarding::Stopped };
                 // The following commands need a view that is as new as the compared layout.
                 self.was_slow |= !layout.is_empty();

@@ -69,9 +69,15 @@ impl Session {
         Ok(())
     }
 
-    /// Refuses to cover "all keys" before the host has a map, when it cannot know which it has.
+    /// Refuses to cover "all keys" before the host has a map, or under another layout than the required one.
     pub(super) fn check_layout(&self, view: &View) -> Result<(), Refusal> {
-        if view.picture.map.ranges.is_empty() { Err(Refusal::Down) } else { Ok(()) }
+        if view.picture.map.ranges.is_empty() {
+            return Err(Refusal::Down);
+        }
+        // A shard can change hands between the hosts' agreement on a layout and the command. It
+        // would then be covered twice or not at all.
+        let has_changed = |required| required != crate::plain::layout(&view.picture);
+        if self.required_layout.is_some_and(has_changed) { Err(Refusal::TryAgain) } else { Ok(()) }
     }
 
     /// Runs a command without keys on those of `locked` that this host leads.

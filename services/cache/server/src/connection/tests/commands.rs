@@ -97,6 +97,22 @@ fn commands_without_keys_cover_all_shards_of_the_host() {
 }
 
 #[test]
+fn a_forwarded_command_on_all_keys_is_refused_once_a_shard_has_changed_hands() {
+    let rig = Rig::start();
+    let (mut link, mut client) = (rig.connect(), rig.connect());
+    let layout = crate::plain::layout(&rig.host.picture());
+    assert_eq!(client.ask("SET a 1; SET b 2"), "OK; OK");
+    assert_eq!(link.ask(&format!("CLIENT FORWARD {layout}; DBSIZE")), "OK; 2");
+
+    rig.reassign(|shard| {
+        (shard.serial, shard.epoch, shard.role) = (2, 2, Role::None);
+        shard.primary = Some(NodeId(2));
+    });
+    until("the shard has moved", || client.ask("DBSIZE") == "1");
+    assert_eq!(link.ask("DBSIZE"), "REFUSED");
+}
+
+#[test]
 fn a_transaction_runs_whole_or_not_at_all() {
     let rig = Rig::start();
     let (mut client, mut other) = (rig.connect(), rig.connect());
