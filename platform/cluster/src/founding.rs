@@ -23,7 +23,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(5);
 pub async fn begin_services(node: &AnyNode, config: &Node, services: &[(&str, GroupId)]) {
     let addresses: Vec<String> = config.clients().into_values().collect();
     let cluster = Some(config.cluster());
-    // One round needs an answer from every member, so the slowest handshake decides.
+    // A round needs an answer from every member, so the slowest handshake decides.
     let options = Options { cluster, open_timeout_ms: 5_000, ..Options::default() };
     let mut pause = FIRST_PAUSE;
     // An earlier run or release may have left keys behind.

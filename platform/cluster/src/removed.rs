@@ -1,5 +1,5 @@
 //! Finds the nodes of a local cluster that are no longer members. Their files stay in its directory,
-//! so only the running cluster can tell.
+//! so the list of members must come from the running cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

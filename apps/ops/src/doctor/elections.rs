@@ -29,7 +29,7 @@ pub(super) async fn since(target: &Target, survey: &Survey) -> BTreeSet<String> 
 
 /// The services whose leadership differs between two statuses of one node.
 pub(super) fn between(before: &Status, after: &Status) -> BTreeSet<String> {
-    // The same node may have won again. Terms without a leader do not count.
+    // A leader may have been elected again. Terms without a leader do not count.
     let leadership = |service: &Service| service.leader.map(|leader| (leader, service.term));
     let changed = before.services.iter().filter(|(name, service)| {
         after.services.get(name.as_str()).and_then(leadership) != leadership(service)

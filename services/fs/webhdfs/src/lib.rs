@@ -43,7 +43,7 @@ type Reply = Result<Response, Exception>;
 pub fn routes(client: Client, node: NodeId) -> Router {
     let level = Level::default();
     let serve = any(async move |request: Request| {
-        // One upload too many must wait for its turn, not close another that is half done.
+        // Uploads wait for a transfer permit. The shared bound would close running ones instead.
         synod_http::exempt_body(&request);
         let (head, body) = request.into_parts();
         let call = Call::parse(client, level, node, &head)?;

@@ -269,7 +269,7 @@ impl CallState {
 
     /// Abandons the session if a new connection leads to another cluster.
     pub(crate) fn on_connected(&mut self, cluster: ClusterId) {
-        // That cluster may have given the same id to another client. Each client would then get the
+        // A new cluster may have given this session id to another client. Each client would then get the
         // other's stored responses, for writes that were never applied.
         if self.cluster.replace(cluster) != Some(cluster)
             && let SessionState::Open(session) = &self.session

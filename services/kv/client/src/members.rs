@@ -165,7 +165,7 @@ impl Operator {
             if errors().any(|error| error.is_none_or(OpenError::is_denial)) {
                 reported = Some(why.clone());
             }
-            // One node's denial is not final, because its list of users may be out of date.
+            // A denial by one node is not final, because its list of users may be out of date.
             let is_denied = errors().all(|error| error.is_some_and(OpenError::is_lasting_denial));
             if is_denied || !self.may_retry() {
                 return Err(reported.unwrap_or(why).and("nothing was changed"));

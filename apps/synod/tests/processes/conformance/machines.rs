@@ -107,7 +107,7 @@ async fn only_executors(node: &Node, target: &Target) -> Findings {
         (token, long.clone(), Outcome::Found),
         (token, call("MESSAGE", &other, ""), Outcome::Denied),
         (None, call("MESSAGE", &own, ""), Outcome::Denied),
-        // These are no JSON, which an agent that decodes them first would report.
+        // The bodies are invalid JSON, which an agent that decodes them first would report.
         (None, format!("POST /api/v1/executor {padding}"), Outcome::Denied),
         (None, format!("POST /fetch {padding}"), Outcome::Denied),
     ] {

@@ -41,7 +41,7 @@ async fn roll(secure: &mut Secure, by: &Connector, edit: impl Fn(String) -> Stri
 async fn a_plain_cluster_becomes_secure_while_it_serves() {
     let (mut secure, plain) = (Secure::make(3, ""), Connector::default());
     secure.0.run_all();
-    // A node that is killed before its first record would start anew, and found the users alone.
+    // A node that is killed before its first record would start empty, and found the users alone.
     secure.0.ready().await;
     let stop = Arc::new(AtomicBool::new(false));
     let before = keep_writing(secure.clerk(&plain).await, &stop);
