@@ -26,6 +26,7 @@ mod etcd_admin;
 mod etcd_api;
 mod etcd_differential;
 mod etcd_greedy;
+mod etcd_leases;
 mod fs;
 mod gossip;
 mod greedy;

@@ -21,7 +21,21 @@ pub(crate) struct History {
     /// All chunks are full except the oldest and the newest, which always exists.
     chunks: VecDeque<Arc<Chunk>>,
     bytes: usize,
+    dropped: Dropped,
 }
+
+/// The chunks that the current command has dropped by the byte limit. Watchers may not have seen
+/// them yet. They are local to a node, so they never make two histories differ.
+#[derive(Clone, Debug, Default)]
+struct Dropped(Vec<Arc<Chunk>>);
+
+impl PartialEq for Dropped {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Dropped {}
 
 /// Events of whole revisions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -32,7 +46,7 @@ pub(crate) struct Chunk {
 
 impl Default for History {
     fn default() -> Self {
-        Self { compacted: 0, chunks: [Arc::default()].into(), bytes: 0 }
+        Self::of_chunks(0, Vec::new())
     }
 }
 
@@ -103,7 +117,17 @@ impl History {
         {
             self.bytes -= oldest.bytes;
             self.compacted = oldest.events.last().map_or(self.compacted, Event::revision);
+            self.dropped.0.push(oldest);
         }
+    }
+
+    pub(crate) fn take_dropped(&mut self) -> Vec<Event> {
+        let chunks = self.dropped.0.drain(..);
+        chunks.flat_map(|chunk| Arc::unwrap_or_clone(chunk).events).collect()
+    }
+
+    pub(crate) fn forget_dropped(&mut self) {
+        self.dropped.0.clear();
     }
 
     /// Removes the events of the incomplete `revision`, newest first.
@@ -134,7 +158,8 @@ impl History {
 
     /// Rebuilds the history from a snapshot.
     pub(crate) fn of_chunks(compacted: Revision, chunks: Vec<Vec<Event>>) -> Self {
-        let mut history = Self { compacted, chunks: VecDeque::new(), bytes: 0 };
+        let mut history =
+            Self { compacted, chunks: VecDeque::new(), bytes: 0, dropped: Dropped::default() };
         for events in chunks {
             let chunk = Chunk::of(events);
             history.bytes += chunk.bytes;

@@ -6,8 +6,9 @@
 //!    sent it.
 //! 2. An expiry names the renewal that it was measured from. A keep-alive that precedes it in the
 //!    log cancels it, however long the leader's disk stalled.
-//! 3. A new leader first commits [`Expiry::Begin`], and then gives every lease its whole time to
-//!    live. From then on, the store ignores the expiries of earlier leaders.
+//! 3. A new leader first commits [`Expiry::Begin`], after which the store ignores the expiries of
+//!    earlier leaders. It then subtracts from each lease only time that has certainly passed, by
+//!    the replicated clock. That clock stands still without a leader.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -18,7 +19,8 @@ use bytes::Bytes;
 use synod_consensus::Epoch;
 use synod_engine::Instant;
 
-use crate::limits::LONG_WRITE_KEYS;
+use crate::leases::reconnect_ms;
+use crate::limits::{LONG_WRITE_KEYS, MAX_TICK_MS};
 use crate::message::{Command, Expiry, Response};
 use crate::mvcc::{Done, LeaseId, Output};
 use crate::rules::Rules;
@@ -30,6 +32,10 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const BATCH_LEASES: usize = 256;
 /// Pause after a full batch, in which the writes of clients get their turn.
 const BATCH_DELAY: Duration = Duration::from_millis(5);
+
+/// The most replicated time that can follow a renewal in the log although it passed before: one
+/// tick that was in flight, and the tick in which the renewal falls.
+const CLOCK_ERROR_MS: u64 = 2 * MAX_TICK_MS;
 
 /// Decides when leases expire, for one node during one epoch of its leadership.
 #[derive(Debug)]
@@ -78,7 +84,7 @@ impl LeaseTimers {
         self.next = Some(now);
     }
 
-    /// Gives every lease its whole time to live again, after a period in which nobody could renew.
+    /// Times all leases as a new leader does, after a period in which nobody could renew.
     pub fn restart_all(&mut self, now: Instant) {
         (self.is_running, self.next) = (false, Some(now));
     }
@@ -106,7 +112,7 @@ impl LeaseTimers {
         if mem::replace(&mut self.is_running, true) {
             changed.into_iter().for_each(|(id, renewed)| self.restart(store, id, renewed));
         } else {
-            leases.table.keys().for_each(|id| self.restart(store, *id, now));
+            leases.table.keys().for_each(|id| self.take_over(store, *id, now));
             self.not_before = now;
         }
         let expiry = self.expire(store, now);
@@ -138,8 +144,18 @@ impl LeaseTimers {
     /// Counts the lease's time to live from `start`, or forgets a lease that has ended.
     fn restart<R: Rules>(&mut self, store: &Store<R>, id: LeaseId, start: Instant) {
         let ttl = store.keys.leases.get(id).ok().map(|lease| Duration::from_secs(lease.ttl_s));
-        let ttl = ttl.map(|ttl| if store.rules.leases_last_their_ttl() { ttl } else { ttl / 2 });
-        self.set(id, ttl.map(|ttl| start + ttl));
+        self.set(id, ttl.map(|ttl| start + shortened(store, ttl)));
+    }
+
+    /// Continues a lease whose last renewal this leader did not time.
+    fn take_over<R: Rules>(&mut self, store: &Store<R>, id: LeaseId, now: Instant) {
+        let lease = store.keys.leases.get(id).expect("the id is from the table");
+        let elapsed_ms = store.clock_ms().saturating_sub(lease.renewed.clock_ms + CLOCK_ERROR_MS);
+        let remaining_ms = (lease.ttl_s * 1_000).saturating_sub(elapsed_ms);
+
+        // The holder may have been unable to renew for a while before the old leader was replaced.
+        let remaining = Duration::from_millis(remaining_ms.max(reconnect_ms(lease.ttl_s)));
+        self.set(id, Some(now + shortened(store, remaining)));
     }
 
     fn set(&mut self, id: LeaseId, deadline: Option<Instant>) {
@@ -151,6 +167,11 @@ impl LeaseTimers {
             self.queue.insert((deadline, id));
         }
     }
+}
+
+/// Applies the injected bug that ends leases early, if the store has it.
+fn shortened<R: Rules>(store: &Store<R>, time: Duration) -> Duration {
+    if store.rules.leases_last_their_ttl() { time } else { time / 2 }
 }
 
 fn encoded(expiry: Expiry) -> Bytes {

@@ -13,7 +13,7 @@ use synod_consensus::{Epoch, Index};
 use crate::attachments::Attachments;
 use crate::key::Key;
 use crate::keys::Keys;
-use crate::limits::{MAX_TTL_S, MIN_TTL_S};
+use crate::limits::{MAX_TTL_S, MIN_TTL_S, RECONNECT_MS};
 use crate::message::Expiry;
 use crate::mvcc::{Error, LeaseId, LeaseInfo, NO_LEASE, Output};
 use crate::reads::Budget;
@@ -46,8 +46,13 @@ pub(crate) struct Moment {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Fence {
     pub(crate) epoch: Epoch,
-    /// The replicated time at which this leader restarted all leases.
+    /// The replicated time at which this leader took over the leases.
     clock_ms: u64,
+}
+
+/// The least time that a lease has left after a change of leader, in milliseconds.
+pub(crate) fn reconnect_ms(ttl_s: u64) -> u64 {
+    RECONNECT_MS.min(ttl_s * 1_000)
 }
 
 impl Leases {
@@ -74,7 +79,8 @@ impl Leases {
     }
 
     /// A positive id that no lease has. It is derived from the log index, so that ids do not
-    /// repeat, and scattered, so that they avoid the small ids that clients choose.
+    /// repeat, and scattered, so that they avoid the small ids that clients choose. Servers choose
+    /// random ids instead, because these ones repeat in every cluster.
     fn unused_id(&self, index: Index) -> LeaseId {
         /// An odd factor permutes the numbers below 2^63.
         const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -91,6 +97,14 @@ impl Leases {
         Ok(Output::Renewed { lease: id, ttl_s: lease.ttl_s })
     }
 
+    /// Gives every lease its whole time to live from `clock_ms` on.
+    pub(crate) fn restart(&mut self, clock_ms: u64) {
+        let restarted = |(id, lease): (&LeaseId, &Lease)| {
+            (*id, Lease { renewed: Moment { clock_ms, ..lease.renewed }, ..*lease })
+        };
+        self.table = self.table.iter().map(restarted).collect();
+    }
+
     pub(crate) fn describe(
         &self,
         id: LeaseId,
@@ -99,10 +113,10 @@ impl Leases {
         budget: &mut Budget,
     ) -> Result<LeaseInfo, Error> {
         let &Lease { ttl_s, renewed } = self.get(id)?;
-        let start_ms = renewed.clock_ms.max(self.fence.map_or(0, |fence| fence.clock_ms));
+        let takeover_ms = self.fence.map_or(0, |fence| fence.clock_ms);
+        let end_ms = (renewed.clock_ms + ttl_s * 1_000).max(takeover_ms + reconnect_ms(ttl_s));
         // Some time has passed even if the replicated clock has not ticked yet.
-        let elapsed_ms = clock_ms.saturating_sub(start_ms).max(1);
-        let remaining_s = ttl_s.saturating_sub(elapsed_ms.div_ceil(1_000));
+        let remaining_s = (end_ms.saturating_sub(clock_ms) / 1_000).min(ttl_s - 1);
         let keys = self.keys(id).take_while(|_| with_keys);
         let keys = keys.map(|key| budget.spend(1).map(|()| Bytes::from(key)));
         Ok(LeaseInfo { ttl_s, remaining_s, keys: keys.collect::<Result<_, _>>()? })

@@ -109,6 +109,10 @@ pub const MIN_TTL_S: u64 = 2;
 /// Longest time to live of a key's lease in seconds, as in etcd.
 pub const MAX_TTL_S: u64 = 9_000_000_000;
 
+/// Time that the holder of a lease gets to reach a new leader, in milliseconds. A shorter lease gets
+/// its time to live.
+pub(crate) const RECONNECT_MS: u64 = 10_000;
+
 /// Maximum number of alarms, and of metadata entries.
 pub const MAX_SETTINGS_ENTRIES: usize = 1_024;
 

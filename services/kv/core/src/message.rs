@@ -93,7 +93,7 @@ pub enum Command {
 /// A command of the leader's [`LeaseTimers`](crate::LeaseTimers).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Expiry {
-    /// Restart all leases, and ignore the expiries of earlier epochs from now on.
+    /// Take over the timing of all leases, and ignore the expiries of earlier epochs from now on.
     Begin {
         /// The leader's epoch.
         epoch: Epoch,

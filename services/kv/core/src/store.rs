@@ -86,6 +86,12 @@ impl<R: Rules> Store<R> {
         self.keys.history.after(revision)
     }
 
+    /// Takes the events that the last command pushed out of the history by its size limit, in order.
+    /// They are no part of the replicated state.
+    pub fn take_dropped_events(&mut self) -> Vec<Event> {
+        self.keys.history.take_dropped()
+    }
+
     /// The number of keys.
     #[must_use]
     pub fn keys(&self) -> usize {
@@ -191,6 +197,7 @@ impl<R: Rules> Store<R> {
         let clock_ms = if self.leases() > 0 { self.clock_ms() } else { 0 };
         self.sessions = Sessions::default();
         self.sessions.set_clock_ms(clock_ms);
+        self.keys.leases.restart(clock_ms);
     }
 
     fn dispatch(&mut self, index: Index, command: Command) -> Result<Response, Rejected> {
@@ -276,6 +283,7 @@ impl<R: Rules> StateMachine for Store<R> {
     type Frozen = Self;
 
     fn apply(&mut self, index: Index, command: &[u8]) -> Response {
+        self.keys.history.forget_dropped();
         if command.len() > MAX_COMMAND_BYTES {
             return Response::Rejected(Rejected::Malformed);
         }

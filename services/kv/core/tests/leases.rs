@@ -89,7 +89,7 @@ fn a_renewal_that_commits_before_the_expiry_cancels_it() {
 }
 
 #[test]
-fn a_new_leader_restarts_leases_and_ignores_its_predecessor() {
+fn a_new_leader_restarts_short_leases_and_ignores_its_predecessor() {
     let mut leader = Leader::new();
     let deposed = leader.propose_after_ms(10_000);
     leader.log.restart();
@@ -97,6 +97,28 @@ fn a_new_leader_restarts_leases_and_ignores_its_predecessor() {
     leader.pass_ms(0);
     leader.commit(&deposed);
     leader.assert_expires_in_ms(10_000);
+}
+
+#[test]
+fn a_lease_keeps_its_remaining_time_across_leaders_and_its_holder_can_reconnect() {
+    // Eight seconds of the replicated clock may precede the renewal, and ten are for reconnecting.
+    for (elapsed_s, remaining_s) in [(5, 100), (50, 58), (99, 10)] {
+        let mut leader = Leader::new();
+        leader.execute(&Write::Grant { lease: 2, ttl_s: 100 });
+        leader.execute(&Write::Put(Put::new("k", "v").with_lease(2)));
+        for epoch in 2..=1 + elapsed_s {
+            leader.log.pass_ms(1_000);
+            leader.timers = LeaseTimers::new(Epoch(epoch));
+            leader.pass_ms(0);
+        }
+
+        let read = Read::Lease { lease: 2, keys: false };
+        let Output::Lease(info) = leader.log.store.evaluate(&read).unwrap().output else {
+            panic!()
+        };
+        assert_eq!(info.remaining_s, (100 - elapsed_s).max(10));
+        leader.assert_expires_in_ms(remaining_s * 1_000);
+    }
 }
 
 #[test]

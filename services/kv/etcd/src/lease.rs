@@ -1,5 +1,7 @@
 //! The Lease service.
 
+use std::time::{Duration, Instant};
+
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use synod_kv_core::mvcc::{Done, LeaseId, Output, Read, Write};
@@ -18,6 +20,8 @@ use crate::{Status, auth};
 /// Maximum number of renewals in flight per stream. Clients renew all their leases on one stream,
 /// and each renewal goes through the log.
 const MAX_RENEWALS: usize = 256;
+/// Time after which a renewal is no longer repeated.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(7);
 
 pub(crate) async fn grant(
     call: Call,
@@ -60,8 +64,23 @@ pub(crate) async fn keep_alive(
     }
 }
 
-/// Renews a lease. A lease that does not exist has a time to live of 0.
+/// Renews a lease across a change of leader. An error would end the stream, and with it the
+/// renewals of all the client's leases.
 async fn renew(call: &Call, id: LeaseId) -> Result<LeaseKeepAliveResponse, Status> {
+    let deadline = Instant::now() + RENEWAL_TIMEOUT;
+    loop {
+        // A renewal with an unknown outcome is safe to repeat.
+        match renew_once(call, id).await {
+            Err(status)
+                if [Status::LEADER_FAILED, Status::LEADER_CHANGED].contains(&status)
+                    && Instant::now() < deadline => {}
+            outcome => return outcome,
+        }
+    }
+}
+
+/// A lease that does not exist has a time to live of 0.
+async fn renew_once(call: &Call, id: LeaseId) -> Result<LeaseKeepAliveResponse, Status> {
     check_lease(call, &auth::permissions(call).await?, id).await?;
     let (revision, ttl_s) = match call.api.write(&Write::KeepAlive { lease: id }).await {
         Ok(Done { revision, output: Output::Renewed { ttl_s, .. } }) => (revision, ttl_s),

@@ -29,7 +29,7 @@ use crate::memory::Sizes;
 const FULL_BLOCK_EVENTS: usize = 256;
 /// Size at which a block accepts no more revisions.
 const FULL_BLOCK_BYTES: usize = 256 << 10;
-/// Time for which readers can still fetch the events that a request has compacted.
+/// Time for which readers can still fetch recent events that have left the history.
 const COMPACTION_GRACE: Duration = Duration::from_secs(1);
 /// Number of compacted events above which a thread of its own frees them, so that writes go on.
 const MAX_INLINE_RELEASE_EVENTS: usize = 10_000;
@@ -45,6 +45,8 @@ pub struct Feed {
     sessions: AtomicUsize,
     /// The number of sessions that this node closed because too many were open.
     pub(crate) evicted_sessions: Counter,
+    /// The number of events that the size limit has removed from the history.
+    pub(crate) dropped_events: Counter,
     /// Whether the leader duties have run on this node.
     has_session_clock: AtomicBool,
     /// The store's revision after the last command, which may not be published yet.
@@ -62,7 +64,7 @@ pub struct Feed {
 struct Shown {
     /// The store's last compacted revision.
     compacted: Revision,
-    /// For each recent request to compact: the end of its grace, and `compacted` before it.
+    /// For each recent compaction: the end of its grace, and `compacted` before it.
     holds: VecDeque<(Instant, Revision)>,
     revision: Revision,
     blocks: VecDeque<Arc<Block>>,
@@ -130,6 +132,7 @@ impl Default for Feed {
             newest: watch::Sender::new(0),
             sessions: AtomicUsize::new(0),
             evicted_sessions: Counter::default(),
+            dropped_events: Counter::default(),
             has_session_clock: AtomicBool::new(false),
             applied_revision: AtomicU64::new(0),
             is_upgraded: AtomicBool::new(false),
@@ -180,6 +183,33 @@ impl Feed {
     pub(crate) fn hold(&self, store: &Store) {
         self.publish(store);
         self.lock().holds.push_back((Instant::now() + COMPACTION_GRACE, store.compacted()));
+    }
+
+    /// Like [`hold`](Self::hold), for the events after revision `after` that the size limit has just
+    /// removed. One large write can remove the whole history, including its own events.
+    pub(crate) fn hold_dropped(&self, store: &Store, after: Revision, dropped: &[Event]) {
+        self.dropped_events.inc_by(dropped.len() as u64);
+        let mut shown = self.lock();
+
+        // Steady writes remove only events that are old. Holding those would just cost memory.
+        let dropped_bytes: usize = dropped.iter().map(Event::size_bytes).sum();
+        let are_recent =
+            store.compacted() > shown.revision || dropped_bytes > store.history_bytes();
+        // After a snapshot, the feed lacks earlier events too, and `publish` starts it anew.
+        if dropped.is_empty() || !are_recent || shown.revision < after {
+            return;
+        }
+
+        let published = shown.revision;
+        let mut events =
+            dropped.iter().skip_while(|event| event.revision() <= published).peekable();
+        while events.peek().is_some() {
+            shown.blocks.push_back(Arc::new(Block::of(&mut events)));
+        }
+        shown.revision = published.max(store.compacted());
+        shown.holds.push_back((Instant::now() + COMPACTION_GRACE, after));
+        drop(shown);
+        self.publish(store);
     }
 
     /// The store's last compacted revision. A new watch must start after it, although
@@ -328,118 +358,4 @@ impl Shared {
 }
 
 #[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use synod_consensus::{Index, StateMachine};
-    use synod_kv_core::limits::MIN_LEASE_MS;
-    use synod_kv_core::message::{Command, Op, SessionId};
-    use synod_kv_core::mvcc::{LEVEL, Put, Write};
-    use synod_kv_core::wire::{encode_cluster_command, encode_write};
-    use synod_lifecycle::ClusterCommand;
-
-    use super::*;
-
-    fn write(store: &mut Store, number: u64, op: Op) {
-        let session = SessionId(1);
-        let command = Command::Write { session, number, answered_below: number, op };
-        let mut bytes = Vec::new();
-        encode(&command, &mut bytes);
-        store.apply(Index(number + 1), &bytes);
-    }
-
-    fn store() -> Store {
-        let mut store = Store::new();
-        let mut bytes = Vec::new();
-        encode(&Command::Open { lease_ms: MIN_LEASE_MS }, &mut bytes);
-        store.apply(Index(1), &bytes);
-        store
-    }
-
-    fn put(size_bytes: usize) -> Op {
-        Op::Put { key: Bytes::from_static(b"k"), value: vec![7; size_bytes].into() }
-    }
-
-    fn revisions(feed: &Feed, mut after: Revision) -> Result<Vec<Revision>, Compacted> {
-        let mut revisions = Vec::new();
-        while let Some(block) = feed.next(after)? {
-            revisions.extend(block.after(after).iter().map(|shared| shared.event.revision()));
-            after = block.last();
-        }
-        Ok(revisions)
-    }
-
-    #[test]
-    fn a_reader_gets_every_revision_once_wherever_it_begins() {
-        let (mut store, feed) = (store(), Feed::default());
-        for number in 1..=1_000 {
-            write(&mut store, number, put(8));
-            if number % 7 == 0 {
-                feed.publish(&store);
-            }
-        }
-        feed.publish(&store);
-        for after in [0, 1, 6, 7, 500, 999, 1_000, 1_001] {
-            assert_eq!(revisions(&feed, after), Ok((after + 1..=1_000).collect()));
-        }
-    }
-
-    #[test]
-    fn a_restored_store_continues_the_feed_or_reports_compaction() {
-        let (mut store, feed) = (store(), Feed::default());
-        let behind = Feed::default();
-        let mut number = 0;
-        let mut write_until = |store: &mut Store, enough: &dyn Fn(&Store) -> bool| {
-            while !enough(store) {
-                number += 1;
-                write(store, number, put(1 << 20));
-            }
-        };
-        write_until(&mut store, &|store| store.revision() == 10);
-        feed.publish(&store);
-        behind.publish(&store);
-        write_until(&mut store, &|store| store.compacted() == 5);
-        feed.publish(&store);
-        let newest = store.revision();
-        assert_eq!(revisions(&feed, 10), Ok((11..=newest).collect()));
-        assert_eq!(revisions(&feed, 4), Err(Compacted(5)));
-        write_until(&mut store, &|store| store.compacted() == 20);
-        behind.publish(&store);
-        assert_eq!(revisions(&behind, 10), Err(Compacted(20)));
-        assert_eq!(revisions(&behind, 20), Ok((21..=store.revision()).collect()));
-    }
-
-    #[test]
-    fn a_compaction_at_the_newest_revision_spares_a_reader_that_keeps_up() {
-        let mut watched = crate::Watched::default();
-        let feed = watched.feed();
-        let level = encode_cluster_command(&ClusterCommand::RaiseLevel(LEVEL));
-        let put = encode_write(&Write::Put(Put::new("k", "v")));
-        let compact = encode_write(&Write::Compact { revision: 3 });
-        for (index, command) in (1..).zip([&level, &put, &put, &put, &compact]) {
-            watched.apply(Index(index), command);
-        }
-        assert_eq!((feed.compacted(), revisions(&feed, 0)), (2, Ok(vec![1, 2, 3])));
-        feed.lock().holds[0].0 = Instant::now();
-        feed.release();
-        assert_eq!((revisions(&feed, 1), revisions(&feed, 2)), (Err(Compacted(2)), Ok(vec![3])));
-    }
-
-    #[test]
-    fn the_shared_encoding_matches_the_event() {
-        let (mut store, feed) = (store(), Feed::default());
-        write(&mut store, 1, put(1));
-        write(&mut store, 2, put(2));
-        write(&mut store, 3, Op::Delete { key: Bytes::from_static(b"k") });
-        feed.publish(&store);
-        let block = feed.next(0).unwrap().unwrap();
-        for shared in block.after(0) {
-            for prev in [false, true, false] {
-                let (mut shared_bytes, mut bytes) = (Vec::new(), Vec::new());
-                shared.write(prev, &mut shared_bytes);
-                let event = if prev { shared.event.clone() } else { shared.event.without_prev() };
-                encode(&event, &mut bytes);
-                assert_eq!(shared_bytes, bytes);
-            }
-        }
-    }
-}
+mod tests;

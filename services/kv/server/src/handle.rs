@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::admission::{NotAdmitted, demand_of};
 use crate::cluster;
 use crate::feed::Feed;
+use crate::mvcc::with_lease_id;
 use crate::outbox::ReplyTo;
 use crate::watched::{Answered, Question, Watched};
 
@@ -77,7 +78,7 @@ impl StoreHandle {
     /// # Errors
     /// See [`CallError`].
     pub async fn write(&self, write: &Write) -> Result<Done, CallError> {
-        let command = Bytes::from(encode_write(write));
+        let command = Bytes::from(encode_write(with_lease_id(write).as_ref().unwrap_or(write)));
         let deadline = Instant::now() + TIMEOUT;
         let _admitted = loop {
             match self.admit(&command, demand_of(write, &self.feed)).await {

@@ -2,7 +2,7 @@
 //! sessions keep. Refusing writes would not shrink them, so the leader does, with commands that
 //! nodes of every version apply alike.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -19,6 +19,8 @@ use crate::ticks::encoded;
 
 /// Interval between checks of the sizes.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// Minimum time between two warnings about the history's limit.
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The sizes of the store after the last batch of commands.
 #[derive(Debug, Default)]
@@ -52,12 +54,31 @@ pub(crate) fn max_history_bytes(quota: &MemoryQuota) -> usize {
 
 /// Enforces the bounds while this node leads. Never returns.
 pub(crate) async fn enforce(store: StoreHandle) {
+    let mut last_warning = None;
     loop {
         tokio::time::sleep(INTERVAL).await;
+        warn_of_dropped_history(&store, &mut last_warning);
         if store.leadership().role == Role::Leader {
             limit_history(&store).await;
             close_largest_sessions(&store).await;
         }
+    }
+}
+
+/// Clients of etcd expect history until it is compacted. `last` has the time of the last warning,
+/// and the number of dropped events then.
+fn warn_of_dropped_history(store: &StoreHandle, last: &mut Option<(Instant, u64)>) {
+    let dropped = store.feed().dropped_events.get();
+    let is_due = last
+        .map_or(dropped > 0, |(time, known)| dropped > known && time.elapsed() >= WARNING_INTERVAL);
+    if is_due && store.feed().is_etcd_enabled() {
+        *last = Some((Instant::now(), dropped));
+        tracing::warn!(
+            limit_bytes = store.settings().max_history_bytes,
+            compacted = store.feed().compacted(),
+            "the history has reached its size limit, so revisions are compacted earlier than \
+             clients or the retention ask for; `synod kv history` raises the limit"
+        );
     }
 }
 

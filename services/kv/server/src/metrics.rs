@@ -46,6 +46,11 @@ impl Metrics {
             "Sessions that this node closed because too many were open, or they kept too much",
             &feed.evicted_sessions,
         );
+        counter(
+            "synod_kv_history_dropped_events",
+            "Events that left the history because of its size limit",
+            &feed.dropped_events,
+        );
         registry.register(
             "synod_client_sessions",
             "Open sessions of clients, in the whole cluster",

@@ -26,6 +26,7 @@ use crate::outbox::ReplyTo;
 use crate::permit::KV;
 use crate::queue::Ask;
 use crate::requests::Route;
+use crate::ticks::encoded;
 use crate::watched::{Answered, Question};
 
 /// A request that waits in the connection's queue, and then runs as a task.
@@ -45,7 +46,8 @@ pub(crate) fn route_write(
     quota: &MemoryQuota,
     feed: &Feed,
 ) -> Route {
-    let write = match synod_codec::decode(&command) {
+    let mut decoded = synod_codec::decode(&command);
+    let write = match &mut decoded {
         // Only a session bounds the size of their answers.
         Ok(Command::Apply(Write::Put(_) | Write::Delete(_) | Write::Txn(_))) => {
             return Route::invalid("a put, a deletion or a transaction needs a session");
@@ -53,13 +55,25 @@ pub(crate) fn route_write(
         Ok(Command::Apply(write) | Command::Once { write, .. }) => write,
         Ok(_) | Err(_) => return Route::invalid("not a command that this version knows"),
     };
-    if let Write::Configure(Configure::MaxHistoryBytes(bytes)) = write
+    // Each copy of a repeated command gets another id, but its session applies only the first.
+    if let Some(grant) = with_lease_id(write) {
+        *write = grant;
+        return route_write(encoded(&decoded.expect("it has a write")), caller, quota, feed);
+    }
+    if let Write::Configure(Configure::MaxHistoryBytes(bytes)) = *write
         && bytes > max_history_bytes(quota) as u64
     {
         return Route::invalid("the history may take a quarter of memory_quota_bytes at most");
     }
-    let leases = if caller.is_restricted() { leases_of(&write) } else { BTreeSet::new() };
-    route(command, demand_of(&write, feed), leases, caller, quota)
+    let leases = if caller.is_restricted() { leases_of(write) } else { BTreeSet::new() };
+    route(command, demand_of(write, feed), leases, caller, quota)
+}
+
+/// Chooses the id of a lease whose client leaves it open. With a random id, a client that outlives
+/// its cluster cannot renew or revoke another's lease in the next one.
+pub(crate) fn with_lease_id(write: &Write) -> Option<Write> {
+    let Write::Grant { lease: NO_LEASE, ttl_s } = *write else { return None };
+    Some(Write::Grant { lease: ((synod_io::random::u64() >> 1) as LeaseId).max(1), ttl_s })
 }
 
 /// Routes a write that uses `leases`. Only one that needs a look at the state becomes a task.

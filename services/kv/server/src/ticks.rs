@@ -5,7 +5,8 @@
 //! repeatedly crashing clients cannot block writes. It uses the ordinary close command, which nodes
 //! of every version apply alike.
 //!
-//! The ticks only show how long a lease has left. [`LeaseTimers`] decide when it expires.
+//! The ticks show how long a lease has left, also to a new leader. [`LeaseTimers`] decide when it
+//! expires.
 
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ const STALL_TICKS: u32 = 3;
 ///
 /// At most one tick that advances the time is in flight. After a period without commits, in which
 /// clients could not renew either, the clock advances by one bounded tick and sessions survive.
-/// Leases then get their whole time to live again.
+/// Leases are then timed as after a change of leader.
 #[derive(Debug)]
 pub struct SessionClock {
     /// The time up to which ticks were proposed. `None` without sessions and leases.
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_gets_its_whole_time_again_after_a_stall() {
+    fn a_stall_does_not_count_against_a_lease() {
         let mut leader = Leader::new(Watched::default(), Index::ZERO);
         leader.lead(Some(Epoch(1)));
         attend(&mut leader, 0);

@@ -75,7 +75,13 @@ impl StateMachine for Watched {
         if is_compaction(command) {
             self.feed.hold(&self.store);
         }
+        let compacted = self.store.compacted();
         let response = self.store.apply(index, command);
+        if self.store.compacted() != compacted {
+            let dropped = self.store.take_dropped_events();
+            self.feed.hold_dropped(&self.store, compacted, &dropped);
+        }
+
         // A response may reach its caller before `settle`, and the caller may then read these.
         self.feed.note_applied(self.store.revision());
         if let Response::Mvcc(Ok(Done { output: Output::Empty, .. })) = response {
