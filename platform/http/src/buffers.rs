@@ -123,6 +123,13 @@ impl BufferPool {
 }
 
 impl Buffers {
+    /// An account outside any node, for the tests of a protocol.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn alone(limit_bytes: usize) -> Self {
+        Arc::new(BufferPool { limit_bytes, ..BufferPool::default() }).open([127, 0, 0, 1].into())
+    }
+
     /// The limit of all connections together.
     #[must_use]
     pub fn limit_bytes(&self) -> usize {

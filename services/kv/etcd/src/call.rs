@@ -4,15 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use hyper::HeaderMap;
-use hyper::header::{AUTHORIZATION, HeaderValue};
+use hyper::header::HeaderValue;
 use synod_http::{BufferCharge, Buffers, HttpServer, Origin};
 use synod_kv_server::StoreHandle;
 use synod_tls::Stream;
 use tokio::time::timeout;
 
 use crate::auth::{self, Permissions, Tokens};
-use crate::grpc::headers::{HAS_LEADER, TOKEN};
 use crate::maintenance::snapshot::Backups;
 use crate::messages::ResponseHeader;
 use crate::metrics::Metrics;
@@ -97,9 +95,16 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    pub(crate) fn new(api: Arc<Api>, peer: Arc<Peer>, headers: &HeaderMap) -> Self {
-        let token = headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION)).cloned();
-        let requires_leader = headers.get(HAS_LEADER).is_some_and(|value| value == "true");
+    pub(crate) fn new<'a>(
+        api: Arc<Api>,
+        peer: Arc<Peer>,
+        header: impl Fn(&str) -> Option<&'a [u8]>,
+    ) -> Self {
+        // A token with control characters is invalid. It must not count as absent.
+        let token = header("token").or_else(|| header("authorization")).map(|token| {
+            HeaderValue::from_bytes(token).unwrap_or(HeaderValue::from_static("invalid"))
+        });
+        let requires_leader = header("hasleader").is_some_and(|value| value == b"true");
         Self { api, peer, token, permissions: None, requires_leader }
     }
 

@@ -1,27 +1,25 @@
-//! One client connection: HTTP/2 for gRPC, or HTTP/1 for the gateway.
+//! One client connection: HTTP/2 for gRPC and the gateway, or HTTP/1 for the gateway.
 
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyper::Request;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{CONTENT_TYPE, HeaderValue};
-use hyper::server::conn::{http1, http2};
+use hyper::header::HeaderValue;
 use hyper::service::service_fn;
-use hyper::{Request, Response};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::TokioIo;
 use synod_http::{BufferCharge, ConnectionSlot};
 use synod_tls::Stream;
-use tokio::time::timeout;
+use tokio::sync::Notify;
+use tokio::time::sleep;
 
 use crate::call::{Api, Call, Peer};
-use crate::grpc::coalescing::Coalescing;
-use crate::grpc::serve::{ResponseBody, is_grpc};
-use crate::limits::{CALL_BYTES, CONNECTION_WINDOW_BYTES, MAX_STREAMS, STREAM_WINDOW_BYTES};
+use crate::http2::{self, Fields, Part, RequestBody};
+use crate::limits::{CALL_BYTES, MAX_STREAMS};
 use crate::{gateway, grpc};
 
 /// The start of the HTTP/2 preface.
@@ -33,14 +31,12 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Time for calls in flight when the node stops or needs the slot.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Memory of a response that has only headers, with its HTTP/2 stream.
-const REFUSAL_BYTES: usize = 2 << 10;
-
 struct Connection {
     api: Arc<Api>,
     peer: Arc<Peer>,
     slot: ConnectionSlot,
-    calls_in_flight: AtomicUsize,
+    /// Asks the protocol to take no further requests.
+    stop: Notify,
 }
 
 /// Serves a connection until it ends, is evicted, or the node stops.
@@ -48,80 +44,108 @@ pub(crate) async fn serve(api: Arc<Api>, mut stream: Stream, slot: ConnectionSlo
     let is_http2 = stream.peek(PREFACE.len()).await.is_ok_and(|first| first.starts_with(PREFACE));
     slot.set_idle(true);
     let peer = Arc::new(Peer::of(&stream, &api.http));
-    // A client queues further calls, so their number alone never gets it evicted.
-    let max_streams = (peer.buffers.limit_bytes() / 2 / CALL_BYTES).min(MAX_STREAMS as usize);
-    let connection = Arc::new(Connection { api, peer, slot, calls_in_flight: 0.into() });
-    let service = service_fn({
-        let connection = connection.clone();
-        move |request| answer(InFlight::new(connection.clone()), request)
-    });
-    if is_http2 {
-        let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder
-            .max_concurrent_streams(max_streams as u32)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            // By default, a client that cancels many calls loses its connection and its watches.
-            .max_pending_accept_reset_streams(MAX_STREAMS as usize)
-            .max_local_error_reset_streams(None)
-            .auto_date_header(false);
-        let serving = builder.serve_connection(TokioIo::new(Coalescing::new(stream)), service);
-        connection.run(serving, http2::Connection::graceful_shutdown).await;
-    } else {
-        let builder = synod_net::http::connection_builder(Some(IDLE_TIMEOUT));
-        let serving = builder.serve_connection(TokioIo::new(stream), service);
-        connection.run(serving, http1::Connection::graceful_shutdown).await;
+    let connection = Arc::new(Connection { api, peer, slot, stop: Notify::new() });
+    let serving = async {
+        match is_http2 {
+            true => connection.serve_http2(stream).await,
+            // Boxed, so that its size does not add to the memory of every gRPC connection.
+            false => Box::pin(connection.serve_http1(stream)).await,
+        }
+    };
+    tokio::select! {
+        biased;
+        () = connection.expired() => {}
+        () = serving => {}
     }
 }
 
 impl Connection {
-    async fn run<F: Future>(&self, serving: F, shut_down: impl FnOnce(Pin<&mut F>)) {
-        let mut serving = pin!(serving);
+    /// Waits until the connection must be closed at once.
+    async fn expired(&self) {
+        let drained = async {
+            tokio::select! {
+                () = self.slot.evicted() => {}
+                () = self.api.http.stopping() => {}
+            }
+            self.stop.notify_one();
+            sleep(DRAIN_TIMEOUT).await;
+        };
+        tokio::select! {
+            () = self.peer.buffers.evicted() => {}
+            () = drained => {}
+        }
+    }
+
+    async fn serve_http2(&self, stream: Stream) {
+        // A client queues further calls, so their number alone never gets it evicted.
+        let buffers = self.peer.buffers.clone();
+        let max_streams = (buffers.limit_bytes() / 2 / CALL_BYTES).min(MAX_STREAMS as usize);
+        http2::serve(stream, self, buffers, max_streams as u32, self.stop.notified()).await;
+    }
+
+    async fn serve_http1(self: &Arc<Self>, stream: Stream) {
+        let service = service_fn(|request| answer(InFlight::new(self.clone()), request));
+        let builder = synod_net::http::connection_builder(Some(IDLE_TIMEOUT));
+        let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), service));
         tokio::select! {
             // An error means that the client has left or broken the protocol.
             _ = serving.as_mut() => return,
-            () = self.peer.buffers.evicted() => return,
-            () = self.slot.evicted() => {}
-            () = self.api.http.stopping() => {}
+            () = self.stop.notified() => {}
         }
-        shut_down(serving.as_mut());
-        timeout(DRAIN_TIMEOUT, serving).await.ok();
+        serving.as_mut().graceful_shutdown();
+        serving.await.ok();
     }
 }
 
+enum Http2Response {
+    Grpc(grpc::serve::Response),
+    Other(gateway::http2::Response),
+}
+
+impl http2::Service for &Connection {
+    type Response = Http2Response;
+
+    fn start(&mut self, head: &Fields, body: RequestBody) -> Http2Response {
+        let call = Call::new(self.api.clone(), self.peer.clone(), |name| head.get(name));
+        match grpc::serve::is_grpc(head) {
+            true => Http2Response::Grpc(grpc::serve::Response::start(call, head, body)),
+            false => Http2Response::Other(gateway::http2::Response::start(call, head, body)),
+        }
+    }
+
+    fn set_idle(&mut self, is_idle: bool) {
+        self.slot.set_idle(is_idle);
+    }
+}
+
+impl http2::Response for Http2Response {
+    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<Part> {
+        match self {
+            Self::Grpc(response) => response.poll_part(context),
+            Self::Other(response) => response.poll_part(context),
+        }
+    }
+}
+
+/// Answers a request of HTTP/1.
 async fn answer(
     in_flight: InFlight,
     request: Request<Incoming>,
-) -> Result<Response<Answer>, Infallible> {
+) -> Result<hyper::Response<Answer>, Infallible> {
     let Connection { api, peer, .. } = &*in_flight.0;
-    let call = Call::new(api.clone(), peer.clone(), request.headers());
+    let header = |name: &str| request.headers().get(name).map(HeaderValue::as_bytes);
+    let call = Call::new(api.clone(), peer.clone(), header);
     let head_bytes: usize = request.headers().values().map(HeaderValue::len).sum();
     let charge = peer.buffers.charge(CALL_BYTES + head_bytes);
-    let response = match is_grpc(&request) {
-        true => grpc::serve::serve(call, request).await.map(Content::Grpc),
-        // Boxed, so that its size does not add to the cost of every gRPC call.
-        false => Box::pin(gateway::serve(call, request)).await.map(Content::Other),
-    };
-    let buffers = peer.buffers.clone();
-    let mut response =
-        response.map(|content| Answer { content, _in_flight: in_flight, _charge: charge });
-
-    // HTTP/2 queues a refusal without waiting for the client. It has no data, so a header is counted.
-    if response.body().is_end_stream()
-        && let Some(value) = response.headers_mut().get_mut(CONTENT_TYPE)
-    {
-        let held = buffers.charge(REFUSAL_BYTES).attach(Bytes::copy_from_slice(value.as_bytes()));
-        *value = HeaderValue::from_maybe_shared(held).expect("the value is unchanged");
-    }
-    Ok(response)
+    let response = gateway::serve(call, request.map(axum::body::Body::new)).await;
+    Ok(response.map(|content| Answer { content, _in_flight: in_flight, _charge: charge }))
 }
 
-/// Keeps a connection from counting as idle.
+/// Keeps a connection of HTTP/1, which has one request at a time, from counting as idle.
 struct InFlight(Arc<Connection>);
 
 impl InFlight {
     fn new(connection: Arc<Connection>) -> Self {
-        connection.calls_in_flight.fetch_add(1, Ordering::Relaxed);
         connection.slot.set_idle(false);
         Self(connection)
     }
@@ -129,22 +153,15 @@ impl InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        if self.0.calls_in_flight.fetch_sub(1, Ordering::Relaxed) == 1 {
-            self.0.slot.set_idle(true);
-        }
+        self.0.slot.set_idle(true);
     }
 }
 
-/// The body of a response.
+/// The body of a response over HTTP/1.
 struct Answer {
-    content: Content,
+    content: axum::body::Body,
     _in_flight: InFlight,
     _charge: BufferCharge,
-}
-
-enum Content {
-    Grpc(ResponseBody),
-    Other(axum::body::Body),
 }
 
 impl Body for Answer {
@@ -155,23 +172,14 @@ impl Body for Answer {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        match &mut self.content {
-            Content::Grpc(body) => Pin::new(body).poll_frame(context).map_err(axum::Error::new),
-            Content::Other(body) => Pin::new(body).poll_frame(context),
-        }
+        Pin::new(&mut self.content).poll_frame(context)
     }
 
     fn is_end_stream(&self) -> bool {
-        match &self.content {
-            Content::Grpc(body) => body.is_end_stream(),
-            Content::Other(body) => body.is_end_stream(),
-        }
+        self.content.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        match &self.content {
-            Content::Grpc(body) => body.size_hint(),
-            Content::Other(body) => body.size_hint(),
-        }
+        self.content.size_hint()
     }
 }

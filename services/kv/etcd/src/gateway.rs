@@ -10,7 +10,6 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderName, ORIGIN};
 use hyper::{Request, StatusCode};
 use serde_json::json;
@@ -24,6 +23,7 @@ use crate::method::Method;
 use crate::streams::OutboundMessages;
 use crate::{Code, Status, dispatch, health};
 
+pub(crate) mod http2;
 mod json;
 mod requests;
 
@@ -89,7 +89,7 @@ const ROUTES: &[(&str, &str)] = &[
 ];
 
 /// Answers any request that is not gRPC.
-pub(crate) async fn serve(mut call: Call, request: Request<Incoming>) -> Response {
+pub(crate) async fn serve(mut call: Call, request: Request<Body>) -> Response {
     let (head, body) = request.into_parts();
     if let Some(response) = health::serve(&call.api, &head.method, &head.uri).await {
         return response;

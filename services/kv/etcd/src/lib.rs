@@ -1,7 +1,7 @@
 //! The etcd v3 API on synod's key-value store. Every node answers every call, at its client port.
 //!
 //! ```text
-//!  HTTP/2 ──▶ grpc ────┐                ┌─▶ kv, watch, lease ──▶ the store
+//!  http2 ───▶ grpc ────┐                ┌─▶ kv, watch, lease ──▶ the store
 //!                      ├─▶ dispatch ────┤          │
 //!  JSON ────▶ gateway ─┘                └─▶ ...    └─▶ auth: checks every key
 //! ```
@@ -20,6 +20,7 @@ mod election;
 mod gateway;
 mod grpc;
 mod health;
+mod http2;
 mod kv;
 mod lease;
 mod limits;

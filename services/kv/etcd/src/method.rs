@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::Body;
 use tokio::time::timeout;
 
 use crate::call::Call;
@@ -86,17 +86,21 @@ impl Method {
 
     /// Starts a call. `split` cuts the body into messages of at most the given size. Dropping the
     /// future or its result cancels the handler.
-    pub(crate) async fn call<S: Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static>(
+    pub(crate) async fn call<B, S>(
         &self,
         mut call: Call,
-        body: Incoming,
-        split: impl FnOnce(Incoming, usize) -> S,
-    ) -> Result<Outbound, Status> {
+        body: B,
+        split: impl FnOnce(B, usize) -> S,
+    ) -> Result<Outbound, Status>
+    where
+        B: Body<Data = Bytes> + Unpin,
+        S: Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static,
+    {
         call.api.metrics.calls.inc();
         call.check_leader()?;
         let mut requests = match self.admit(&mut call).await {
             Ok(max_bytes) => split(body, max_bytes),
-            Err(status) => return self.refuse(&call, body, status).await,
+            Err(status) => return Box::pin(self.refuse(&call, body, status)).await,
         };
 
         let handler = match &self.handler {
@@ -134,7 +138,7 @@ impl Method {
     async fn refuse(
         &self,
         call: &Call,
-        mut body: Incoming,
+        mut body: impl Body<Data = Bytes> + Unpin,
         status: Status,
     ) -> Result<Outbound, Status> {
         // A client that is still sending would see a reset instead of the reason, and would not

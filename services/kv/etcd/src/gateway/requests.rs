@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use axum::body::Body;
 use bytes::{Buf, Bytes};
 use futures_util::{Stream, stream};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
 
 use super::json;
 use crate::call::Peer;
@@ -14,7 +14,7 @@ use crate::{Code, Status};
 
 /// The messages in a body. An empty body counts as one empty message.
 pub(super) fn messages(
-    body: Incoming,
+    body: Body,
     schema: &'static Schema,
     max_bytes: usize,
     peer: Arc<Peer>,
@@ -46,7 +46,7 @@ fn too_large(max_bytes: usize) -> Status {
 }
 
 struct Objects {
-    body: Incoming,
+    body: Body,
     /// Bytes that were received and not scanned yet.
     chunk: Bytes,
     /// Maximum size of an encoded message.

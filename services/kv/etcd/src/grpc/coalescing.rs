@@ -1,4 +1,4 @@
-//! Joins the writes of an HTTP/2 connection.
+//! Joins the writes of a client's HTTP/2 connection.
 //!
 //! h2 flushes after every DATA frame of 256 bytes or more, which costs a system call per message.
 //! Here a flush only schedules the connection's task again. h2 starts each poll with a read, and

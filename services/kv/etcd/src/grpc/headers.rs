@@ -2,30 +2,41 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use hyper::HeaderMap;
-use hyper::header::{HeaderName, HeaderValue};
+use hyper::header::HeaderValue;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, utf8_percent_encode};
 
+use crate::http2::{Fields, put_field};
 use crate::{Code, Status};
 
 pub(crate) const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
-pub(crate) const TOKEN: HeaderName = HeaderName::from_static("token");
-pub(crate) const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
-const STATUS: HeaderName = HeaderName::from_static("grpc-status");
-const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
-const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+const STATUS: &str = "grpc-status";
+const MESSAGE: &str = "grpc-message";
+
+/// The encoded headers of every response: status 200, and the content type.
+pub(crate) const HEAD: Bytes = Bytes::from_static(b"\x88\x0f\x10\x10application/grpc");
+/// The encoded trailers of a success.
+const SUCCESS: Bytes = Bytes::from_static(b"\0\x0bgrpc-status\x010");
 
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
-/// Adds the outcome of a call to its trailers.
-pub(crate) fn put_outcome(outcome: Result<(), Status>, trailers: &mut HeaderMap) {
-    let Err(Status { code, message }) = outcome else {
-        trailers.insert(STATUS, HeaderValue::from_static("0"));
-        return;
-    };
-    let message = utf8_percent_encode(&message, ESCAPED).to_string();
-    trailers.insert(STATUS, (code as u32).into());
-    trailers.insert(MESSAGE, message.try_into().expect("control characters are escaped"));
+/// The encoded trailers that give the outcome of a call.
+pub(crate) fn trailers(outcome: Result<(), Status>) -> Bytes {
+    outcome.map_or_else(|status| with_failure(Vec::new(), &status), |()| SUCCESS)
+}
+
+/// The encoded headers of a call that fails before its first response.
+pub(crate) fn refusal(status: &Status) -> Bytes {
+    with_failure(HEAD.to_vec(), status)
+}
+
+fn with_failure(mut block: Vec<u8>, Status { code, message }: &Status) -> Bytes {
+    // Clients of HTTP/2 reject a value that starts or ends with a space.
+    let message = utf8_percent_encode(message.trim(), ESCAPED).to_string();
+    put_field(STATUS.as_bytes(), (*code as u32).to_string().as_bytes(), &mut block);
+    put_field(MESSAGE.as_bytes(), message.as_bytes(), &mut block);
+    block.into()
 }
 
 /// The outcome of a call, if these headers contain it.
@@ -39,9 +50,9 @@ pub(crate) fn outcome(headers: &HeaderMap) -> Option<Result<(), Status>> {
 }
 
 /// The time that the client allows for a call.
-pub(crate) fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
+pub(crate) fn timeout(head: &Fields) -> Result<Option<Duration>, Status> {
     let malformed = || Status::new(Code::Internal, "malformed grpc-timeout");
-    headers.get(TIMEOUT).map(|value| duration(value.as_bytes()).ok_or_else(malformed)).transpose()
+    head.get("grpc-timeout").map(|value| duration(value).ok_or_else(malformed)).transpose()
 }
 
 /// Parses up to eight digits and a unit.
@@ -66,10 +77,11 @@ mod tests {
     #[test]
     fn any_message_survives_the_trailers() {
         let status = Status::new(Code::NotFound, "100%\nnaïve");
-        let mut trailers = HeaderMap::new();
-        put_outcome(Err(status.clone()), &mut trailers);
-        assert_eq!(trailers[MESSAGE], "100%25%0Ana%C3%AFve");
-        assert_eq!(outcome(&trailers), Some(Err(status)));
+        let escaped = "100%25%0Ana%C3%AFve";
+        assert!(trailers(Err(status.clone())).ends_with(escaped.as_bytes()));
+        let received = [(STATUS, "5"), (MESSAGE, escaped)]
+            .map(|(name, value)| (name.parse().unwrap(), HeaderValue::from_static(value)));
+        assert_eq!(outcome(&HeaderMap::from_iter(received)), Some(Err(status)));
     }
 
     #[test]

@@ -1,22 +1,21 @@
 //! Serves one gRPC call: reads its requests, runs the handler, and sends responses and trailers.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::Stream;
-use hyper::body::{Body, Frame, Incoming};
-use hyper::header::CONTENT_TYPE;
-use hyper::{HeaderMap, Request, Response};
+use futures_util::future::BoxFuture;
+use hyper::body::Body;
 use synod_http::BufferCharge;
-use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::framing::Deframer;
 use super::headers;
 use crate::call::{Call, Peer};
 use crate::dispatch;
+use crate::http2::{self, Fields, Part, RequestBody};
 use crate::streams::Outbound;
 use crate::{Code, Status};
 
@@ -24,59 +23,94 @@ const DEADLINE_EXCEEDED: Status =
     Status::constant(Code::DeadlineExceeded, "context deadline exceeded");
 
 /// Whether a request is a gRPC call.
-pub(crate) fn is_grpc(request: &Request<Incoming>) -> bool {
-    let content_type = request.headers().get(CONTENT_TYPE);
-    request.version() == hyper::Version::HTTP_2
-        && content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+pub(crate) fn is_grpc(head: &Fields) -> bool {
+    head.get("content-type").is_some_and(|value| value.starts_with(b"application/grpc"))
 }
 
-/// Answers a call. Dropping the future or the response cancels the handler.
-pub(crate) async fn serve(call: Call, request: Request<Incoming>) -> Response<ResponseBody> {
-    let (body, outcome) = match start(call, request).await {
-        Ok(body) => (body, None),
-        Err(status) => (ResponseBody { outbound: None, deadline: None }, Some(status)),
-    };
-    let mut response = Response::new(body);
-    response.headers_mut().insert(CONTENT_TYPE, headers::GRPC);
-    if let Some(status) = outcome {
-        headers::put_outcome(Err(status), response.headers_mut());
-    }
-    response
+/// The response to a call. Dropping it cancels the handler.
+pub(crate) struct Response {
+    state: State,
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
-async fn start(call: Call, request: Request<Incoming>) -> Result<ResponseBody, Status> {
-    let (head, body) = request.into_parts();
-    let Some(method) = dispatch::method(head.uri.path()) else {
-        let message = format!("unknown method {}", head.uri.path());
-        return Err(Status::new(Code::Unimplemented, message));
-    };
-    let deadline = headers::timeout(&head.headers)?.map(|timeout| Instant::now() + timeout);
-    let peer = call.peer.clone();
-    drop(head);
-    let answer =
-        method.call(call, body, |body, max_bytes| RequestBody::new(body, max_bytes, peer.clone()));
-    let mut outbound = match deadline {
-        Some(deadline) => timeout_at(deadline, answer).await.map_err(|_| DEADLINE_EXCEEDED)??,
-        None => answer.await?,
-    };
-    if let Outbound::Ready(message) = &mut outbound {
-        *message = message.take().map(|message| peer.buffers.hold(message));
+enum State {
+    /// No headers have been sent.
+    Starting(BoxFuture<'static, Result<Outbound, Status>>),
+    Sending(Outbound),
+}
+
+impl Response {
+    pub(crate) fn start(call: Call, head: &Fields, body: RequestBody) -> Self {
+        Self::try_start(call, head, body).unwrap_or_else(|status| Self {
+            state: State::Starting(Box::pin(std::future::ready(Err(status)))),
+            deadline: None,
+        })
     }
-    let deadline = deadline.filter(|_| method.is_streaming()).map(|at| Box::pin(sleep_until(at)));
-    Ok(ResponseBody { outbound: Some(outbound), deadline })
+
+    fn try_start(call: Call, head: &Fields, body: RequestBody) -> Result<Self, Status> {
+        let path = head.get(":path").unwrap_or_default();
+        let Some(method) = str::from_utf8(path).ok().and_then(dispatch::method) else {
+            let message = format!("unknown method {}", path.escape_ascii());
+            return Err(Status::new(Code::Unimplemented, message));
+        };
+        let timeout = headers::timeout(head)?;
+
+        let peer = call.peer.clone();
+        let answer =
+            method.call(call, body, |body, max_bytes| Requests::new(body, max_bytes, peer));
+        let deadline = timeout.map(|timeout| Box::pin(sleep_until(Instant::now() + timeout)));
+        Ok(Self { state: State::Starting(Box::pin(answer)), deadline })
+    }
+}
+
+impl http2::Response for Response {
+    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<Part> {
+        let Self { state, deadline } = self;
+        let mut is_late = |context: &mut Context<'_>| {
+            deadline.as_mut().is_some_and(|at| at.as_mut().poll(context).is_ready())
+        };
+        let outbound = match state {
+            State::Starting(answer) => {
+                // An answer that is there counts, even after the deadline.
+                let outcome = match answer.as_mut().poll(context) {
+                    Poll::Ready(outcome) => outcome,
+                    Poll::Pending if is_late(context) => Err(DEADLINE_EXCEEDED),
+                    Poll::Pending => return Poll::Pending,
+                };
+                return Poll::Ready(match outcome {
+                    Ok(outbound) => {
+                        *state = State::Sending(outbound);
+                        Part::Head(headers::HEAD)
+                    }
+                    Err(status) => Part::End(Some(headers::refusal(&status))),
+                });
+            }
+            State::Sending(outbound) => outbound,
+        };
+
+        let is_produced = matches!(outbound, Outbound::Produced(..));
+        if is_produced && is_late(context) {
+            return Poll::Ready(Part::End(Some(headers::trailers(Err(DEADLINE_EXCEEDED)))));
+        }
+        Poll::Ready(match ready!(outbound.poll_chunk(context)) {
+            Ok(Some(chunk)) if is_produced => Part::Counted(chunk),
+            Ok(Some(chunk)) => Part::Data(chunk),
+            end => Part::End(Some(headers::trailers(end.map(drop)))),
+        })
+    }
 }
 
 /// The request messages of a call.
-struct RequestBody {
-    body: Incoming,
+struct Requests {
+    body: RequestBody,
     deframer: Deframer,
     peer: Arc<Peer>,
     /// The memory of the incomplete message.
     reserved: Option<BufferCharge>,
 }
 
-impl RequestBody {
-    fn new(body: Incoming, max_bytes: usize, peer: Arc<Peer>) -> Self {
+impl Requests {
+    fn new(body: RequestBody, max_bytes: usize, peer: Arc<Peer>) -> Self {
         Self { body, deframer: Deframer::new(max_bytes), peer, reserved: None }
     }
 
@@ -91,7 +125,7 @@ impl RequestBody {
     }
 }
 
-impl Stream for RequestBody {
+impl Stream for Requests {
     type Item = Result<Bytes, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -111,41 +145,5 @@ impl Stream for RequestBody {
             };
             return Poll::Ready(Some(Err(error)));
         }
-    }
-}
-
-/// The response messages of a call, followed by its trailers.
-pub(crate) struct ResponseBody {
-    /// `None` after the outcome has been sent.
-    outbound: Option<Outbound>,
-    deadline: Option<Pin<Box<Sleep>>>,
-}
-
-impl Body for ResponseBody {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let Self { outbound: slot, deadline } = self.get_mut();
-        let Some(outbound) = slot else { return Poll::Ready(None) };
-        let is_late = deadline.as_mut().is_some_and(|at| at.as_mut().poll(context).is_ready());
-        let outcome = match is_late {
-            true => Err(DEADLINE_EXCEEDED),
-            false => match ready!(outbound.poll_chunk(context)) {
-                Ok(Some(chunk)) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
-                end => end.map(drop),
-            },
-        };
-        *slot = None;
-        let mut trailers = HeaderMap::new();
-        headers::put_outcome(outcome, &mut trailers);
-        Poll::Ready(Some(Ok(Frame::trailers(trailers))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.outbound.is_none()
     }
 }
