@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::stream::Duplex;
-use crate::{Certificate, Files, Mode, Refused};
+use crate::{Certificate, Files, Mode, Policy, Refused};
 
 /// A stub that cannot be constructed without the feature `rustls`.
 #[derive(Clone, Debug)]
@@ -34,6 +34,14 @@ impl Tls {
     }
 
     pub fn peer(files: Files) -> io::Result<Self> {
+        Self::client(files)
+    }
+
+    pub fn server_with(files: Files, _: Policy) -> io::Result<Self> {
+        Self::client(files)
+    }
+
+    pub fn peer_with(files: Files, _: Policy) -> io::Result<Self> {
         Self::client(files)
     }
 

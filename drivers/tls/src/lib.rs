@@ -1,7 +1,7 @@
 //! Connections, plain or TLS: the one way in which every part of synod dials and accepts.
 //!
 //! ```text
-//!  Connector::connect ──▶ Stream ═══ TLS 1.3, or plain ═══ Stream ◀── accept
+//!  Connector::connect ──▶ Stream ═════ TLS, or plain ═════ Stream ◀── accept
 //!         └── Tls: the authority, an own certificate, a revocation list, as their files are now ──┘
 //! ```
 //!
@@ -30,6 +30,7 @@ mod connector;
 mod credential;
 mod deprecated;
 mod files;
+mod policy;
 mod stream;
 
 #[cfg(not(feature = "rustls"))]
@@ -41,6 +42,7 @@ pub use credential::Credential;
 #[allow(deprecated)]
 pub use deprecated::farewell;
 pub use files::{Certificate, Files, Mode};
+pub use policy::Policy;
 pub use secure::Tls;
 #[cfg(feature = "rustls")]
 pub use secure::authority;

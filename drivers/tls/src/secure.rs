@@ -18,7 +18,7 @@ use std::{fmt, io};
 
 use synod_io::sync::lock;
 
-use crate::{Certificate, Files, Mode};
+use crate::{Certificate, Files, Mode, Policy};
 use config::{Configs, Texts};
 pub(crate) use session::Session;
 
@@ -48,6 +48,7 @@ enum Usage {
 struct Shared {
     files: Files,
     usage: Usage,
+    policy: Policy,
     /// The node's mode; `None` for a client.
     mode: Option<Mode>,
     current: Mutex<Current>,
@@ -69,7 +70,7 @@ impl Tls {
     /// # Errors
     /// If a file cannot be used. The error names it.
     pub fn client(files: Files) -> io::Result<Self> {
-        Self::open(files, Usage::Client, None)
+        Self::open(files, Usage::Client, None, Policy::default())
     }
 
     /// Loads the TLS settings of a node. A node accepts connections, and dials only nodes, without
@@ -78,7 +79,7 @@ impl Tls {
     /// # Errors
     /// If a file cannot be used, or other nodes would refuse this certificate.
     pub fn node(files: Files, mode: Mode) -> io::Result<Self> {
-        Self::open(files, Usage::Node, Some(mode))
+        Self::open(files, Usage::Node, Some(mode), Policy::default())
     }
 
     /// Loads a certificate of any name for accepting clients, such as one that was issued for etcd.
@@ -87,7 +88,17 @@ impl Tls {
     /// # Errors
     /// If a file cannot be used.
     pub fn server(files: Files, mode: Mode, asks_for_certificates: bool) -> io::Result<Self> {
-        Self::open(files, Usage::Server { asks_for_certificates }, Some(mode))
+        Self::open(files, Usage::Server { asks_for_certificates }, Some(mode), Policy::default())
+    }
+
+    /// Like [`server`](Self::server) with [`Mode::Accept`], under a policy. It asks for certificates
+    /// if the policy requires them.
+    ///
+    /// # Errors
+    /// If a file cannot be used, or the policy leaves no cipher suite.
+    pub fn server_with(files: Files, policy: Policy) -> io::Result<Self> {
+        let usage = Usage::Server { asks_for_certificates: policy.requires_certificate };
+        Self::open(files, usage, Some(Mode::Accept), policy)
     }
 
     /// Loads certificates for connections between nodes under etcd's rule: every certificate of the
@@ -96,7 +107,15 @@ impl Tls {
     /// # Errors
     /// If a file cannot be used, or other nodes would refuse this certificate.
     pub fn peer(files: Files) -> io::Result<Self> {
-        Self::open(files, Usage::Peer, Some(Mode::Require))
+        Self::peer_with(files, Policy::default())
+    }
+
+    /// Like [`peer`](Self::peer), under a policy.
+    ///
+    /// # Errors
+    /// As [`peer`](Self::peer), or if the policy leaves no cipher suite.
+    pub fn peer_with(files: Files, policy: Policy) -> io::Result<Self> {
+        Self::open(files, Usage::Peer, Some(Mode::Require), policy)
     }
 
     /// Whether these are the settings of a [node](Self::node).
@@ -105,14 +124,14 @@ impl Tls {
         self.0.usage == Usage::Node
     }
 
-    fn open(files: Files, usage: Usage, mode: Option<Mode>) -> io::Result<Self> {
-        let texts = Texts::read(&files).map_err(io::Error::other)?;
-        let configs = Configs::of(&files, &texts, usage).map_err(io::Error::other)?;
+    fn open(files: Files, usage: Usage, mode: Option<Mode>, policy: Policy) -> io::Result<Self> {
+        let texts = Texts::read(&files, &policy).map_err(io::Error::other)?;
+        let configs = Configs::of(&files, &texts, usage, &policy).map_err(io::Error::other)?;
         let now = Instant::now();
         let current =
             Current { configs: Arc::new(configs), texts: Ok(texts), read_at: now, checked_at: now };
         let (current, generation) = (Mutex::new(current), AtomicU64::new(0));
-        Ok(Self(Arc::new(Shared { files, usage, mode, current, generation })))
+        Ok(Self(Arc::new(Shared { files, usage, policy, mode, current, generation })))
     }
 
     /// The policy for plain connections.
@@ -129,12 +148,13 @@ impl Tls {
     /// use. A node calls this every second, which ends connections whose certificates are no longer
     /// valid.
     pub fn refresh(&self) -> Option<io::Result<()>> {
-        let Shared { files, usage, generation, .. } = &*self.0;
-        let texts = Texts::read(files);
+        let Shared { files, usage, policy, generation, .. } = &*self.0;
+        let texts = Texts::read(files, policy);
         let mut current = self.current();
         current.read_at = Instant::now();
         let news = (texts != current.texts).then(|| {
-            let configs = texts.clone().and_then(|texts| Configs::of(files, &texts, *usage));
+            let configs =
+                texts.clone().and_then(|texts| Configs::of(files, &texts, *usage, policy));
             current.texts = texts;
             configs.map(|configs| current.configs = Arc::new(configs)).map_err(io::Error::other)
         });

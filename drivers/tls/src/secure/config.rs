@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::fs::File;
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -16,13 +16,14 @@ use rustls::pki_types::{
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::{TLS12, TLS13};
 use rustls::{
     CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, Error, RootCertStore,
-    ServerConfig, SignatureScheme,
+    ServerConfig, SignatureScheme, SupportedProtocolVersion,
 };
 
 use super::{Usage, der, explain};
-use crate::{Certificate, Files, NODE};
+use crate::{Certificate, Files, NODE, Policy};
 
 /// Maximum size of a file. A revocation list of this size names 100,000 certificates.
 const MAX_BYTES: u64 = 8 << 20;
@@ -30,25 +31,29 @@ const MAX_BYTES: u64 = 8 << 20;
 /// The name of HTTP/2 in ALPN (RFC 9113, section 3.2).
 pub(super) const HTTP2: &[u8] = b"h2";
 
-const HAS_VERSIONS: &str = "ring has cipher suites for TLS 1.3";
+const NO_SUITE: &str = "the allowed TLS versions and cipher suites leave no cipher suite";
 
 /// The contents of the files; empty for a file that is not configured.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Texts {
     ca: Vec<u8>,
-    certificate: Vec<u8>,
-    key: Vec<u8>,
+    /// A certificate chain and its key.
+    own: [Vec<u8>; 2],
+    outgoing: [Vec<u8>; 2],
     revoked: Vec<u8>,
 }
 
 impl Texts {
-    pub(super) fn read(files: &Files) -> Result<Self, String> {
-        let named = |path: Option<&Path>| path.map_or(Ok(Vec::new()), read);
+    pub(super) fn read(files: &Files, policy: &Policy) -> Result<Self, String> {
+        let pair = |paths: &Option<(PathBuf, PathBuf)>| match paths {
+            Some((certificate, key)) => Ok::<_, String>([read(certificate)?, read(key)?]),
+            None => Ok(Default::default()),
+        };
         Ok(Self {
             ca: read(&files.ca)?,
-            certificate: named(files.own.as_ref().map(|(certificate, _)| &**certificate))?,
-            key: named(files.own.as_ref().map(|(_, key)| &**key))?,
-            revoked: named(files.revoked.as_deref())?,
+            own: pair(&files.own)?,
+            outgoing: pair(&policy.outgoing)?,
+            revoked: files.revoked.as_deref().map_or(Ok(Vec::new()), read)?,
         })
     }
 }
@@ -94,59 +99,46 @@ pub(super) struct Configs {
     pub(super) client: Arc<ClientConfig>,
     /// For a node: the server configuration, and the verifier for client and node certificates.
     pub(super) server: Option<(Arc<ServerConfig>, Arc<dyn ClientCertVerifier>)>,
+    /// The verifier for the certificates of servers.
+    servers: Arc<dyn ServerCertVerifier>,
     own: Option<CertificateDer<'static>>,
     pub(super) first_to_expire: Certificate,
     pub(super) revoked: usize,
 }
 
 impl Configs {
-    pub(super) fn of(files: &Files, texts: &Texts, usage: Usage) -> Result<Self, String> {
+    pub(super) fn of(
+        files: &Files,
+        texts: &Texts,
+        usage: Usage,
+        policy: &Policy,
+    ) -> Result<Self, String> {
         let mut certificates = Vec::new();
         let mut roots = RootCertStore::empty();
         for root in all::<CertificateDer<'_>>(&files.ca, &texts.ca, "certificate")? {
             certificates.push(describe(&files.ca, &root)?);
             roots.add(root).map_err(|error| about(&files.ca, error))?;
         }
-        let trust = Trust { provider: provider(), roots: Arc::new(roots) };
+        let trust = Trust { provider: provider(policy), roots: Arc::new(roots), usage, policy };
         let lists: Vec<CertificateRevocationListDer<'_>> = match &files.revoked {
             Some(path) => all(path, &texts.revoked, "revocation list")?,
             None => Vec::new(),
         };
         let revoked = lists.iter().filter_map(|list| der::revoked(list)).flatten().count();
         let (servers, clients) = trust
-            .verifiers(lists, usage)
+            .verifiers(lists)
             .map_err(|error| about(files.revoked.as_ref().unwrap_or(&files.ca), error))?;
-        let (mut own, mut leaf) = (None, None);
-        if let Some((path, key_path)) = &files.own {
-            let chain: Vec<CertificateDer<'_>> = all(path, &texts.certificate, "certificate")?;
-            certificates.push(describe(path, &chain[0])?);
-            if der::is_version_1(&chain[0]) {
-                let why = "it is an X.509 version 1 certificate, and version 3 is needed; issue it with an \
-                           extension, such as extendedKeyUsage or subjectAltName";
-                return Err(about(path, why));
-            }
-            leaf = Some(chain[0].clone());
-            check_unencrypted(key_path, &texts.key)?;
-            if matches!(usage, Usage::Node | Usage::Peer) {
-                trust.check_node(&chain, usage).map_err(|why| about(path, why))?;
-            }
-            let key: PrivateKeyDer<'_> =
-                all(key_path, &texts.key, "unencrypted private key")?.remove(0);
-            let key = trust.provider.key_provider.load_private_key(key).map_err(|_| {
-                about(
-                    key_path,
-                    format!("the key is damaged or unsupported; {}", explain::KEY_TYPES),
-                )
-            })?;
-            let both = CertifiedKey::new(chain, key);
-            both.keys_match().map_err(|error| match error {
-                Error::InconsistentKeys(_) => {
-                    about(key_path, format!("it is not the key of {}", path.display()))
-                }
-                error => about(path, explain::words(&error)),
-            })?;
-            own = Some(Arc::new(SingleCertAndKey::from(both)));
+
+        let own = files.own.as_ref().map(|paths| trust.load(paths, &texts.own, &mut certificates));
+        let own = own.transpose()?;
+        let outgoing = match &policy.outgoing {
+            Some(paths) => Some(trust.load(paths, &texts.outgoing, &mut certificates)?),
+            None => own.clone(),
+        };
+        if let (Usage::Node | Usage::Peer, Some(own), Some(outgoing)) = (usage, &own, &outgoing) {
+            trust.check_node(own, outgoing)?;
         }
+
         let clients = match usage {
             Usage::Server { asks_for_certificates: false } => {
                 WebPkiClientVerifier::no_client_auth()
@@ -155,34 +147,80 @@ impl Configs {
         };
         let server = match (usage, &own) {
             (Usage::Client, _) => None,
-            (_, Some(own)) => Some((trust.server(clients.clone(), own.clone()), clients)),
+            (_, Some(own)) => Some((trust.server(clients.clone(), own)?, clients)),
             (_, None) => return Err("a node needs a certificate and a key".into()),
         };
-        let client = match usage {
-            Usage::Client | Usage::Server { .. } => trust.client(servers, own),
-            Usage::Node | Usage::Peer => trust.client(Arc::new(AnyNode::new(servers, usage)), own),
+        let servers: Arc<dyn ServerCertVerifier> = match usage {
+            Usage::Client | Usage::Server { .. } => servers,
+            Usage::Node | Usage::Peer => Arc::new(trust.any_node(servers)),
         };
+        let client = trust.client(servers.clone(), outgoing.as_ref())?;
         let first_to_expire =
             certificates.into_iter().min_by_key(|certificate| certificate.expires);
         Ok(Self {
             client,
             server,
-            own: leaf,
+            servers,
+            own: own.map(|own| own.key.cert[0].clone()),
             revoked,
             first_to_expire: first_to_expire.expect("there is an authority"),
         })
     }
 
     pub(super) fn is_for(&self, host: &str) -> bool {
-        let own = self.own.as_ref().and_then(|own| ParsedCertificate::try_from(own).ok());
-        let both = own.zip(ServerName::try_from(host).ok());
-        both.is_some_and(|(own, host)| verify_server_name(&own, &host).is_ok())
+        self.own.as_ref().is_some_and(|own| is_for(own, host))
+    }
+
+    /// Checks that a node would accept this chain from a server that it dials.
+    pub(super) fn check_server(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
+        check_server(&*self.servers, chain)
+    }
+
+    /// Applies `policy` to the chain of a caller, which the handshake has verified.
+    pub(super) fn check_caller(
+        &self,
+        chain: &[CertificateDer<'_>],
+        policy: &Policy,
+    ) -> Result<(), &'static str> {
+        if !is_allowed(chain.first(), policy) {
+            return Err("its certificate has none of the allowed names");
+        }
+        if policy.requires_server_usage && self.check_server(chain).is_err() {
+            return Err("its certificate is a client's: that of a peer needs serverAuth too");
+        }
+        Ok(())
     }
 }
 
+fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let both = ParsedCertificate::try_from(certificate).ok().zip(ServerName::try_from(host).ok());
+    both.is_some_and(|(certificate, host)| verify_server_name(&certificate, &host).is_ok())
+}
+
+/// Whether the other side's certificate has the names that `policy` demands.
+fn is_allowed(certificate: Option<&CertificateDer<'_>>, policy: &Policy) -> bool {
+    let Policy { allowed_names: names, allowed_hosts: hosts, .. } = policy;
+    let has_name = |own| der::certificate(own).is_some_and(|own| names.contains(&own.name));
+    let has_host = |own| hosts.iter().any(|host| is_for(own, host));
+    (names.is_empty() || certificate.is_some_and(|own| has_name(own)))
+        && (hosts.is_empty() || certificate.is_some_and(has_host))
+}
+
+fn check_server(nodes: &dyn ServerCertVerifier, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
+    let (own, above) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+    let any = ServerName::try_from(NODE).expect("it is a name");
+    nodes.verify_server_cert(own, above, &any, &[], UnixTime::now()).map(drop)
+}
+
 #[allow(deprecated, reason = "ring has no post-quantum key exchange: decision 23")]
-fn provider() -> Arc<CryptoProvider> {
+fn provider(policy: &Policy) -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
+    if let Some(allowed) = &policy.tls12_suites {
+        provider.cipher_suites.retain(|suite| {
+            suite.tls13().is_some()
+                || allowed.iter().any(|name| suite.suite().as_str() == Some(name))
+        });
+    }
     // The cheapest of the three, on processors that know AES.
     provider
         .cipher_suites
@@ -190,20 +228,64 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-/// The trusted authorities.
-struct Trust {
+/// A certificate chain of this side with its key, and the file of the chain.
+#[derive(Clone)]
+struct Own<'a> {
+    path: &'a Path,
+    key: Arc<CertifiedKey>,
+}
+
+impl Own<'_> {
+    fn resolver(&self) -> Arc<SingleCertAndKey> {
+        Arc::new(SingleCertAndKey::from(self.key.clone()))
+    }
+}
+
+/// The trusted authorities, and the rules under which they are used.
+struct Trust<'a> {
     provider: Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
+    usage: Usage,
+    policy: &'a Policy,
 }
 
 type Verifiers = (Arc<WebPkiServerVerifier>, Arc<dyn ClientCertVerifier>);
 
-impl Trust {
+impl Trust<'_> {
+    /// Parses a chain and its key, and adds the chain's first certificate to `described`.
+    fn load<'a>(
+        &self,
+        (path, key_path): &'a (PathBuf, PathBuf),
+        [chain, key]: &[Vec<u8>; 2],
+        described: &mut Vec<Certificate>,
+    ) -> Result<Own<'a>, String> {
+        let chain: Vec<CertificateDer<'_>> = all(path, chain, "certificate")?;
+        described.push(describe(path, &chain[0])?);
+        if der::is_version_1(&chain[0]) {
+            let why = "it is an X.509 version 1 certificate, and version 3 is needed; issue it with an \
+                       extension, such as extendedKeyUsage or subjectAltName";
+            return Err(about(path, why));
+        }
+
+        check_unencrypted(key_path, key)?;
+        let key: PrivateKeyDer<'_> = all(key_path, key, "unencrypted private key")?.remove(0);
+        let key = self.provider.key_provider.load_private_key(key).map_err(|_| {
+            about(key_path, format!("the key is damaged or unsupported; {}", explain::KEY_TYPES))
+        })?;
+        let both = CertifiedKey::new(chain, key);
+        both.keys_match().map_err(|error| match error {
+            Error::InconsistentKeys(_) => {
+                about(key_path, format!("it is not the key of {}", path.display()))
+            }
+            error => about(path, explain::words(&error)),
+        })?;
+        Ok(Own { path, key: Arc::new(both) })
+    }
+
     /// An authority that has no list has revoked nothing.
     fn verifiers(
         &self,
         lists: Vec<CertificateRevocationListDer<'static>>,
-        usage: Usage,
     ) -> Result<Verifiers, String> {
         let servers =
             WebPkiServerVerifier::builder_with_provider(self.roots.clone(), self.provider.clone());
@@ -213,61 +295,73 @@ impl Trust {
         // Without hints a client shows the certificate that it has, and learns what is wrong with it.
         let clients =
             clients.with_crls(lists).allow_unknown_revocation_status().clear_root_hint_subjects();
-        let clients =
-            if usage == Usage::Peer { clients } else { clients.allow_unauthenticated() }.build();
+        let is_required = self.usage == Usage::Peer || self.policy.requires_certificate;
+        let clients = if is_required { clients } else { clients.allow_unauthenticated() }.build();
         servers.and_then(|servers| Ok((servers, clients?))).map_err(|error| error.to_string())
     }
 
-    /// Checks that other nodes would accept this chain, both as client and as server.
-    fn check_node(&self, chain: &[CertificateDer<'_>], usage: Usage) -> Result<(), String> {
-        let name =
-            der::certificate(&chain[0]).map(|certificate| certificate.name).unwrap_or_default();
-        if name != NODE && usage == Usage::Node {
-            return Err(format!(
-                "its common name is {name:?}, and that of a node must be {NODE:?}"
-            ));
+    fn any_node(&self, verifier: Arc<WebPkiServerVerifier>) -> AnyNode {
+        let policy = self.policy.clone();
+        AnyNode { verifier, accepts_any_name: self.usage == Usage::Peer, policy }
+    }
+
+    /// Checks that other nodes would accept `own` from a server, and `outgoing` from a client.
+    fn check_node(&self, own: &Own<'_>, outgoing: &Own<'_>) -> Result<(), String> {
+        let name = describe(own.path, &own.key.cert[0])?.name;
+        if name != NODE && self.usage == Usage::Node {
+            let why = format!("its common name is {name:?}, and that of a node must be {NODE:?}");
+            return Err(about(own.path, why));
         }
-        let ((servers, clients), now) = (self.verifiers(Vec::new(), usage)?, UnixTime::now());
-        let any = ServerName::try_from(NODE).expect("it is a name");
-        let as_server =
-            AnyNode::new(servers, usage).verify_server_cert(&chain[0], &chain[1..], &any, &[], now);
-        let as_both =
-            as_server.and_then(|_| clients.verify_client_cert(&chain[0], &chain[1..], now));
-        as_both.map(drop).map_err(|error| explain::words(&error))
+
+        // The allowed names are those of the other nodes, and need not include this one.
+        let (servers, clients) = self.verifiers(Vec::new())?;
+        let nodes = AnyNode { policy: Policy::default(), ..self.any_node(servers) };
+        check_server(&nodes, &own.key.cert)
+            .map_err(|error| about(own.path, explain::words(&error)))?;
+        let chain = &outgoing.key.cert;
+        let verified = clients.verify_client_cert(&chain[0], &chain[1..], UnixTime::now());
+        verified.map(drop).map_err(|error| about(outgoing.path, explain::words(&error)))
+    }
+
+    fn versions(&self) -> Vec<&'static SupportedProtocolVersion> {
+        let tls13 = (!self.policy.refuses_tls13).then_some(&TLS13);
+        let tls12 = (!self.policy.refuses_tls12).then_some(&TLS12);
+        tls13.into_iter().chain(tls12).collect()
     }
 
     /// No session is resumed: each connection shows a certificate that counts now.
     fn server(
         &self,
         clients: Arc<dyn ClientCertVerifier>,
-        own: Arc<SingleCertAndKey>,
-    ) -> Arc<ServerConfig> {
+        own: &Own<'_>,
+    ) -> Result<Arc<ServerConfig>, String> {
         let builder = ServerConfig::builder_with_provider(self.provider.clone());
-        let builder =
-            builder.with_protocol_versions(&[&rustls::version::TLS13]).expect(HAS_VERSIONS);
-        let mut config = builder.with_client_cert_verifier(clients).with_cert_resolver(own);
+        let builder = builder.with_protocol_versions(&self.versions()).map_err(|_| NO_SUITE)?;
+        let mut config =
+            builder.with_client_cert_verifier(clients).with_cert_resolver(own.resolver());
         (config.session_storage, config.send_tls13_tickets) =
             (Arc::new(NoServerSessionStorage {}), 0);
         // In order of preference. Only the etcd API speaks HTTP/2, and gRPC clients offer nothing else.
         config.alpn_protocols = vec![b"http/1.1".into(), b"http/1.0".into(), HTTP2.into()];
-        Arc::new(config)
+        Ok(Arc::new(config))
     }
 
     fn client(
         &self,
         servers: Arc<dyn ServerCertVerifier>,
-        own: Option<Arc<SingleCertAndKey>>,
-    ) -> Arc<ClientConfig> {
+        own: Option<&Own<'_>>,
+    ) -> Result<Arc<ClientConfig>, String> {
+        // TLS 1.2 is for other programs. Every node has TLS 1.3, which also hides the certificates.
+        let versions = if self.usage == Usage::Node { vec![&TLS13] } else { self.versions() };
         let builder = ClientConfig::builder_with_provider(self.provider.clone());
-        let builder =
-            builder.with_protocol_versions(&[&rustls::version::TLS13]).expect(HAS_VERSIONS);
+        let builder = builder.with_protocol_versions(&versions).map_err(|_| NO_SUITE)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(servers);
         let mut config = match own {
-            Some(own) => builder.with_client_cert_resolver(own),
+            Some(own) => builder.with_client_cert_resolver(own.resolver()),
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
-        Arc::new(config)
+        Ok(Arc::new(config))
     }
 }
 
@@ -277,12 +371,7 @@ impl Trust {
 struct AnyNode {
     verifier: Arc<WebPkiServerVerifier>,
     accepts_any_name: bool,
-}
-
-impl AnyNode {
-    fn new(verifier: Arc<WebPkiServerVerifier>, usage: Usage) -> Self {
-        Self { verifier, accepts_any_name: usage == Usage::Peer }
-    }
+    policy: Policy,
 }
 
 impl ServerCertVerifier for AnyNode {
@@ -302,9 +391,9 @@ impl ServerCertVerifier for AnyNode {
             )) => {}
             Err(error) => return Err(error),
         }
-        match self.accepts_any_name
-            || der::certificate(own).is_some_and(|certificate| certificate.is_node())
-        {
+        let is_node = self.accepts_any_name
+            || der::certificate(own).is_some_and(|certificate| certificate.is_node());
+        match is_node && is_allowed(Some(own), &self.policy) {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(CertificateError::ApplicationVerificationFailure.into()),
         }

@@ -29,12 +29,13 @@ pub(super) fn words(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => format!("its certificate {}", certificate(error)),
         Error::AlertReceived(alert) => format!("the peer refuses {}", alerted(*alert)),
+        Error::NoCertificatesPresented => "it has shown no certificate".into(),
         Error::InvalidMessage(_) => {
             "the peer does not use TLS: does its configuration have a [tls] section?".into()
         }
         Error::PeerIncompatible(why) => {
             format!(
-                "the peer's TLS version or settings are incompatible; TLS 1.3 is required ({why:?})"
+                "the peer has no TLS version or cipher suite in common with this side ({why:?})"
             )
         }
         error => format!("TLS has failed: {error}"),

@@ -33,10 +33,18 @@ pub(crate) struct Session {
 impl Tls {
     pub(crate) async fn accept(&self, socket: TcpStream) -> Result<Session, Refused> {
         let checked = self.generation();
-        let Some((config, _)) = self.configs().server.clone() else { return Err(Refused::Gone) };
+        let configs = self.configs();
+        let Some((config, _)) = configs.server.clone() else { return Err(Refused::Gone) };
         let socket = BufReader::with_capacity(READ_BYTES, socket);
         match TlsAcceptor::from(config).accept(socket).into_fallible().await {
-            Ok(stream) => Ok(self.session(stream.into(), checked)),
+            Ok(mut stream) => {
+                let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+                if let Err(why) = configs.check_caller(chain, &self.0.policy) {
+                    send_and_close(&mut stream, &[]).await;
+                    return Err(Refused::Handshake(why.into()));
+                }
+                Ok(self.session(stream.into(), checked))
+            }
             Err((error, mut socket)) => {
                 send_and_close(&mut socket, &[]).await;
                 let error = explain::refusal(error);
@@ -133,11 +141,20 @@ impl Session {
         if generation == self.checked {
             return Ok(());
         }
-        if let Some((_, verifier)) = &self.tls.configs().server
-            && let Some([own, above @ ..]) = self.stream.get_ref().1.peer_certificates()
-            && let Err(error) = verifier.verify_client_cert(own, above, UnixTime::now())
+        let configs = self.tls.configs();
+        if let Some((_, clients)) = &configs.server
+            && let Some(chain @ [own, above @ ..]) = self.stream.get_ref().1.peer_certificates()
         {
-            return Err(io::Error::new(ErrorKind::ConnectionAborted, explain::words(&error)));
+            // A peer may listen with a certificate that is not valid for a client.
+            let verified = match self.stream {
+                TlsStream::Client(_) => configs.check_server(chain),
+                TlsStream::Server(_) => {
+                    clients.verify_client_cert(own, above, UnixTime::now()).map(drop)
+                }
+            };
+            verified.map_err(|error| {
+                io::Error::new(ErrorKind::ConnectionAborted, explain::words(&error))
+            })?;
         }
         self.checked = generation;
         Ok(())

@@ -9,7 +9,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::authority::{Authority, CA, REVOKED, Subject};
-use super::config::{Configs, Texts};
 use crate::{Connector, Files, Mode, Stream, Tls, accept};
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
@@ -240,10 +239,7 @@ fn files_that_are_of_no_use_are_named() {
     let text = std::fs::read_to_string(ours.path(CA)).unwrap();
     std::fs::write(ours.path(CA), format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"))).unwrap();
     let files = ours.files("one");
-    assert!(
-        Configs::of(&files, &Texts::read(&files).unwrap(), super::Usage::Node).is_ok(),
-        "as Windows saves it"
-    );
+    assert!(Tls::node(files, Mode::Require).is_ok(), "as Windows saves it");
 }
 
 #[test]

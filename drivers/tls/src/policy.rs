@@ -1,0 +1,40 @@
+//! The rules of a listener or of a link between peers, beyond trust in an authority.
+
+use std::path::PathBuf;
+
+/// Restrictions on the connections of [`Tls::server_with`](crate::Tls::server_with) and
+/// [`Tls::peer_with`](crate::Tls::peer_with). The default allows TLS 1.2 and 1.3, and every
+/// certificate of the authority.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Policy {
+    /// Whether TLS 1.2 is refused.
+    pub refuses_tls12: bool,
+    /// Whether TLS 1.3 is refused.
+    pub refuses_tls13: bool,
+    /// The allowed cipher suites of TLS 1.2, by their IANA names. `None` allows all.
+    pub tls12_suites: Option<Vec<String>>,
+    /// Whether the handshake fails for a caller without a certificate. Between peers it always does.
+    pub requires_certificate: bool,
+    /// Unless empty: the other side's certificate must have one of these common names.
+    pub allowed_names: Vec<String>,
+    /// Unless empty: the other side's certificate must be valid for one of these hosts.
+    pub allowed_hosts: Vec<String>,
+    /// Whether a caller's certificate must be valid for a server too. This tells peers from clients
+    /// that have the same authority.
+    pub requires_server_usage: bool,
+    /// The certificate chain and key for outgoing connections, if they differ from the listener's.
+    pub outgoing: Option<(PathBuf, PathBuf)>,
+}
+
+impl Policy {
+    /// The cipher suites of TLS 1.2 that are implemented: those with forward secrecy and AEAD.
+    pub const TLS12_SUITES: &[&str] = &[
+        "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
+        "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
+        "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
+        "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+        "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
+        "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
+    ];
+}
