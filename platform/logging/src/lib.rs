@@ -19,9 +19,7 @@
 //! ```
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::fs::File;
 use std::io::{self, IsTerminal, Write};
-use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -33,8 +31,11 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::prelude::*;
 
 mod former;
+mod output;
 mod writer;
 
+use output::Device;
+pub use output::Output;
 pub use writer::BackgroundWriter;
 
 /// The former name of [`BackgroundWriter`].
@@ -67,15 +68,23 @@ static IS_MOVED: AtomicBool = AtomicBool::new(false);
 /// # Panics
 /// If a global [`tracing`] subscriber is already set.
 pub fn start(format: Format, level: &str) -> io::Result<()> {
-    let (path, mut file) = (path(), None);
+    start_with(format, level, &[Output::Stderr])
+}
+
+/// Like [`start`], and writes every line to all of `outputs`.
+///
+/// # Errors
+/// If a file cannot be opened, or the writer thread cannot be started.
+///
+/// # Panics
+/// If a global [`tracing`] subscriber is already set.
+pub fn start_with(format: Format, level: &str, outputs: &[Output]) -> io::Result<()> {
+    let mut devices = outputs.iter().map(Device::open).collect::<io::Result<Vec<_>>>()?;
     let write = move |bytes: &[u8]| {
         if IS_MOVED.swap(false, Ordering::Relaxed) {
-            file = path.as_deref().and_then(reopen).or(file.take());
+            devices.iter_mut().for_each(Device::reopen);
         }
-        match &mut file {
-            Some(file) => file.write(bytes),
-            None => io::stderr().write(bytes),
-        }
+        output::write(&mut devices, bytes)
     };
     let log = BackgroundWriter::start("log", write)?;
     let lines = Lines(LOG.get_or_init(|| log));
@@ -126,24 +135,6 @@ pub fn hang_up() -> bool {
     IS_MOVED.store(true, Ordering::Relaxed);
     tracing::info!("SIGHUP: reopening the log file; the configuration is only read at startup");
     false
-}
-
-/// The path of standard error, if it is a file.
-fn path() -> Option<PathBuf> {
-    let path = std::fs::read_link("/proc/self/fd/2").ok()?;
-    path.is_file().then_some(path)
-}
-
-/// Opens the log file by name, after it was rotated.
-fn reopen(path: &Path) -> Option<File> {
-    let file = File::options().append(true).create(true).open(path);
-    let warn = |error: &io::Error| {
-        tracing::warn!(
-            "cannot reopen {}, so the old log file stays in use: {error}",
-            path.display()
-        );
-    };
-    file.inspect_err(warn).ok()
 }
 
 /// Passes the lines that `tracing` formats to the background writer.
