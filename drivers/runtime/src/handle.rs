@@ -142,10 +142,15 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
     #[must_use]
     pub fn is_removed(&self) -> bool {
         let log = self.status().log;
-        // A node that was down never receives its removal. A peer that refuses a node with a leader
-        // is merely behind.
-        let is_refused = log.leader.is_none() && self.contacts.is_refused.load(Ordering::Relaxed);
-        is_refused || !log.members.is_empty() && !log.members.contains(log.node)
+        self.is_refused_as_removed() || !log.members.is_empty() && !log.members.contains(log.node)
+    }
+
+    /// Whether a peer has refused this node as a former member. A node that was down learns of its
+    /// removal only in this way.
+    #[must_use]
+    pub fn is_refused_as_removed(&self) -> bool {
+        // A peer that refuses a node with a leader is merely behind.
+        self.contacts.is_refused.load(Ordering::Relaxed) && self.status().log.leader.is_none()
     }
 
     /// Peers whose identity is used by two processes, because a directory was copied. Neither

@@ -100,6 +100,7 @@ pub use hosted::{HostedDuties, HostedEngine, HostedLog, HostedState, HostedWorke
 pub use identity::{FORMAT, Identity, IdentityError, Lock};
 pub use kinds::GroupKind;
 pub use memory::{MemoryQuota, MemoryReservation, QuotaExceeded};
+pub use metrics::IoMetrics;
 pub use node::{AnyNode, Node, StartError, StopReason, start, start_at, start_groups, start_mixed};
 pub use reply::{Oneshot, Reply};
 pub use reserve::DiskReserve;

@@ -169,6 +169,31 @@ impl Metrics {
     }
 }
 
+/// The metrics of a node's disk and links, for a service that also exports them under other names.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct IoMetrics {
+    /// The time that a batch of the log takes to become durable.
+    pub sync_seconds: Histogram,
+    /// Bytes received from all peers.
+    pub peer_in_bytes: Counter,
+    /// Bytes sent to all peers.
+    pub peer_out_bytes: Counter,
+}
+
+impl crate::AnyNode {
+    /// The metrics of the node's disk and links. `None` if the node has stopped.
+    #[must_use]
+    pub fn io_metrics(&self) -> Option<IoMetrics> {
+        let metrics = &self.net.upgrade()?.metrics;
+        Some(IoMetrics {
+            sync_seconds: metrics.sync_seconds.clone(),
+            peer_in_bytes: metrics.bytes_in.clone(),
+            peer_out_bytes: metrics.bytes_out.clone(),
+        })
+    }
+}
+
 /// A gauge's name, its help text, and the function that reads its value.
 type GaugeSpec = (&'static str, &'static str, fn(&Status) -> u64);
 

@@ -46,6 +46,11 @@ pub trait SharedProtocol: Protocol {
 /// Accepts connections while this future is polled. Open connections continue without it.
 pub async fn accept(listener: TcpListener, slots: &Arc<ConnectionSlots>, protocol: impl Protocol) {
     loop {
+        // With a reserve, every caller gets a turn. It waits in the kernel's backlog instead of being
+        // closed without a word.
+        if slots.reserve.is_some() {
+            drop(slots.overflow.acquire().await);
+        }
         let (stream, _) = synod_net::accept(&listener).await;
         let protocol = protocol.clone();
         admit(slots, |slot| async move {
@@ -102,7 +107,7 @@ pub fn accept_passed<P: SharedProtocol>(
 }
 
 /// Runs `handle` for a new connection: with a slot if one is free or an idle client gives one up,
-/// and otherwise without.
+/// else with one of the reserve, and otherwise without.
 fn admit<F: Future<Output = ()> + Send + 'static>(
     slots: &Arc<ConnectionSlots>,
     handle: impl FnOnce(Option<ConnectionSlot>) -> F + Send + 'static,
@@ -117,7 +122,10 @@ fn admit<F: Future<Output = ()> + Send + 'static>(
     };
     let slots = slots.clone();
     synod_io::task::spawn(async move {
-        let slot = slots.take_over().await;
+        let slot = match slots.take_over().await {
+            Some(slot) => Some(slot),
+            None => slots.take_reserved().await,
+        };
         match slot {
             Some(_) => drop(permit),
             None => drop(slots.refused.inc()),

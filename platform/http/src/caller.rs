@@ -40,7 +40,6 @@ enum Identity {
         /// Follows whether the etcd API's authentication is enabled, if the node can have it.
         enforced: Option<watch::Receiver<bool>>,
         may_use_keys: bool,
-        is_at_client_port: bool,
     },
     /// A caller of a protocol whose login is [disabled](Security::without_login).
     Unchecked {
@@ -89,12 +88,7 @@ impl Caller {
         mut enforced: Option<watch::Receiver<bool>>,
     ) -> Self {
         let may_use_keys = may_use_keys(security, enforced.as_mut());
-        let is_at_client_port = security.client_port(origin).is_some();
-        Self::new(
-            security,
-            origin,
-            Identity::Anonymous { enforced, may_use_keys, is_at_client_port },
-        )
+        Self::new(security, origin, Identity::Anonymous { enforced, may_use_keys })
     }
 
     pub(crate) fn superuser(security: &Arc<Security>, origin: &Origin, name: &str) -> Self {
@@ -282,13 +276,6 @@ impl Caller {
         match &self.identity {
             // Anonymous callers may not add users, who would remain after anonymous access ends.
             Identity::Anonymous { .. } if self.is_closed_administration(need) => false,
-            // Whoever changes the members can obtain the keys. At other ports the caller may be a
-            // node, which has no credential either.
-            Identity::Anonymous { may_use_keys: false, is_at_client_port: true, .. }
-                if need.kind == Kind::Admin =>
-            {
-                false
-            }
             Identity::Anonymous { may_use_keys, .. } => {
                 need.service != AUTH
                     && (*may_use_keys

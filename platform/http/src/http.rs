@@ -8,49 +8,46 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::net::Ipv4Addr;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::middleware::{from_fn, from_fn_with_state};
-use hyper::service::{Service as _, service_fn};
-use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_engine::{ClusterId, NodeId};
 use synod_io::sync::lock;
-use synod_net::{Arrival, Port};
 use synod_runtime::NodeStatus;
-use synod_tls::{Refused, Tls, send_and_close};
-use tokio::net::{TcpListener, TcpStream};
+use synod_tls::Tls;
+use tokio::net::TcpListener;
 use tokio::runtime;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
-use crate::accept::{Protocol, SharedProtocol, accept_shared};
-use crate::admission::{ConnectionAuth, admit};
+use crate::accept::{accept_passed, accept_shared};
+use crate::admission::admit;
 use crate::buffers::BufferPool;
-use crate::download::Downloads;
 use crate::health::Environment;
 use crate::health_metrics::HealthMetrics;
 use crate::memory::MemoryMetrics;
 use crate::readiness::{Hosted, PROBE_TIMEOUT};
-use crate::request::{RequestContext, apply_timeout, limit_requests};
-use crate::security::{Origin, Security};
+use crate::request::{apply_timeout, limit_requests};
+use crate::security::Security;
+use crate::serving::Http;
 use crate::sessions::Sessions;
-use crate::slots::{ConnectionSlot, ConnectionSlots, SlotLimits};
-use crate::{Page, browser, machine, pages};
+use crate::slots::{ConnectionSlots, SlotLimits};
+use crate::{Page, SharedRoutes, browser, machine, pages};
 
 /// Time that a new connection has to send a request before it can be evicted, in milliseconds.
 pub(crate) const MIN_IDLE_MS: u64 = 20;
 /// Silence after which a client's host counts as gone.
 pub(crate) const SILENCE_MS: u64 = if cfg!(test) { 1_000 } else { 15_000 };
 /// Time that an evicted connection has to finish a response from the node's own routes.
-const EVICTION_GRACE: Duration = Duration::from_secs(1);
+pub(crate) const EVICTION_GRACE: Duration = Duration::from_secs(1);
 
 /// The limits of the HTTP server, and the behaviour beyond them.
 #[derive(Clone, Copy, Debug)]
@@ -135,6 +132,10 @@ pub(crate) struct Common {
     pub(crate) buffers: Arc<BufferPool>,
     /// Limits the requests to services that are in flight.
     pub(crate) requests: Arc<Semaphore>,
+    /// The routes of other protocols. They are weak, because they refer to this server.
+    pub(crate) shared_routes: Mutex<Vec<Weak<dyn SharedRoutes>>>,
+    /// The ports of this server's own listeners.
+    pub(crate) http_ports: Mutex<Vec<u16>>,
     security: Arc<Security>,
     pub(crate) sessions: Sessions,
     /// The thread that serves clients, once it does.
@@ -185,6 +186,8 @@ impl HttpServer {
             slots,
             buffers,
             requests: Arc::new(Semaphore::new((max - max / 4) as usize)),
+            shared_routes: Mutex::default(),
+            http_ports: Mutex::default(),
             security: Arc::default(),
             sessions: Sessions::new(cluster, node),
             serving: OnceLock::new(),
@@ -293,8 +296,24 @@ impl HttpServer {
     /// The accept loop. It is boxed so that hyper's server is compiled and optimised in this crate,
     /// and not in each that awaits [`serve`](Self::serve).
     fn accept_all(&self, listener: TcpListener) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
-        let http = Http { server: self.clone(), routes: TowerToHyperService::new(self.routes()) };
+        lock(&self.common.http_ports).extend(listener.local_addr().map(|address| address.port()));
+        let http = Http::new(self);
         Box::pin(accept_shared(listener, self.security().ports(), &self.common.slots, http))
+    }
+
+    /// Like [`serve`](Self::serve) without a listener: serves the connections that the node's other
+    /// ports pass on, from this call on.
+    #[must_use]
+    pub fn serve_passed(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        let (ports, any) = (self.security().ports(), Ipv4Addr::UNSPECIFIED.into());
+        let accepting = accept_passed(ports, any, &self.common.slots, Http::new(self));
+        let stopping = self.stopping();
+        Box::pin(async {
+            tokio::select! {
+                () = accepting => {}
+                () = stopping => {}
+            }
+        })
     }
 
     /// Stops serving. Waiting requests are answered at once. Others get a limited time to finish.
@@ -321,7 +340,7 @@ impl HttpServer {
         timeout(PROBE_TIMEOUT, thread.spawn(async {})).await.is_ok_and(|answer| answer.is_ok())
     }
 
-    fn routes(&self) -> Router {
+    pub(crate) fn routes(&self) -> Router {
         let mut routes = pages::routes(self);
         let limited = self.operated.clone().merge(self.console.for_users.clone());
         routes = routes.merge(limited.route_layer(from_fn(limit_requests)));
@@ -344,130 +363,6 @@ impl HttpServer {
             }
         }
         routes.layer(from_fn(browser::guard))
-    }
-}
-
-/// The protocol, for [`accept`].
-#[derive(Clone)]
-struct Http {
-    server: HttpServer,
-    routes: TowerToHyperService<Router>,
-}
-
-impl Http {
-    /// Answers the requests of one connection until it ends or is upgraded.
-    async fn answer(
-        self,
-        arrival: Arrival,
-        slot: &Arc<ConnectionSlot>,
-        downloads: Option<Arc<Downloads>>,
-    ) -> Ended {
-        let Self { server, routes } = self;
-        let idle = Duration::from_millis(server.common.limits.idle_timeout_ms);
-        let stopping = server.stopping();
-        let stream = match arrival {
-            Arrival::Accepted(stream) => stream,
-            Arrival::LacksTls(mut socket) => {
-                let what = serde_json::json!({ "error": Refused::PLAIN }).to_string() + "\n";
-                send_and_close(&mut socket, &final_response(StatusCode::BAD_REQUEST, "", &what))
-                    .await;
-                return Ended::ByServer;
-            }
-        };
-        let auth = Arc::new(ConnectionAuth::new(Origin::of(&stream)));
-        let buffers = server.buffers(&auth.origin);
-        let answer = {
-            let slot = slot.clone();
-            let buffers = buffers.clone();
-            service_fn(move |mut request| {
-                let context = RequestContext::new(&server, &slot, &auth, &buffers, &request);
-                request.extensions_mut().insert(context);
-                let (method, downloads) = (request.method().clone(), downloads.clone());
-                let response = routes.call(request);
-                async move {
-                    let response = response.await;
-                    if let (Some(downloads), Ok(response)) = (downloads, &response) {
-                        downloads.prepare(&method, response);
-                    }
-                    response
-                }
-            })
-        };
-        let http = synod_net::http::connection_builder(Some(idle));
-        let mut connection =
-            pin!(http.serve_connection(TokioIo::new(stream), answer).with_upgrades());
-        tokio::select! {
-            // An error here means that the client left mid-request, and needs no report.
-            _ = connection.as_mut() => return Ended::ByProtocol,
-            () = buffers.evicted() => return Ended::ByServer,
-            () = slot.evicted() => {}
-            () = stopping => {}
-        }
-        connection.as_mut().graceful_shutdown();
-        while timeout(EVICTION_GRACE, connection.as_mut()).await.is_err()
-            && !slot.is_idle()
-            && !buffers.is_evicted()
-        {}
-        Ended::ByServer
-    }
-}
-
-/// Why a connection is no longer served.
-#[derive(PartialEq)]
-enum Ended {
-    /// The last response was written, the client left, or it was idle for too long.
-    ByProtocol,
-    /// The server refused the client, needs the slot, or stops.
-    ByServer,
-}
-
-impl Protocol for Http {
-    async fn serve(self, socket: TcpStream, slot: ConnectionSlot) {
-        slot.set_idle(true);
-        let idle = Duration::from_millis(self.server.common.limits.idle_timeout_ms);
-        let arrival = tokio::select! {
-            arrival = timeout(idle, self.server.security().accept_at(Port::Http, socket)) => arrival,
-            () = slot.evicted() => return,
-            () = self.server.stopping() => return,
-        };
-        if let Ok(Some(arrival)) = arrival {
-            self.serve_arrival(arrival, slot).await;
-        }
-    }
-
-    async fn turn_away(self, socket: TcpStream) {
-        self.server.security().turn_away(socket, &self.refusal()).await;
-    }
-}
-
-impl SharedProtocol for Http {
-    const PORT: Port = Port::Http;
-
-    async fn serve_arrival(self, mut arrival: Arrival, slot: ConnectionSlot) {
-        slot.set_idle(true);
-        self.server.security().count(&arrival);
-        let (slot, stopping) = (Arc::new(slot), self.server.stopping());
-        // Without a free file descriptor the client is still served, with the short timeout.
-        let downloads =
-            Downloads::new(arrival.stream().socket(), Duration::from_millis(SILENCE_MS))
-                .ok()
-                .map(Arc::new);
-        let ended = self.answer(arrival, &slot, downloads.clone()).await;
-        if let Some(downloads) = downloads.filter(|_| ended == Ended::ByProtocol) {
-            tokio::select! {
-                _ = downloads.linger() => {}
-                () = slot.evicted() => {}
-                () = stopping => {}
-            }
-        }
-    }
-
-    fn refusal(&self) -> Vec<u8> {
-        final_response(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "retry-after: 1\r\n",
-            "all connections are taken\n",
-        )
     }
 }
 

@@ -37,7 +37,6 @@ mod browser;
 mod buffers;
 mod caller;
 mod calls;
-mod client_ports;
 mod connections;
 mod deprecated;
 mod download;
@@ -60,7 +59,9 @@ mod request;
 mod revocable;
 mod security;
 mod service;
+mod serving;
 mod sessions;
+mod shared_routes;
 mod slots;
 mod standalone;
 #[cfg(test)]
@@ -72,7 +73,6 @@ pub use admission::Needs;
 pub use buffers::{BufferCharge, Buffers};
 pub use caller::{Caller, Denial, IdPermutation};
 pub use calls::{Awaited, Calls};
-pub use client_ports::ClientPorts;
 pub use connections::Unreachable;
 #[allow(deprecated)]
 pub use deprecated::{Located, Place, PlaceLimits, Places, Question, Small, Veil, Visit};
@@ -91,6 +91,8 @@ pub use request::{RequestContext, exempt_body, refuse};
 pub use revocable::serve_upgraded;
 pub use security::{Gate, Origin, Security, Unidentified, Verified};
 pub use service::Service;
+pub use serving::HttpConnections;
+pub use shared_routes::{HttpConnection, SharedRoutes};
 pub use slots::{ConnectionSlot, ConnectionSlots, SlotLimits};
 pub use standalone::StandaloneServer;
 #[allow(deprecated)]

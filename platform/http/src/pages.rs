@@ -72,25 +72,8 @@ async fn connections(State(server): State<HttpServer>) -> Response {
     json(&server.probe_connections().await)
 }
 
-/// Serves OpenMetrics if the client accepts it, and otherwise the older text format.
 async fn metrics(State(server): State<HttpServer>, headers: HeaderMap) -> Response {
-    // Without this, a node that gets no other readiness checks would never count as ready.
-    server.present().for_each(crate::Hosted::ask_again);
-    let is_ready = server.present().all(|hosted| hosted.unready().is_none());
-    server.common.ready.set(is_ready.into());
-    server.common.disk_size.set(server.disk_size_bytes().unwrap_or(0) as i64);
-    server.common.health_metrics.update(server.cluster().level, server.service_health().await);
-    let mut accepts =
-        headers.get_all(header::ACCEPT).iter().filter_map(|kinds| kinds.to_str().ok());
-    let format = match accepts.any(|kinds| kinds.contains("application/openmetrics-text")) {
-        true => Format::OpenMetrics,
-        false => Format::Plain,
-    };
-    let registry = lock(&server.common.registry);
-    match format.encode(&registry) {
-        Ok(page) => ([(header::CONTENT_TYPE, format.content_type())], page).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
-    }
+    server.metrics_page(&headers).await
 }
 
 /// The `/status` document. The log fields describe the first service; `ready` and `reason` cover
@@ -282,6 +265,28 @@ enum Traffic {
 }
 
 impl HttpServer {
+    /// The response of `/metrics`, without a check of the caller. It is in OpenMetrics if the request's
+    /// `headers` accept that, and otherwise in the older text format.
+    pub async fn metrics_page(&self, headers: &HeaderMap) -> Response {
+        // Without this, a node that gets no other readiness checks would never count as ready.
+        self.present().for_each(crate::Hosted::ask_again);
+        let is_ready = self.present().all(|hosted| hosted.unready().is_none());
+        self.common.ready.set(is_ready.into());
+        self.common.disk_size.set(self.disk_size_bytes().unwrap_or(0) as i64);
+        self.common.health_metrics.update(self.cluster().level, self.service_health().await);
+        let mut accepts =
+            headers.get_all(header::ACCEPT).iter().filter_map(|kinds| kinds.to_str().ok());
+        let format = match accepts.any(|kinds| kinds.contains("application/openmetrics-text")) {
+            true => Format::OpenMetrics,
+            false => Format::Plain,
+        };
+        let registry = lock(&self.common.registry);
+        match format.encode(&registry) {
+            Ok(page) => ([(header::CONTENT_TYPE, format.content_type())], page).into_response(),
+            Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+        }
+    }
+
     /// Returns the reason why the node must get no requests, not even those that need no leader.
     async fn check_health(&self) -> Option<Unready> {
         if !self.serves().await {

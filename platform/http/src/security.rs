@@ -12,7 +12,7 @@
 //!
 //! Next: [`Caller`], which checks each request.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -31,7 +31,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{timeout, timeout_at};
 
-use crate::{Accounts, Caller, ClientPorts};
+use crate::{Accounts, Caller};
 
 /// Interval between reloads of the TLS files.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -78,7 +78,6 @@ pub struct Security {
     are_certificate_names_ignored: AtomicBool,
     /// Whether anonymous callers may administer nothing.
     pub(crate) is_administration_closed: AtomicBool,
-    client_ports: OnceLock<ClientPorts>,
     ports: Arc<SharedPorts>,
     denied: Counter,
     plain: Counter,
@@ -93,8 +92,6 @@ pub struct Security {
 pub struct Origin {
     pub(crate) address: IpAddr,
     pub(crate) is_secure: bool,
-    /// The address at which the connection arrived, if it is known.
-    pub(crate) local: Option<SocketAddr>,
     /// The name in its certificate.
     name: Option<String>,
 }
@@ -121,15 +118,14 @@ impl Origin {
     /// The origin of a connection that another process has accepted.
     #[must_use]
     pub fn new(address: IpAddr, is_secure: bool, certificate_name: Option<String>) -> Self {
-        Self { address, is_secure, local: None, name: certificate_name.filter(|_| is_secure) }
+        Self { address, is_secure, name: certificate_name.filter(|_| is_secure) }
     }
 
     /// Reads the origin of a stream.
     #[must_use]
     pub fn of(stream: &Stream) -> Self {
         let name = stream.certificate().map(|certificate| certificate.name.clone());
-        let local = stream.socket().local_addr().ok();
-        Self { address: address_of(stream.socket()), is_secure: stream.is_secure(), local, name }
+        Self { address: address_of(stream.socket()), is_secure: stream.is_secure(), name }
     }
 }
 
@@ -226,16 +222,6 @@ impl Security {
         self.is_administration_closed.store(true, Ordering::Relaxed);
     }
 
-    /// Applies the demands of `ports` to all their callers. Call it once, before the node serves.
-    pub fn restrict(&self, ports: ClientPorts) {
-        assert!(self.client_ports.set(ports).is_ok(), "the client ports are set once");
-    }
-
-    /// The client ports, if the connection arrived at one.
-    pub(crate) fn client_port(&self, origin: &Origin) -> Option<&ClientPorts> {
-        self.client_ports.get().filter(|ports| ports.has(origin))
-    }
-
     /// Admits an anonymous caller. A node that has just started first gets time to learn whether
     /// authentication is enabled.
     async fn anonymous(self: &Arc<Self>, origin: &Origin) -> Caller {
@@ -324,10 +310,6 @@ impl Security {
             self.audit(user, origin.address, why);
             Unidentified::Denied(why.into())
         };
-        if let Some(why) = self.client_port(origin).and_then(|port| port.unmet_demand(origin)) {
-            return Err(deny("", why));
-        }
-
         let is_open = self.tls.get().is_none_or(|tls| tls.mode() == Mode::Accept);
         let ignores_names = self.are_certificate_names_ignored.load(Ordering::Relaxed);
         let name = origin.name.as_deref().filter(|name| !ignores_names || *name == NODE);

@@ -3,6 +3,9 @@
 //! When all are taken, a new connection evicts the longest idle one, whose client reconnects when
 //! needed. The protocol defines what counts as idle ([`ConnectionSlot::set_idle`]).
 //!
+//! A protocol whose connections may stay busy for ever adds a *reserve*: a few slots for those who find
+//! all others taken. They are held only briefly, so that probes and operators get in.
+//!
 //! Next: [`accept`](crate::accept()), which admits clients.
 
 use std::collections::BTreeMap;
@@ -22,6 +25,10 @@ const MAX_OVERFLOW: usize = 256;
 
 /// Interval at which a waiting connection looks for an idle one.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Interval at which a connection in the reserve is closed if it is idle. Its client may then get an
+/// ordinary slot.
+const RESERVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The idle-since value of a busy connection.
 const BUSY: u64 = u64::MAX;
@@ -55,6 +62,8 @@ pub struct ConnectionSlots {
     waiting: AtomicUsize,
     next_id: AtomicU64,
     began: Instant,
+    pub(crate) reserve: Option<Arc<Self>>,
+    is_reserve: bool,
 }
 
 /// The slot of a connection. Dropping it frees the slot.
@@ -63,6 +72,8 @@ pub struct ConnectionSlot {
     slots: Arc<ConnectionSlots>,
     id: u64,
     occupant: Arc<Occupant>,
+    /// The time at which the slot was taken, in milliseconds since `ConnectionSlots::began`.
+    taken_ms: u64,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -78,7 +89,19 @@ impl ConnectionSlots {
     /// Creates the slots, all free.
     #[must_use]
     pub fn new(limits: SlotLimits) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new(Self::of(limits))
+    }
+
+    /// Like [`new`](Self::new), with a reserve. The protocol must refuse long calls in a
+    /// [reserved](ConnectionSlot::is_reserved) slot.
+    #[must_use]
+    pub fn with_reserve(limits: SlotLimits, reserve: SlotLimits) -> Arc<Self> {
+        let reserve = Arc::new(Self { is_reserve: true, ..Self::of(reserve) });
+        Arc::new(Self { reserve: Some(reserve), ..Self::of(limits) })
+    }
+
+    fn of(limits: SlotLimits) -> Self {
+        Self {
             limits,
             free: Arc::new(Semaphore::new(limits.max as usize)),
             overflow: Arc::new(Semaphore::new(MAX_OVERFLOW)),
@@ -87,7 +110,18 @@ impl ConnectionSlots {
             waiting: AtomicUsize::new(0),
             next_id: AtomicU64::new(0),
             began: Instant::now(),
-        })
+            reserve: None,
+            is_reserve: false,
+        }
+    }
+
+    /// Takes a slot of the reserve, from its oldest idle connection if none is free.
+    pub(crate) async fn take_reserved(&self) -> Option<ConnectionSlot> {
+        let reserve = self.reserve.as_ref()?;
+        match reserve.free() {
+            Some(slot) => Some(slot),
+            None => reserve.take_over().await,
+        }
     }
 
     /// Takes a free slot, if any.
@@ -126,7 +160,9 @@ impl ConnectionSlots {
 
     /// Waits until all slots are free.
     pub async fn all_free(&self) {
-        drop(self.free.acquire_many(self.limits.max).await);
+        for slots in [self].into_iter().chain(self.reserve.as_deref()) {
+            drop(slots.free.acquire_many(slots.limits.max).await);
+        }
     }
 
     fn occupy(self: &Arc<Self>, permit: OwnedSemaphorePermit) -> ConnectionSlot {
@@ -137,7 +173,7 @@ impl ConnectionSlots {
         });
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         self.lock().insert(id, occupant.clone());
-        ConnectionSlot { slots: self.clone(), id, occupant, _permit: permit }
+        ConnectionSlot { slots: self.clone(), id, occupant, taken_ms: self.now(), _permit: permit }
     }
 
     /// Asks the longest idle connection to close, if more are waiting than closing. Returns whether
@@ -176,6 +212,8 @@ impl ConnectionSlot {
     pub fn set_idle(&self, is_idle: bool) {
         let since = &self.occupant.idle_since;
         match (is_idle, since.load(Ordering::Relaxed)) {
+            // Further calls do not prolong a stay in the reserve.
+            (true, BUSY) if self.is_reserved() => since.store(self.taken_ms, Ordering::Relaxed),
             (true, BUSY) => since.store(self.slots.now(), Ordering::Relaxed),
             (true, _) | (false, BUSY) => {}
             (false, _) => since.store(BUSY, Ordering::Relaxed),
@@ -188,13 +226,27 @@ impl ConnectionSlot {
         self.occupant.idle_since.load(Ordering::Relaxed) != BUSY
     }
 
+    /// Whether the slot is part of the [reserve](ConnectionSlots::with_reserve).
+    #[must_use]
+    pub fn is_reserved(&self) -> bool {
+        self.slots.is_reserve
+    }
+
+    pub(crate) fn is_of(&self, slots: &Arc<ConnectionSlots>) -> bool {
+        Arc::ptr_eq(&self.slots, slots)
+    }
+
     pub(crate) fn silence_ms(&self) -> u64 {
         self.slots.limits.silence_ms
     }
 
-    /// Waits until another connection needs the slot.
+    /// Waits until another connection needs the slot, or a stay in the reserve has ended.
     pub async fn evicted(&self) {
-        self.occupant.evicted.notified().await;
+        let mut needed = pin!(self.occupant.evicted.notified());
+        if !self.is_reserved() {
+            return needed.await;
+        }
+        while timeout(RESERVE_INTERVAL, needed.as_mut()).await.is_err() && !self.is_idle() {}
     }
 }
 
@@ -245,6 +297,19 @@ mod tests {
         );
         drop((first, second));
         assert!(!ask(10_100, 1));
+    }
+
+    #[test]
+    fn calls_do_not_prolong_a_stay_in_the_reserve() {
+        let limits = slots(1).limits;
+        let slots = ConnectionSlots::with_reserve(limits, limits);
+        assert!(!slots.free().expect("it is free").is_reserved());
+        let mut slot = slots.reserve.as_ref().unwrap().free().expect("it is free");
+        slot.taken_ms = 123_456;
+        for is_idle in [true, false, true] {
+            slot.set_idle(is_idle);
+        }
+        assert_eq!(slot.occupant.idle_since.load(Ordering::Relaxed), 123_456);
     }
 
     #[test]

@@ -148,6 +148,12 @@ impl SharedPorts {
         self.is_peer_port_open.store(true, Ordering::Relaxed);
     }
 
+    /// Whether a connection that arrived at `ip` may be served the protocol of `port`.
+    #[must_use]
+    pub fn serves(&self, port: Port, ip: IpAddr) -> bool {
+        self.listener(port, Some(ip.to_canonical())).is_some()
+    }
+
     fn claims_at(&self, port: Port) -> Vec<&'static Claim> {
         let claim = |listener: &Listener| match listener.port {
             Port::Claimed(claim) if claim.ports.contains(&port) => Some(claim),

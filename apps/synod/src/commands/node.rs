@@ -1,6 +1,7 @@
 //! `synod node`: one node, until a signal or a failure stops it.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
@@ -20,6 +21,7 @@ use synod_kv_server::{ReplyTo, Server, Watched};
 use synod_runtime::{AnyNode, DiskReserve, PeerVersion, Reserved, Resolver, StopReason};
 use synod_tls::Connector;
 use tokio::net::TcpListener;
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 pub(crate) use args::NodeArgs;
@@ -30,11 +32,14 @@ mod init;
 /// The parts of a node that the `etcd` command line sets up itself.
 #[derive(Default)]
 pub(crate) struct Overrides {
+    /// Without addresses for clients, they and HTTP are served through the peer port.
     pub(crate) listening: Option<Listening>,
     /// The connector for other nodes.
     pub(crate) connector: Option<Connector>,
     /// Sets up TLS and permissions for clients.
     pub(crate) secure: Option<Secure>,
+    /// Stops the node once it is no longer a member.
+    pub(crate) removed: Option<Arc<Notify>>,
     #[cfg(feature = "etcd")]
     pub(crate) etcd: Option<synod_kv_etcd::Options>,
 }
@@ -144,14 +149,7 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
     attach(&mut fronts, &server, &http_server, &clients, &overrides);
     let Member { client, peer, .. } = config.me();
     tracing::info!(node = config.id, pid = std::process::id(), client, peer, "serving");
-    let serving = Vec::from_iter(clients.into_iter().map(|listener| {
-        let server = server.clone();
-        node.runtime().spawn(async move { server.serve_clients(listener).await })
-    }));
-    let observing = Vec::from_iter(http.into_iter().map(|listener| {
-        let http = http_server.clone();
-        tokio::spawn(async move { http.serve(listener).await })
-    }));
+    let serving = serve_ports(&node, (&server, clients), (&http_server, http));
     let background_tasks = tokio::spawn(background_tasks(
         server.clone(),
         http_server.clone(),
@@ -160,9 +158,8 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
     let reason = tokio::select! {
         // Signal handlers are installed before the node reports that it is ready.
         biased;
-        signal = stop_request => {
-            tracing::info!(node = config.id, signal = signal?, "stopping");
-            begin_stop(config, &http_server).await;
+        cause = stop_cause(stop_request, overrides.removed) => {
+            begin_stop(config, &http_server, cause?).await;
             server.stop().await;
             for stop in fronts.into_iter().filter_map(|front| front.stop) {
                 stop.await;
@@ -176,7 +173,6 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
         reason = node.stopped() => reason,
     };
     serving.iter().for_each(JoinHandle::abort);
-    observing.iter().for_each(JoinHandle::abort);
     exit(config, reason)
 }
 
@@ -220,9 +216,53 @@ fn attach(
     }
 }
 
+/// Starts the tasks that accept clients and HTTP.
+fn serve_ports(
+    node: &AnyNode,
+    (server, clients): (&Server, Vec<TcpListener>),
+    (http_server, http): (&HttpServer, Vec<TcpListener>),
+) -> Vec<JoinHandle<()>> {
+    if clients.is_empty() {
+        let server = server.clone();
+        let clients = node.runtime().spawn(async move { server.serve_passed_clients().await });
+        return vec![clients, tokio::spawn(http_server.serve_passed())];
+    }
+
+    let clients = clients.into_iter().map(|listener| {
+        let server = server.clone();
+        node.runtime().spawn(async move { server.serve_clients(listener).await })
+    });
+    let http = http.into_iter().map(|listener| {
+        let http = http_server.clone();
+        tokio::spawn(async move { http.serve(listener).await })
+    });
+    clients.chain(http).collect()
+}
+
+/// The reason for a graceful stop.
+enum StopCause {
+    Signal(&'static str),
+    Removed,
+}
+
+async fn stop_cause(
+    signal: impl Future<Output = Result<&'static str>>,
+    removed: Option<Arc<Notify>>,
+) -> Result<StopCause> {
+    // Nobody notifies the default.
+    let removed = removed.unwrap_or_default();
+    tokio::select! {
+        signal = signal => signal.map(StopCause::Signal),
+        () = removed.notified() => Ok(StopCause::Removed),
+    }
+}
+
 /// The part of a graceful stop during which the node still serves.
-async fn begin_stop(config: &Node, http: &HttpServer) {
+async fn begin_stop(config: &Node, http: &HttpServer, cause: StopCause) {
     notify::stopping();
+    // A removed node has nothing to hand over, and will not be back.
+    let StopCause::Signal(signal) = cause else { return };
+    tracing::info!(node = config.id, signal, "stopping");
     http.prepare_stop().await;
     announce_restart(config, http).await;
 }

@@ -3,11 +3,16 @@
 //! Tests that need `etcd` or `etcdctl` are skipped unless `SYNOD_TEST_ETCD` names their directory.
 
 mod auth;
+mod certificates;
 mod command_line;
 mod concurrency;
 mod etcdctl;
 mod gateway;
 mod import;
+mod installers;
+mod monitoring;
+mod pki;
+mod ports;
 mod tls;
 
 use std::fs::File;
@@ -25,7 +30,8 @@ use crate::cluster::{Ran, run, synod, three_ports, until};
 /// The members of a cluster that is started with etcd's command line.
 struct Members {
     dir: TempDir,
-    /// The client port of each member. The next one is its peer port.
+    /// The client port of each member. The next one is its peer port, and with `https` the one after it
+    /// serves probes.
     ports: Vec<u16>,
     scheme: &'static str,
     running: Vec<Child>,
@@ -53,12 +59,16 @@ impl Members {
     async fn run(mut self, flags: &str) -> Self {
         self.spawn(flags);
         for member in 0..self.ports.len() {
-            let is_healthy = async || {
-                gateway::get(self.ports[member], "/health").await.filter(|(code, _)| *code == 200)
-            };
-            until("the member is healthy", is_healthy).await;
+            self.until_healthy(member).await;
         }
         self
+    }
+
+    async fn until_healthy(&self, member: usize) {
+        let port = self.ports[member] + if self.scheme == "https" { 2 } else { 0 };
+        let is_healthy =
+            async || gateway::get(port, "/health").await.filter(|(code, _)| *code == 200);
+        until("the member is healthy", is_healthy).await;
     }
 
     fn spawn(&mut self, flags: &str) {
@@ -70,9 +80,15 @@ impl Members {
         let timeout = if self.ports.len() > 1 { "--election-timeout 2000" } else { "" };
         let spawn = |member: usize| {
             let (url, peer) = (self.url(member), peer(member));
+            let probes = match self.scheme {
+                "https" => {
+                    format!("--listen-metrics-urls http://127.0.0.1:{}", self.ports[member] + 2)
+                }
+                _ => String::new(),
+            };
             let flags = format!(
                 "--name m{member} --listen-client-urls {url} --advertise-client-urls={url} \
-                 --listen-peer-urls {peer} -initial-advertise-peer-urls {peer} {timeout} {flags}"
+                 --listen-peer-urls {peer} -initial-advertise-peer-urls {peer} {timeout} {probes} {flags}"
             );
             let log = File::create(self.dir.path().join(format!("m{member}.log"))).unwrap();
             self.etcd(&flags)
@@ -106,9 +122,9 @@ impl Members {
         Client::connect(&self.url(member)).await.unwrap()
     }
 
-    /// Runs a command of synod against the first member.
+    /// Runs a command of synod at the peer port of the first member.
     fn synod(&self, words: &str) -> Ran {
-        let address = format!("127.0.0.1:{}", self.ports[0]);
+        let address = format!("127.0.0.1:{}", self.ports[0] + 1);
         run(synod(self.dir.path()).env("SYNOD_CLUSTER", address).args(words.split(' ')))
     }
 

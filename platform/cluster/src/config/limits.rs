@@ -85,8 +85,17 @@ impl LimitSettings {
         Duration::from_millis(self.etcd_progress_notify_ms.unwrap_or(600_000))
     }
 
-    /// Checks the limits. The error names the invalid setting.
-    pub(super) fn check(&self) -> Result<(), String> {
+    /// The value of `max_connections`, if it is set.
+    #[must_use]
+    pub fn configured_max_connections(&self) -> Option<u32> {
+        self.max_connections
+    }
+
+    /// Checks the limits.
+    ///
+    /// # Errors
+    /// A message that names the invalid setting.
+    pub fn check(&self) -> Result<(), String> {
         if let Some(bytes) = self.log_segment_bytes
             && !((16 << 20..=1 << 30).contains(&bytes) && bytes.is_multiple_of(4096))
         {

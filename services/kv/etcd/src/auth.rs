@@ -139,6 +139,13 @@ async fn identify(call: &Call, checks_age: bool) -> Result<Permissions, Status> 
 pub(crate) async fn warn_of_open_ports(api: &Api) {
     let Ok(accounts) = accounts(api) else { return };
     let mut enforced = accounts.enforced();
+    if api.options.peers_trust_clients && enforced.wait_for(|is_on| *is_on).await.is_ok() {
+        tracing::warn!(
+            "authentication is enabled, but clients and peers have the same authority: a certificate \
+             that is also valid for a server has all permissions at the peer port; set \
+             --peer-cert-allowed-cn, or give the peers their own authority"
+        );
+    }
     let are_nodes_verified =
         Connector::current().tls().is_some_and(|tls| tls.mode() == Mode::Require);
     while !are_nodes_verified && enforced.wait_for(|is_enforced| *is_enforced).await.is_ok() {
@@ -152,7 +159,7 @@ pub(crate) async fn warn_of_open_ports(api: &Api) {
 
 /// Refuses a connection that lacks the TLS or the certificate that the command line demands.
 pub(crate) fn check_admission(call: &Call) -> Result<(), Status> {
-    let admission = call.api.options.admission;
+    let admission = call.api.options.admission_of_calls();
     let missing = if admission >= Admission::Tls && !call.peer.origin.is_secure() {
         "synod: this member serves clients over TLS only"
     } else if admission >= Admission::Certificate && call.peer.origin.certificate_name().is_none() {

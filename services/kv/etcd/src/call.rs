@@ -15,6 +15,7 @@ use crate::maintenance::snapshot::Backups;
 use crate::messages::ResponseHeader;
 use crate::metrics::Metrics;
 use crate::options::Options;
+use crate::removal::Removal;
 use crate::retained::{Retained, Uncounted};
 use crate::watch::Hub;
 use crate::{Config, Status};
@@ -36,6 +37,7 @@ pub(crate) struct Api {
     pub(crate) tokens: Tokens,
     pub(crate) backups: Backups,
     pub(crate) uncounted: Uncounted,
+    pub(crate) removal: Removal,
 }
 
 impl Api {
@@ -67,12 +69,14 @@ impl Api {
 pub(crate) struct Peer {
     pub(crate) origin: Origin,
     pub(crate) buffers: Buffers,
+    /// Whether the connection is beyond the limit, and may make only short calls.
+    pub(crate) is_reserved: bool,
 }
 
 impl Peer {
-    pub(crate) fn of(stream: &Stream, http: &HttpServer) -> Self {
+    pub(crate) fn of(stream: &Stream, http: &HttpServer, is_reserved: bool) -> Self {
         let origin = Origin::of(stream);
-        Self { buffers: http.buffers(&origin), origin }
+        Self { buffers: http.buffers(&origin), origin, is_reserved }
     }
 
     /// Counts memory for the connection, or refuses the call that needs it.

@@ -172,7 +172,7 @@ pub(crate) fn is_learner(api: &Api) -> bool {
     role_of(api, api.http.ids().1.0) == Ok(MemberRole::Learner)
 }
 
-fn members(api: &Api) -> Vec<Member> {
+pub(crate) fn members(api: &Api) -> Vec<Member> {
     let member = |member: &synod_consensus::Member| {
         let MemberInfo { name, peer_urls, client_urls } = describe(api, member);
         let is_learner = member.seat == MemberRole::Learner;

@@ -1,32 +1,18 @@
-//! One client connection: HTTP/2 for gRPC and the gateway, or HTTP/1 for the gateway.
+//! One client connection of HTTP/2, for gRPC and the gateway.
 
-use std::convert::Infallible;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
-use hyper::Request;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::HeaderValue;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
-use synod_http::{BufferCharge, ConnectionSlot};
+use synod_http::ConnectionSlot;
 use synod_tls::Stream;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::call::{Api, Call, Peer};
 use crate::http2::{self, Fields, Part, RequestBody};
-use crate::limits::{CALL_BYTES, MAX_STREAMS};
+use crate::limits::CALL_BYTES;
 use crate::{gateway, grpc};
-
-/// The start of the HTTP/2 preface.
-const PREFACE: &[u8] = b"PRI ";
-
-/// Time after which an HTTP/1 connection without a request is closed.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Time for calls in flight when the node stops or needs the slot.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -40,22 +26,14 @@ struct Connection {
 }
 
 /// Serves a connection until it ends, is evicted, or the node stops.
-pub(crate) async fn serve(api: Arc<Api>, mut stream: Stream, slot: ConnectionSlot) {
-    let is_http2 = stream.peek(PREFACE.len()).await.is_ok_and(|first| first.starts_with(PREFACE));
+pub(crate) async fn serve(api: Arc<Api>, stream: Stream, slot: ConnectionSlot) {
     slot.set_idle(true);
-    let peer = Arc::new(Peer::of(&stream, &api.http));
-    let connection = Arc::new(Connection { api, peer, slot, stop: Notify::new() });
-    let serving = async {
-        match is_http2 {
-            true => connection.serve_http2(stream).await,
-            // Boxed, so that its size does not add to the memory of every gRPC connection.
-            false => Box::pin(connection.serve_http1(stream)).await,
-        }
-    };
+    let peer = Arc::new(Peer::of(&stream, &api.http, slot.is_reserved()));
+    let connection = Connection { api, peer, slot, stop: Notify::new() };
     tokio::select! {
         biased;
         () = connection.expired() => {}
-        () = serving => {}
+        () = connection.serve_http2(stream) => {}
     }
 }
 
@@ -79,21 +57,9 @@ impl Connection {
     async fn serve_http2(&self, stream: Stream) {
         // A client queues further calls, so their number alone never gets it evicted.
         let buffers = self.peer.buffers.clone();
-        let max_streams = (buffers.limit_bytes() / 2 / CALL_BYTES).min(MAX_STREAMS as usize);
+        let max_streams =
+            (buffers.limit_bytes() / 2 / CALL_BYTES).min(self.api.options.max_streams as usize);
         http2::serve(stream, self, buffers, max_streams as u32, self.stop.notified()).await;
-    }
-
-    async fn serve_http1(self: &Arc<Self>, stream: Stream) {
-        let service = service_fn(|request| answer(InFlight::new(self.clone()), request));
-        let builder = synod_net::http::connection_builder(Some(IDLE_TIMEOUT));
-        let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), service));
-        tokio::select! {
-            // An error means that the client has left or broken the protocol.
-            _ = serving.as_mut() => return,
-            () = self.stop.notified() => {}
-        }
-        serving.as_mut().graceful_shutdown();
-        serving.await.ok();
     }
 }
 
@@ -124,62 +90,5 @@ impl http2::Response for Http2Response {
             Self::Grpc(response) => response.poll_part(context),
             Self::Other(response) => response.poll_part(context),
         }
-    }
-}
-
-/// Answers a request of HTTP/1.
-async fn answer(
-    in_flight: InFlight,
-    request: Request<Incoming>,
-) -> Result<hyper::Response<Answer>, Infallible> {
-    let Connection { api, peer, .. } = &*in_flight.0;
-    let header = |name: &str| request.headers().get(name).map(HeaderValue::as_bytes);
-    let call = Call::new(api.clone(), peer.clone(), header);
-    let head_bytes: usize = request.headers().values().map(HeaderValue::len).sum();
-    let charge = peer.buffers.charge(CALL_BYTES + head_bytes);
-    let response = gateway::serve(call, request.map(axum::body::Body::new)).await;
-    Ok(response.map(|content| Answer { content, _in_flight: in_flight, _charge: charge }))
-}
-
-/// Keeps a connection of HTTP/1, which has one request at a time, from counting as idle.
-struct InFlight(Arc<Connection>);
-
-impl InFlight {
-    fn new(connection: Arc<Connection>) -> Self {
-        connection.slot.set_idle(false);
-        Self(connection)
-    }
-}
-
-impl Drop for InFlight {
-    fn drop(&mut self) {
-        self.0.slot.set_idle(true);
-    }
-}
-
-/// The body of a response over HTTP/1.
-struct Answer {
-    content: axum::body::Body,
-    _in_flight: InFlight,
-    _charge: BufferCharge,
-}
-
-impl Body for Answer {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.content).poll_frame(context)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.content.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.content.size_hint()
     }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use crate::auth::manage;
-use crate::messages::OBSERVE_PATH;
+use crate::messages::{HEALTH_WATCH_PATH, OBSERVE_PATH};
 use crate::method::Method;
-use crate::{cluster, election, kv, lease, lock, maintenance, watch};
+use crate::{cluster, election, health, kv, lease, lock, maintenance, watch};
 
 fn methods() -> Vec<Method> {
     vec![
@@ -58,12 +58,20 @@ fn methods() -> Vec<Method> {
         Method::unary(election::leader),
         Method::unary(election::resign),
         Method::streaming(election::observe).at(OBSERVE_PATH),
+        Method::unary(health::grpc::check),
+        Method::unary(health::grpc::watch).at(HEALTH_WATCH_PATH),
     ]
 }
 
+static METHODS: LazyLock<BTreeMap<&str, Method>> =
+    LazyLock::new(|| methods().into_iter().map(|method| (method.path, method)).collect());
+
 /// The method with this gRPC path.
 pub(crate) fn method(path: &str) -> Option<&'static Method> {
-    static METHODS: LazyLock<BTreeMap<&str, Method>> =
-        LazyLock::new(|| methods().into_iter().map(|method| (method.path, method)).collect());
     METHODS.get(path)
+}
+
+/// All methods, in the order of their paths.
+pub(crate) fn all() -> impl Iterator<Item = &'static Method> {
+    METHODS.values()
 }

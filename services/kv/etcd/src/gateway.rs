@@ -11,13 +11,15 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use hyper::header::{CONTENT_TYPE, HeaderName, ORIGIN};
-use hyper::{Request, StatusCode};
+use hyper::http::request::Parts;
+use hyper::{Request, StatusCode, Version};
 use serde_json::json;
 use synod_http::Buffers;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::call::Call;
+use crate::call::{Api, Call};
+use crate::listeners::Offer;
 use crate::messages::Schema;
 use crate::method::Method;
 use crate::streams::OutboundMessages;
@@ -26,6 +28,7 @@ use crate::{Code, Status, dispatch, health};
 pub(crate) mod http2;
 mod json;
 mod requests;
+pub(crate) mod routing;
 
 /// Time for which the head of a streamed response waits for an error that decides its status.
 const HEAD_DELAY: Duration = Duration::from_millis(100);
@@ -88,17 +91,44 @@ const ROUTES: &[(&str, &str)] = &[
     ("election/resign", "/v3electionpb.Election/Resign"),
 ];
 
+const NOT_FOUND: Status = Status::constant(Code::NotFound, "Not Found");
+
+/// Answers a request at a listener that offers only metrics and probes.
+async fn serve_monitoring(api: &Api, request: Request<Body>) -> Response {
+    let (head, _) = request.into_parts();
+    monitoring(api, &head).await.unwrap_or_else(|| failure(&NOT_FOUND))
+}
+
+/// Answers a request, if it is for a route that needs no user.
+async fn monitoring(api: &Api, head: &Parts) -> Option<Response> {
+    // At the node's own ports, `/metrics` is the node's route, with its permission.
+    if head.uri.path() == "/metrics" && !api.options.listeners.is_empty() {
+        return Some(api.http.metrics_page(&head.headers).await);
+    }
+    health::serve(api, &head.method, &head.uri).await
+}
+
 /// Answers any request that is not gRPC.
 pub(crate) async fn serve(mut call: Call, request: Request<Body>) -> Response {
     let (head, body) = request.into_parts();
-    if let Some(response) = health::serve(&call.api, &head.method, &head.uri).await {
+    // A listener for gRPC alone has refused HTTP/1 already, and is then the only one with HTTP/2.
+    let is_split = call.api.options.listeners.iter().any(|listener| listener.offer == Offer::Grpc);
+    if is_split && head.version == Version::HTTP_2 {
+        return failure(&NOT_FOUND);
+    }
+    if let Some(response) = monitoring(&call.api, &head).await {
         return response;
     }
     let path = head.uri.path();
+    if path.starts_with("/v2/") {
+        let why = "synod: etcd's v2 API is not served; use a client of v3, such as Patroni's etcd3";
+        return failure(&Status::constant(Code::NotFound, why));
+    }
     let route = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"));
+    let route = route.filter(|_| call.api.options.has_gateway);
     let row = ROUTES.iter().find(|(known, _)| Some(*known) == route);
     let Some(method) = row.and_then(|(_, method)| dispatch::method(method)) else {
-        return failure(&Status::constant(Code::NotFound, "Not Found"));
+        return failure(&NOT_FOUND);
     };
     if head.method != hyper::Method::POST {
         let why = "Method Not Allowed: use POST; WebSocket is not supported";

@@ -1,4 +1,5 @@
-//! The routes `/version`, `/health`, `/livez` and `/readyz`. They need no user.
+//! The routes `/version`, `/health`, `/livez` and `/readyz`. They need no user. `grpc` has the
+//! same for gRPC.
 
 use std::fmt::Write;
 
@@ -12,6 +13,8 @@ use synod_kv_server::Consistency;
 use crate::call::Api;
 use crate::maintenance::alarm_name;
 use crate::{ETCD_VERSION, Status, cluster};
+
+pub(crate) mod grpc;
 
 const LIVENESS: [&str; 1] = ["serializable_read"];
 const READINESS: [&str; 4] =
@@ -119,6 +122,9 @@ async fn check(api: &Api, name: &str) -> Result<(), String> {
 }
 
 async fn read(api: &Api, consistency: Consistency) -> Result<(), String> {
+    if api.removal.is_removed() {
+        return Err("the member was removed from the cluster".into());
+    }
     let read = async {
         if consistency == Consistency::Linearizable {
             api.enable_etcd().await?;

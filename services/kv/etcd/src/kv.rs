@@ -14,7 +14,6 @@ use synod_kv_core::mvcc::{Done, Read, Write};
 use synod_kv_server::Consistency;
 
 use crate::call::Call;
-use crate::limits::MAX_REQUEST_BYTES;
 use crate::messages::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     RangeRequest, RangeResponse, Request, RequestOp, TxnRequest, TxnResponse,
@@ -44,7 +43,7 @@ pub(crate) async fn serve_delete_range(
 }
 
 pub(crate) async fn serve_txn(call: Call, request: TxnRequest) -> Result<Outbound, Status> {
-    let txn = convert::txn(&request)?;
+    let txn = convert::txn(&request, call.api.options.max_txn_ops)?;
     access::check_txn(&call, &auth::permissions(&call).await?, &request).await?;
     match txn.is_read_only() {
         true => read(&call, Read::Txn(txn), is_serializable(&request)).await,
@@ -103,7 +102,7 @@ async fn read(call: &Call, read: Read, is_serializable: bool) -> Result<Outbound
 }
 
 async fn write(call: &Call, request: &impl Message, write: Write) -> Result<Outbound, Status> {
-    if request.encoded_len() > MAX_REQUEST_BYTES {
+    if request.encoded_len() > call.api.options.max_request_bytes {
         return Err(Status::REQUEST_TOO_LARGE);
     }
     let charge = admission::admit(call, &write).await?;

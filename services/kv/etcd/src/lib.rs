@@ -11,6 +11,7 @@
 
 mod auth;
 mod call;
+mod capacity;
 pub mod client;
 mod cluster;
 mod connection;
@@ -24,6 +25,7 @@ mod http2;
 mod kv;
 mod lease;
 mod limits;
+mod listeners;
 mod lock;
 mod maintenance;
 pub mod messages;
@@ -31,6 +33,7 @@ mod method;
 mod metrics;
 mod options;
 mod queue;
+mod removal;
 mod retained;
 mod server;
 mod service;
@@ -41,6 +44,7 @@ mod watch;
 
 pub use auth::marker::remember_authentication;
 pub use cluster::joining::added_member_id;
+pub use listeners::{Listener, Offer};
 pub use options::{Admission, MemberInfo, Options, Retention};
 pub use server::{Config, Server};
 pub use service::DECLARATION;

@@ -1,12 +1,12 @@
 //! Bounds on requests and connections. Their total memory is bounded by [`synod_http::Buffers`].
 
-/// Maximum size of a write, as etcd's default `--max-request-bytes`.
+/// Default maximum size of a write, as etcd's `--max-request-bytes`.
 pub(crate) const MAX_REQUEST_BYTES: usize = 3 << 19;
 
-/// Maximum size of any request message. etcd allows 512 KiB beyond the size of a write.
-pub(crate) const MAX_MESSAGE_BYTES: usize = MAX_REQUEST_BYTES + (512 << 10);
+/// Size by which any request message may exceed the maximum size of a write, as in etcd.
+pub(crate) const MESSAGE_ALLOWANCE_BYTES: usize = 512 << 10;
 
-/// Maximum size of a login, the only message that is decoded for an unidentified caller.
+/// Maximum size of a login or a health check, which are decoded for an unidentified caller.
 pub(crate) const MAX_LOGIN_BYTES: usize = 16 << 10;
 
 /// Memory of an open call: its tasks, queues and HTTP/2 stream.

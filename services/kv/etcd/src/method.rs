@@ -2,7 +2,7 @@
 //! the gateway share it. The caller is identified before any of its request is read.
 
 use std::future::ready;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -14,11 +14,12 @@ use tokio::time::timeout;
 use crate::call::Call;
 use crate::decoding::memory_bytes;
 use crate::grpc::framing::decode;
-use crate::limits::{MAX_LOGIN_BYTES, MAX_MESSAGE_BYTES};
+use crate::limits::MAX_LOGIN_BYTES;
 use crate::messages::{AuthenticateRequest, Message, Rpc, Schema, WatchRequest};
+use crate::metrics::calls::{Counted, Counters, count_received};
 use crate::queue::without_code;
 use crate::streams::{Inbound, NOT_ONE_REQUEST, Outbound, Requests, Responses, read_ahead};
-use crate::{Code, Status, auth, watch};
+use crate::{Code, Status, auth, capacity, health, watch};
 
 /// Time for which the request of a refused caller is received and discarded.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,6 +28,7 @@ pub(crate) struct Method {
     pub(crate) path: &'static str,
     pub(crate) request: &'static Schema,
     pub(crate) response: &'static Schema,
+    pub(crate) counters: Counters,
     handler: Handler,
 }
 
@@ -34,7 +36,7 @@ type Answer = BoxFuture<'static, Result<Outbound, Status>>;
 
 enum Handler {
     Unary(Box<dyn Fn(Call, Bytes) -> Answer + Send + Sync>),
-    Streaming(Box<dyn Fn(Call, Inbound) -> Outbound + Send + Sync>),
+    Streaming(Box<dyn Fn(Call, Inbound, Counted) -> Outbound + Send + Sync>),
 }
 
 impl Method {
@@ -59,20 +61,28 @@ impl Method {
         Q: Rpc,
         F: Future<Output = Result<(), Status>> + Send + 'static,
     {
-        Self::new::<Q>(Handler::Streaming(Box::new(move |call, inbound| {
+        Self::new::<Q>(Handler::Streaming(Box::new(move |call, inbound, mut counted| {
             Outbound::spawn(&call.clone(), |responses| async move {
                 let (inbound, receiving) = read_ahead(inbound, call.peer.clone());
-                tokio::select! {
+                let outcome = tokio::select! {
                     biased;
                     never = receiving => match never {},
                     outcome = call.clone().run_stream(handler(call, Requests::new(inbound), responses)) => outcome,
-                }
+                };
+                counted.end(outcome.as_ref().err().map(|status| status.code));
+                outcome
             })
         })))
     }
 
     fn new<Q: Rpc>(handler: Handler) -> Self {
-        Self { path: Q::PATH, request: Q::schema(), response: Q::Response::schema(), handler }
+        Self {
+            path: Q::PATH,
+            request: Q::schema(),
+            response: Q::Response::schema(),
+            counters: Counters::default(),
+            handler,
+        }
     }
 
     /// Serves the method under another path than that of its request type.
@@ -87,8 +97,8 @@ impl Method {
     /// Starts a call. `split` cuts the body into messages of at most the given size. Dropping the
     /// future or its result cancels the handler.
     pub(crate) async fn call<B, S>(
-        &self,
-        mut call: Call,
+        &'static self,
+        call: Call,
         body: B,
         split: impl FnOnce(B, usize) -> S,
     ) -> Result<Outbound, Status>
@@ -97,17 +107,41 @@ impl Method {
         S: Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static,
     {
         call.api.metrics.calls.inc();
+        let mut counted = self.counters.start(call.api.options.times_calls.then(Instant::now));
+        let answer = self.answer(call, body, split, &mut counted).await;
+        counted.answered(&answer);
+        answer
+    }
+
+    /// A streaming handler takes `counted`, since its call outlasts this future.
+    async fn answer<B, S>(
+        &self,
+        mut call: Call,
+        body: B,
+        split: impl FnOnce(B, usize) -> S,
+        counted: &mut Counted,
+    ) -> Result<Outbound, Status>
+    where
+        B: Body<Data = Bytes> + Unpin,
+        S: Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static,
+    {
         call.check_leader()?;
         let mut requests = match self.admit(&mut call).await {
             Ok(max_bytes) => split(body, max_bytes),
-            Err(status) => return Box::pin(self.refuse(&call, body, status)).await,
+            Err(status) => {
+                counted.end(Some(status.code));
+                return Box::pin(self.refuse(&call, body, status)).await;
+            }
         };
 
         let handler = match &self.handler {
-            Handler::Streaming(handler) => return Ok(handler(call, Box::pin(requests))),
+            Handler::Streaming(handler) => {
+                return Ok(handler(call, Box::pin(requests), std::mem::take(counted)));
+            }
             Handler::Unary(handler) => handler,
         };
         let request = requests.next().await.ok_or(NOT_ONE_REQUEST)??;
+        count_received(request.len());
         let _charge = call.peer.reserve(memory_bytes(self.request, &request)?)?;
         // Answering before the end of the request would reset its HTTP/2 stream.
         if requests.next().await.transpose()?.is_some() {
@@ -118,6 +152,15 @@ impl Method {
 
     /// Identifies the caller, and returns the maximum size of its messages.
     async fn admit(&self, call: &mut Call) -> Result<usize, Status> {
+        if call.peer.is_reserved {
+            capacity::check_reserved(self.path)?;
+        }
+        if self.path.starts_with(health::grpc::PREFIX) {
+            return auth::check_admission(call).map(|()| MAX_LOGIN_BYTES);
+        }
+        if call.api.removal.is_removed() {
+            return Err(Status::STOPPED);
+        }
         if self.path == AuthenticateRequest::PATH {
             return auth::check_admission(call).map(|()| MAX_LOGIN_BYTES);
         }
@@ -131,7 +174,7 @@ impl Method {
         }
         // A stream identifies its caller for each message, which keeps a login's token valid.
         call.permissions = Some(permissions?).filter(|_| !self.is_streaming());
-        Ok(MAX_MESSAGE_BYTES)
+        Ok(call.api.options.max_message_bytes())
     }
 
     /// Answers a caller who is not identified, in the form that etcd uses for this method.

@@ -1,10 +1,16 @@
 //! The settings of a node's etcd API. Most come from the `etcd` command line.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
+use synod_kv_core::limits::MAX_TXN_ACTIONS;
+use tokio::sync::Notify;
+
+use crate::Listener;
+use crate::limits::{MAX_REQUEST_BYTES, MAX_STREAMS, MESSAGE_ALLOWANCE_BYTES};
 
 /// The settings that describe the members, and those that only the `etcd` command line has.
 #[derive(Clone, Debug)]
@@ -15,7 +21,8 @@ pub struct Options {
     /// Whether this node's entry in `members` is to be stored for the other members, whose
     /// configurations lack its client URLs.
     pub publishes_member: bool,
-    /// The proof that every connection must give, unless the node has `[tls]`.
+    /// The proof that every connection must give, unless the node has `[tls]`. With `listeners`, it
+    /// describes their connections with TLS.
     pub admission: Admission,
     /// The time for which an unused token stays valid.
     pub token_ttl: Duration,
@@ -23,6 +30,22 @@ pub struct Options {
     pub retention: Option<Retention>,
     /// The size of keys, values and history above which the alarm NOSPACE is raised.
     pub quota_bytes: Option<u64>,
+    /// The API's own listeners, beside the node's ports.
+    pub listeners: Vec<Listener>,
+    /// Maximum size of a write. The store's own limit on a command applies too.
+    pub max_request_bytes: usize,
+    /// Maximum number of operations in a transaction. The store's own limit applies too.
+    pub max_txn_ops: usize,
+    /// Maximum number of concurrent calls on a connection.
+    pub max_streams: u32,
+    /// Whether the JSON gateway is served.
+    pub has_gateway: bool,
+    /// Whether the duration of calls is measured.
+    pub times_calls: bool,
+    /// Whether some certificates of clients are accepted at the peer port too.
+    pub peers_trust_clients: bool,
+    /// Notified when this member has been removed, so that the program can stop.
+    pub on_removal: Option<Arc<Notify>>,
 }
 
 impl Default for Options {
@@ -34,7 +57,28 @@ impl Default for Options {
             token_ttl: Duration::from_secs(300),
             retention: None,
             quota_bytes: None,
+            listeners: Vec::new(),
+            max_request_bytes: MAX_REQUEST_BYTES,
+            max_txn_ops: MAX_TXN_ACTIONS,
+            max_streams: MAX_STREAMS,
+            has_gateway: true,
+            times_calls: false,
+            peers_trust_clients: false,
+            on_removal: None,
         }
+    }
+}
+
+impl Options {
+    /// Maximum size of any request message.
+    pub(crate) fn max_message_bytes(&self) -> usize {
+        self.max_request_bytes.saturating_add(MESSAGE_ALLOWANCE_BYTES)
+    }
+
+    /// The proof that is checked for each call. Own listeners check theirs in the handshake, and one
+    /// with the scheme `http` demands none.
+    pub(crate) fn admission_of_calls(&self) -> Admission {
+        if self.listeners.is_empty() { self.admission } else { Admission::Any }
     }
 }
 

@@ -6,10 +6,10 @@ use synod_net::{Claim, Port};
 use synod_runtime::AnySeed;
 use synod_service::{Attachment, Base, Front, Profile, Service, Startup};
 
-use crate::{Config, MemberInfo, Options, Server, remember_authentication};
+use crate::{Config, MemberInfo, Options, Server, capacity, metrics, remember_authentication};
 
 /// HTTP/2, and HTTP/1 that starts with one of etcd's routes. At the HTTP port, `/readyz` is the
-/// node's own.
+/// node's own. The claim decides whose slot a connection takes; `gateway::routing` routes its requests.
 pub(crate) static CLAIM: Claim = Claim {
     ports: &[Port::Client, Port::Http, Port::Peer],
     starts: &[
@@ -42,11 +42,15 @@ pub static DECLARATION: Service = Service {
 fn seed(base: &mut Base<'_>, _: &Service) -> Result<Vec<AnySeed>, String> {
     let backup_sources = base.backup_sources;
     base.front(move |node, file| {
+        let max_connections = file.limits.configured_max_connections();
         let config = Config {
-            max_connections: file.limits.native().max_connections,
+            max_connections: max_connections.unwrap_or_else(capacity::default_max_connections),
             progress_interval: file.limits.etcd_progress_interval(),
         };
         let server = Server::new(config, &mut node.metrics);
+        if let Some(io) = node.io_metrics() {
+            metrics::register_io(&mut node.metrics, io);
+        }
         let stop = Box::pin(server.clone().drained());
         let backups = backup_sources(node, file)?;
         let configured = options(file);

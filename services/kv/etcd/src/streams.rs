@@ -20,6 +20,7 @@ use crate::grpc::framing::{self, Deframer};
 use crate::kv::encoding::KeyFields;
 use crate::limits::CHUNK_BYTES;
 use crate::messages::Message;
+use crate::metrics::calls::{count_received, count_sent};
 use crate::retained::Retained;
 use crate::{Code, Status};
 
@@ -49,6 +50,7 @@ pub(crate) fn read_ahead(
         while let Some(request) = inbound.next().await {
             // A copy does not keep the connection's buffer alive.
             let counted = request.and_then(|request| {
+                count_received(request.len());
                 let charge = peer.reserve(QUEUED_BYTES + request.len())?;
                 Ok(charge.attach(Bytes::copy_from_slice(&request)))
             });
@@ -131,6 +133,7 @@ impl<M: Message> Responses<M> {
             self.chunks.closed().await;
             return Err(CANCELED);
         }
+        count_sent(chunk.len());
         self.chunks.send(chunk).await.map_err(|_| CANCELED)
     }
 }

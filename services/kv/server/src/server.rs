@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use synod_consensus::Contact;
 use synod_engine::{ClusterId, NodeId};
 use synod_http::{
     ConnectionSlot, ConnectionSlots, Hosted, HttpLimits, HttpServer, NodeAddresses, Page, Protocol,
-    SharedProtocol, SlotLimits, accept_shared,
+    SharedProtocol, SlotLimits, accept_passed, accept_shared,
 };
 use synod_kv_core::wire::{Goodbye, Leader, NodeReport, ServiceReport};
 use synod_net::{Arrival, Port};
@@ -152,9 +153,23 @@ impl Server {
     /// Serves clerks until the server is stopped. Each connection is a task.
     pub async fn serve_clients(&self, listener: TcpListener) {
         let Shared { http, places, .. } = &*self.shared;
+        let clerks = Clerks(self.shared.clone());
+        self.serve_with(accept_shared(listener, http.security().ports(), places, clerks)).await;
+    }
+
+    /// Like [`serve_clients`](Self::serve_clients) without a listener: serves the clerks that the
+    /// node's other ports pass on.
+    pub async fn serve_passed_clients(&self) {
+        let Shared { http, places, .. } = &*self.shared;
+        let (any, clerks) = (Ipv4Addr::UNSPECIFIED.into(), Clerks(self.shared.clone()));
+        self.serve_with(accept_passed(http.security().ports(), any, places, clerks)).await;
+    }
+
+    async fn serve_with(&self, accepting: impl Future<Output = ()>) {
+        let http = &self.shared.http;
         http.depends_on(runtime::Handle::current());
         tokio::select! {
-            () = accept_shared(listener, http.security().ports(), places, Clerks(self.shared.clone())) => {}
+            () = accepting => {}
             () = self.watch_members() => {}
             () = crate::memory::enforce(self.store()) => {}
             () = http.stopping() => {}

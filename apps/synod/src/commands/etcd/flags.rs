@@ -1,4 +1,6 @@
-//! etcd's flags and environment variables: which are supported, and their syntax.
+//! Reads etcd's flags from arguments, variables or a file, and collects all that is wrong with them.
+//!
+//! `table` says which flags are supported, and `file` reads `--config-file`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,48 +9,23 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use synod_cluster::config::is_host_and_port;
 
-/// The flags that take any value.
-const SUPPORTED: &str = "name data-dir listen-client-urls advertise-client-urls listen-peer-urls \
-    initial-advertise-peer-urls initial-cluster initial-cluster-state initial-cluster-token \
-    listen-metrics-urls heartbeat-interval election-timeout snapshot-count quota-backend-bytes \
-    auto-compaction-mode auto-compaction-retention auth-token-ttl log-level \
-    experimental-watch-progress-notify-interval cert-file key-file trusted-ca-file client-crl-file \
-    client-cert-auth peer-cert-file peer-key-file peer-trusted-ca-file peer-crl-file \
-    peer-client-cert-auth";
+pub(super) use table::help;
+use table::{Flag, GATES, Support, Syntax};
 
-/// The flags that are accepted only with a value that describes what synod does anyway.
-const FIXED: &[(&str, &[&str])] = &[
-    ("auth-token", &["simple"]),
-    ("auto-tls", &["false"]),
-    ("enable-grpc-gateway", &["true"]),
-    ("enable-pprof", &["false"]),
-    ("enable-v2", &["false"]),
-    ("experimental-initial-corrupt-check", &["false"]),
-    ("force-new-cluster", &["false"]),
-    ("log-outputs", &["default", "stderr"]),
-    ("logger", &["zap"]),
-    ("max-request-bytes", &["1572864"]),
-    ("max-txn-ops", &["128"]),
-    ("metrics", &["basic"]),
-    ("peer-auto-tls", &["false"]),
-    ("pre-vote", &["true"]),
-    ("proxy", &["off"]),
-    ("strict-reconfig-check", &["true"]),
-    ("tls-min-version", &["TLS1.3"]),
-    ("unsafe-no-fsync", &["false"]),
-];
+mod file;
+mod table;
 
-/// The beginnings of etcd's other flags. Their variables are refused. Any other variable that begins
-/// with `ETCD_` only causes a warning, because containers have such variables for other purposes.
-const OTHER_PREFIXES: &str = "backend- bcrypt- cipher- client- config-file cors discovery enable- \
-    experimental- feature-gates grpc- host-whitelist initial- listen- log- max- peer- proxy- raft- \
-    self-signed- socket- tls- v2- wal-";
+const URLS: &str = "a list of http://HOST:PORT or https://HOST:PORT";
+const NUMBER: &str = "a whole number";
+const DURATION: &str = "a duration such as 30m";
 
-/// The given flags by name, each with the way in which it was given, and its value.
+/// The given flags, and what must be said about them.
 #[derive(Debug, Default)]
 pub(super) struct Flags {
+    /// Each flag by its name, with the way in which it was given, and its value.
     values: BTreeMap<String, (String, String)>,
-    pub(super) unknown_variables: Vec<String>,
+    refusals: Vec<String>,
+    warnings: Vec<String>,
 }
 
 /// A URL of a listener or a member.
@@ -60,9 +37,17 @@ pub(super) struct Url {
 }
 
 impl Url {
+    /// Parses the URL of a member.
     pub(super) fn parse(text: &str) -> Option<Self> {
+        Self::parse_listener(text).filter(|url| is_host_and_port(&url.address))
+    }
+
+    /// Like [`parse`](Self::parse), and accepts port 0, with which the system chooses a port.
+    fn parse_listener(text: &str) -> Option<Self> {
         let (scheme, address) = text.trim().split_once("://")?;
-        let is_valid = ["http", "https"].contains(&scheme) && is_host_and_port(address);
+        let (host, port) = address.rsplit_once(':')?;
+        let is_valid =
+            ["http", "https"].contains(&scheme) && !host.is_empty() && port.parse::<u16>().is_ok();
         is_valid.then(|| Self { is_https: scheme == "https", address: address.into() })
     }
 }
@@ -73,105 +58,187 @@ impl fmt::Display for Url {
     }
 }
 
-pub(super) fn help() -> String {
-    let supported = SUPPORTED.split_whitespace().map(|name| format!("  --{name}\n"));
-    let fixed = FIXED.iter().map(|(name, values)| format!("  --{name}={}\n", values.join("|")));
-    format!(
-        "Usage: etcd [FLAGS]\n\nRuns synod as one member of a cluster that serves etcd's v3 API.\n\
-         Each flag is also a variable: --data-dir is ETCD_DATA_DIR.\n\nFlags, as in etcd 3.5:\n{}\n\
-         Flags that are accepted with these values only:\n{}\nAll other flags are refused.",
-        String::from_iter(supported),
-        String::from_iter(fixed),
-    )
-}
-
-fn fixed_values(name: &str) -> Option<&'static [&'static str]> {
-    FIXED.iter().find(|(fixed, _)| *fixed == name).map(|(_, values)| *values)
-}
-
-fn is_known(name: &str) -> bool {
-    SUPPORTED.split_whitespace().any(|known| known == name) || fixed_values(name).is_some()
-}
-
-/// Whether the flag is a boolean, which takes its value only after `=`.
-fn is_switch(name: &str) -> bool {
-    name.ends_with("client-cert-auth") || matches!(fixed_values(name), Some(["true" | "false"]))
+/// A flag as it was given, before its value is checked.
+struct Given {
+    flag: Flag,
+    source: String,
+    value: String,
 }
 
 impl Flags {
-    /// Parses arguments as Go's package `flag` does, and the variables that begin with `ETCD_`.
+    /// Parses arguments as Go's package `flag` does, and the variables that begin with `ETCD_`. Call
+    /// [`verdict`](Self::verdict) before acting on the result.
     pub(super) fn parse(
         args: &[String],
         variables: impl Iterator<Item = (String, String)>,
-    ) -> Result<Self, String> {
-        let (mut flags, mut args) = (Self::default(), args.iter());
-        while let Some(arg) = args.next() {
-            let flag = arg.strip_prefix("--").or(arg.strip_prefix('-'));
-            let flag = flag.ok_or_else(|| format!("{arg:?} is not a flag"))?;
-            let (name, value) = match flag.split_once('=') {
-                Some(pair) => pair,
-                None if is_switch(flag) || !is_known(flag) => (flag, "true"),
-                None => (flag, &**args.next().ok_or_else(|| format!("--{flag} needs a value"))?),
-            };
-            flags.set(name, format!("--{name}"), value)?;
+    ) -> Self {
+        let mut flags = Self::default();
+        let arguments = flags.read_arguments(args);
+        let variables = flags.read_variables(variables);
+        let is_file = |given: &&Given| given.flag.name == "config-file" && !given.value.is_empty();
+
+        // As in etcd, a file replaces all other settings. Debian's unit sets two in any case.
+        if let Some(file) = variables.iter().chain(&arguments).rfind(is_file) {
+            for Given { source, .. } in
+                arguments.iter().chain(&variables).filter(|given| !is_file(given))
+            {
+                flags.warn(format!("{source} is ignored, as by etcd: {} is set", file.source));
+            }
+            flags.store(file.flag.name, file.source.clone(), file.value.clone());
+            flags.check(|flags| flags.read_file(&file.value));
+            return flags;
         }
-        for (variable, value) in variables.filter(|(_, value)| !value.is_empty()) {
-            let Some(name) = variable.strip_prefix("ETCD_") else { continue };
-            let name = name.to_lowercase().replace('_', "-");
-            let is_other = OTHER_PREFIXES.split_whitespace().any(|prefix| name.starts_with(prefix));
-            // Kubernetes sets variables such as ETCD_CLIENT_PORT for a Service called etcd-client.
-            let is_service_link = name.contains("-service-") && !name.starts_with("experimental-")
-                || name.contains("-port") && !name.starts_with("socket-");
-            if flags.values.contains_key(&name) {
-                return Err(format!("both {variable} and --{name} are set; remove one"));
-            } else if is_known(&name) || is_other && !is_service_link {
-                flags.set(&name, variable, &value)?;
-            } else {
-                flags.unknown_variables.push(variable);
+
+        for variable in &variables {
+            if let Some(argument) =
+                arguments.iter().find(|other| other.flag.name == variable.flag.name)
+            {
+                let both = format!("both {} and {}", variable.source, argument.source);
+                flags.refuse(format!("{both} are set; remove one"));
             }
         }
-        Ok(flags)
+        for Given { flag, source, value } in arguments.into_iter().chain(variables) {
+            flags.set(flag, source, &value);
+        }
+        flags
     }
 
-    fn set(&mut self, name: &str, source: String, value: &str) -> Result<(), String> {
-        if !is_known(name) {
-            return Err(format!(
-                "{source} is not supported; `etcd --help` lists the flags that are"
-            ));
+    fn read_arguments(&mut self, args: &[String]) -> Vec<Given> {
+        let mut given = Vec::<Given>::new();
+        let mut args = args.iter().peekable();
+        while let Some(arg) = args.next() {
+            let Some(text) = arg.strip_prefix("--").or(arg.strip_prefix('-')) else {
+                self.refuse(format!("{arg:?} is not a flag"));
+                continue;
+            };
+            let (name, value) =
+                text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
+            let Some(flag) = table::find(name) else {
+                self.refuse(format!("--{name} is not a flag of etcd"));
+                // Its value is no second mistake.
+                args.next_if(|next| value.is_none() && !next.starts_with('-'));
+                continue;
+            };
+
+            let is_switch = flag.syntax == Syntax::Switch;
+            let next = || if is_switch { Some("true") } else { args.next().map(String::as_str) };
+            let Some(value) = value.or_else(next) else {
+                self.refuse(format!("--{name} needs a value"));
+                continue;
+            };
+            // The last of a repeated flag counts.
+            given.retain(|earlier| earlier.flag.name != flag.name);
+            given.push(Given { flag, source: format!("--{name}"), value: value.into() });
         }
-        let value = match value {
-            _ if !is_switch(name) => value,
-            "1" | "t" | "T" | "true" | "True" | "TRUE" => "true",
-            "0" | "f" | "F" | "false" | "False" | "FALSE" => "false",
-            _ => return Err(format!("{source} is {value:?}, and must be true or false")),
+        given
+    }
+
+    fn read_variables(&mut self, variables: impl Iterator<Item = (String, String)>) -> Vec<Given> {
+        let mut given = Vec::new();
+        for (source, value) in variables {
+            // A shell keeps the line ends of an environment file that was saved on Windows.
+            let value = value.trim_end_matches('\r');
+            let Some(name) = source.strip_prefix("ETCD_").filter(|_| !value.is_empty()) else {
+                continue;
+            };
+            match table::find(&name.to_lowercase().replace('_', "-")) {
+                Some(flag) => given.push(Given { flag, source, value: value.into() }),
+                // Containers have such variables for other purposes, such as ETCD_CLIENT_PORT.
+                None => self.warn(format!("{source} is ignored: etcd has no such flag")),
+            }
+        }
+        given
+    }
+
+    /// Checks a value, and keeps it if the flag is obeyed. An empty value stands for the default.
+    fn set(&mut self, flag: Flag, source: String, value: &str) {
+        if value.is_empty() {
+            return;
+        }
+        let value = match normalize(flag.syntax, value) {
+            Ok(value) => value,
+            Err(expected) => return self.refuse(invalid(&source, value, &expected)),
         };
-        if let Some(values) = fixed_values(name).filter(|values| !values.contains(&value)) {
-            return Err(format!("{source}={value} is not supported, only {}", values.join(" or ")));
+        match flag.support {
+            Support::Obeyed => self.store(flag.name, source, value.into()),
+            Support::IgnoredUnless(usual, _) | Support::Only(usual, _) if value == usual => {}
+            Support::Ignored(why) | Support::IgnoredUnless(_, why) => {
+                self.warn(format!("{source} is ignored: {why}"));
+            }
+            Support::Only(_, why) => {
+                self.refuse(format!("{source}={value} is not supported: {why}"))
+            }
+            Support::Refused(why) => self.refuse(format!("{source} is not supported: {why}")),
         }
-        self.values.insert(name.into(), (source, value.into()));
-        Ok(())
+    }
+
+    fn store(&mut self, name: &str, source: String, value: String) {
+        self.values.insert(name.into(), (source, value));
+    }
+
+    fn refuse(&mut self, why: String) {
+        self.refusals.push(why);
+    }
+
+    /// Adds a warning, which is logged once the log has started.
+    pub(super) fn warn(&mut self, warning: String) {
+        self.warnings.push(warning);
+    }
+
+    pub(super) fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Runs `read`. If it fails, the reason joins the refusals, and the default is returned.
+    pub(super) fn check<T: Default>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, String>,
+    ) -> T {
+        read(self).map_err(|why| self.refuse(why)).unwrap_or_default()
+    }
+
+    /// Fails with all refusals in one message.
+    pub(super) fn verdict(&self) -> Result<(), String> {
+        match &self.refusals[..] {
+            [] => Ok(()),
+            [only] => Err(only.clone()),
+            all => Err(format!("{} settings are refused:\n  {}", all.len(), all.join("\n  "))),
+        }
     }
 
     /// The value of a flag, unless it is absent or empty.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        self.values.get(name).map(|(_, value)| &**value).filter(|value| !value.is_empty())
+        self.values.get(name).map(|(_, value)| &**value)
+    }
+
+    /// The way in which a flag was given, for messages.
+    pub(super) fn source(&self, name: &str) -> String {
+        self.values.get(name).map_or_else(|| format!("--{name}"), |(source, _)| source.clone())
     }
 
     pub(super) fn is_on(&self, name: &str) -> bool {
         self.text(name) == Some("true")
     }
 
+    /// The items of a list with commas.
+    pub(super) fn list(&self, name: &str) -> Vec<String> {
+        items(self.text(name).unwrap_or_default()).map(String::from).collect()
+    }
+
     pub(super) fn number(&self, name: &str) -> Result<Option<u64>, String> {
-        self.parsed(name, "a whole number", |text| text.parse().ok())
+        self.parsed(name, NUMBER, |text| text.parse().ok())
+    }
+
+    pub(super) fn integer(&self, name: &str) -> Result<Option<i64>, String> {
+        self.parsed(name, NUMBER, |text| text.parse().ok())
     }
 
     pub(super) fn duration(&self, name: &str) -> Result<Option<Duration>, String> {
-        self.parsed(name, "a duration such as 30m", |text| synod_io::duration::parse(text).ok())
+        self.parsed(name, DURATION, |text| synod_io::duration::parse(text).ok())
     }
 
     pub(super) fn urls(&self, name: &str) -> Result<Option<Vec<Url>>, String> {
-        let expected = "a list of http://HOST:PORT or https://HOST:PORT";
-        self.parsed(name, expected, |text| text.split(',').map(Url::parse).collect())
+        self.parsed(name, URLS, urls)
     }
 
     fn parsed<T>(
@@ -187,7 +254,48 @@ impl Flags {
 
     /// The error for a flag whose value is not as `expected`.
     pub(super) fn invalid(&self, name: &str, expected: &str) -> String {
-        let (source, value) = self.values.get(name).cloned().unwrap_or_default();
-        format!("{source} is {value:?}, and must be {expected}")
+        invalid(&self.source(name), self.text(name).unwrap_or_default(), expected)
     }
+}
+
+fn invalid(source: &str, value: &str, expected: &str) -> String {
+    format!("{source} is {value:?}, and must be {expected}")
+}
+
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+fn urls(list: &str) -> Option<Vec<Url>> {
+    list.split(',').map(Url::parse_listener).collect()
+}
+
+/// The spellings of booleans that Go accepts, reduced to two.
+fn boolean(text: &str) -> Option<&'static str> {
+    match text {
+        "1" | "t" | "T" | "true" | "True" | "TRUE" => Some("true"),
+        "0" | "f" | "F" | "false" | "False" | "FALSE" => Some("false"),
+        _ => None,
+    }
+}
+
+/// Returns a valid value in its usual spelling. The error says what was expected.
+fn normalize(syntax: Syntax, value: &str) -> Result<&str, String> {
+    let is_gate = |gate: &str| {
+        let pair = gate.split_once('=');
+        pair.is_some_and(|(name, on)| GATES.contains(&name.trim()) && boolean(on.trim()).is_some())
+    };
+    let (is_valid, expected) = match syntax {
+        Syntax::Switch => return boolean(value).ok_or_else(|| "true or false".into()),
+        Syntax::Text => return Ok(value),
+        Syntax::Number => (value.parse::<u64>().is_ok(), NUMBER.into()),
+        Syntax::Integer => (value.parse::<i64>().is_ok(), NUMBER.into()),
+        Syntax::Duration => (synod_io::duration::parse(value).is_ok(), DURATION.into()),
+        Syntax::Urls => (urls(value).is_some(), URLS.into()),
+        Syntax::OneOf(values) => (values.contains(&value), format!("one of {}", values.join(", "))),
+        Syntax::Gates => {
+            (items(value).all(is_gate), format!("a list of GATE=BOOLEAN with {}", GATES.join(", ")))
+        }
+    };
+    if is_valid { Ok(value) } else { Err(expected) }
 }

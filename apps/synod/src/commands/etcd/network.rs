@@ -1,17 +1,24 @@
-//! The listeners and the certificates that etcd's flags describe.
+//! The listeners that etcd's flags describe.
+//!
+//! Client URLs and metrics URLs belong to the etcd API alone. synod's own protocols have no listener:
+//! the peer port passes their connections on.
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use synod_cli::output::cannot_start;
 use synod_cluster::listening::Listening;
-use synod_http::{ClientPorts, HttpServer};
-use synod_kv_etcd::{Admission, Options};
+use synod_http::HttpServer;
+use synod_kv_etcd::{Admission, Listener, Offer, Options};
 use synod_runtime::{Reserved, Resolver};
-use synod_tls::{Connector, Files, Mode, Tls};
+use synod_tls::{Connector, Tls};
+use tokio::sync::Notify;
 
 use super::flags::{Flags, Url};
+use super::tls;
+pub(super) use super::tls::for_peers as peer_tls;
 use crate::commands::node::Overrides;
 
 /// Interval between reloads of the peer certificates.
@@ -21,66 +28,72 @@ pub(super) struct Network {
     /// The URLs advertised to clients.
     pub(super) advertised: Vec<Url>,
     pub(super) admission: Admission,
-    listening: Listening,
+    listeners: Vec<Listener>,
+    peers: Vec<Reserved>,
     client_tls: Option<Tls>,
     peer_tls: Option<Tls>,
+    peers_trust_clients: bool,
 }
 
 impl Network {
-    /// Loads the certificates, and reserves the addresses.
+    /// Loads the certificates, and takes the addresses.
     pub(super) fn open(flags: &Flags, peer_url: &Url) -> Result<Self, String> {
         let local = |port| vec![Url { is_https: false, address: format!("localhost:{port}") }];
-        let (clients, advertised) =
-            match (flags.urls("listen-client-urls")?, flags.urls("advertise-client-urls")?) {
-                (Some(_), None) => {
-                    return Err("--listen-client-urls needs --advertise-client-urls".into());
-                }
-                (listen, advertised) => {
-                    (listen.unwrap_or(local(2379)), advertised.unwrap_or(local(2379)))
-                }
-            };
-        let peers = flags.urls("listen-peer-urls")?.unwrap_or(local(2380));
-        if peers.iter().any(|url| url.is_https != peer_url.is_https) {
+        let clients = flags.urls("listen-client-urls")?;
+        let advertised = flags.urls("advertise-client-urls")?;
+        // etcd applies this rule to flags, and not to a file.
+        if clients.is_some() && advertised.is_none() && flags.text("config-file").is_none() {
+            return Err("--listen-client-urls needs --advertise-client-urls".into());
+        }
+        let peer_urls = flags.urls("listen-peer-urls")?.unwrap_or(local(2380));
+        if peer_urls.iter().any(|url| url.is_https != peer_url.is_https) {
             return Err(format!("--listen-peer-urls must have the scheme of {peer_url}"));
         }
-        if clients.iter().any(|url| url.is_https != clients[0].is_https) {
-            return Err("--listen-client-urls mixes http and https, which is not supported".into());
-        }
-        let (client_tls, admission) = client_tls(flags, clients[0].is_https)?;
-        let peer_tls = peer_tls(flags, peer_url.is_https)?;
-        warn_of_shared_authority(flags);
 
-        // The node's HTTP server needs a listener, even if it is reached through the peer port.
-        let any_port = vec![Url { is_https: false, address: "127.0.0.1:0".into() }];
-        let metrics = flags.urls("listen-metrics-urls")?.unwrap_or(any_port);
-        let http = reserve("listen-metrics-urls", &metrics)?;
-        let is_public = http.iter().any(|reserved| !reserved.address().ip().is_loopback());
-        if metrics.iter().any(|url| url.is_https) && client_tls.is_none() {
-            return Err("--listen-metrics-urls may be https only if --listen-client-urls is".into());
+        // With URLs of their own for HTTP, the client URLs serve only gRPC.
+        let http = flags.urls("listen-client-http-urls")?.unwrap_or_default();
+        let offer = if http.is_empty() { Offer::Everything } else { Offer::Grpc };
+        let metrics = flags.urls("listen-metrics-urls")?.unwrap_or_default();
+        let wanted = [
+            ("listen-client-urls", clients.unwrap_or(local(2379)), offer),
+            ("listen-client-http-urls", http, Offer::Http),
+            ("listen-metrics-urls", metrics, Offer::Monitoring),
+        ];
+        let has_https = wanted.iter().flat_map(|(_, urls, _)| urls).any(|url| url.is_https);
+        let (client_tls, admission) = tls::for_clients(flags, has_https)?;
+        let peer_tls = peer_tls(flags, peer_url.is_https)?;
+
+        let mut listeners = Vec::new();
+        for (flag, urls, offer) in &wanted {
+            listeners.extend(listen(flag, urls, *offer)?);
         }
-        if is_public && (admission < Admission::Certificate || peer_tls.is_none()) {
-            return Err(
-                "--listen-metrics-urls also serves synod's other HTTP routes, so it must be on \
-                        loopback unless clients and peers need certificates"
-                    .into(),
-            );
+        if admission >= Admission::Certificate && listeners.iter().any(serves_keys_in_plain) {
+            tracing::warn!("client URLs with http serve callers without a certificate, as in etcd");
         }
-        let clients = reserve("listen-client-urls", &clients)?;
-        let listening = Listening { clients, peers: reserve("listen-peer-urls", &peers)?, http };
-        Ok(Self { advertised, admission, listening, client_tls, peer_tls })
+        let peers = reserve("listen-peer-urls", &peer_urls)?;
+        Ok(Self {
+            advertised: advertised.unwrap_or(local(2379)),
+            admission,
+            listeners,
+            peers: peers.into_iter().map(|(reserved, _)| reserved).collect(),
+            client_tls,
+            peer_tls,
+            peers_trust_clients: tls::peers_trust_clients(flags),
+        })
     }
 
-    pub(super) fn into_overrides(self, options: Options) -> Overrides {
-        let Self { admission, listening, client_tls, peer_tls, .. } = self;
+    pub(super) fn into_overrides(self, mut options: Options) -> Overrides {
+        let Self { admission, peers, client_tls, peer_tls, .. } = self;
+        let removed = Arc::new(Notify::new());
+        options.listeners = self.listeners;
+        options.peers_trust_clients = self.peers_trust_clients;
+        options.on_removal = Some(removed.clone());
+
         let connector = peer_tls.clone().map(Connector::new);
-        let mut client_ports = ClientPorts::default();
-        client_ports.addresses = listening.clients.iter().map(Reserved::address).collect();
-        client_ports.needs_tls = admission >= Admission::Tls;
-        client_ports.needs_certificate = admission >= Admission::Certificate;
         let secure = move |http: &HttpServer| {
             let security = http.security();
             security.ports().open_peer_port();
-            security.restrict(client_ports);
+            // A peer port without TLS must not bypass the certificates that clients need.
             if admission >= Admission::Certificate {
                 security.close_keys();
             }
@@ -94,87 +107,70 @@ impl Network {
             client_tls.map_or(Ok(()), |tls| http.secure(tls)).map_err(|error| cannot_start(&error))
         };
         Overrides {
-            listening: Some(listening),
+            listening: Some(Listening { clients: Vec::new(), peers, http: Vec::new() }),
             connector,
             secure: Some(Box::new(secure)),
+            removed: Some(removed),
             etcd: Some(options),
         }
     }
 }
 
-fn warn_of_shared_authority(flags: &Flags) {
-    let [clients, peers] = ["trusted-ca-file", "peer-trusted-ca-file"]
-        .map(|name| flags.text(name).and_then(|path| std::fs::read(path).ok()));
-    if clients.is_some() && clients == peers {
-        tracing::warn!(
-            "clients and peers have the same authority, so every client certificate has all \
-             permissions at the peer port; give the peers their own, or keep clients from that port"
-        );
-    }
+fn serves_keys_in_plain(listener: &Listener) -> bool {
+    listener.allows_plain && listener.offer != Offer::Monitoring
 }
 
 async fn reload(tls: Tls) {
     loop {
         tokio::time::sleep(REFRESH_INTERVAL).await;
-        if let Some(Err(error)) = tls.refresh() {
-            tracing::warn!(
+        match tls.refresh() {
+            Some(Ok(())) => tracing::info!("the peer certificates have changed, and are in use"),
+            Some(Err(error)) => tracing::warn!(
                 "the peer certificates have changed, and the old ones stay in use: {error}"
-            );
+            ),
+            None => {}
         }
     }
 }
 
-fn client_tls(flags: &Flags, is_https: bool) -> Result<(Option<Tls>, Admission), String> {
-    // As in etcd, naming an authority makes client certificates mandatory.
-    let admission = match (flags.is_on("client-cert-auth"), flags.text("trusted-ca-file")) {
-        (true, None) => return Err("--client-cert-auth needs --trusted-ca-file".into()),
-        (true, Some(_)) => Admission::CertificateAsUser,
-        (false, Some(_)) => Admission::Certificate,
-        (false, None) => Admission::Tls,
+/// Listens at these URLs. As with etcd, clients wait in the backlog while the member starts.
+fn listen(flag: &str, urls: &[Url], offer: Offer) -> Result<Vec<Listener>, String> {
+    let open = |(reserved, urls): (Reserved, Vec<&Url>)| {
+        let address = reserved.address();
+        let socket = reserved.listen();
+        let socket =
+            socket.map_err(|why| format!("cannot listen on {address} (--{flag}): {why}"))?;
+        tracing::info!(flag, %address, "listening");
+
+        let mut listener = Listener::new(socket, offer);
+        listener.allows_plain = urls.iter().any(|url| !url.is_https);
+        listener.allows_tls = urls.iter().any(|url| url.is_https);
+        Ok(listener)
     };
-    let names = ["cert-file", "key-file", "trusted-ca-file", "client-crl-file"];
-    let Some(files) = files(flags, names, is_https)? else { return Ok((None, Admission::Any)) };
-    // Probes use plain connections. Every request that has a caller is refused on those.
-    let tls = Tls::server(files, Mode::Accept, admission >= Admission::Certificate);
-    Ok((Some(tls.map_err(|error| error.to_string())?), admission))
+    reserve(flag, urls)?.into_iter().map(open).collect()
 }
 
-pub(super) fn peer_tls(flags: &Flags, is_https: bool) -> Result<Option<Tls>, String> {
-    let names = ["peer-cert-file", "peer-key-file", "peer-trusted-ca-file", "peer-crl-file"];
-    if (is_https || flags.is_on("peer-client-cert-auth")) && flags.text(names[2]).is_none() {
-        return Err("TLS between peers needs --peer-trusted-ca-file".into());
-    }
-    files(flags, names, is_https)?.map(Tls::peer).transpose().map_err(|error| error.to_string())
-}
-
-/// The files that the flags with these names give; `None` for plain URLs.
-fn files(flags: &Flags, names: [&str; 4], is_https: bool) -> Result<Option<Files>, String> {
-    if !is_https {
-        let unused = names.iter().find(|name| flags.text(name).is_some());
-        return unused.map_or(Ok(None), |name| Err(format!("--{name} needs URLs with https")));
-    }
-    let [certificate, key, ca, revoked] = names.map(|name| flags.text(name).map(PathBuf::from));
-    let own = certificate.zip(key);
-    let own = own.ok_or_else(|| format!("https needs --{} and --{}", names[0], names[1]))?;
-    // A server that asks for no certificates uses no authority, but the file must exist.
-    Ok(Some(Files { ca: ca.unwrap_or(own.0.clone()), own: Some(own), revoked }))
-}
-
-/// Reserves every address of these URLs that this host has.
-fn reserve(flag: &str, urls: &[Url]) -> Result<Vec<Reserved>, String> {
-    let mut reserved = Vec::new();
+/// Reserves every address of these URLs that this host has. Returns each with the URLs that name it.
+fn reserve<'a>(flag: &str, urls: &'a [Url]) -> Result<Vec<(Reserved, Vec<&'a Url>)>, String> {
+    let mut reserved: Vec<(Reserved, Vec<&Url>)> = Vec::new();
     for url in urls {
         let failed =
             |why: &dyn std::fmt::Display| format!("cannot listen on {url} (--{flag}): {why}");
-        let before = reserved.len();
-        for address in Resolver::default().find(&url.address).map_err(|error| failed(&error))? {
+        let addresses: Vec<SocketAddr> =
+            Resolver::default().find(&url.address).map_err(|error| failed(&error))?;
+        for address in addresses {
+            // One address may have both schemes, or two names.
+            if let Some((_, urls)) = reserved.iter_mut().find(|(own, _)| own.address() == address) {
+                urls.push(url);
+                continue;
+            }
             match Reserved::take(address) {
-                Ok(taken) => reserved.push(taken),
+                Ok(taken) => reserved.push((taken, vec![url])),
                 Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {}
                 Err(error) => return Err(failed(&error)),
             }
         }
-        if reserved.len() == before {
+        if !reserved.iter().any(|(_, urls)| urls.contains(&url)) {
             return Err(failed(&"this host does not have that address"));
         }
     }

@@ -128,9 +128,9 @@ async fn the_other_protocols_lose_the_keys_while_authentication_is_enabled() {
                 "{words}: {ran:?}"
             );
         }
-        assert_eq!(gateway::get(members.ports[0], "/kv/a").await.unwrap().0, 403);
+        assert_eq!(gateway::get(members.ports[0] + 1, "/kv/a").await.unwrap().0, 403);
         // Administration needs the peer port, where the other members have no credential either.
-        assert_eq!(gateway::get(members.ports[0], "/health/connections").await.unwrap().0, 403);
+        assert_eq!(gateway::get(members.ports[0], "/health/connections").await.unwrap().0, 404);
         assert_eq!(gateway::get(members.ports[0] + 1, "/health/connections").await.unwrap().0, 200);
         assert_eq!(members.synod("status").code, Some(0));
     }
@@ -168,7 +168,7 @@ async fn a_member_that_restarts_without_a_majority_keeps_the_keys_closed() {
     let mut members = Members::start(3).await;
     enable(&members.client(0).await).await;
     let is_closed = async |members: &Members| {
-        gateway::get(members.ports[0], "/kv/a?stale").await.filter(|(code, _)| *code == 403)
+        gateway::get(members.ports[0] + 1, "/kv/a?stale").await.filter(|(code, _)| *code == 403)
     };
     until("the keys are closed", async || is_closed(&members).await).await;
     // The member writes this file in the background, after it has closed the keys.

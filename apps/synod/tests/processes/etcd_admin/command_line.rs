@@ -113,9 +113,9 @@ fn unsupported_flags_and_variables_are_refused_by_name() {
          --initial-advertise-peer-urls {peer}"
     );
     for (flags, variable, words) in [
-        ("--wal-dir wal", "", "--wal-dir is not supported"),
-        ("--enable-v2", "", "--enable-v2=true is not supported"),
-        ("", "ETCD_CIPHER_SUITES", "ETCD_CIPHER_SUITES is not supported"),
+        ("--discovery-srv example.com", "", "--discovery-srv is not supported"),
+        ("--auto-tls", "", "--auto-tls=true is not supported"),
+        ("", "ETCD_CIPHER_SUITES", "ETCD_CIPHER_SUITES has \"x\""),
         ("", "ETCD_SNAPSHOT_COUNT", "ETCD_SNAPSHOT_COUNT is \"x\""),
         ("--name a", "ETCD_NAME", "both ETCD_NAME and --name"),
         ("--initial-cluster-state existing", "", "no member of --initial-cluster answers"),

@@ -86,15 +86,13 @@ async fn the_command_line_takes_certificates_of_any_name_and_leaves_no_plain_way
     let members = members.run(&flags.join(" ")).await;
     let ann = connect(&certs, Some("ann"), &members.url(0)).await;
     ann.call(&put("z", "1")).await.unwrap();
-    let plain = Client::connect(&format!("127.0.0.1:{}", members.ports[0])).await.unwrap();
-    for client in [plain, connect(&certs, None, &members.url(0)).await] {
-        assert_eq!(client.call(&range("z", "")).await.unwrap_err().code, Code::Unauthenticated);
-    }
-    assert_eq!(super::gateway::get(members.ports[0], "/kv/z").await.unwrap().0, 401);
-    let listed = members.synod("members list");
-    assert!(listed.err.contains("over TLS only"), "{listed:?}");
-    let log = std::fs::read_to_string(members.dir.path().join("m0.log")).unwrap();
-    assert!(log.contains("clients and peers have the same authority"), "{log}");
+    assert!(connect(&certs, None, &members.url(0)).await.call(&range("z", "")).await.is_err());
+    assert_eq!(super::gateway::get(members.ports[0], "/kv/z").await.unwrap().0, 400);
+    let client_port = format!("127.0.0.1:{}", members.ports[0]);
+    assert!(Client::connect(&client_port).await.unwrap().call(&range("z", "")).await.is_err());
+    let removal = ["members", "remove", "2", "--cluster", &client_port];
+    let removed = run(synod(members.dir.path()).args(removal));
+    assert!(removed.err.contains("etcd's API only"), "{removed:?}");
 
     // synod's own commands work at the peer port, and only with a certificate.
     let mut command = synod(members.dir.path());
@@ -102,7 +100,11 @@ async fn the_command_line_takes_certificates_of_any_name_and_leaves_no_plain_way
     assert_ne!(run(command.env("SYNOD_CA", "certs/ca.pem")).code, Some(0));
     assert_eq!(run(command.env("SYNOD_CERT", "certs/db.pem")).out, "1\n");
 
+    let has_warned =
+        || members.read("m0.log").contains("clients and peers have the same authority");
+    assert!(!has_warned());
     auth::enable(&connect(&certs, Some("root"), &members.url(0)).await).await;
+    until("the shared authority is reported", async || has_warned().then_some(())).await;
     ann.call(&put("a", "")).await.unwrap();
     assert_eq!(ann.call(&range("z", "")).await, Err(Status::PERMISSION_DENIED));
 

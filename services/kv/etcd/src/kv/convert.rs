@@ -1,7 +1,6 @@
 //! Validates requests in the order in which etcd does, and converts them for the store.
 
 use bytes::Bytes;
-use synod_kv_core::limits::MAX_TXN_ACTIONS;
 use synod_kv_core::message::{Relation, Span};
 use synod_kv_core::mvcc::{self, Delete, Op, Put, Range, Target, Txn};
 
@@ -74,8 +73,8 @@ pub(super) fn delete(request: &DeleteRangeRequest) -> Result<Delete, Status> {
     Ok(Delete { keys: span(&request.key, &request.range_end)?, prev: request.prev_kv })
 }
 
-pub(super) fn txn(request: &TxnRequest) -> Result<Txn, Status> {
-    let txn = nested_txn(request, MAX_TXN_ACTIONS)?;
+pub(super) fn txn(request: &TxnRequest, max_ops: usize) -> Result<Txn, Status> {
+    let txn = nested_txn(request, max_ops)?;
     txn.check()?;
     Ok(txn)
 }

@@ -15,7 +15,7 @@ use crate::Status;
 use crate::call::Call;
 use crate::grpc::framing::put_prefix;
 use crate::kv::encoding::{KeyFields, field_bytes, put_field_start, put_number};
-use crate::limits::{CHUNK_BYTES, MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES};
+use crate::limits::{CHUNK_BYTES, MAX_RESPONSE_BYTES};
 use crate::messages::{EventType, WatchResponse};
 use crate::retained::Retained;
 use crate::streams::Responses;
@@ -32,7 +32,11 @@ pub(super) async fn send(
     (responses, out): (&Responses<WatchResponse>, &mut Vec<u8>),
 ) -> Result<Result<(), Compacted>, Status> {
     // Without fragments, a revision is split only if it exceeds the limit of gRPC.
-    let max_bytes = if watch.allows_fragments { MAX_MESSAGE_BYTES } else { MAX_RESPONSE_BYTES };
+    let max_bytes = if watch.allows_fragments {
+        call.api.options.max_message_bytes()
+    } else {
+        MAX_RESPONSE_BYTES
+    };
     let mut after = revisions.first.max(watch.start) - 1;
     while after < revisions.last {
         let batch = match Events::read(call.api.store.feed(), after, revisions.last) {

@@ -1,0 +1,143 @@
+//! Reads the YAML of `--config-file` as flags. Most keys are the names of their flags.
+
+use std::fs::File;
+use std::io::Read;
+
+use yaml_rust2::{Yaml, YamlLoader};
+
+use super::Flags;
+use super::table::{self, Syntax};
+
+/// Maximum size of the file.
+const MAX_BYTES: u64 = 1 << 20;
+
+/// Each key of the two sections for TLS, with its flag for clients and its flag for peers.
+const TLS_KEYS: [(&str, &str, &str); 10] = [
+    ("cert-file", "cert-file", "peer-cert-file"),
+    ("key-file", "key-file", "peer-key-file"),
+    ("client-cert-file", "client-cert-file", "peer-client-cert-file"),
+    ("client-key-file", "client-key-file", "peer-client-key-file"),
+    ("client-cert-auth", "client-cert-auth", "peer-client-cert-auth"),
+    ("trusted-ca-file", "trusted-ca-file", "peer-trusted-ca-file"),
+    ("auto-tls", "auto-tls", "peer-auto-tls"),
+    ("allowed-cn", "client-cert-allowed-cn", "peer-cert-allowed-cn"),
+    ("allowed-hostname", "client-cert-allowed-hostname", "peer-cert-allowed-hostname"),
+    ("skip-client-san-verification", "", "peer-skip-client-san-verification"),
+];
+
+impl Flags {
+    /// Adds the settings of the file at `path`.
+    pub(super) fn read_file(&mut self, path: &str) -> Result<(), String> {
+        let about = |why: &dyn std::fmt::Display| format!("--config-file {path}: {why}");
+        let mut bytes = Vec::new();
+        let read =
+            File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes));
+        if read.map_err(|error| about(&error))? as u64 > MAX_BYTES {
+            return Err(about(&"it has more than 1 MiB"));
+        }
+
+        let text = decode(&bytes).ok_or_else(|| about(&"it is neither UTF-8 nor UTF-16"))?;
+        match &YamlLoader::load_from_str(&text).map_err(|error| about(&error))?[..] {
+            [] | [Yaml::Null] => {}
+            [Yaml::Hash(settings)] => {
+                settings
+                    .iter()
+                    .for_each(|(key, value)| self.add_setting(&key_of(key), value, path));
+            }
+            _ => return Err(about(&"it must be one YAML document of keys and values")),
+        }
+        Ok(())
+    }
+
+    fn add_setting(&mut self, key: &str, value: &Yaml, path: &str) {
+        let is_section = key.ends_with("-transport-security") || key == "socket-options";
+        let is_misplaced = TLS_KEYS.iter().any(|(_, client, peer)| [*client, *peer].contains(&key));
+        match value {
+            Yaml::Hash(section) if is_section || key == "discovery-config" => {
+                for (inner, value) in section {
+                    let inner = key_of(inner);
+                    let source = format!("{key}.{inner} in {path}");
+                    self.add_value(&flag_in(key, &inner), source, value);
+                }
+            }
+            Yaml::Null => {}
+            // Ignoring these would leave a port open that its operator believes to be closed.
+            _ if is_section => self.refuse(format!("{key} in {path} must have keys and values")),
+            _ if is_misplaced => self.warn(format!(
+                "{key} in {path} is ignored, as by etcd: TLS is set in client-transport-security and \
+                 peer-transport-security"
+            )),
+            _ => self.add_value(key, format!("{key} in {path}"), value),
+        }
+    }
+
+    fn add_value(&mut self, name: &str, source: String, value: &Yaml) {
+        let flag = table::find(name).filter(|flag| flag.name != "config-file");
+        let Some(text) = text_of(value, flag.map(|flag| flag.syntax)) else {
+            return self.refuse(format!("{source} must be a value or a list of values"));
+        };
+        match flag {
+            Some(flag) => self.set(flag, source, &text),
+            None if text.is_empty() => {}
+            // The file has this restriction, for which there is no flag.
+            None if name == "client-cert-allowed-cn" => self.store(name, source, text),
+            None => self.warn(format!("{source} is ignored: etcd has no such setting")),
+        }
+    }
+}
+
+/// The text of a file as editors save it: UTF-8 with or without a byte order mark, or UTF-16 with one.
+fn decode(bytes: &[u8]) -> Option<String> {
+    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, odd) = rest.as_chunks();
+        let units = Vec::from_iter(pairs.iter().copied().map(unit));
+        String::from_utf16(&units).ok().filter(|_| odd.is_empty())
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+    }
+}
+
+fn key_of(key: &Yaml) -> String {
+    text_of(key, None).unwrap_or_default()
+}
+
+/// The flag for `key` within `section`; empty if there is none.
+fn flag_in(section: &str, key: &str) -> String {
+    let row = TLS_KEYS.iter().find(|(known, ..)| *known == key);
+    match (section, row) {
+        ("client-transport-security", Some((_, client, _))) => (*client).into(),
+        ("peer-transport-security", Some((.., peer))) => (*peer).into(),
+        ("socket-options", _) => format!("socket-{key}"),
+        ("discovery-config", _) => "discovery".into(),
+        _ => String::new(),
+    }
+}
+
+/// A value as a flag would give it.
+fn text_of(value: &Yaml, syntax: Option<Syntax>) -> Option<String> {
+    Some(match (value, syntax) {
+        (Yaml::Null, _) => String::new(),
+        // Go's durations are numbers of nanoseconds, and k3s writes them so.
+        (Yaml::Integer(number), Some(Syntax::Duration)) => format!("{number}ns"),
+        (Yaml::Integer(number), _) => number.to_string(),
+        (Yaml::Boolean(is_on), _) => is_on.to_string(),
+        // etcd reads YAML 1.1, which has more words for booleans.
+        (Yaml::String(word), Some(Syntax::Switch)) => match &*word.to_lowercase() {
+            "y" | "yes" | "on" => "true".into(),
+            "n" | "no" | "off" => "false".into(),
+            _ => word.clone(),
+        },
+        (Yaml::String(text) | Yaml::Real(text), _) => text.clone(),
+        (Yaml::Array(items), _) => {
+            items.iter().map(|item| text_of(item, None)).collect::<Option<Vec<_>>>()?.join(",")
+        }
+        (Yaml::Hash(pairs), _) => {
+            let pair = |(key, value)| Some(format!("{}={}", key_of(key), text_of(value, None)?));
+            pairs.iter().map(pair).collect::<Option<Vec<_>>>()?.join(",")
+        }
+        (Yaml::Alias(_) | Yaml::BadValue, _) => return None,
+    })
+}

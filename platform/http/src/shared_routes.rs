@@ -1,0 +1,128 @@
+//! Lets a protocol with HTTP routes of its own share connections with the node's routes.
+//!
+//! The first bytes of a connection decide only whose slot it takes. Each request is routed by its
+//! own path, because a proxy sends requests of all kinds over one connection.
+
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use axum::body::{Body, Bytes, HttpBody};
+use axum::http::{Method, Request, StatusCode, Uri};
+use axum::response::Response;
+use hyper::body::{Frame, Incoming, SizeHint};
+use synod_io::sync::lock;
+use synod_tls::Stream;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::{Buffers, ConnectionSlot, HttpServer, Origin, refuse};
+
+/// The HTTP/1 routes of a protocol that identifies its callers itself.
+pub trait SharedRoutes: Send + Sync + 'static {
+    /// Whether a request for `uri` belongs to the protocol.
+    fn claims(&self, uri: &Uri, connection: &HttpConnection) -> bool;
+
+    /// Answers a claimed request.
+    fn answer(
+        &self,
+        request: Request<Incoming>,
+        connection: &HttpConnection,
+    ) -> Pin<Box<dyn Future<Output = Response> + Send>>;
+}
+
+/// The connection on which a request has arrived.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct HttpConnection {
+    /// The caller.
+    pub origin: Origin,
+    /// The account of the connection's memory.
+    pub buffers: Buffers,
+    /// The address at which the connection arrived. `None` if the client has already left.
+    pub local: Option<SocketAddr>,
+    /// Whether that address is one of the node's HTTP listeners.
+    pub is_at_http_port: bool,
+    /// Whether the connection has a [reserved](ConnectionSlot::is_reserved) slot.
+    pub is_reserved: bool,
+}
+
+impl HttpServer {
+    /// Serves `routes` on the node's HTTP connections too, for as long as the caller keeps them.
+    pub fn share_routes(&self, routes: &Arc<dyn SharedRoutes>) {
+        lock(&self.common.shared_routes).push(Arc::downgrade(routes));
+    }
+
+    pub(crate) fn shared_routes(&self) -> Vec<Arc<dyn SharedRoutes>> {
+        lock(&self.common.shared_routes).iter().filter_map(std::sync::Weak::upgrade).collect()
+    }
+
+    pub(crate) fn describe(&self, stream: &Stream, slot: &ConnectionSlot) -> HttpConnection {
+        let origin = Origin::of(stream);
+        let local = stream.socket().local_addr().ok();
+        let is_at_http_port =
+            local.is_some_and(|local| lock(&self.common.http_ports).contains(&local.port()));
+        let buffers = self.buffers(&origin);
+        HttpConnection { origin, buffers, local, is_at_http_port, is_reserved: slot.is_reserved() }
+    }
+}
+
+/// Answers a claimed request. The connection counts as busy until the response has ended.
+pub(crate) async fn answer(
+    server: &HttpServer,
+    routes: &dyn SharedRoutes,
+    request: Request<Incoming>,
+    connection: &HttpConnection,
+    slot: Arc<ConnectionSlot>,
+) -> Response {
+    // A call may last for ever. In the node's own slots it counts like any request to a service,
+    // so that a part of them stays free for probes.
+    let is_limited = slot.is_of(&server.common.slots) && request.method() != Method::GET;
+    let permit = is_limited.then(|| server.common.requests.clone().try_acquire_owned());
+    let Ok(permit) = permit.transpose() else {
+        server.common.slots.refused.inc();
+        let why = "too many requests are in flight (max_http_connections); nothing was changed; try again";
+        return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+    };
+
+    slot.set_idle(false);
+    let busy = Busy { slot, _permit: permit };
+    let response = routes.answer(request, connection).await;
+    response.map(|body| Body::new(BusyBody { body, _busy: busy }))
+}
+
+struct Busy {
+    slot: Arc<ConnectionSlot>,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        self.slot.set_idle(true);
+    }
+}
+
+struct BusyBody {
+    body: Body,
+    _busy: Busy,
+}
+
+impl HttpBody for BusyBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
