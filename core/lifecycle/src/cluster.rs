@@ -25,8 +25,10 @@ impl FeatureLevel {
     pub const LEASES: Self = Self(2);
     /// Adds storage nodes and operations by inode to the file system.
     pub const INODES: Self = Self(3);
+    /// Adds an import that follows its source, defragmentation, and bcrypt hashes of passwords.
+    pub const MIGRATION: Self = Self(4);
     /// The highest level that this program supports.
-    pub const SUPPORTED: Self = Self::INODES;
+    pub const SUPPORTED: Self = Self::MIGRATION;
 }
 
 impl fmt::Display for FeatureLevel {

@@ -84,6 +84,23 @@ impl Freezer {
         self.inbox.control(Control::Freeze { slot, freeze_reply });
         copy.await.unwrap_or(Err(Refusal::NotLeader { leader: None }))
     }
+
+    /// Like [`freeze`](Self::freeze), but needs no majority. The state may lack acknowledged writes.
+    ///
+    /// # Errors
+    /// If the node stops meanwhile.
+    pub async fn freeze_applied(&self) -> Result<Option<Frozen>, Refusal> {
+        let slot = self.slot;
+        let (freeze_reply, copy) = oneshot::channel();
+        self.inbox.control(Control::FreezeApplied { slot, freeze_reply });
+        copy.await.unwrap_or(Err(Refusal::NotLeader { leader: None }))
+    }
+
+    /// Asks the group to write a snapshot now and to drop the log before it. Its status shows the
+    /// result.
+    pub fn compact_log(&self) {
+        self.inbox.control(Control::Compact { slot: self.slot });
+    }
 }
 
 /// The copies that wait for their reads. The log bounds how many reads there are, and ends each.

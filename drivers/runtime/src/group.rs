@@ -156,13 +156,25 @@ impl Group {
 
     /// Starts a copy of the group's state.
     pub(crate) fn freeze(&mut self, now: Instant, freeze_reply: FreezeReply) {
-        let has_state = |log: Status| !log.members.is_empty() && !log.members.is_arbiter(log.node);
-        if !self.log.status().is_some_and(has_state) {
+        if !self.has_state() {
             freeze::answer(freeze_reply, Ok(None));
         } else if let Some(read) = self.user.freeze(freeze_reply) {
             // The copy waits for a linearizable read, so that it holds every acknowledged write.
             self.log.ask(now, &mut vec![read]);
         }
+    }
+
+    /// Copies the state without asking the other members.
+    pub(crate) fn freeze_applied(&mut self, freeze_reply: FreezeReply) {
+        match self.has_state() {
+            true => self.user.freeze_applied(freeze_reply),
+            false => freeze::answer(freeze_reply, Ok(None)),
+        }
+    }
+
+    fn has_state(&self) -> bool {
+        let has_state = |log: Status| !log.members.is_empty() && !log.members.is_arbiter(log.node);
+        self.log.status().is_some_and(has_state)
     }
 
     /// Handles a portion of the queued requests, and refuses those over a limit. `asked` is empty

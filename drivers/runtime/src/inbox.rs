@@ -86,6 +86,15 @@ pub(crate) enum Control {
         slot: GroupSlot,
         freeze_reply: FreezeReply,
     },
+    /// A request for a copy of the state that this node has applied.
+    FreezeApplied {
+        slot: GroupSlot,
+        freeze_reply: FreezeReply,
+    },
+    /// A request to replace a group's log by a snapshot, and to free the space.
+    Compact {
+        slot: GroupSlot,
+    },
     /// The requests of a group's duties, and the delay until the duties run again.
     Duties {
         slot: GroupSlot,

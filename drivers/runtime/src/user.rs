@@ -70,6 +70,10 @@ pub(crate) trait GroupUser: Send {
         freeze::answer(freeze_reply, Ok(None));
         None
     }
+    /// Queues a copy of the applied state.
+    fn freeze_applied(&mut self, freeze_reply: FreezeReply) {
+        freeze::answer(freeze_reply, Ok(None));
+    }
     /// The leader's duties have something to do.
     fn attend(&mut self);
     /// Appends the requests of the duties to `asked`.
@@ -310,6 +314,10 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
 
     fn freeze(&mut self, freeze_reply: FreezeReply) -> Option<(Token, Request)> {
         Some(self.freezes.ask(freeze_reply))
+    }
+
+    fn freeze_applied(&mut self, freeze_reply: FreezeReply) {
+        self.works.push(Work::Freeze(freeze_reply));
     }
 
     fn attend(&mut self) {

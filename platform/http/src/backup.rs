@@ -87,6 +87,16 @@ impl HttpServer {
     }
 }
 
+/// The writes that a backup must hold.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Freshness {
+    /// All that were acknowledged. This needs a majority.
+    Current,
+    /// Those that this node has applied.
+    Applied,
+}
+
 /// The inputs for a backup of this node.
 #[derive(Clone)]
 pub struct Sources {
@@ -130,6 +140,20 @@ impl Sources {
         server: &HttpServer,
         slots: Arc<Semaphore>,
     ) -> Result<mpsc::Receiver<Bytes>, (StatusCode, String)> {
+        self.stream_with(server, slots, Freshness::Current, &mut |_| ()).await
+    }
+
+    /// Like [`stream`](Self::stream), and shows each state of the backup to `inspect`.
+    ///
+    /// # Errors
+    /// As [`stream`](Self::stream).
+    pub async fn stream_with(
+        &self,
+        server: &HttpServer,
+        slots: Arc<Semaphore>,
+        freshness: Freshness,
+        inspect: &mut (dyn FnMut(&Frozen) + Send),
+    ) -> Result<mpsc::Receiver<Bytes>, (StatusCode, String)> {
         let unavailable = |why: String| (StatusCode::SERVICE_UNAVAILABLE, why);
         let slot = slots.try_acquire_owned();
         let slot = slot.map_err(|_| {
@@ -138,8 +162,12 @@ impl Sources {
         let limit = Duration::from_millis(server.common.limits.leader_timeout_ms);
         let (mut manifest, mut states) = (self.manifest(server), Vec::new());
         let is_secure_cluster = server.security().has_node_certificate();
+        manifest.is_from_stopped_node = freshness == Freshness::Applied;
         for (name, freezer) in &self.held {
-            let frozen = freeze(freezer, limit).await;
+            let frozen = match freshness {
+                Freshness::Current => freeze(freezer, limit).await,
+                Freshness::Applied => freezer.freeze_applied().await.map_err(|why| why.to_string()),
+            };
             let Some(frozen) = frozen.map_err(|why| unavailable(format!("{name}: {why}")))? else {
                 continue;
             };
@@ -148,6 +176,7 @@ impl Sources {
                 facts.insert(WITHOUT_TLS.into(), true.into());
             }
             manifest.services.push(Held { name: (*name).to_owned(), index, epoch, facts });
+            inspect(&frozen);
             states.push(frozen);
         }
         if states.is_empty() {

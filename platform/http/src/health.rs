@@ -41,6 +41,12 @@ impl HttpServer {
         self.common.environment.get_or_init(|| Environment { cluster, reserve, dir });
     }
 
+    /// The node's directory, once it is [attached](Self::attach).
+    #[must_use]
+    pub fn dir(&self) -> Option<&std::path::Path> {
+        Some(&self.common.environment.get()?.dir)
+    }
+
     /// The cluster's state, as far as this node has applied it.
     #[must_use]
     pub fn cluster(&self) -> ClusterState {

@@ -1,6 +1,6 @@
 //! Passes the input of a turn to the groups: timers, control input, peers' messages and requests.
 
-use synod_consensus::Output;
+use synod_consensus::{Output, Request};
 use synod_engine::Instant;
 
 use super::Core;
@@ -50,6 +50,13 @@ impl Core {
                 }
                 Some(Control::Freeze { slot, freeze_reply }) => {
                     self.input(slot).freeze(now, freeze_reply);
+                }
+                Some(Control::FreezeApplied { slot, freeze_reply }) => {
+                    self.input(slot).freeze_applied(freeze_reply);
+                }
+                Some(Control::Compact { slot }) => {
+                    self.ask(now, slot, Request::Compact);
+                    self.shared.journal.wants_room();
                 }
                 Some(Control::Duties { slot, mut requests, after }) => {
                     self.input(slot);

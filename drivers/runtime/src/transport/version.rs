@@ -17,6 +17,7 @@
 //! | 7 | the frames of 5; the program supports feature level 2 |
 //! | 8 | the frames of 5; the program supports feature level 3 |
 //! | 9 | the frames of 5; the program accepts the long attempt numbers of the queue |
+//! | 10 | the frames of 5; the program supports feature level 4 |
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -32,7 +33,7 @@ impl PeerVersion {
     /// The oldest that this program speaks.
     pub const OLDEST: Self = Self(2);
     /// The newest that this program speaks.
-    pub const NEWEST: Self = Self(9);
+    pub const NEWEST: Self = Self(10);
 
     /// The range of supported versions.
     pub const SPOKEN: RangeInclusive<Self> = Self::OLDEST..=Self::NEWEST;

@@ -65,7 +65,7 @@ pub struct Manifest {
     /// The settings of the nodes that answered. Older programs saved none.
     #[serde(default)]
     pub settings: Vec<NodeSettings>,
-    /// Whether the backup was read from a node's directory, which may lack acknowledged writes.
+    /// Whether the backup is of a stopped or isolated node, which may lack acknowledged writes.
     #[serde(default)]
     pub is_from_stopped_node: bool,
     /// The incarnations of some members' directories. Two foundings of a cluster have none in common,

@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
+use core::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +23,34 @@ pub enum Password {
         /// The hash of the password and the salt.
         hash: Digest,
     },
+    /// A hash that etcd made. It needs feature level 4.
+    Bcrypt {
+        /// The base-2 logarithm of the number of rounds.
+        cost: u8,
+        /// The salt.
+        salt: [u8; 16],
+        /// The hash of the password and the salt.
+        hash: [u8; 23],
+    },
+}
+
+impl Password {
+    /// The costs of bcrypt that are accepted. Logins are checked one at a time, and each step
+    /// doubles the time of a check. etcd's default is 10.
+    pub const BCRYPT_COSTS: RangeInclusive<u8> = 4..=16;
+
+    /// A secret that changes with the password.
+    #[must_use]
+    pub fn secret(&self) -> Digest {
+        match *self {
+            Self::Argon2id { hash, .. } => hash,
+            Self::Bcrypt { hash, .. } => {
+                let mut padded = Digest::default();
+                padded[..hash.len()].copy_from_slice(&hash);
+                padded
+            }
+        }
+    }
 }
 
 /// The stored form of a token.

@@ -12,7 +12,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use serde_json::json;
-use synod_auth_core::{AUTH, Command, Kind, Names, Rights};
+use synod_auth_core::{AUTH, Command, Kind, Names, Password, Rights};
 use synod_http::{Caller, Calls, Hosted, JsonService, Needs, refuse};
 use synod_runtime::{Handle, Oneshot, Outcome};
 use synod_tls::Credential;
@@ -123,6 +123,19 @@ fn changes_own_password(caller: &Caller, headers: &HeaderMap, command: &Command)
         && matches!(shown, Some(Credential::Password(..)))
 }
 
+/// Refuses a command that the state machine would accept, but that must not be proposed.
+fn check(command: &Command, services: Option<&[&'static str]>) -> Result<(), String> {
+    match command {
+        Command::Grant(_, permissions) => grants::check(permissions, services),
+        // This route does not know the feature level, and older nodes cannot read such a hash.
+        Command::AddUser { password: Some(Password::Bcrypt { .. }), .. }
+        | Command::SetPassword(_, Some(Password::Bcrypt { .. })) => {
+            Err("a bcrypt hash can be set only through the etcd API".into())
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Checks a change, and leaves a line in the audit log of the node that was asked. The leader knows only that a node
 /// forwarded it.
 async fn change(
@@ -148,9 +161,7 @@ async fn change(
     {
         return denial.into_response();
     }
-    if let Some(Command::Grant(_, permissions)) = &command
-        && let Err(why) = grants::check(permissions, services.as_deref())
-    {
+    if let Some(Err(why)) = command.as_ref().map(|command| check(command, services.as_deref())) {
         let refusal = format!("{}\n", json!({ "Err": why }));
         return ([(CONTENT_TYPE, "application/json")], refusal).into_response();
     }

@@ -22,9 +22,16 @@ pub fn keep(password: &str) -> Password {
 /// Whether `password` matches the hash `kept`. Takes as long as hashing.
 #[must_use]
 pub fn is_password(kept: Password, password: &str) -> bool {
-    let Password::Argon2id { salt, .. } = kept;
-    // The timing of this comparison reveals nothing without the salt.
-    salted(password, salt) == kept
+    // The timing of these comparisons reveals nothing without the salt.
+    match kept {
+        Password::Argon2id { salt, .. } => salted(password, salt) == kept,
+        Password::Bcrypt { cost, salt, hash } => {
+            // bcrypt takes the password with a closing zero, and ignores all after 72 bytes.
+            let key = Vec::from_iter(password.bytes().chain([0]).take(72));
+            Password::BCRYPT_COSTS.contains(&cost)
+                && bcrypt::bcrypt(cost.into(), salt, &key).starts_with(&hash)
+        }
+    }
 }
 
 fn salted(password: &str, salt: [u8; 16]) -> Password {

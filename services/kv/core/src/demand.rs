@@ -8,7 +8,7 @@ use crate::key::Key;
 use crate::keys::Keys;
 use crate::limits::MAX_RANGE_ENTRIES;
 use crate::message::{self, Action, Command, Span};
-use crate::mvcc::{Delete, Import, KeyValue, Op, Put, Txn, Write};
+use crate::mvcc::{Change, Delete, Import, KeyValue, Op, Put, Txn, Write};
 use crate::reads::Budget;
 use crate::rules::Rules;
 use crate::{Store, wire};
@@ -70,8 +70,17 @@ impl Demand {
                 demand.growth_bytes =
                     LEASE_BYTES * leases.len() + KEY_BYTES * keys.len() + pairs_bytes;
             }
+            Write::Import(Import::Advance { leases, changes, .. }) => {
+                let growth = |change: &Change| match change {
+                    Change::Put(key) => KEY_BYTES + key.size_bytes(),
+                    Change::Delete(..) => 0,
+                };
+                demand.growth_bytes =
+                    LEASE_BYTES * leases.len() + changes.iter().map(growth).sum::<usize>();
+            }
             Write::KeepAlive { .. }
             | Write::Compact { .. }
+            | Write::Defragment
             | Write::Configure(_)
             | Write::Import(_) => {}
         }

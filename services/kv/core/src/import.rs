@@ -1,7 +1,7 @@
 //! Loads the keys and leases of another store into an empty one.
 //!
 //! The import is collected beside the store's keys and replaces them in one step, so an interrupted
-//! import leaves the store empty.
+//! import leaves the store empty. Next: `follow`, which keeps such an import up to date.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,6 +12,8 @@ use crate::leases::{Lease, Moment};
 use crate::limits::{MAX_COUNTER, MAX_TTL_S, MIN_TTL_S};
 use crate::message::Revision;
 use crate::mvcc::{Error, Import, KeyValue, LeaseId, NO_LEASE, Output};
+
+mod follow;
 
 /// An unfinished import.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,6 +41,13 @@ impl Keys {
             Import::Abort { import } => {
                 self.staged.take_if(|staged| staged.id == import);
                 Ok(Output::Empty)
+            }
+            Import::Follow { import, source } => self.follow(import, source),
+            Import::Advance { import, after, through, leases, changes } => {
+                self.advance(import, (after, through), &leases, &changes, now)
+            }
+            Import::Switch { import, revision, expected } => {
+                self.switch(import, revision, expected, now)
             }
         }
     }

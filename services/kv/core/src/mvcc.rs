@@ -17,11 +17,13 @@ use synod_lifecycle::FeatureLevel;
 use crate::message::{Revision, Span};
 
 mod error;
+mod following;
 mod key_value;
 mod reply;
 mod txn;
 
 pub use error::Error;
+pub use following::{Change, Checksum, Following, SWITCH_GAP};
 pub use key_value::KeyValue;
 pub use reply::{Done, LeaseInfo, Output, Page, Reply, Settings, Stats};
 pub use txn::{Compare, Op, Target, Txn};
@@ -72,6 +74,9 @@ pub enum Write {
     Configure(Configure),
     /// One step of loading the keys of another store.
     Import(Import),
+    /// Drops the events of the compacted revision itself, which keep the values that it deleted.
+    /// Needs feature level 4. Returns [`Output::Empty`].
+    Defragment,
 }
 
 /// A request that changes nothing.
@@ -241,6 +246,52 @@ pub enum Import {
         /// The id of the import.
         import: u64,
     },
+    /// Lets an import follow the changes of its source. Until it ends, the store refuses to read
+    /// and write keys. This step and the next two need feature level 4. Returns [`Output::Empty`].
+    Follow {
+        /// The id of the import.
+        import: u64,
+        /// The id of the source's cluster.
+        source: u64,
+    },
+    /// Applies changes of the source. Skips those that the import has already. Returns
+    /// [`Output::Empty`].
+    Advance {
+        /// The id of the import.
+        import: u64,
+        /// The revision that the changes follow. The import must have reached it.
+        after: Revision,
+        /// The last revision that is complete with this step.
+        through: Revision,
+        /// Leases, each with its time to live in seconds. They include those of the changed keys.
+        leases: Vec<(LeaseId, u64)>,
+        /// The changes, in order.
+        changes: Vec<Change>,
+    },
+    /// Finishes an import that follows its source, [`SWITCH_GAP`] revisions later. Returns
+    /// [`Output::Imported`].
+    Switch {
+        /// The id of the import.
+        import: u64,
+        /// The revision that the import must be at.
+        revision: Revision,
+        /// The checksum that its keys must have.
+        expected: Option<Checksum>,
+    },
+}
+
+impl Write {
+    /// The feature level that this request needs.
+    #[must_use]
+    pub fn level(&self) -> FeatureLevel {
+        match self {
+            Self::Defragment
+            | Self::Import(
+                Import::Follow { .. } | Import::Advance { .. } | Import::Switch { .. },
+            ) => FeatureLevel::MIGRATION,
+            _ => LEVEL,
+        }
+    }
 }
 
 impl Put {

@@ -132,6 +132,10 @@ impl<R: Rules> Store<R> {
         if !self.is_upgraded() {
             return Err(mvcc::Error::NotUpgraded);
         }
+        // A client must not take the store for empty, or its own lease for expired.
+        if self.keys.is_following() && !matches!(read, Read::Settings | Read::Stats) {
+            return Err(mvcc::Error::Following);
+        }
         let mut budget = Budget(max_keys.min(self.keys.full_budget().0));
         let output = self.keys.evaluate(read, self.clock_ms(), &mut budget)?;
         Ok(Done { revision: self.revision(), output })
@@ -211,6 +215,11 @@ impl<R: Rules> Store<R> {
             // Older nodes cannot decode these commands, so they must not even renew a session.
             Command::Apply(_) | Command::Once { .. } | Command::Expiry(_)
                 if !self.is_upgraded() =>
+            {
+                Ok(Response::Mvcc(Err(mvcc::Error::NotUpgraded)))
+            }
+            Command::Apply(write) | Command::Once { write, .. }
+                if write.level() > self.cluster.level =>
             {
                 Ok(Response::Mvcc(Err(mvcc::Error::NotUpgraded)))
             }

@@ -20,6 +20,9 @@ impl Keys {
     /// Applies `write`. A change of keys fails if its answer would exceed `max_answer_bytes`.
     pub(crate) fn apply(&mut self, write: Write, now: Moment, max_answer_bytes: usize) -> Reply {
         self.check_alarms(&write)?;
+        if self.is_following() && !matches!(write, Write::Import(_) | Write::Configure(_)) {
+            return Err(Error::Following);
+        }
         let output = match write {
             Write::Put(put) => self.change(max_answer_bytes, |keys| {
                 put.check()?;
@@ -37,6 +40,10 @@ impl Keys {
             Write::Compact { revision } => self.compact(revision),
             Write::Configure(configure) => self.configure(configure),
             Write::Import(step) => self.import(step, now),
+            Write::Defragment => {
+                self.history.compact(self.requested_compaction.unwrap_or(0));
+                Ok(Output::Empty)
+            }
         }?;
         Ok(Done { revision: self.revision, output })
     }
@@ -164,7 +171,7 @@ impl Keys {
             return Ok(());
         }
         let grows = match write {
-            Write::KeepAlive { .. } | Write::Configure(_) => return Ok(()),
+            Write::KeepAlive { .. } | Write::Configure(_) | Write::Defragment => return Ok(()),
             Write::Put(_) | Write::Grant { .. } | Write::Import(_) => true,
             Write::Txn(txn) => txn.any(&mut |op| matches!(op, Op::Put(_))),
             Write::Delete(_) | Write::Revoke { .. } | Write::Compact { .. } => false,

@@ -2,7 +2,10 @@
 
 use synod_consensus::StateMachine;
 use synod_kv_core::message::{Answer, Entry, Query, Span};
-use synod_kv_core::mvcc::{Configure, Error, Import, KeyValue, Output, Put, Range, Write};
+use synod_kv_core::mvcc::{
+    Change, Checksum, Configure, Error, Import, KeyValue, Output, Put, Range, SWITCH_GAP, Write,
+};
+use synod_lifecycle::FeatureLevel;
 
 use crate::client::{Log, bytes};
 
@@ -75,4 +78,64 @@ fn a_step_with_an_impossible_key_loads_nothing() {
         assert_eq!(step(&mut log, load), Err(error));
         assert!(log.store == before);
     }
+}
+
+/// Starts an import that follows its source, with the keys of `load`.
+fn follow(log: &mut Log) -> u64 {
+    log.store.cluster_mut().level = FeatureLevel::MIGRATION;
+    let import = load(log);
+    step(log, Import::Follow { import, source: 9 }).unwrap();
+    advance(log, import, (0, 100), Vec::new()).unwrap();
+    import
+}
+
+fn advance(
+    log: &mut Log,
+    import: u64,
+    (after, through): (u64, u64),
+    changes: Vec<Change>,
+) -> Result<Output, Error> {
+    step(log, Import::Advance { import, after, through, leases: Vec::new(), changes })
+}
+
+#[test]
+fn an_import_that_follows_serves_nothing_and_switches_only_with_the_right_checksum() {
+    let mut log = Log::upgraded();
+    let import = follow(&mut log);
+    assert_eq!(log.execute(&Write::Put(Put::new("x", ""))), Err(Error::Following));
+    assert_eq!(log.page(Range::new(Span::all())), Err(Error::Following));
+
+    // Revision 101 takes two steps, and a second follower repeats the first.
+    let delete = |name| vec![Change::Delete(bytes(name), 101)];
+    let entry = Entry { value: bytes("new"), create_revision: 102, mod_revision: 102, version: 1 };
+    let new = KeyValue::new(bytes("a"), entry, 0);
+    advance(&mut log, import, (100, 100), delete("a")).unwrap();
+    log.restart();
+    assert_eq!(advance(&mut log, import, (101, 102), Vec::new()), Err(Error::BadImport));
+    advance(&mut log, import, (100, 102), [delete("b"), vec![Change::Put(new.clone())]].concat())
+        .unwrap();
+    advance(&mut log, import, (100, 100), delete("a")).unwrap();
+    log.restart();
+
+    let mut checksum = Checksum::default();
+    checksum.add(&key("a", 0));
+    let switch = |revision, checksum| Import::Switch { import, revision, expected: Some(checksum) };
+    assert_eq!(step(&mut log, switch(102, checksum)), Err(Error::BadImport));
+    checksum.remove(&key("a", 0));
+    checksum.add(&new);
+    assert_eq!(step(&mut log, switch(101, checksum)), Err(Error::FutureRevision));
+    assert_eq!(step(&mut log, switch(102, checksum)), Ok(Output::Imported));
+    log.restart();
+    assert_eq!(log.page(Range::new(Span::all())).unwrap().keys, [new]);
+    assert_eq!((log.store.compacted(), log.store.leases()), (102 + SWITCH_GAP, 0));
+}
+
+#[test]
+fn following_waits_for_its_feature_level() {
+    let mut log = Log::upgraded();
+    let import = load(&mut log);
+    let before = log.store.clone();
+    assert_eq!(step(&mut log, Import::Follow { import, source: 9 }), Err(Error::NotUpgraded));
+    assert_eq!(log.execute(&Write::Defragment), Err(Error::NotUpgraded));
+    assert!(log.store == before);
 }

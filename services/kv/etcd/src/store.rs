@@ -80,6 +80,7 @@ impl From<Error> for Status {
             Error::TtlTooLarge => Self::LEASE_TTL_TOO_LARGE,
             Error::NoSpace => Self::NO_SPACE,
             Error::Corrupt => Self::CORRUPT,
+            Error::Following => Self::new(Code::Unavailable, format!("synod: {error}")),
             other => Self::new(Code::InvalidArgument, format!("etcdserver: {other}")),
         }
     }

@@ -35,6 +35,7 @@ pub fn peer_version_of(level: FeatureLevel) -> Option<PeerVersion> {
         FeatureLevel::LIFECYCLE => Some(PeerVersion(6)),
         FeatureLevel::LEASES => Some(PeerVersion(7)),
         FeatureLevel::INODES => Some(PeerVersion(8)),
+        FeatureLevel::MIGRATION => Some(PeerVersion(10)),
         _ => None,
     }
 }

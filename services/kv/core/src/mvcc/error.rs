@@ -58,6 +58,8 @@ pub enum Error {
     BadImport,
     /// A deletion or a lease would exceed [`MAX_DELETED_KEYS`]. No command in the log has this result.
     TooManyKeys,
+    /// The store serves no keys while an import [follows](super::Import::Follow) its source.
+    Following,
 }
 
 impl fmt::Display for Error {
@@ -106,6 +108,11 @@ impl fmt::Display for Error {
                 f,
                 "a write deletes at most {MAX_DELETED_KEYS} keys, and a lease has at most as many, \
                  because all other writes wait for a deletion: use smaller ranges, or more leases"
+            ),
+            Self::Following => write!(
+                f,
+                "the store follows another cluster, and serves no keys until `synod kv import \
+                 --switch-over`"
             ),
             Self::NoImport => write!(f, "a write or another import has ended the import"),
             Self::BadImport => write!(f, "the imported keys are inconsistent or incomplete"),

@@ -33,9 +33,12 @@ pub(super) fn issue(api: &Api, rights: &Rights, user: &str, password: Password) 
 }
 
 fn sign(api: &Api, rights: &Rights, password: Password, claims: &[u8]) -> Option<Digest> {
-    let Password::Argon2id { hash, .. } = password;
     let scope = [api.http.ids().0.0, rights.enforced_since().unwrap_or(0)].map(u64::to_be_bytes);
-    Some(super::accounts(api).ok()?.sign(&hash, &[scope.as_flattened(), claims].concat()))
+    Some(
+        super::accounts(api)
+            .ok()?
+            .sign(&password.secret(), &[scope.as_flattened(), claims].concat()),
+    )
 }
 
 impl Tokens {
