@@ -32,6 +32,7 @@
 mod background;
 pub mod config;
 mod deprecated;
+pub mod directory;
 pub mod discovery;
 pub mod distance;
 mod error;

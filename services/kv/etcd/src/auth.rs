@@ -44,24 +44,39 @@ pub(crate) async fn permissions(call: &Call) -> Result<Permissions, Status> {
     {
         return Ok(known);
     }
-    match identify(call, true).await {
+    match identify(call, Purpose::Request).await {
         // The token may be newer than this node's rights.
         Err(status) if status == INVALID_TOKEN && accounts(&call.api)?.catch_up().await => {
-            identify(call, true).await.inspect_err(|_| audit(call, "", "the token is invalid"))
+            identify(call, Purpose::Request)
+                .await
+                .inspect_err(|_| audit(call, "", "the token is invalid"))
         }
         outcome => outcome,
     }
+}
+
+/// The use for which a caller is identified.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Request,
+    /// An open call counts as a use of a login's token, so the idle time of that token is not
+    /// checked.
+    OpenCall,
 }
 
 /// Follows the permissions of a call that stays open, such as a watch.
 pub(crate) struct OpenCall {
     call: Call,
     pub(crate) permissions: Permissions,
+    /// The revision since which authentication was enabled when the caller was identified.
+    enforced_since: Option<u64>,
 }
 
 impl OpenCall {
     pub(crate) async fn new(call: &Call) -> Result<Self, Status> {
-        Ok(Self { call: call.clone(), permissions: identify(call, false).await? })
+        let enforced_since = enforced_since(&call.api);
+        let permissions = identify(call, Purpose::OpenCall).await?;
+        Ok(Self { call: call.clone(), permissions, enforced_since })
     }
 
     /// Waits until there may be something to refresh. Cancel safe.
@@ -69,16 +84,24 @@ impl OpenCall {
         self.permissions.0.changed().await;
     }
 
-    /// Returns whether the permissions may have changed. An open call counts as a use of a login's
-    /// token, so the idle time of that token is not checked.
+    /// Returns whether the permissions may have changed.
     pub(crate) async fn refresh(&mut self) -> Result<bool, Status> {
-        let has_changed = self.permissions.0.refresh();
-        if has_changed {
-            // Enabling or disabling authentication changes which credential counts.
-            self.permissions = identify(&self.call, false).await?;
+        if !self.permissions.0.refresh() {
+            return Ok(false);
         }
-        Ok(has_changed)
+        // Enabling or disabling authentication changes which credential counts.
+        let is_same_user = self.permissions.name().is_some()
+            && self.permissions.0.is_valid()
+            && self.enforced_since == enforced_since(&self.call.api);
+        if !is_same_user {
+            *self = Self::new(&self.call).await?;
+        }
+        Ok(true)
     }
+}
+
+fn enforced_since(api: &Api) -> Option<u64> {
+    gate(api).ok()?.rights().borrow().as_ref()?.enforced_since()
 }
 
 /// Fails when the call's user or credential ends. Never succeeds.
@@ -90,8 +113,12 @@ pub(crate) async fn follow(call: &Call) -> Result<(), Status> {
     }
 }
 
-async fn identify(call: &Call, checks_age: bool) -> Result<Permissions, Status> {
+async fn identify(call: &Call, purpose: Purpose) -> Result<Permissions, Status> {
     check_admission(call)?;
+    // Until etcd's users have arrived, authentication only seems to be disabled.
+    if call.api.adoption.check().is_err() {
+        Box::pin(call.api.adoption.wait()).await?;
+    }
     let (api, security) = (&call.api, call.api.http.security());
     let mut rights = gate(api)?.rights();
     if rights.borrow().is_none() {
@@ -112,12 +139,18 @@ async fn identify(call: &Call, checks_age: bool) -> Result<Permissions, Status> 
         (Some(token), _) => {
             let token = token.to_str().map_err(|_| INVALID_TOKEN)?;
             let token = token.strip_prefix("Bearer ").unwrap_or(token);
-            let (name, proof) = match api.tokens.verify(api, &rights, token, checks_age) {
+            let checks_age = purpose == Purpose::Request;
+            let (name, mut proof) = match api.tokens.verify(api, &rights, token, checks_age) {
                 Some(verified) => verified,
                 None => {
                     gate(api)?.verify(Credential::Token(token.into())).await.ok_or(INVALID_TOKEN)?
                 }
             };
+            // As in etcd, a new password leaves open calls alone. The proof of a certificate lasts
+            // as long as the user. A secure cluster ends the calls, as on all its other protocols.
+            if !checks_age && !is_secure_cluster && matches!(proof, Proof::Password(_)) {
+                proof = Proof::Certificate;
+            }
             security.logged_in(origin, &name, proof).ok_or(INVALID_TOKEN)?
         }
         (None, None) if is_enabled(api, &rights) => return Err(USER_EMPTY),
@@ -243,7 +276,7 @@ impl Permissions {
     }
 }
 
-fn names<'a>(key: &'a [u8], range_end: &'a [u8]) -> Names<'a> {
+pub(crate) fn names<'a>(key: &'a [u8], range_end: &'a [u8]) -> Names<'a> {
     match range_end {
         [] => Names::One(key),
         [0] => Names::Range(key, None),

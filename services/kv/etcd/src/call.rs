@@ -36,6 +36,7 @@ pub(crate) struct Api {
     pub(crate) options: Options,
     pub(crate) tokens: Tokens,
     pub(crate) backups: Backups,
+    pub(crate) adoption: crate::adoption::Adoption,
     pub(crate) uncounted: Uncounted,
     pub(crate) removal: Removal,
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use synod_auth_core::{AUTH, CLUSTER, KV};
+use synod_cluster::config::is_host_and_port;
 use synod_consensus::{Change, MemberRole};
 use synod_engine::NodeId;
 use synod_kv_client::{NotOperated, Operator};
@@ -21,6 +22,7 @@ use crate::{Code, Status, auth};
 use joining::Newcomer;
 
 pub(crate) mod joining;
+pub(crate) mod peer_urls;
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const CHANGE_TIMEOUT_MS: u64 = 7_000;
@@ -32,6 +34,17 @@ const URL_EXISTS: Status =
     Status::constant(Code::FailedPrecondition, "etcdserver: Peer URLs already exists");
 const NOT_LEARNER: Status =
     Status::constant(Code::FailedPrecondition, "etcdserver: can only promote a learner member");
+const LEARNER_NOT_READY: Status = Status::constant(
+    Code::FailedPrecondition,
+    "etcdserver: can only promote a learner member which is in sync with leader",
+);
+const ID_EXISTS: Status =
+    Status::constant(Code::FailedPrecondition, "etcdserver: member ID already exist");
+const NOT_ENOUGH_MEMBERS: Status = Status::constant(
+    Code::FailedPrecondition,
+    "etcdserver: re-configuration failed due to not enough started members",
+);
+const UNHEALTHY: Status = Status::constant(Code::Unavailable, "etcdserver: unhealthy cluster");
 
 pub(crate) async fn list(
     call: Call,
@@ -50,37 +63,62 @@ pub(crate) async fn add(
 ) -> Result<MemberAddResponse, Status> {
     let api = &call.api;
     auth::permissions(&call).await?.check_admin(CLUSTER)?;
-    let Some(own) =
-        api.options.members.get(&api.http.ids().1).filter(|_| api.options.publishes_member)
-    else {
+    if !api.options.publishes_member {
         let why = "synod: MemberAdd needs a cluster that was started as `etcd`; start the node with \
                    `synod node --join`, and run `synod members add`";
         return Err(Status::constant(Code::Unimplemented, why));
-    };
-    let [peer_url] = request.peer_urls.try_into().map_err(|_| BAD_URLS)?;
-    let (scheme, address) = peer_url.split_once("://").ok_or(BAD_URLS)?;
-    let has_port = address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    if !has_port || !own.peer_urls.iter().any(|own| own.starts_with(&format!("{scheme}://"))) {
-        return Err(BAD_URLS);
     }
-    api.read(Read::Settings, Consistency::Linearizable).await?;
-    if members(api).iter().any(|member| member.peer_urls.contains(&peer_url)) {
-        return Err(URL_EXISTS);
-    }
+    let peer_url = unused_url(api, request.peer_urls, None).await?;
     let newcomer = Newcomer { peer_url, is_learner: request.is_learner };
+    // The id comes from the URL, which a member may have had before an update.
+    if members(api).iter().any(|member| member.id == newcomer.id().0) {
+        return Err(ID_EXISTS);
+    }
     let members = [members(api), vec![newcomer.member()]].concat();
     joining::set(api, newcomer.id(), Some(&newcomer)).await?;
     Ok(MemberAddResponse { header: api.header(0), member: Some(newcomer.member()), members })
 }
 
+/// Records a member's new peer URL. The member uses it from its next start on.
 pub(crate) async fn update(
     call: Call,
-    _: MemberUpdateRequest,
+    MemberUpdateRequest { id, peer_urls }: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Status> {
+    let api = &call.api;
     auth::permissions(&call).await?.check_admin(CLUSTER)?;
-    let why =
-        "synod: MemberUpdate is not supported; remove the member, and add it with its new URL";
-    Err(Status::constant(Code::Unimplemented, why))
+    if !api.options.publishes_member {
+        let why = "synod: MemberUpdate needs a cluster that was started as `etcd`; change the \
+                   address in the node's file, and restart it";
+        return Err(Status::constant(Code::Unimplemented, why));
+    }
+    let peer_url = unused_url(api, peer_urls, Some(id)).await?;
+    let joined = api.store.status().log.members;
+    let Some(member) = joined.member(NodeId(id)) else {
+        let why = "synod: the id of a member comes from its first URL; remove the member that has \
+                   not started, and add it again";
+        return Err(match joining::find(api, NodeId(id)) {
+            Some(_) => Status::constant(Code::FailedPrecondition, why),
+            None => NOT_FOUND,
+        });
+    };
+    let info = MemberInfo { peer_urls: vec![peer_url], ..describe(api, member) };
+    api.write(&publication(api, member.node, &info)).await?;
+    peer_urls::save(api);
+    Ok(MemberUpdateResponse { header: api.header(0), members: members(api) })
+}
+
+/// The only URL of `urls`, if it is valid and no member other than `owner` has it.
+async fn unused_url(api: &Api, urls: Vec<String>, owner: Option<u64>) -> Result<String, Status> {
+    let [url] = urls.try_into().map_err(|_| BAD_URLS)?;
+    let (scheme, address) = url.split_once("://").ok_or(BAD_URLS)?;
+    let own = api.options.members.get(&api.http.ids().1).into_iter();
+    let mut own = own.flat_map(|own| &own.peer_urls);
+    if !is_host_and_port(address) || !own.any(|own| own.starts_with(&format!("{scheme}://"))) {
+        return Err(BAD_URLS);
+    }
+    api.read(Read::Settings, Consistency::Linearizable).await?;
+    let has_url = |member: &Member| Some(member.id) != owner && member.peer_urls.contains(&url);
+    if members(api).iter().any(has_url) { Err(URL_EXISTS) } else { Ok(url) }
 }
 
 pub(crate) async fn remove(
@@ -100,12 +138,15 @@ pub(crate) async fn remove(
         return Err(Status::new(Code::FailedPrecondition, why));
     }
     api.read(Read::Settings, Consistency::Linearizable).await?;
-    let is_joining = joining::newcomers(api).iter().any(|newcomer| newcomer.id() == node);
+    let is_joining = joining::find(api, node).is_some();
     if is_joining {
         joining::set(api, node, None).await?;
     }
     match role_of(api, id) {
-        Ok(_) => change(api, Change::Remove(node)).await?,
+        Ok(_) => {
+            check_removal(api, node)?;
+            change(api, Change::Remove(node), UNHEALTHY).await?;
+        }
         Err(_) if is_joining => {}
         Err(status) => return Err(status),
     }
@@ -125,22 +166,48 @@ pub(crate) async fn promote(
 ) -> Result<MemberPromoteResponse, Status> {
     let api = &call.api;
     auth::permissions(&call).await?.check_admin(CLUSTER)?;
-    if role_of(api, id)? != MemberRole::Learner {
-        return Err(NOT_LEARNER);
+    api.read(Read::Settings, Consistency::Linearizable).await?;
+    let node = NodeId(id);
+    match (role_of(api, id), joining::find(api, node)) {
+        (Ok(MemberRole::Learner), _) if is_reachable(api, node) => {}
+        (Ok(MemberRole::Learner), _) => return Err(LEARNER_NOT_READY),
+        (Err(_), Some(newcomer)) if newcomer.is_learner => return Err(LEARNER_NOT_READY),
+        (Ok(_), _) | (Err(_), Some(_)) => return Err(NOT_LEARNER),
+        (Err(status), None) => return Err(status),
     }
-    change(api, Change::Promote(NodeId(id))).await?;
+    change(api, Change::Promote(node), LEARNER_NOT_READY).await?;
     let mut members = members(api);
     members.iter_mut().for_each(|member| member.is_learner &= member.id != id);
     Ok(MemberPromoteResponse { header: api.header(0), members })
 }
 
-/// Asks the leader for a change, as `synod members` does.
-async fn change(api: &Api, change: Change) -> Result<(), Status> {
+fn is_reachable(api: &Api, node: NodeId) -> bool {
+    let status = api.store.status();
+    node == status.log.node
+        || status.peers.iter().any(|peer| peer.node == node && peer.version.is_some())
+}
+
+/// Refuses a removal that would leave no working majority. The leader checks that too, but is asked
+/// again and again for longer than `etcdctl` waits.
+fn check_removal(api: &Api, node: NodeId) -> Result<(), Status> {
+    let members = api.store.status().log.members;
+    let voters = members.quorum();
+    let remaining = Vec::from_iter(voters.iter().filter(|voter| *voter != node));
+    let reachable = remaining.iter().filter(|voter| is_reachable(api, **voter)).count();
+    match remaining.len() {
+        0 => Err(NOT_ENOUGH_MEMBERS),
+        count if voters.contains(node) && 2 * reachable <= count => Err(UNHEALTHY),
+        _ => Ok(()),
+    }
+}
+
+/// Asks the leader for a change, as `synod members` does. Clients match etcd's errors, so they get
+/// `refusal`, and the log gets the reason.
+async fn change(api: &Api, change: Change, refusal: Status) -> Result<(), Status> {
     let mut operator = Operator::new(client_addresses(api), clerk_options(api));
-    operator.change(vec![change]).await.map_err(|error| {
-        let is_final = matches!(error, NotOperated::NotDone(_));
-        let code = if is_final { Code::FailedPrecondition } else { Code::Unavailable };
-        Status::new(code, format!("synod: {error}"))
+    operator.change(vec![change.clone()]).await.map_err(|error| {
+        tracing::warn!("cannot {change}: {error}");
+        if matches!(error, NotOperated::NotDone(_)) { refusal } else { Status::TIMEOUT }
     })
 }
 
@@ -189,9 +256,14 @@ fn describe(api: &Api, member: &synod_consensus::Member) -> MemberInfo {
     let (node, settings) = (member.node, api.store.settings());
     let configured = api.options.members.get(&node).cloned();
     let published = settings.metadata.get(&metadata_name(api, node));
-    let published = published.and_then(|json| serde_json::from_slice(json).ok());
+    let published: Option<MemberInfo> =
+        published.and_then(|json| serde_json::from_slice(json).ok());
     let known = match (api.options.publishes_member, node == api.http.ids().1) {
-        (true, true) => configured.clone(),
+        // An update changes the peer URL before the member restarts.
+        (true, true) => configured.clone().map(|own| match published {
+            Some(MemberInfo { peer_urls, .. }) => MemberInfo { peer_urls, ..own },
+            None => own,
+        }),
         (true, false) => published.or(configured.clone()),
         (false, _) => published,
     };
@@ -222,9 +294,14 @@ pub(crate) async fn publish(api: &Api) {
     let Some(own) = api.options.members.get(&node).filter(|_| api.options.publishes_member) else {
         return;
     };
-    let json = serde_json::to_vec(own).expect("names and URLs are JSON");
-    let write = Write::Configure(Configure::Metadata(metadata_name(api, node), Some(json.into())));
+    let write = publication(api, node, own);
     while role_of(api, node.0).is_err() || api.write(&write).await.is_err() {
         sleep(RETRY_DELAY).await;
     }
+    peer_urls::follow(api).await;
+}
+
+fn publication(api: &Api, node: NodeId, info: &MemberInfo) -> Write {
+    let json = serde_json::to_vec(info).expect("names and URLs are JSON");
+    Write::Configure(Configure::Metadata(metadata_name(api, node), Some(json.into())))
 }

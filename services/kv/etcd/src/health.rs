@@ -125,6 +125,9 @@ async fn read(api: &Api, consistency: Consistency) -> Result<(), String> {
     if api.removal.is_removed() {
         return Err("the member was removed from the cluster".into());
     }
+    if consistency == Consistency::Linearizable {
+        api.adoption.check().map_err(|status| status.message)?;
+    }
     let read = async {
         if consistency == Consistency::Linearizable {
             api.enable_etcd().await?;

@@ -9,6 +9,7 @@
 //! Read `dispatch` first: it lists the methods. A handler takes a `Call` and typed [`messages`], and
 //! does not know the transport. [`Server`] serves connections, and [`client`] calls etcd or synod.
 
+mod adoption;
 mod auth;
 mod call;
 mod capacity;
@@ -18,6 +19,7 @@ mod connection;
 mod decoding;
 mod dispatch;
 mod election;
+pub mod files;
 mod gateway;
 mod grpc;
 mod health;
@@ -42,9 +44,12 @@ mod store;
 mod streams;
 mod watch;
 
+pub use adoption::prepare_adoption;
 pub use auth::marker::remember_authentication;
 pub use cluster::joining::added_member_id;
+pub use cluster::peer_urls::peer_urls_file;
 pub use listeners::{Listener, Offer};
+pub use maintenance::defragment::release_memory_with;
 pub use options::{Admission, MemberInfo, Options, Retention};
 pub use server::{Config, Server};
 pub use service::DECLARATION;

@@ -11,14 +11,15 @@ use synod_runtime::Operation;
 
 use crate::call::{Api, Call};
 use crate::messages::{
-    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest,
-    DefragmentResponse, DowngradeRequest, DowngradeResponse, HashKVRequest, HashKVResponse,
-    HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse, StatusRequest,
-    StatusResponse,
+    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DowngradeRequest,
+    DowngradeResponse, HashKVRequest, HashKVResponse, HashRequest, HashResponse, MoveLeaderRequest,
+    MoveLeaderResponse, StatusRequest, StatusResponse,
 };
 use crate::{Code, ETCD_VERSION, Status, auth, cluster};
+pub(crate) use defragment::defragment;
 
-mod bolt;
+pub(crate) mod bolt;
+pub(crate) mod defragment;
 pub(crate) mod housekeeping;
 pub(crate) mod snapshot;
 
@@ -126,15 +127,6 @@ pub(crate) async fn alarm(call: Call, request: AlarmRequest) -> Result<AlarmResp
         header: api.current_header(),
         alarms: alarms.into_iter().map(message).collect(),
     })
-}
-
-/// Succeeds at once: compaction has freed the space already, so the size equals the size in use.
-pub(crate) async fn defragment(
-    call: Call,
-    _: DefragmentRequest,
-) -> Result<DefragmentResponse, Status> {
-    auth::permissions(&call).await?.check_admin(KV)?;
-    Ok(DefragmentResponse { header: None })
 }
 
 pub(crate) async fn hash(call: Call, _: HashRequest) -> Result<HashResponse, Status> {

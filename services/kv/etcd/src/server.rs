@@ -83,6 +83,7 @@ impl Server {
             removal: Removal::default(),
             tokens: Tokens::default(),
             backups: Backups::new(backups),
+            adoption: crate::adoption::Adoption::of(&http),
             options,
             http,
             store,

@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use synod_auth_core::{
     AUTH, Batch, Change, Command, KeyGrant, KeyRange, Kind, Names, Password, Proof, ROOT, Rights,
 };
 use synod_consensus::Outcome;
+use synod_lifecycle::FeatureLevel;
 use synod_tls::Credential;
 use tokio::time::{sleep, timeout};
 
@@ -14,10 +17,10 @@ use super::{accounts, audit, gate, is_always_enabled, is_enabled, permissions, t
 use crate::call::{Api, Call};
 #[allow(clippy::wildcard_imports, reason = "this module uses every message of the service")]
 use crate::messages::*;
-use crate::{Code, Status};
+use crate::{Code, Status, files};
 
 /// The role that may do everything.
-const ROOT_ROLE: &str = "root";
+pub(crate) const ROOT_ROLE: &str = "root";
 const TIMEOUT: Duration = Duration::from_secs(7);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -31,9 +34,9 @@ const fn invalid(message: &'static str) -> Status {
 
 const NO_ROOT_USER: Status = precondition("etcdserver: root user does not exist");
 const NO_ROOT_ROLE: Status = precondition("etcdserver: root user does not have root role");
-const USER_EXISTS: Status = precondition("etcdserver: user name already exists");
+pub(crate) const USER_EXISTS: Status = precondition("etcdserver: user name already exists");
 const USER_NOT_FOUND: Status = precondition("etcdserver: user name not found");
-const ROLE_EXISTS: Status = precondition("etcdserver: role name already exists");
+pub(crate) const ROLE_EXISTS: Status = precondition("etcdserver: role name already exists");
 const ROLE_NOT_FOUND: Status = precondition("etcdserver: role name not found");
 const ROLE_NOT_GRANTED: Status = precondition("etcdserver: role is not granted to the user");
 const NOT_GRANTED: Status = precondition("etcdserver: permission is not granted to the role");
@@ -98,7 +101,10 @@ pub(crate) async fn add_user(
 ) -> Result<AuthUserAddResponse, Status> {
     let AuthUserAddRequest { name, password, options, hashed_password } = request;
     let has_password = options.is_none_or(|options| !options.no_password);
-    let password = hash(&call, has_password.then_some(password), &hashed_password).await?;
+    let password = match has_password {
+        true => hash(&call, Some(password), &hashed_password).await?,
+        false => None,
+    };
     let mut key = [0; 32];
     synod_io::random::fill(&mut key);
     let header = change(&call, |rights| {
@@ -210,18 +216,6 @@ pub(crate) async fn get_role(
         rights.roles_of(caller).is_some_and(|roles| roles.contains(&role))
     };
     let grants = read(&call, has_role).await?.key_grants(&role).ok_or(ROLE_NOT_FOUND)?;
-    let permission = |KeyGrant { range, reads, writes }| {
-        let kind = match (reads, writes) {
-            (true, true) => PermissionType::ReadWrite,
-            (true, false) => PermissionType::Read,
-            (false, _) => PermissionType::Write,
-        };
-        Permission {
-            perm_type: kind as i32,
-            key: range.key.into(),
-            range_end: range.range_end.into(),
-        }
-    };
     let perm = grants.into_iter().map(permission).collect();
     Ok(AuthRoleGetResponse { header: call.api.current_header(), perm })
 }
@@ -279,7 +273,16 @@ pub(crate) async fn revoke_permission(
     Ok(AuthRoleRevokePermissionResponse { header: header.await? })
 }
 
-fn add_root_role() -> Change {
+pub(crate) fn permission(KeyGrant { range, reads, writes }: KeyGrant) -> Permission {
+    let kind = match (reads, writes) {
+        (true, true) => PermissionType::ReadWrite,
+        (true, false) => PermissionType::Read,
+        (false, _) => PermissionType::Write,
+    };
+    Permission { perm_type: kind as i32, key: range.key.into(), range_end: range.range_end.into() }
+}
+
+pub(crate) fn add_root_role() -> Change {
     Change::Command(Command::Grant(
         ROOT_ROLE.into(),
         vec![synod_auth_core::Permission::everything()],
@@ -294,21 +297,33 @@ fn require(holds: bool, otherwise: Status) -> Result<(), Status> {
     if holds { Ok(()) } else { Err(otherwise) }
 }
 
-/// Hashes a new password. The caller is checked first, because hashing is slow.
+/// Hashes a new password, or takes a bcrypt hash in Base64. The caller is checked first, because hashing is slow.
 async fn hash(
     call: &Call,
     password: Option<String>,
     hashed_password: &str,
 ) -> Result<Option<Password>, Status> {
     permissions(call).await?.check_admin(AUTH)?;
-    let why = "synod: hashedPassword is not supported, because synod does not use bcrypt";
-    require(hashed_password.is_empty(), Status::constant(Code::Unimplemented, why))?;
+    // As in etcd, a password in clear text takes precedence.
+    if !hashed_password.is_empty() && password.as_ref().is_none_or(String::is_empty) {
+        let level = call.api.http.cluster().require(FeatureLevel::MIGRATION);
+        level.map_err(|why| Status::new(Code::Unavailable, format!("synod: {why}")))?;
+        let text = STANDARD.decode(hashed_password).unwrap_or_default();
+        let invalid = |why| Status::new(Code::InvalidArgument, format!("synod: {why}"));
+        return files::password::parse(&text).map(Some).map_err(invalid);
+    }
     let Some(password) = password else { return Ok(None) };
     accounts(&call.api)?.hash(password).await.map(Some).ok_or(Status::STOPPED)
 }
 
-/// The rights with every change that was answered before.
+/// The rights that a client may be checked against.
 async fn current_rights(api: &Api) -> Result<Rights, Status> {
+    api.adoption.wait().await?;
+    confirmed_rights(api).await
+}
+
+/// The rights with every change that was answered before.
+pub(crate) async fn confirmed_rights(api: &Api) -> Result<Rights, Status> {
     let accounts = accounts(api)?;
     let catch_up = async {
         while !accounts.catch_up().await {

@@ -57,6 +57,10 @@ pub(super) fn newcomers(api: &Api) -> Vec<Newcomer> {
     entries.filter_map(|(_, json)| serde_json::from_slice(json).ok()).collect()
 }
 
+pub(super) fn find(api: &Api, node: NodeId) -> Option<Newcomer> {
+    newcomers(api).into_iter().find(|newcomer| newcomer.id() == node)
+}
+
 /// Stores or removes the request to add `node`.
 pub(super) async fn set(
     api: &Api,

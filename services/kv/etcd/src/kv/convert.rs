@@ -52,7 +52,7 @@ pub(super) fn range(request: &RangeRequest) -> Result<Range, Status> {
     })
 }
 
-pub(super) fn put(request: &PutRequest) -> Result<Put, Status> {
+pub(crate) fn put(request: &PutRequest) -> Result<Put, Status> {
     let PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease } = request;
     if key.is_empty() {
         return Err(Status::EMPTY_KEY);
@@ -69,11 +69,11 @@ pub(super) fn put(request: &PutRequest) -> Result<Put, Status> {
     })
 }
 
-pub(super) fn delete(request: &DeleteRangeRequest) -> Result<Delete, Status> {
+pub(crate) fn delete(request: &DeleteRangeRequest) -> Result<Delete, Status> {
     Ok(Delete { keys: span(&request.key, &request.range_end)?, prev: request.prev_kv })
 }
 
-pub(super) fn txn(request: &TxnRequest, max_ops: usize) -> Result<Txn, Status> {
+pub(crate) fn txn(request: &TxnRequest, max_ops: usize) -> Result<Txn, Status> {
     let txn = nested_txn(request, max_ops)?;
     txn.check()?;
     Ok(txn)

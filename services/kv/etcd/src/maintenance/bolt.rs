@@ -9,24 +9,24 @@
 //! and then their keys and values.
 
 const PAGE_BYTES: usize = 4_096;
-const HEADER_BYTES: usize = 16;
-const ELEMENT_BYTES: usize = 16;
+pub(crate) const HEADER_BYTES: usize = 16;
+pub(crate) const ELEMENT_BYTES: usize = 16;
 /// Maximum number of children of a branch. The keys of etcd's buckets are short enough for a page.
 const MAX_CHILDREN: usize = 100;
 
-const BRANCH: u16 = 1;
-const LEAF: u16 = 2;
+pub(crate) const BRANCH: u16 = 1;
+pub(crate) const LEAF: u16 = 2;
 const META: u16 = 4;
-const MAGIC: u32 = 0xED0C_DAED;
-const VERSION: u32 = 2;
+pub(crate) const MAGIC: u32 = 0xED0C_DAED;
+pub(crate) const VERSION: u32 = 2;
 /// Stands for the page of the free list, which the reader then computes.
 const NO_FREE_LIST: u64 = u64::MAX;
 
 /// A key and its value.
-pub(super) type Entry = (Vec<u8>, Vec<u8>);
+pub(crate) type Entry = (Vec<u8>, Vec<u8>);
 
 /// Writes the pages that follow the two meta pages.
-pub(super) struct Writer<'a> {
+pub(crate) struct Writer<'a> {
     sink: &'a mut dyn FnMut(&[u8]) -> Option<()>,
     next_page: u64,
     buckets: Vec<Entry>,
@@ -34,12 +34,12 @@ pub(super) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     /// The methods return `None` as soon as `sink` does.
-    pub(super) fn new(sink: &'a mut dyn FnMut(&[u8]) -> Option<()>) -> Self {
+    pub(crate) fn new(sink: &'a mut dyn FnMut(&[u8]) -> Option<()>) -> Self {
         Self { sink, next_page: 2, buckets: Vec::new() }
     }
 
     /// Writes a bucket whose entries are sorted by key.
-    pub(super) fn bucket(
+    pub(crate) fn bucket(
         &mut self,
         name: &str,
         entries: impl Iterator<Item = Entry>,
@@ -69,7 +69,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes the root, and returns the meta pages, which belong at the start of the file.
-    pub(super) fn finish(mut self) -> Option<Vec<u8>> {
+    pub(crate) fn finish(mut self) -> Option<Vec<u8>> {
         let mut buckets = std::mem::take(&mut self.buckets);
         buckets.sort();
         let (_, root) = self.leaf(&buckets, true)?;
@@ -126,7 +126,7 @@ fn page(id: u64, kind: u16, count: usize, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn fnv1a(bytes: &[u8]) -> u64 {
+pub(crate) fn fnv1a(bytes: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
 }

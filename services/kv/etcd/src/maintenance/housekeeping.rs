@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::call::Api;
 use crate::options::Retention;
-use crate::{auth, cluster};
+use crate::{adoption, auth, cluster};
 
 const QUOTA_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between compactions by number of revisions, as in etcd.
@@ -19,6 +19,7 @@ const STEPS_PER_PERIOD: u32 = 10;
 /// Never returns.
 pub(crate) async fn run(api: &Api) {
     tokio::join!(
+        adoption::run(api),
         cluster::publish(api),
         cluster::joining::admit(api),
         auth::warn_of_open_ports(api),

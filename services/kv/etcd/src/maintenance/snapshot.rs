@@ -4,36 +4,43 @@
 //!  etcd's database: keys and leases │ a synod backup │ zeros up to a multiple of 512 │ SHA-256
 //! ```
 //!
-//! etcd's tools ignore what follows the database, and `synod restore` skips the database.
+//! etcd's tools ignore what follows the database, and `synod restore` skips the database. The
+//! database also has synod's users, in a bucket that etcd ignores and its restore keeps.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
 use prost::encoding::int64;
 use ring::digest::{Context, SHA256};
-use synod_http::backup::{MAX_CONCURRENT, Sources};
-use synod_kv_core::message::Span;
-use synod_kv_core::mvcc::{
-    self, Error, LeaseId, NO_LEASE, Output, Range, Read, SortOrder, SortTarget,
-};
-use synod_kv_server::{CallError, Consistency};
+use synod_auth_core::Rights;
+use synod_consensus::StateMachine;
+use synod_http::backup::{Freshness, MAX_CONCURRENT, Sources};
+use synod_kv_core::Store;
+use synod_kv_core::mvcc::{self, Read};
+use synod_kv_server::Consistency;
+use synod_runtime::Frozen;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use super::UNEXPECTED;
 use super::bolt::Writer;
 use crate::call::{Api, Call};
+use crate::files::database::USERS_BUCKET;
+use crate::files::keys::Listing;
 use crate::messages::{KeyValue, SnapshotRequest, SnapshotResponse};
 use crate::streams::{Requests, Responses};
 use crate::{Code, Status, auth};
 
+/// Time for which a snapshot waits for a majority.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of the pieces that are sent. Clients accept messages of 4 MiB by default.
 const PIECE_BYTES: usize = 64 << 10;
 /// `etcdctl` recognises the checksum by the file's size modulo this.
-const ALIGNMENT_BYTES: usize = 512;
-const CHECKSUM_BYTES: u64 = 32;
+pub(crate) const ALIGNMENT_BYTES: usize = 512;
+pub(crate) const CHECKSUM_BYTES: u64 = 32;
 
 /// The buckets that etcd expects and that stay empty.
 const EMPTY_BUCKETS: [&str; 7] =
@@ -41,7 +48,7 @@ const EMPTY_BUCKETS: [&str; 7] =
 
 /// The means to take backups of a node.
 pub(crate) struct Backups {
-    sources: Sources,
+    pub(super) sources: Sources,
     /// Limits the snapshots that are being sent.
     snapshots: Semaphore,
     /// Limits the threads that encode their backups.
@@ -67,11 +74,19 @@ pub(crate) async fn snapshot(
 async fn send(call: &Call, responses: &Responses<SnapshotResponse>) -> Result<(), Status> {
     let Backups { sources, snapshots, encoders } = &call.api.backups;
     let _slot = snapshots.try_acquire().map_err(|_| Status::TOO_MANY_REQUESTS)?;
-    call.api.prepare().await?;
-    let backup = sources.stream(&call.api.http, encoders.clone()).await;
+    let freshness = freshness(&call.api).await;
+    let (mut store, mut rights) = (None, None);
+    let mut keep = |frozen: &Frozen| {
+        store = store.take().or_else(|| frozen.state::<Store>().cloned());
+        rights = rights.take().or_else(|| frozen.state::<Rights>().cloned());
+    };
+    let backup = sources.stream_with(&call.api.http, encoders.clone(), freshness, &mut keep).await;
     let backup =
         backup.map_err(|(_, why)| Status::new(Code::Unavailable, format!("synod: {why}")))?;
-    let database = Database::read(&call.api).await?;
+
+    let (store, rights) = (store.ok_or(UNEXPECTED)?, rights.unwrap_or_default());
+    let database = spawn_blocking(move || Database::of(&store, rights));
+    let database = database.await.map_err(|_| Status::STOPPED)??;
     let (sender, pages) = mpsc::channel(1);
     let writer = spawn_blocking(move || database.send(&sender));
 
@@ -96,41 +111,29 @@ async fn send(call: &Call, responses: &Responses<SnapshotResponse>) -> Result<()
     responses.send(&SnapshotResponse { header: None, remaining_bytes: 0, blob: end.into() }).await
 }
 
-/// The keys at one revision, and their leases.
+/// As in etcd, the survivor of a lost majority still gives a snapshot.
+async fn freshness(api: &Api) -> Freshness {
+    let barrier = api.read(Read::Settings, Consistency::Linearizable);
+    if let Ok(Ok(_)) = timeout(MAJORITY_TIMEOUT, barrier).await {
+        return Freshness::Current;
+    }
+    tracing::warn!("no majority answers, so the snapshot has only this member's state");
+    Freshness::Applied
+}
+
+/// The contents of the database.
 struct Database {
-    revision: u64,
-    /// Sorted by the revision of their last change.
-    keys: Vec<mvcc::KeyValue>,
-    /// Each lease with its time to live in seconds, in the order of etcd's bucket.
-    leases: BTreeMap<[u8; 8], (LeaseId, u64)>,
+    /// The keys by the revision of their last change, and the leases in the order of their bucket.
+    listing: Listing,
+    rights: Rights,
 }
 
 impl Database {
-    async fn read(api: &Api) -> Result<Self, Status> {
-        let all = Range::new(Span::Range { start: Bytes::new(), end: None });
-        let all = Range { order: SortOrder::Ascend, sort_by: SortTarget::Modified, ..all };
-        let done = api.store.read(Read::Range(all), Consistency::Linearizable).await?;
-        let listed = api.store.read(Read::Leases, Consistency::Serializable).await?;
-        let (Output::Range(page), Output::Leases(listed)) = (done.output, listed.output) else {
-            return Err(UNEXPECTED);
-        };
-        let mut leases = BTreeMap::new();
-        for lease in page.keys.iter().map(mvcc::KeyValue::lease).chain(listed) {
-            if lease == NO_LEASE || leases.contains_key(&lease.to_be_bytes()) {
-                continue;
-            }
-            let read =
-                api.store.read(Read::Lease { lease, keys: false }, Consistency::Serializable);
-            let ttl_s = match read.await.map(|done| done.output) {
-                Ok(Output::Lease(info)) => info.ttl_s,
-                // The lease has ended since the keys were read.
-                Err(CallError::Store(Error::LeaseNotFound)) => 1,
-                Ok(_) => return Err(UNEXPECTED),
-                Err(error) => return Err(error.into()),
-            };
-            leases.insert(lease.to_be_bytes(), (lease, ttl_s));
-        }
-        Ok(Self { revision: done.revision, keys: page.keys, leases })
+    fn of(store: &Store, rights: Rights) -> Result<Self, mvcc::Error> {
+        let mut listing = Listing::of(store)?;
+        listing.keys.sort_by_key(mvcc::KeyValue::mod_revision);
+        listing.leases.sort_by_key(|(lease, _)| lease.to_be_bytes());
+        Ok(Self { listing, rights })
     }
 
     /// Sends the file. Returns `None` if the receiver has gone.
@@ -151,22 +154,31 @@ impl Database {
     fn write(&self, sink: &mut dyn FnMut(&[u8]) -> Option<()>) -> Option<Vec<u8>> {
         let mut writer = Writer::new(sink);
         EMPTY_BUCKETS.iter().try_for_each(|name| writer.bucket(name, std::iter::empty()))?;
-        let revisions = self.keys.chunk_by(|one, other| one.mod_revision() == other.mod_revision());
+        let Listing { revision, keys, leases } = &self.listing;
+        // `--bump-revision` counts from the last change in the file. If that is older than the
+        // store's revision, a deletion of no key stands for the revision.
+        let is_behind = keys.last().map_or(1, mvcc::KeyValue::mod_revision) < *revision;
+        let last =
+            is_behind.then(|| ([revision_key(*revision, 0), b"t".into()].concat(), Vec::new()));
+        let revisions = keys.chunk_by(|one, other| one.mod_revision() == other.mod_revision());
         let keys = revisions
             .flat_map(|keys| (0..).zip(keys))
             .map(|(position, key)| (revision_key(key.mod_revision(), position), encode(key)));
-        writer.bucket("key", keys)?;
-        let leases = self.leases.iter().map(|(key, (lease, ttl_s))| {
+        writer.bucket("key", keys.chain(last))?;
+        let leases = leases.iter().map(|(lease, ttl_s)| {
             let mut message = Vec::new();
             int64::encode(1, lease, &mut message);
             int64::encode(2, &(*ttl_s as i64), &mut message);
-            (key.to_vec(), message)
+            (lease.to_be_bytes().to_vec(), message)
         });
         writer.bucket("lease", leases)?;
         // The file has no history, which to etcd means that it is compacted at its revision.
         let marks = ["finishedCompactRev", "scheduledCompactRev"];
-        let marks = marks.map(|name| (name.into(), revision_key(self.revision, 0)));
+        let marks = marks.map(|name| (name.into(), revision_key(*revision, 0)));
         writer.bucket("meta", marks.into_iter())?;
+        let rows = (0_u64..).zip(Rights::chunks(&self.rights));
+        let rows = rows.map(|(number, row)| (number.to_be_bytes().to_vec(), row.to_vec()));
+        writer.bucket(USERS_BUCKET, rows)?;
         writer.finish()
     }
 }
