@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
@@ -15,7 +16,7 @@ use synod_engines::{EngineName, Restorable, with_engine};
 use synod_hosted_logs::restore_founder;
 use synod_http::backup::Sources;
 use synod_http::backup::external::ExternalData;
-use synod_http::backup::format::{Held, LeftOut};
+use synod_http::backup::format::{Held, LeftOut, Manifest};
 use synod_runtime::restore::Restored;
 use synod_runtime::{AnyNode, Frozen, NodeConfig, StartError};
 use synod_service::backup::Beginning;
@@ -66,8 +67,8 @@ impl Loaded {
     /// Reads the chunks of a service, for a cluster that starts `now_us` microseconds after 1970.
     ///
     /// The log continues at index `now_us`. The old cluster, or an earlier restored one, may have
-    /// advanced beyond the backup, but no cluster applies an entry every microsecond. No index,
-    /// session or revision is therefore issued twice.
+    /// advanced beyond the backup, but no cluster applies an entry every microsecond. No index or
+    /// session is therefore issued twice.
     ///
     /// # Errors
     /// If this program cannot decode the chunks.
@@ -112,6 +113,68 @@ impl Loaded {
     pub fn fits(&self, engine: EngineName) -> bool {
         with_engine!(engine, Log => self.state.epoch <= Log::LATEST_EPOCH)
     }
+}
+
+/// The data of an etcd, in the form of a backup.
+#[non_exhaustive]
+pub struct Converted {
+    /// The description of the backup.
+    pub manifest: Manifest,
+    /// The state of each service of the manifest.
+    pub states: Vec<Frozen>,
+    /// A line for the operator about each thing that was left out.
+    pub notes: Vec<String>,
+}
+
+/// Reads a snapshot file or a data directory of etcd itself.
+///
+/// # Errors
+/// A message for the operator.
+#[cfg(feature = "etcd")]
+pub fn convert_etcd(path: &Path) -> Result<Converted, String> {
+    use synod_http::backup::WITHOUT_TLS;
+    use synod_kv_etcd::files::{Contents, read_directory, read_snapshot};
+
+    let changed = path.metadata().and_then(|metadata| metadata.modified());
+    let mut manifest = Manifest {
+        cluster: format!("{:016x}", 0),
+        taken_ms: changed.map_or(0, |time| synod_io::clock::since_epoch(time).as_millis() as u64),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        engine: EngineName::default().name().to_owned(),
+        voters: 1,
+        ..Manifest::default()
+    };
+    let contents = match path.is_dir() {
+        false => read_snapshot(path),
+        true => read_directory(path, None).map(|directory| {
+            manifest.cluster = format!("{:016x}", directory.cluster);
+            manifest.taken_ms = synod_io::clock::now_ms();
+            manifest.voters = directory.members.len() as u64;
+            manifest.is_from_stopped_node = true;
+            directory.contents
+        }),
+    };
+    let Contents { store, rights, notes, .. } = contents.map_err(|error| error.to_string())?;
+
+    let at = (Index::ZERO, Epoch(0));
+    let states = vec![Frozen::of(&store, at.0, at.1), Frozen::of(&rights, at.0, at.1)];
+    for (name, state) in [synod_auth_core::KV, synod_auth_core::AUTH].into_iter().zip(&states) {
+        let mut facts = facts(state);
+        if name == synod_auth_core::AUTH {
+            facts.insert(WITHOUT_TLS.into(), true.into());
+        }
+        manifest.services.push(Held { name: name.into(), index: 0, epoch: 0, facts });
+    }
+    Ok(Converted { manifest, states, notes })
+}
+
+/// Refuses the files of etcd, for which this program lacks the feature.
+///
+/// # Errors
+/// Always.
+#[cfg(not(feature = "etcd"))]
+pub fn convert_etcd(path: &Path) -> Result<Converted, String> {
+    Err(format!("{} is of etcd, and this program was built without `etcd`", path.display()))
 }
 
 /// Creates the data directory of a founding member whose services start with these states.

@@ -20,6 +20,7 @@ Examples:
   synod backup last.backup --from node1.toml
   synod backup monday.backup --verify
   synod restore monday.backup --dir restored && synod up --dir restored
+  synod restore snapshot.db --data-dir /var/lib/etcd --name a --initial-cluster a=https://10.0.0.1:2380
   synod restore monday.backup --into restored/cluster.toml    # then the rows of store, and the files of fs";
 
 /// The commands for operators.
@@ -78,11 +79,11 @@ pub struct BackupArgs {
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct RestoreArgs {
-    /// A file written by `synod backup`, or a folder for its newest complete backup; - is standard input
+    /// A file of `synod backup` or `etcdctl snapshot save`, or a folder for its newest complete backup; - is standard input
     #[arg(required_unless_present = "abandon")]
     pub(crate) file: Option<PathBuf>,
     /// The new cluster's data directory, which must be missing or empty
-    #[arg(long, required_unless_present_any = ["into", "abandon"])]
+    #[arg(long, required_unless_present_any = ["into", "abandon", "data_dir"])]
     pub(crate) dir: Option<PathBuf>,
     /// With --dir: give the nodes the default settings instead of the saved ones
     #[arg(long, conflicts_with_all = ["into", "abandon"])]
@@ -108,10 +109,39 @@ pub struct RestoreArgs {
     /// The first port [default: 7101]: clients from here on, peers 100 higher, HTTP 200 higher; 0 takes free ports
     #[arg(long)]
     pub(crate) port: Option<u16>,
+    #[command(flatten)]
+    pub(crate) member: MemberArgs,
     /// Print JSON, for programs
     #[arg(long)]
     pub(crate) json: bool,
 }
+
+/// The arguments of `synod restore` that describe a member for the `etcd` command line.
+#[derive(Args, Debug)]
+#[non_exhaustive]
+pub struct MemberArgs {
+    /// Create one member for the `etcd` command line in this missing or empty directory; run the command for each member
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["dir", "into", "abandon", "overwrite", "default_settings", "nodes", "engine", "port"])]
+    pub data_dir: Option<PathBuf>,
+    /// With --data-dir: the member's name [default: default]
+    #[arg(long, requires = "data_dir", conflicts_with_all = CLUSTER_MODES)]
+    pub name: Option<String>,
+    /// With --data-dir: all members of the new cluster [default: this one alone]
+    #[arg(long, value_name = "NAME=URL,...", requires = "data_dir", conflicts_with_all = CLUSTER_MODES)]
+    pub initial_cluster: Option<String>,
+    /// With --data-dir: a text that tells the new cluster from others with the same members and data
+    #[arg(long, value_name = "TEXT", requires = "data_dir", conflicts_with_all = CLUSTER_MODES)]
+    pub initial_cluster_token: Option<String>,
+    /// With --data-dir: the member's peer URL [default: that in --initial-cluster, else http://localhost:2380]
+    #[arg(long, value_name = "URL", requires = "data_dir", conflicts_with_all = CLUSTER_MODES)]
+    pub initial_advertise_peer_urls: Option<String>,
+    /// With --data-dir: the number of revisions to skip, so that none is used twice [default: 1000000000]
+    #[arg(long, value_name = "COUNT", requires = "data_dir", conflicts_with_all = CLUSTER_MODES, value_parser = value_parser!(u64).range(1..1 << 60))]
+    pub bump_revision: Option<u64>,
+}
+
+/// The arguments of `synod restore` that name a whole cluster.
+const CLUSTER_MODES: [&str; 3] = ["dir", "into", "abandon"];
 
 impl NodesArgs {
     pub(crate) fn target(&self) -> Result<Target> {
@@ -121,6 +151,18 @@ impl NodesArgs {
 }
 
 impl RestoreArgs {
+    /// The member to create, if `--data-dir` is given.
+    #[must_use]
+    pub fn member(&self) -> Option<&MemberArgs> {
+        self.member.data_dir.is_some().then_some(&self.member)
+    }
+
+    /// Whether the output is JSON.
+    #[must_use]
+    pub fn is_json(&self) -> bool {
+        self.json
+    }
+
     pub(crate) fn file(&self) -> &Path {
         self.file.as_deref().expect("only --abandon goes without a file")
     }

@@ -7,6 +7,7 @@
 //! | `draft`, `stopped`, `settings` | encode a backup; take one from a node's directory; save and restore the nodes' settings |
 //! | `folder`, `schedule` | a folder of backups that share their unchanged parts; the thread with which a node fills one |
 //! | `external`, `refill` | copy the services whose data is not in their log, and write that data back |
+//! | `member` | read a backup for a member that runs under the name `etcd` |
 //! | `doctor`, `check` | examine a running cluster, and a node's file; both report `finding`s |
 //! | `survey`, `http`, `download` | find the nodes of a cluster, query them, and receive a node's backup |
 
@@ -21,6 +22,7 @@ mod external;
 mod finding;
 mod folder;
 mod http;
+mod member;
 mod refill;
 mod restore;
 mod saved;
@@ -30,11 +32,12 @@ mod stopped;
 mod survey;
 
 use synod_cli::block_on;
-use synod_cli::exit::{Exit, Result};
+use synod_cli::exit::{Exit, Failure, Result};
 
-pub use args::{BackupArgs, Command, NodesArgs, RestoreArgs};
+pub use args::{BackupArgs, Command, MemberArgs, NodesArgs, RestoreArgs};
 pub use check::check;
 pub use doctor::console::diagnose;
+pub use member::read_for_member;
 pub use schedule::{BACKUP_TABLE, Backups};
 
 /// Runs the command.
@@ -53,7 +56,11 @@ pub fn run(mut command: Command) -> Result<Exit> {
             (Some(dir), ..) => (args.json, restore::run(&args, dir)),
             (_, Some(cluster), _) => (args.json, block_on(refill::run(&args, cluster))),
             (.., Some(cluster)) => (args.json, block_on(refill::abandon(&args, cluster))),
-            (None, None, None) => unreachable!("the parser requires one of them"),
+            (None, None, None) => {
+                let what =
+                    "--data-dir needs a program with the feature `etcd`; nothing was changed";
+                (args.json, Err(Failure::usage(what)))
+            }
         },
         Command::Doctor(args) => (args.json, block_on(doctor::run(&args))),
     };

@@ -1,7 +1,7 @@
 //! Reading a backup and describing its contents.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -11,8 +11,9 @@ use serde_json::{Map, Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{as_text, print_json};
 use synod_cli::{note, outln};
-use synod_host::backup::Loaded;
-use synod_http::backup::format::{Decoder, Held, LeftOut, MAGIC, Manifest, Missing};
+use synod_cluster::directory::Layout;
+use synod_host::backup::{Converted, Loaded, convert_etcd};
+use synod_http::backup::format::{Decoder, Encoder, Held, LeftOut, MAGIC, Manifest, Missing};
 use synod_io::clock;
 
 use crate::external::ServiceCopy;
@@ -20,7 +21,7 @@ use crate::folder;
 
 const READ_BYTES: usize = 256 << 10;
 const STOPPED: &str =
-    "This backup is of a stopped node, and lacks the writes that did not reach it.";
+    "This backup is of a stopped or isolated node, and lacks the writes that did not reach it.";
 
 /// A backup whose file is intact.
 pub(crate) struct Saved {
@@ -132,6 +133,10 @@ pub(crate) fn choose(dir: &Path) -> Result<PathBuf> {
     let refused = |why: String| {
         Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", dir.display()))
     };
+    if let Some(layout) = Layout::of(dir) {
+        let advice = "take a backup of a node's directory with `synod backup FILE --from DIR`";
+        return Err(refused(format!("it holds {layout}, and no backups; {advice}")));
+    }
     let contents = folder::Contents::read(dir).map_err(|error| refused(error.to_string()))?;
     contents.damage.iter().for_each(|what| note!("{what}"));
     let newest =
@@ -165,21 +170,51 @@ pub(crate) fn is_incomplete(path: &Path) -> bool {
         .is_ok_and(|mut reader| reader.end().is_ok() && !reader.decoder.missing().is_empty())
 }
 
-/// Skips the database with which a file from `etcdctl snapshot save` starts. Returns whether there
-/// was one. Its first page has bbolt's magic at offset 16, the page size at 24, and the number of
-/// pages at 56.
-fn skip_etcd_database(input: &mut impl BufRead) -> io::Result<bool> {
+/// The origin of a file.
+#[derive(PartialEq, Eq)]
+enum Origin {
+    Backup,
+    /// `etcdctl snapshot save` at synod: a database, and then a backup.
+    OwnSnapshot,
+    /// etcd itself: only a database.
+    Etcd,
+}
+
+/// Skips the database with which a file from `etcdctl snapshot save` starts. Its first page has
+/// bbolt's magic at offset 16, the page size at 24, and the number of pages at 56.
+fn skip_etcd_database(input: &mut impl BufRead) -> io::Result<Origin> {
     let head = input.fill_buf()?.get(16..64).filter(|head| head.starts_with(b"\xed\xda\x0c\xed"));
-    let Some(head) = head else { return Ok(false) };
+    let Some(head) = head else { return Ok(Origin::Backup) };
     let size = u64::from((&head[8..]).get_u32_le()).saturating_mul((&head[40..]).get_u64_le());
     io::copy(&mut input.by_ref().take(size), &mut io::sink())?;
-    match input.fill_buf()?.first() == MAGIC.first() {
-        true => Ok(true),
-        false => Err(io::Error::other(
-            "the file is cut short, or is a snapshot of etcd itself; restore such a snapshot with \
-             etcd, and copy the keys with `synod kv import --etcd ENDPOINT`",
-        )),
+    // A pipe may have delivered only a part of the magic so far.
+    let next = input.fill_buf()?;
+    let is_backup = !next.is_empty() && next.iter().zip(MAGIC).all(|(found, byte)| found == byte);
+    Ok(if is_backup { Origin::OwnSnapshot } else { Origin::Etcd })
+}
+
+/// The snapshot of etcd at `path`, as the bytes of a backup.
+fn convert(path: &Path) -> Result<Box<dyn Read>> {
+    let refused = |why: String| Failure::new(Exit::Data, format!("{why}; nothing was changed"));
+    if !path.is_file() {
+        let why = "the input is cut short, or is a snapshot of etcd itself, which must be a file";
+        return Err(refused(why.into()));
     }
+    let Converted { manifest, states, notes, .. } = convert_etcd(path).map_err(refused)?;
+    notes.iter().for_each(|line| note!("{line}"));
+
+    let (output, mut pipe) = io::pipe().map_err(|error| refused(error.to_string()))?;
+    // The thread ends with an error if the reader stops early.
+    std::thread::spawn(move || {
+        let (mut encoder, head) = Encoder::new(&manifest);
+        pipe.write_all(&head)?;
+        for (service, state) in (0..).zip(states) {
+            let mut chunks = state.chunks().filter(|chunk| !chunk.is_empty());
+            chunks.try_for_each(|chunk| pipe.write_all(&encoder.chunk(service, &chunk)))?;
+        }
+        pipe.write_all(&encoder.end())
+    });
+    Ok(Box::new(output))
 }
 
 /// The chunks of a backup, one service after the other.
@@ -211,11 +246,19 @@ impl Reader {
             let parts: Box<dyn Read> = Box::new(folder::Reader::open(path).map_err(unreadable)?);
             input = BufReader::with_capacity(READ_BYTES, parts);
         }
-        let is_snapshot = skip_etcd_database(&mut input).map_err(unreadable)?;
+        let origin = skip_etcd_database(&mut input).map_err(unreadable)?;
+        if origin == Origin::Etcd {
+            input = BufReader::with_capacity(READ_BYTES, convert(path)?);
+        }
+        let is_snapshot = origin == Origin::OwnSnapshot;
         let mut reader =
             Self { input, decoder: Decoder::default(), is_snapshot, ahead: None, failure: None };
         reader.advance();
         Ok(reader)
+    }
+
+    pub(crate) fn manifest(&self) -> Option<&Manifest> {
+        self.decoder.manifest()
     }
 
     fn load(

@@ -5,8 +5,9 @@ use std::path::Path;
 use synod_auth_core::AUTH;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::config::Node;
+use synod_cluster::directory::{self, Layout};
 use synod_engines::EngineName;
-use synod_host::backup::{facts, left_out};
+use synod_host::backup::{Converted, convert_etcd, facts, left_out};
 use synod_host::{SERVICES, Service};
 use synod_hosted_logs::stored::StoredLog;
 use synod_http::backup::WITHOUT_TLS;
@@ -33,12 +34,23 @@ struct States {
 /// Writes a backup of the node whose file or directory is `node`.
 pub(crate) async fn save(plan: Plan<'_>, node: &Path, out: &mut Destination) -> Result<Saved> {
     let file = (!node.is_dir()).then(|| Node::read(node)).transpose()?;
-    let dir = file.as_ref().map_or(node, |file| file.dir.as_path());
+    let dir = &directory::node_dir(file.as_ref().map_or(node, |file| file.dir.as_path()));
+    let refused = |why: String| Failure::new(Exit::Data, format!("{why}; no backup was taken"));
     // The lock refuses a running node, and keeps this one from starting.
-    let lock = Lock::take_existing(dir).map_err(|error| Failure::new(Exit::Data, error))?;
-    let States { manifest, held, others } = read(&lock, file.as_ref()).map_err(|why| {
-        Failure::new(Exit::Data, format!("{}: {why}; no backup was taken", dir.display()))
-    })?;
+    let lock = match Layout::of(dir) {
+        Some(Layout::Etcd) => None,
+        _ => Some(Lock::take_existing(dir).map_err(|error| Failure::new(Exit::Data, error))?),
+    };
+    let States { manifest, held, others } = match &lock {
+        Some(lock) => {
+            read(lock, file.as_ref()).map_err(|why| refused(format!("{}: {why}", dir.display())))?
+        }
+        None => {
+            let Converted { manifest, states, notes, .. } = convert_etcd(dir).map_err(refused)?;
+            notes.iter().for_each(|line| plan.note(line));
+            States { manifest, held: states, others: Vec::new() }
+        }
+    };
 
     let failed = |error| unwritten(plan.path, &error);
     let mut draft = Draft::begin(manifest, plan, out).map_err(failed)?;
@@ -62,6 +74,11 @@ pub(crate) async fn save(plan: Plan<'_>, node: &Path, out: &mut Destination) -> 
 }
 
 fn read(lock: &Lock, file: Option<&Node>) -> std::result::Result<States, String> {
+    if directory::is_adopting(lock.dir()) {
+        return Err(
+            "it has not taken over the data of etcd yet, which is in its folder `member`".into()
+        );
+    }
     let identity = lock.read().map_err(|error| error.to_string())?.ok_or("it has no identity")?;
     let engine = EngineName::read(identity.engine.as_deref()).ok_or("its engine is unknown")?;
     let mut logs = StoredLog::read_all(lock, engine)?;
@@ -102,7 +119,8 @@ fn read(lock: &Lock, file: Option<&Node>) -> std::result::Result<States, String>
 
         // Without the node's file, users count as those of a secure cluster, which is the safe guess.
         let mut facts = facts(&state);
-        if name == AUTH && file.is_some_and(|file| file.tls.is_none()) {
+        let is_plain = file.map_or(directory::is_member(lock.dir()), |file| file.tls.is_none());
+        if name == AUTH && is_plain {
             facts.insert(WITHOUT_TLS.into(), true.into());
         }
         manifest.services.push(Held { name, index: state.index.0, epoch: state.epoch.0, facts });

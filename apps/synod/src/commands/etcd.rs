@@ -30,6 +30,8 @@ mod load;
 mod logging;
 mod members;
 mod network;
+#[cfg(feature = "ops")]
+pub(super) mod restore;
 mod settings;
 mod tls;
 
@@ -81,7 +83,7 @@ fn configure(flags: &Flags, settings: Settings) -> std::result::Result<(Node, Ov
     let Settings { log, limits, mut options } = settings;
     let members = Members::find(flags, name, &data_dir)?;
     let network = Network::open(flags, &members.own().peer_url)?;
-    members.save(&data_dir)?;
+    let members = members.save(&data_dir)?;
 
     let describe = |member: &members::Member| MemberInfo {
         name: member.name.clone(),

@@ -9,6 +9,7 @@ use clap::Args;
 use rustix::termios::tcgetwinsize;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
+use synod_cluster::directory::Layout;
 use synod_cluster::discovery::local_dir;
 use synod_io::duration;
 use synod_trace::{Clock, Columns, Filter, Mark, Topic, Trace, logs_in};
@@ -113,7 +114,12 @@ fn files(from: &[PathBuf]) -> Result<Vec<PathBuf>> {
     }
     let mut files = Vec::new();
     for path in from {
-        if path.is_dir() {
+        if let Some(layout @ (Layout::Member | Layout::Etcd)) = Layout::of(path) {
+            return Err(Failure::usage(format!(
+                "{} holds {layout}, which logs to standard error; name a file with that output",
+                path.display()
+            )));
+        } else if path.is_dir() {
             files.extend(logs_in(path).map_err(Failure::usage)?);
         } else {
             files.push(path.clone());

@@ -39,6 +39,10 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         Command::Log(args) => log::run(&args),
         Command::Recover(args) => recover::run(&args),
         Command::Repair(args) => repair::run(&args),
+        #[cfg(all(feature = "ops", feature = "etcd"))]
+        Command::Ops(synod_ops::Command::Restore(args)) if args.member().is_some() => {
+            etcd::restore::run(&args).map_err(|failure| failure.in_json(args.is_json()))
+        }
         #[cfg(feature = "ops")]
         Command::Ops(command) => synod_ops::run(command),
         #[cfg(feature = "tools")]

@@ -8,6 +8,7 @@ use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{cannot_start, start_logging};
 use synod_cli::{LogFormat, block_on};
 use synod_cluster::config::{Member, Node, STORE};
+use synod_cluster::directory::Layout;
 use synod_cluster::founding::begin_services;
 use synod_cluster::lifecycle::{announce_restart, end_restart, enforce_level};
 use synod_cluster::listening::{Listening, allow_connections, listen};
@@ -63,6 +64,11 @@ pub(crate) fn run(args: &NodeArgs, log_format: LogFormat) -> Result<Exit> {
     }
     start_logging(log_format, "info")?;
     let config = args.load()?;
+    if let Some(layout) = Layout::of(&config.dir).filter(|layout| *layout != Layout::Node) {
+        let dir = config.dir.display();
+        let what = format!("{dir} holds {layout}; nothing was changed; choose another `dir`");
+        return Err(Failure::new(Exit::Data, what));
+    }
     #[cfg(feature = "ops")]
     if args.check {
         return synod_ops::check(args.source(), &config);

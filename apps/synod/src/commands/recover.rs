@@ -1,11 +1,15 @@
 //! `synod recover`: starts a new cluster from the survivors of a lost majority.
 
+use std::path::{Path, PathBuf};
+
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
 use synod_cluster::config::STORE;
+use synod_cluster::directory::{self, Layout};
 use synod_hosted_logs::{Choice, LogEnd, Recovery};
+use synod_runtime::Identity;
 use synod_runtime::force::ForceError;
 use synod_runtime::survivor::Survivor;
 
@@ -29,40 +33,25 @@ fn recover(args: &RecoverArgs) -> Result<Exit> {
         )));
     }
 
-    // The new log must be as private as the node's own files.
-    synod_runtime::private::restrict_umask();
-    let failed = |error: ForceError| Failure::new(Exit::Data, error);
-    let mut survivors = Vec::<Survivor>::new();
-    for path in [&args.dir].into_iter().chain(&args.others) {
-        // The lock would refuse this too, but would blame a running node.
-        if survivors.iter().any(|known| known.dir().canonicalize().ok() == path.canonicalize().ok())
-        {
-            let what = format!("{} is named twice; nothing was changed", path.display());
-            return Err(Failure::usage(what));
-        }
-        survivors.push(Survivor::read(path).map_err(failed)?);
-    }
-    let recovery = Recovery::plan(&survivors[0], &survivors[1..]).map_err(failed)?;
-    let identity = recovery.execute().map_err(failed)?;
-    for other in &survivors[1..] {
-        // The recovery has succeeded, and must still be reported.
-        if let Err(error) = synod_service::survivors::record(&args.dir, other.identity().node) {
-            synod_cli::note!("{dir}: {error}; take no backup until all survivors have joined");
-        }
-    }
-    synod_host::adopt_identity(&args.dir, &identity).map_err(|why| {
-        Failure::new(Exit::Data, format!("{why}; run this command again, with {dir} alone"))
-    })?;
+    let dirs = [&args.dir].into_iter().chain(&args.others).map(|dir| stopped_node(dir));
+    let dirs = dirs.collect::<Result<Vec<_>>>()?;
+    let (identity, choices) = refound(&dirs)?;
 
     let node = identity.node.0;
     let cluster = format!("{:016x}", identity.cluster.0);
     if args.json {
-        let logs: Value = recovery.choices.iter().map(as_json).collect();
+        let logs: Value = choices.iter().map(as_json).collect();
         print_json(&json!({ "node": node, "cluster": cluster, "logs": logs }));
         return Ok(Exit::Done);
     }
-    show(&recovery.choices);
+    show(&choices);
     outln!("Node {node} is the only member of a new cluster, {cluster}. {DATA_LOSS_WARNING}");
+    if directory::is_member(&dirs[0]) {
+        outln!("1. Start it with its usual flags. It leads at once.");
+        outln!("2. For each other member: run `etcdctl member add`, and start it with an empty");
+        outln!("   --data-dir and with --initial-cluster-state=existing.");
+        return Ok(Exit::Done);
+    }
     outln!("1. In its configuration and in cluster.toml, set: cluster = \"{cluster}\"");
     outln!("2. Start it. It leads at once.");
     outln!(
@@ -73,6 +62,52 @@ fn recover(args: &RecoverArgs) -> Result<Exit> {
     );
     outln!("   Do this within a week. Its rows and chunks are missing until then.");
     Ok(Exit::Done)
+}
+
+/// The node's own directory, if `dir` is that or the data directory of an `etcd` member.
+pub(super) fn stopped_node(dir: &Path) -> Result<PathBuf> {
+    let advice = match Layout::of(dir) {
+        Some(Layout::Etcd | Layout::EtcdFiles) => {
+            "synod never changes those files; start `etcd` on its data directory, with \
+             --force-new-cluster if the majority is lost"
+        }
+        Some(Layout::Cluster) => "name the directory of one node",
+        _ => return Ok(directory::node_dir(dir)),
+    };
+    let layout = Layout::of(dir).expect("it was matched above");
+    let what = format!("{} holds {layout}: {advice}; nothing was changed", dir.display());
+    Err(Failure::new(Exit::Data, what))
+}
+
+/// Makes the node in the first directory a cluster of its own, with the best logs of all.
+pub(super) fn refound(dirs: &[PathBuf]) -> Result<(Identity, Vec<Choice>)> {
+    // The new log must be as private as the node's own files.
+    synod_runtime::private::restrict_umask();
+    let failed = |error: ForceError| Failure::new(Exit::Data, error);
+    let mut survivors = Vec::<Survivor>::new();
+    for path in dirs {
+        // The lock would refuse this too, but would blame a running node.
+        if survivors.iter().any(|known| known.dir().canonicalize().ok() == path.canonicalize().ok())
+        {
+            let what = format!("{} is named twice; nothing was changed", path.display());
+            return Err(Failure::usage(what));
+        }
+        survivors.push(Survivor::read(path).map_err(failed)?);
+    }
+    let recovery = Recovery::plan(&survivors[0], &survivors[1..]).map_err(failed)?;
+    let identity = recovery.execute().map_err(failed)?;
+
+    let dir = dirs[0].display();
+    for other in &survivors[1..] {
+        // The recovery has succeeded, and must still be reported.
+        if let Err(error) = synod_service::survivors::record(&dirs[0], other.identity().node) {
+            synod_cli::note!("{dir}: {error}; take no backup until all survivors have joined");
+        }
+    }
+    synod_host::adopt_identity(&dirs[0], &identity).map_err(|why| {
+        Failure::new(Exit::Data, format!("{why}; run this command again, with {dir} alone"))
+    })?;
+    Ok((identity, recovery.choices))
 }
 
 fn service(choice: &Choice) -> &str {

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
+use synod_cluster::directory;
 use synod_hosted_logs::create_log;
 use synod_log::Part;
 use synod_runtime::Lock;
@@ -11,6 +12,7 @@ use synod_runtime::repair::{self, AnyLog, Checkup, Damage, Renewed, RepairError}
 
 use crate::cli::RepairArgs;
 use crate::commands::kinds::Kinds;
+use crate::commands::recover::stopped_node;
 use crate::engines::settings::LogSettings;
 
 pub(crate) fn run(args: &RepairArgs) -> Result<Exit> {
@@ -27,7 +29,8 @@ fn repair(args: &RepairArgs) -> Result<Exit> {
         );
         return Err(Failure::new(Exit::Data, what));
     }
-    let lock = Lock::take_existing(&args.dir).map_err(|error| failed(error.into()))?;
+    let lock =
+        Lock::take_existing(&stopped_node(&args.dir)?).map_err(|error| failed(error.into()))?;
     let kinds = Kinds::of(&lock)?;
     let examined = repair::examine_mixed(&lock, &|identity, group| {
         let part = Part { node: identity.node, initial_voters: None, incarnation: None };
@@ -82,7 +85,7 @@ fn give_up(args: &RepairArgs, lock: &Lock, report: &Value) -> Result<Exit> {
         repair::give_up(lock, args.cluster).map_err(|error| Failure::new(Exit::Data, error))?;
     let Renewed { identity, aside } = renewed;
     if args.cluster.is_some() {
-        synod_host::adopt_identity(&args.dir, &identity)
+        synod_host::adopt_identity(lock.dir(), &identity)
             .map_err(|why| Failure::new(Exit::Data, format!("{why}; run this command again")))?;
     }
     let incarnation = format!("{:016x}", identity.incarnation.0);
@@ -100,7 +103,9 @@ fn give_up(args: &RepairArgs, lock: &Lock, report: &Value) -> Result<Exit> {
         outln!("Moved the log and snapshots to {}; nothing was deleted.", aside.display());
     }
     let node = identity.node.0;
-    if let Some(cluster) = args.cluster {
+    // A member that runs as `etcd` takes the cluster's id from its directory.
+    let is_member = directory::is_member(lock.dir());
+    if let Some(cluster) = args.cluster.filter(|_| !is_member) {
         outln!(
             "The node now belongs to cluster {:016x}: set this id and `join = true` in its configuration.",
             cluster.0
@@ -112,7 +117,8 @@ fn give_up(args: &RepairArgs, lock: &Lock, report: &Value) -> Result<Exit> {
     outln!("and the other nodes refuse it. Start it, then run");
     // A recovered cluster has no member that this node could replace.
     let change = if args.cluster.is_some() { "add".into() } else { format!("replace {node}") };
-    outln!("`synod members {change} ADDRESS` with its client address.");
+    let port = if is_member { "peer" } else { "client" };
+    outln!("`synod members {change} ADDRESS` with its {port} address.");
     Ok(Exit::Done)
 }
 

@@ -6,13 +6,16 @@ mod auth;
 mod certificates;
 mod command_line;
 mod concurrency;
+mod etcd_files;
 mod etcdctl;
+mod following;
 mod gateway;
 mod import;
 mod installers;
 mod monitoring;
 mod pki;
 mod ports;
+mod runbooks;
 mod tls;
 
 use std::fs::File;

@@ -164,6 +164,10 @@ impl Flags {
             Support::IgnoredUnless(usual, _) | Support::Only(usual, _) if value == usual => {}
             Support::Ignored(why) | Support::IgnoredUnless(_, why) => {
                 self.warn(format!("{source} is ignored: {why}"));
+                // A first start on etcd's data reads its log there.
+                if flag.name == "wal-dir" {
+                    self.store(flag.name, source, value.into());
+                }
             }
             Support::Only(_, why) => {
                 self.refuse(format!("{source}={value} is not supported: {why}"))

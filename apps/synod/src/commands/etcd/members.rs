@@ -1,12 +1,17 @@
-//! The members at the first start. As in etcd, the flags `--initial-...` count only at the first start.
+//! The members that a start uses. As in etcd, the flags `--initial-...` count only at the first start.
+//!
+//! | the data directory has | the members come from |
+//! |---|---|
+//! | nothing | the flags |
+//! | `synod-members.json` and `synod/` | that file, and what the node has learned since (`reopen`) |
+//! | only etcd's `member/` | etcd's files (`convert`) |
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use synod_cli::block_on;
+use synod_cluster::directory::{Layout, MEMBER_NODE_DIR, MEMBERS_FILE};
 use synod_codec::Hash;
 use synod_engine::{ClusterId, NodeId};
 use synod_kv_client::{OpenError, Options, status_of};
@@ -15,19 +20,33 @@ use synod_kv_etcd::added_member_id;
 use synod_tls::Connector;
 
 use super::flags::{Flags, Url};
+use crate::commands::recover;
+pub(super) use convert::Seed;
 
-/// The file in the data directory that keeps the members.
-const FILE: &str = "synod-members.json";
+mod convert;
+mod reopen;
+
 const ASK_TIMEOUT_MS: u64 = 5_000;
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(super) struct Members {
     pub(super) cluster: u64,
     pub(super) own_id: u64,
     /// Whether this member was added to a running cluster.
     pub(super) joins: bool,
     pub(super) all: Vec<Member>,
+    /// Whether the node's directory was created with data. It must not start empty then.
+    #[serde(default)]
+    is_seeded: bool,
+    /// The fingerprint of the files of etcd that this member started from.
+    #[serde(default)]
+    origin: Option<u64>,
+    /// The value of `--initial-advertise-peer-urls` at the last start.
+    #[serde(default)]
+    advertised: Option<Url>,
+    #[serde(skip)]
+    work: Work,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -37,26 +56,46 @@ pub(super) struct Member {
     pub(super) peer_url: Url,
 }
 
+/// The change to the node's directory that precedes the start.
+#[derive(Default)]
+enum Work {
+    #[default]
+    None,
+    Create(Box<Seed>),
+    ForceNewCluster,
+}
+
+/// The flags that describe a new cluster.
+pub(super) struct Founders<'a> {
+    pub(super) name: &'a str,
+    pub(super) cluster: Option<&'a str>,
+    pub(super) token: Option<&'a str>,
+    pub(super) advertised: Option<&'a str>,
+}
+
 impl Members {
-    /// Reads the members from the data directory, or else from the flags.
+    /// Reads the members from the data directory, or else from the flags. Changes nothing.
     pub(super) fn find(flags: &Flags, name: &str, data_dir: &Path) -> Result<Self, String> {
-        let (file, dir) = (data_dir.join(FILE), data_dir.display());
-        match fs::read(&file) {
-            Ok(json) => serde_json::from_slice(&json)
-                .ok()
-                .filter(|members: &Self| {
-                    members.all.iter().any(|member| member.id == members.own_id)
-                })
-                .ok_or_else(|| format!("{} is damaged", file.display())),
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(format!("cannot read {}: {error}", file.display()))
+        let advertised = flags.text("initial-advertise-peer-urls").and_then(Url::parse);
+        let members = match Layout::of(data_dir) {
+            None if convert::is_unfinished(data_dir) => {
+                let dir = data_dir.display();
+                return Err(format!(
+                    "the restore into {dir} was interrupted; empty it, and repeat"
+                ));
             }
-            Err(_) if data_dir.join("member").exists() => Err(format!(
-                "{dir} holds data of etcd, which synod cannot open; start with another --data-dir, and \
-                 copy the keys with `synod kv import --etcd ENDPOINT`"
-            )),
-            Err(_) => Self::found(flags, name),
-        }
+            None => Self::found(flags, name)?,
+            Some(Layout::Member) => Self::reopen(flags, data_dir, advertised.as_ref())?,
+            Some(Layout::Etcd) => Self::convert(flags, name, data_dir)?,
+            Some(layout) => {
+                return Err(format!(
+                    "{} holds {layout}, so it is no --data-dir for etcd; `synod restore FILE \
+                     --data-dir DIR` creates one from a snapshot or a backup",
+                    data_dir.display()
+                ));
+            }
+        };
+        Ok(Self { advertised, ..members })
     }
 
     fn found(flags: &Flags, name: &str) -> Result<Self, String> {
@@ -65,13 +104,27 @@ impl Members {
             Some("existing") => true,
             Some(_) => return Err(flags.invalid("initial-cluster-state", "new or existing")),
         };
-        let advertised = flags.text("initial-advertise-peer-urls");
+        if flags.is_on("force-new-cluster") {
+            tracing::warn!("--force-new-cluster has no effect, as in etcd: --data-dir has no data");
+        }
+        let members = Self::of(&Founders {
+            name,
+            cluster: flags.text("initial-cluster"),
+            token: flags.text("initial-cluster-token"),
+            advertised: flags.text("initial-advertise-peer-urls"),
+        })?;
+        if joins { members.ask_running(flags) } else { Ok(members) }
+    }
+
+    /// The members of a new cluster.
+    pub(super) fn of(founders: &Founders<'_>) -> Result<Self, String> {
+        let Founders { name, advertised, .. } = *founders;
         let alone = format!("{name}={}", advertised.unwrap_or(DEFAULT_PEER_URL));
         let entry = |entry: &str| {
             let (name, url) = entry.trim().split_once('=')?;
             Some((name.to_owned(), Url::parse(url)?))
         };
-        let entries = flags.text("initial-cluster").unwrap_or(&alone).split(',').map(entry);
+        let entries = founders.cluster.unwrap_or(&alone).split(',').map(entry);
         let expected = "--initial-cluster must be a list of NAME=URL, with one URL for each member";
         let mut entries = entries.collect::<Option<Vec<_>>>().ok_or(expected)?;
         entries.sort_by(|one, other| one.0.cmp(&other.0));
@@ -83,9 +136,10 @@ impl Members {
         if entries.iter().any(|(_, url)| url.is_https != entries[0].1.is_https) {
             return Err("--initial-cluster mixes http and https, which is not supported".into());
         }
+
         // Every member computes the same ids from the same flags.
         let mut cluster = Hash::default();
-        cluster.update(flags.text("initial-cluster-token").unwrap_or("etcd-cluster").as_bytes());
+        cluster.update(founders.token.unwrap_or("etcd-cluster").as_bytes());
         entries.iter().for_each(|(name, url)| cluster.update(format!(",{name}={url}").as_bytes()));
         let all: Vec<_> = (1..)
             .zip(entries)
@@ -94,12 +148,14 @@ impl Members {
         let own = all.iter().find(|member| member.name == name);
         let own =
             own.ok_or_else(|| format!("--initial-cluster has no member {name:?} (--name)"))?;
-        if advertised.is_some_and(|url| Url::parse(url).as_ref() != Some(&own.peer_url)) {
-            let expected = format!("{}, as in --initial-cluster", own.peer_url);
-            return Err(flags.invalid("initial-advertise-peer-urls", &expected));
+        if let Some(url) = advertised.filter(|url| Url::parse(url).as_ref() != Some(&own.peer_url))
+        {
+            return Err(format!(
+                "--initial-advertise-peer-urls is {url:?}, and must be {}, as in --initial-cluster",
+                own.peer_url
+            ));
         }
-        let members = Self { cluster: cluster.finish(), own_id: own.id, joins, all };
-        if joins { members.ask_running(flags) } else { Ok(members) }
+        Ok(Self { cluster: cluster.finish(), own_id: own.id, all, ..Self::default() })
     }
 
     /// Replaces the computed ids by those of the running cluster. Leaves out members that are down.
@@ -125,24 +181,64 @@ impl Members {
         }
         let cluster =
             cluster.ok_or_else(|| format!("no member of --initial-cluster answers ({why})"))?;
-        Ok(Self { cluster: cluster.0, own_id, joins: true, all })
+        Ok(Self { cluster: cluster.0, own_id, joins: true, all, ..Self::default() })
     }
 
     pub(super) fn own(&self) -> &Member {
         self.all.iter().find(|member| member.id == self.own_id).expect("checked when it was read")
     }
 
-    /// Keeps the members for later starts.
-    pub(super) fn save(&self, data_dir: &Path) -> Result<(), String> {
-        let file = data_dir.join(FILE);
-        if file.exists() {
-            return Ok(());
-        }
-        let json = serde_json::to_vec_pretty(self).expect("members are JSON");
-        synod_io::file::create_dir_durably(data_dir)
-            .and_then(|()| synod_io::file::write_durably(&file, &json))
-            .map_err(|error| format!("cannot write {}: {error}", file.display()))
+    fn own_mut(&mut self) -> &mut Member {
+        let own_id = self.own_id;
+        self.all.iter_mut().find(|member| member.id == own_id).expect("checked when it was read")
     }
+
+    /// Prepares the data directory for the start, and keeps the members for later ones.
+    pub(super) fn save(mut self, data_dir: &Path) -> Result<Self, String> {
+        synod_runtime::private::restrict_umask();
+        synod_io::file::create_dir_durably(data_dir).map_err(unwritten(data_dir))?;
+        match std::mem::take(&mut self.work) {
+            Work::None => {}
+            Work::Create(seed) => self.create(data_dir, &seed)?,
+            Work::ForceNewCluster => {
+                let (identity, _) = recover::refound(&[data_dir.join(MEMBER_NODE_DIR)])
+                    .map_err(|failure| format!("--force-new-cluster: {}", failure.what))?;
+                self.stand_alone(identity.cluster);
+                warn_of_forced_cluster();
+            }
+        }
+
+        // A restart changes no file as a rule, so that it works on a full disk.
+        let file = data_dir.join(MEMBERS_FILE);
+        let json = serde_json::to_vec_pretty(&self).expect("members are JSON");
+        if std::fs::read(&file).ok().as_ref() != Some(&json) {
+            synod_io::file::write_durably(&file, &json).map_err(unwritten(&file))?;
+        }
+        if self.is_seeded {
+            convert::finish(data_dir)?;
+        }
+        reopen::forget_peer_urls(data_dir);
+        Ok(self)
+    }
+
+    /// Forgets the other members, because this one belongs to a new `cluster`.
+    fn stand_alone(&mut self, cluster: ClusterId) {
+        let own_id = self.own_id;
+        self.all.retain(|member| member.id == own_id);
+        self.cluster = cluster.0;
+    }
+}
+
+fn warn_of_forced_cluster() {
+    tracing::warn!(
+        "this member is now a cluster of its own, without the writes that only the others had; \
+         remove --force-new-cluster before its next start"
+    );
+}
+
+fn unwritten(path: &Path) -> impl FnOnce(std::io::Error) -> String + use<> {
+    let path = PathBuf::from(path);
+    move |error| format!("cannot write {}: {error}", path.display())
 }
 
 /// The cluster and the id of the member at `address`, which must be of the `known` cluster if given.

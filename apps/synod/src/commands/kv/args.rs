@@ -142,7 +142,7 @@ pub(crate) enum Operation {
         #[arg(long, value_name = "SIZE", value_parser = super::history::parse_limit)]
         limit: Option<u64>,
     },
-    /// Copy the keys and leases of an etcd, with their revisions, into an empty store
+    /// Copy the keys and leases of an etcd, with their revisions, into an empty store, or follow it
     #[cfg(feature = "etcd")]
     Import(super::import::ImportArgs),
     /// Show the status of the nodes, as `synod status` does

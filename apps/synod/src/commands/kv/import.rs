@@ -1,41 +1,34 @@
 //! `synod kv import`: copies the keys and leases of an etcd, at one revision, into an empty store.
 //!
 //! The store shows nothing before the last step, so a failed import can simply be repeated.
+//! `source` reads etcd. `follow` and `feed` keep the copy up to date until the operator switches over.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use bytes::Bytes;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::target::ClusterArgs;
 use synod_cli::{note, outln};
-use synod_kv_client::mvcc::{self, Import, LeaseId, NO_LEASE, Output, Write};
-use synod_kv_client::{Clerk, Entry};
-use synod_kv_core::limits::MIN_TTL_S;
-use synod_kv_etcd::Status;
-use synod_kv_etcd::client::Client;
-use synod_kv_etcd::messages::{
-    AuthenticateRequest, KeyValue, LeaseLeasesRequest, LeaseTimeToLiveRequest, RangeRequest,
-    RangeResponse, Rpc,
-};
-use synod_tls::{Connector, Files, Tls};
-use tokio::time::timeout;
+use synod_kv_client::Clerk;
+use synod_kv_client::mvcc::{Import, KeyValue, LeaseId, NO_LEASE, Output, Write};
+use synod_kv_etcd::files::copy_users;
+use synod_kv_etcd::messages::AuthEnableRequest;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The size that a page of keys from etcd should have. etcd limits pages only by count.
-const PAGE_BYTES: usize = 8 << 20;
-const FIRST_PAGE_KEYS: usize = 16;
-const MAX_PAGE_KEYS: usize = 4_096;
+use source::Source;
+
+mod feed;
+mod follow;
+mod source;
+
 /// Maximum size of the keys in one command, unless it has only one.
 const STEP_BYTES: usize = 512 << 10;
 const STEP_LEASES: usize = 4_096;
 
 #[derive(Args, Debug)]
+#[command(group(ArgGroup::new("users").conflicts_with("follow")))]
 pub(crate) struct ImportArgs {
     /// A client URL of the etcd to copy, such as http://127.0.0.1:2379
     #[arg(long, value_name = "ENDPOINT")]
@@ -52,27 +45,63 @@ pub(crate) struct ImportArgs {
     /// A user of etcd who may read all keys. The password may also be in ETCDCTL_PASSWORD
     #[arg(long, value_name = "NAME[:PASSWORD]", env = "ETCDCTL_USER", hide_env_values = true)]
     user: Option<String>,
+    /// Keep copying etcd's changes until --switch-over. The store serves no keys meanwhile
+    #[arg(long)]
+    follow: bool,
+    /// After etcd's clients have stopped: copy the last changes, check that both hold the same keys, and serve them
+    #[arg(long, conflicts_with = "follow")]
+    switch_over: bool,
+    /// With --switch-over: etcd is lost, so serve what was copied without a check
+    #[arg(long, requires = "switch_over", conflicts_with_all = ["follow", "users"])]
+    force: bool,
+    /// Copy users, roles and password hashes too, through this client URL of synod and with the certificates for etcd
+    #[arg(long, value_name = "ENDPOINT", group = "users")]
+    users_to: Option<String>,
+    /// With --switch-over: leave etcd's users behind
+    #[arg(long, requires = "switch_over", group = "users")]
+    without_users: bool,
 }
 
 pub(super) async fn run(args: &ImportArgs, cluster: &ClusterArgs) -> Result<Exit> {
-    let source = Source::open(args).await?;
-    let clerk = cluster.target()?.connect().await?.without_deadline();
-    let (revision, count) = source.state().await?;
-    let begun = clerk.execute(Write::Import(Import::Begin { revision })).await?;
-    let Output::Importing { import } = begun.output else {
-        return Err(source.failed("no import began"));
-    };
-    let mut loader = Loader { source: &source, clerk: &clerk, import, leases: BTreeSet::new() };
-    if let Err(failure) = loader.load(revision).await {
-        // If this fails too, the next write or import discards what was loaded.
-        loader.step(Import::Abort { import }).await.ok();
-        return Err(failure);
+    if args.force {
+        return follow::force(&connect(cluster).await?, cluster).await;
     }
-    loader.step(Import::Finish { import, keys: count }).await?;
-    let leases = loader.leases.len();
+    let source = Source::open(args).await?;
+    let clerk = connect(cluster).await?;
+    let outcome = match (args.follow, args.switch_over) {
+        (true, _) => follow::run(source, &clerk, cluster).await,
+        (_, true) => follow::switch_over(&source, &clerk, cluster).await,
+        _ => copy_once(&source, &clerk, cluster).await,
+    };
     clerk.close().await;
+    outcome
+}
 
-    let latest = source.state().await.ok().map(|(latest, _)| latest);
+async fn connect(cluster: &ClusterArgs) -> Result<Clerk> {
+    Ok(cluster.target()?.connect().await?.without_deadline())
+}
+
+async fn copy_once(source: &Source<'_>, clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> {
+    let (revision, count) = source.count().await?;
+    let mut loader = Loader::begin(source, clerk, revision).await?;
+    let import = loader.import;
+    let loaded = async {
+        loader.load_leases().await?;
+        loader.load_keys(revision).await?;
+        Users::copy(source).await
+    };
+    let users = match loaded.await {
+        Ok(users) => users,
+        Err(failure) => {
+            // If this fails too, the next write or import discards what was loaded.
+            step(clerk, Import::Abort { import }).await.ok();
+            return Err(failure);
+        }
+    };
+    step(clerk, Import::Finish { import, keys: count }).await?;
+    let leases = loader.leases.len();
+
+    let latest = source.count().await.ok().map(|(latest, _)| latest);
     if cluster.json {
         let done = json!({ "keys": count, "leases": leases, "revision": revision, "etcd_revision": latest });
         print_json(&done);
@@ -82,80 +111,60 @@ pub(super) async fn run(args: &ImportArgs, cluster: &ClusterArgs) -> Result<Exit
     if let Some(latest) = latest.filter(|latest| *latest > revision) {
         note!("etcd has reached revision {latest} meanwhile; those changes were NOT copied");
     }
-    if args.user.is_some() || args.cert.is_some() {
-        note!("users and roles were NOT copied; add them again with etcdctl");
+    match users {
+        Some(users) => users.enable().await?,
+        None if source.args.user.is_some() || source.args.cert.is_some() => {
+            note!(
+                "users and roles were NOT copied; add them again with etcdctl, or use --users-to"
+            );
+        }
+        None => {}
     }
     Ok(Exit::Done)
 }
 
-/// The etcd that is copied.
-struct Source<'a> {
-    endpoint: &'a str,
-    client: Client,
+async fn step(clerk: &Clerk, step: Import) -> Result<Output> {
+    Ok(clerk.execute(Write::Import(step)).await?.output)
 }
 
-impl<'a> Source<'a> {
-    async fn open(args: &'a ImportArgs) -> Result<Self> {
-        let usage =
-            |why: &dyn std::fmt::Display| Failure::usage(format!("{why}; nothing was changed"));
-        let endpoint = &*args.etcd;
-        let connector = match &args.cacert {
-            Some(_) if endpoint.starts_with("http://") => {
-                return Err(usage(&"--cacert needs https"));
-            }
-            None if endpoint.starts_with("https://") => return Err(usage(&"https needs --cacert")),
-            None => Connector::default(),
-            Some(ca) => {
-                let own = args.cert.clone().zip(args.key.clone());
-                let tls = Tls::client(Files { own, ..Files::trusting(ca) });
-                Connector::new(tls.map_err(|error| usage(&error))?)
-            }
-        };
-        let connected = timeout(CONNECT_TIMEOUT, Client::connect_with(&connector, endpoint)).await;
-        let client = connected.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| {
-            Failure::unreachable(format!("cannot connect to etcd at {endpoint}: {error}"))
-        })?;
-        let mut source = Self { endpoint, client };
-        if let Some(user) = &args.user {
-            let (name, password) = match (user.split_once(':'), std::env::var("ETCDCTL_PASSWORD")) {
-                (_, Ok(password)) => (user.clone(), password),
-                (Some((name, password)), _) => (name.into(), password.into()),
-                (None, Err(_)) => {
-                    return Err(usage(&"--user needs a password, or ETCDCTL_PASSWORD"));
-                }
-            };
-            let token = source.call(&AuthenticateRequest { name, password }).await?.token;
-            let client = source.client.clone().with_metadata("token", &token);
-            source.client = client.map_err(|error| source.failed(error))?;
-        }
-        Ok(source)
-    }
-
-    async fn call<Q: Rpc>(&self, request: &Q) -> Result<Q::Response> {
-        match timeout(CALL_TIMEOUT, self.client.call(request)).await.unwrap_or(Err(Status::TIMEOUT))
-        {
-            Err(status) if status == Status::COMPACTED => {
-                Err(self.failed("the revision was compacted during the import; try again"))
-            }
-            outcome => outcome.map_err(|status| self.failed(status.message)),
-        }
-    }
-
-    fn failed(&self, why: impl std::fmt::Display) -> Failure {
-        let what = format!("etcd at {}: {why}; nothing was changed", self.endpoint);
-        Failure::new(Exit::NotDone, what)
-    }
-
-    /// The current revision, and the number of keys at it.
-    async fn state(&self) -> Result<(u64, u64)> {
-        let response = self.call(&RangeRequest { count_only: true, ..all_keys() }).await?;
-        Ok((response.header.unwrap_or_default().revision as u64, response.count as u64))
-    }
+/// The users that were copied.
+struct Users {
+    target: synod_kv_etcd::client::Client,
+    count: usize,
+    are_required: bool,
 }
 
-fn all_keys() -> RangeRequest {
-    let zero = Bytes::from_static(&[0]);
-    RangeRequest { key: zero.clone(), range_end: zero, ..RangeRequest::default() }
+impl Users {
+    /// Copies etcd's users, if the arguments ask for that.
+    async fn copy(source: &Source<'_>) -> Result<Option<Self>> {
+        let Some(endpoint) = &source.args.users_to else { return Ok(None) };
+        let target = source::connect(source.args, endpoint).await?;
+        let (count, are_required) =
+            copy_users(&source.client, &target).await.map_err(|status| {
+                let what = format!(
+                    "the users were not copied: {}; no keys are served yet",
+                    status.message
+                );
+                Failure::new(Exit::NotDone, what)
+            })?;
+        Ok(Some(Self { target, count, are_required }))
+    }
+
+    /// Enables authentication if etcd had it. This comes last, because it locks this command out.
+    async fn enable(self) -> Result<()> {
+        if self.are_required {
+            source::call(&self.target, &AuthEnableRequest {}).await.map_err(|status| {
+                let why = status.message;
+                let what = format!(
+                    "the keys are served WITHOUT authentication ({why}); run `etcdctl auth enable`"
+                );
+                Failure::new(Exit::Unknown, what)
+            })?;
+        }
+        let state = if self.are_required { "enabled" } else { "disabled" };
+        note!("copied {} users; authentication is {state}, as in etcd", self.count);
+        Ok(())
+    }
 }
 
 /// An import that has begun.
@@ -167,38 +176,36 @@ struct Loader<'a> {
     leases: BTreeSet<LeaseId>,
 }
 
-impl Loader<'_> {
-    async fn load(&mut self, revision: u64) -> Result<()> {
-        let listed = self.source.call(&LeaseLeasesRequest {}).await?.leases;
-        for leases in listed.chunks(STEP_LEASES) {
-            let leases = self.new_leases(leases.iter().map(|lease| lease.id)).await?;
-            self.step(Import::Load { import: self.import, leases, keys: Vec::new() }).await?;
-        }
-        let mut request =
-            RangeRequest { revision: revision as i64, limit: FIRST_PAGE_KEYS as i64, ..all_keys() };
-        loop {
-            let RangeResponse { kvs, more, .. } = self.source.call(&request).await?;
-            let keys: Vec<_> = kvs.into_iter().map(convert).collect();
-            self.load_keys(&keys).await?;
-            let Some(last) = keys.last().filter(|_| more) else { return Ok(()) };
-            let bytes: usize = keys.iter().map(mvcc::KeyValue::size_bytes).sum();
-            let limit =
-                (keys.len() * PAGE_BYTES / bytes).clamp(1, MAX_PAGE_KEYS.min(4 * keys.len()));
-            (request.key, request.limit) = ([&last.key()[..], &[0]].concat().into(), limit as i64);
-        }
+impl<'a> Loader<'a> {
+    async fn begin(source: &'a Source<'a>, clerk: &'a Clerk, revision: u64) -> Result<Self> {
+        let Output::Importing { import } = step(clerk, Import::Begin { revision }).await? else {
+            return Err(source.failed("no import began"));
+        };
+        Ok(Self { source, clerk, import, leases: BTreeSet::new() })
     }
 
-    async fn load_keys(&mut self, mut rest: &[mvcc::KeyValue]) -> Result<()> {
-        while !rest.is_empty() {
-            let mut bytes = 0;
-            let fitting = rest.iter().take_while(|key| {
-                bytes += key.size_bytes();
-                bytes <= STEP_BYTES
-            });
-            let keys;
-            (keys, rest) = rest.split_at(fitting.count().max(1));
-            let leases = self.new_leases(keys.iter().map(mvcc::KeyValue::lease)).await?;
-            self.step(Import::Load { import: self.import, leases, keys: keys.to_vec() }).await?;
+    /// Loads all of etcd's current leases, also those without keys.
+    async fn load_leases(&mut self) -> Result<()> {
+        for ids in self.source.leases().await?.chunks(STEP_LEASES) {
+            let leases = self.new_leases(ids.iter().copied()).await?;
+            step(self.clerk, Import::Load { import: self.import, leases, keys: Vec::new() })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Loads the keys at `revision` with their leases.
+    async fn load_keys(&mut self, revision: u64) -> Result<()> {
+        let mut pages = self.source.pages(revision);
+        while let Some(page) = pages.next().await? {
+            let mut rest = &page[..];
+            while !rest.is_empty() {
+                let keys;
+                (keys, rest) = rest.split_at(step_length(rest.iter().map(KeyValue::size_bytes)));
+                let leases = self.new_leases(keys.iter().map(KeyValue::lease)).await?;
+                let load = Import::Load { import: self.import, leases, keys: keys.to_vec() };
+                step(self.clerk, load).await?;
+            }
         }
         Ok(())
     }
@@ -210,25 +217,19 @@ impl Loader<'_> {
     ) -> Result<Vec<(LeaseId, u64)>> {
         let mut leases = Vec::new();
         for id in ids.filter(|id| *id != NO_LEASE && self.leases.insert(*id)) {
-            let lease = self.source.call(&LeaseTimeToLiveRequest { id, keys: false }).await?;
-            // A lease that has ended since the revision reports 0, and then ends soon here too.
-            leases.push((id, u64::try_from(lease.granted_ttl).unwrap_or(0).max(MIN_TTL_S)));
+            let ttl_s = self.source.ttl_s(id).await;
+            leases.push((id, ttl_s.map_err(|status| self.source.failed(status.message))?));
         }
         Ok(leases)
     }
-
-    async fn step(&self, step: Import) -> Result<()> {
-        self.clerk.execute(Write::Import(step)).await?;
-        Ok(())
-    }
 }
 
-fn convert(key: KeyValue) -> mvcc::KeyValue {
-    let entry = Entry {
-        value: key.value,
-        create_revision: key.create_revision as u64,
-        mod_revision: key.mod_revision as u64,
-        version: key.version as u64,
-    };
-    mvcc::KeyValue::new(key.key, entry, key.lease)
+/// The number of items with these sizes that fit into one step. At least 1.
+fn step_length(sizes_bytes: impl Iterator<Item = usize>) -> usize {
+    let mut total_bytes = 0;
+    let fitting = sizes_bytes.take_while(|size_bytes| {
+        total_bytes += size_bytes;
+        total_bytes <= STEP_BYTES
+    });
+    fitting.count().max(1)
 }

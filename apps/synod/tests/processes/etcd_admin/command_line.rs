@@ -122,7 +122,7 @@ fn unsupported_flags_and_variables_are_refused_by_name() {
         (&format!("--initial-cluster a={peer}"), "", "no member \"default\""),
         ("--election-timeout 200", "", "5 times --heartbeat-interval"),
         ("--cert-file any.pem", "", "--cert-file needs URLs with https"),
-        ("--data-dir old", "", "synod kv import"),
+        ("--data-dir old", "", "old/member/snap/db"),
     ] {
         let mut command = members.etcd(&format!("{own} {flags}"));
         let ran = run(command.envs((!variable.is_empty()).then_some((variable, "x"))));

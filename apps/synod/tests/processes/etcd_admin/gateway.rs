@@ -87,7 +87,7 @@ async fn the_gateway_answers_calls_and_streams() {
         ("/v3/kv/put", "", r#"{"key": 1}"#, 400, "the field key"),
         ("/v3/kv/put", "", r#"{"key": "YQ==", "lease": 9}"#, 404, "lease not found"),
         ("/v3/kv/put", page, r#"{"key": "YQ=="}"#, 403, "web pages"),
-        ("/v3/cluster/member/update", "", "", 501, "MemberUpdate is not supported"),
+        ("/v3/maintenance/downgrade", "", "", 501, "Downgrade is not supported"),
         ("/v3/nothing", "", "", 404, "Not Found"),
     ] {
         let (found, error) = post(port, path, headers, body).await;

@@ -11,7 +11,7 @@ use super::{Members, auth, peer, put, range};
 use crate::cluster::{Cluster, run, synod};
 
 /// Writes enough keys for several pages, with leases, versions and a deletion as the last change.
-async fn fill(client: &Client) {
+pub(super) async fn fill(client: &Client) {
     for id in [7, 8] {
         client.call(&LeaseGrantRequest { ttl: 600, id }).await.unwrap();
     }
@@ -26,7 +26,7 @@ async fn fill(client: &Client) {
     client.call(&DeleteRangeRequest { key: "key/2/2".into(), ..Default::default() }).await.unwrap();
 }
 
-async fn contents(client: &Client) -> (i64, Vec<KeyValue>) {
+pub(super) async fn contents(client: &Client) -> (i64, Vec<KeyValue>) {
     let all = client.call(&range("\0", "\0")).await.unwrap();
     (all.header.unwrap().revision, all.kvs)
 }
@@ -98,5 +98,6 @@ async fn a_snapshot_is_restored_by_synod_and_by_etcd() {
     check_leases_and_history(&real.client(0).await).await;
 
     real.etcdctl(0, "snapshot save real.db");
-    assert!(real.synod("restore real.db --dir new").err.contains("snapshot of etcd itself"));
+    let ran = real.synod("restore real.db --dir new --port 0");
+    assert!(ran.code == Some(0) && ran.out.contains("kv: keys 511,"), "{ran:?}");
 }

@@ -87,7 +87,7 @@ pub(super) const ROWS: &[(Support, Syntax, &str)] = &[
         Gates, "feature-gates"),
     (Ignored("synod finds dead clients within 60 s by TCP's keepalives"),
         Duration, "grpc-keepalive-interval grpc-keepalive-timeout"),
-    (Ignored("synod keeps its log in --data-dir"), Text, "wal-dir"),
+    (Ignored("synod only reads etcd's log there, and keeps its own in --data-dir"), Text, "wal-dir"),
     (Ignored("synod hashes passwords with Argon2"), Number, "bcrypt-cost"),
     (Ignored("synod refuses all requests from web pages"), Text, "cors"),
     (Ignored(CHECKS), Duration, "experimental-corrupt-check-time experimental-compact-hash-check-time"),

@@ -1,0 +1,41 @@
+//! Reads a backup for `synod restore --data-dir`.
+//!
+//! Each member is restored by a command of its own, so the result depends on the file alone.
+
+use synod_auth_core::{AUTH, KV, Rights};
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_consensus::StateMachine;
+use synod_kv_core::Store;
+
+use crate::RestoreArgs;
+use crate::saved::{self, Reader};
+
+/// The keys and the users in the backup that `args` name, as they were saved.
+///
+/// # Errors
+/// If the backup is damaged, or holds another service.
+pub fn read_for_member(args: &RestoreArgs) -> Result<(Store, Rights)> {
+    let path = if args.file().is_dir() { saved::choose(args.file())? } else { args.file().into() };
+    let mut reader = Reader::open(&path)?;
+    let states = read(&mut reader);
+    // Damage explains why a service could not be read, so it is reported first.
+    reader.end().and(states).map_err(|why| {
+        Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", path.display()))
+    })
+}
+
+fn read(reader: &mut Reader) -> std::result::Result<(Store, Rights), String> {
+    let manifest = reader.manifest().cloned().unwrap_or_default();
+    let names = manifest.services.iter().map(|held| &held.name).chain(&manifest.copied);
+    let (mut store, mut rights) = (None, Rights::default());
+    for (index, name) in names.enumerate() {
+        let chunks = reader.chunks_of(index);
+        let failed = |why| format!("{name}: {why}");
+        match name.as_str() {
+            KV => store = Some(Store::new().restore(chunks).map_err(failed)?),
+            AUTH => rights = rights.restore(chunks).map_err(failed)?,
+            _ => return Err(format!("it also holds {name}, which only --dir restores")),
+        }
+    }
+    Ok((store.ok_or("it has no keys")?, rights))
+}
