@@ -7,6 +7,7 @@ pub mod authority;
 mod config;
 mod der;
 mod explain;
+mod read_ahead;
 mod session;
 #[cfg(test)]
 mod tests;

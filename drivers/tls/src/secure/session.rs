@@ -7,21 +7,19 @@ use std::task::{Context, Poll};
 
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{ClientConnection, StreamOwned};
-use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::config::HTTP2;
+use super::read_ahead::{READ_BYTES, ReadAhead};
 use super::{Tls, Usage, der, explain};
 use crate::stream::Duplex;
 use crate::{Certificate, NODE, Refused, send_and_close};
 
-/// Bytes read from the socket at a time. By itself rustls reads 4 KiB.
-const READ_BYTES: usize = 64 << 10;
-
 #[derive(Debug)]
 pub(crate) struct Session {
-    stream: TlsStream<BufReader<TcpStream>>,
+    stream: TlsStream<ReadAhead>,
     certificate: Option<Certificate>,
     tls: Tls,
     /// The generation of the files by which the other side's certificate was judged.
@@ -35,7 +33,7 @@ impl Tls {
         let checked = self.generation();
         let configs = self.configs();
         let Some((config, _)) = configs.server.clone() else { return Err(Refused::Gone) };
-        let socket = BufReader::with_capacity(READ_BYTES, socket);
+        let socket = ReadAhead::new(socket);
         match TlsAcceptor::from(config).accept(socket).into_fallible().await {
             Ok(mut stream) => {
                 let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
@@ -68,7 +66,7 @@ impl Tls {
             Arc::make_mut(&mut config).alpn_protocols = vec![HTTP2.into()];
         }
         let host = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let socket = BufReader::with_capacity(READ_BYTES, socket);
+        let socket = ReadAhead::new(socket);
         let stream =
             TlsConnector::from(config).connect(host, socket).await.map_err(explain::refusal)?;
         Ok(self.session(stream.into(), checked))
@@ -88,7 +86,7 @@ impl Tls {
         Ok(Box::new(stream))
     }
 
-    fn session(&self, stream: TlsStream<BufReader<TcpStream>>, checked: u64) -> Session {
+    fn session(&self, stream: TlsStream<ReadAhead>, checked: u64) -> Session {
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let mut certificate = shown.and_then(|shown| der::certificate(shown));
         match (self.0.usage, &mut certificate) {
@@ -105,11 +103,11 @@ impl Tls {
 
 impl Session {
     pub(crate) fn socket(&self) -> &TcpStream {
-        self.stream.get_ref().0.get_ref()
+        &self.stream.get_ref().0.socket
     }
 
     pub(crate) fn socket_mut(&mut self) -> &mut TcpStream {
-        self.stream.get_mut().0.get_mut()
+        &mut self.stream.get_mut().0.socket
     }
 
     pub(crate) fn certificate(&self) -> Option<&Certificate> {
@@ -117,8 +115,8 @@ impl Session {
     }
 
     pub(crate) fn into_blocking(self) -> io::Result<(std::net::TcpStream, Box<dyn Duplex>)> {
-        let unwrap = |reader: BufReader<TcpStream>| {
-            let (read, socket) = (reader.buffer().to_vec(), reader.into_inner().into_std()?);
+        let unwrap = |reader: ReadAhead| {
+            let (read, socket) = (reader.unread().to_vec(), reader.socket.into_std()?);
             io::Result::Ok((socket.try_clone()?, Buffered::new(read, socket)))
         };
         Ok(match self.stream {

@@ -243,6 +243,15 @@ fn files_that_are_of_no_use_are_named() {
 }
 
 #[test]
+fn the_listed_suites_of_tls_1_2_are_the_implemented_ones() {
+    let suites = rustls::crypto::ring::ALL_CIPHER_SUITES.iter();
+    let suites = suites.filter(|suite| suite.tls13().is_none());
+    let mut names = Vec::from_iter(suites.filter_map(|suite| suite.suite().as_str()));
+    names.sort_unstable();
+    assert_eq!(names, crate::Policy::TLS12_SUITES);
+}
+
+#[test]
 fn a_node_knows_the_hosts_of_its_certificate() {
     let node = Cluster::new().node("one");
     assert!(node.is_for("127.0.0.1") && !node.is_for("127.0.0.2") && !node.is_for("db1"));
