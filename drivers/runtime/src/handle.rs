@@ -149,8 +149,13 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
     /// removal only in this way.
     #[must_use]
     pub fn is_refused_as_removed(&self) -> bool {
-        // A peer that refuses a node with a leader is merely behind.
-        self.contacts.is_refused.load(Ordering::Relaxed) && self.status().log.leader.is_none()
+        // A peer that refuses a node with a leader is merely behind. Its refusal is forgotten, or it
+        // would count during the next election. A removed node keeps dialling, and is refused again.
+        let is_refused = &self.contacts.is_refused;
+        if is_refused.load(Ordering::Relaxed) && self.status().log.leader.is_some() {
+            is_refused.store(false, Ordering::Relaxed);
+        }
+        is_refused.load(Ordering::Relaxed)
     }
 
     /// Peers whose identity is used by two processes, because a directory was copied. Neither
