@@ -133,14 +133,14 @@ pub(crate) fn choose(dir: &Path) -> Result<PathBuf> {
     let refused = |why: String| {
         Failure::new(Exit::Data, format!("{}: {why}; nothing was changed", dir.display()))
     };
-    if let Some(layout) = Layout::of(dir) {
-        let advice = "take a backup of a node's directory with `synod backup FILE --from DIR`";
-        return Err(refused(format!("it holds {layout}, and no backups; {advice}")));
-    }
     let contents = folder::Contents::read(dir).map_err(|error| refused(error.to_string()))?;
     contents.damage.iter().for_each(|what| note!("{what}"));
-    let newest =
-        contents.backups.first().ok_or_else(|| refused("the folder has no backup".into()))?;
+    let newest = contents.backups.first().ok_or_else(|| match Layout::of(dir) {
+        Some(layout) => refused(format!(
+            "it holds {layout}, and no backup; `synod backup FILE --from DIR` takes one of a node"
+        )),
+        None => refused("the folder has no backup".into()),
+    })?;
     let complete = contents.backups.iter().find(|backup| backup.summary.is_complete());
     let chosen = complete.unwrap_or(newest);
     note!("reading {}", chosen.path.display());

@@ -4,8 +4,6 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use crate::layout::CLUSTER_FILE;
-
 /// The file that lists the members, in the data directory of the `etcd` command line.
 pub const MEMBERS_FILE: &str = "synod-members.json";
 /// The node's own directory within that data directory.
@@ -40,7 +38,6 @@ impl Layout {
             (MEMBERS_FILE, Self::Member),
             ("identity.toml", Self::Node),
             ("synod/identity.toml", Self::Member),
-            (CLUSTER_FILE, Self::Cluster),
             ("node1/identity.toml", Self::Cluster),
             (ETCD_DIR, Self::Etcd),
             ("snap/db", Self::EtcdFiles),

@@ -1,6 +1,6 @@
 //! `synod kv import --follow` and `--switch-over`.
 
-use std::process::Stdio;
+use std::fs::File;
 
 use synod_kv_etcd::Code;
 use synod_kv_etcd::messages::{
@@ -10,7 +10,18 @@ use synod_kv_etcd::messages::{
 
 use super::import::{contents, fill};
 use super::{Members, auth, peer, put, range};
-use crate::cluster::{Ran, synod, until};
+use crate::cluster::{synod, until};
+
+/// Starts to follow, and waits until the first copy is complete.
+async fn follow(target: &mut Members, import: &str) {
+    let address = format!("127.0.0.1:{}", target.ports[0] + 1);
+    let mut command = synod(target.dir.path());
+    command.args(import.split(' ')).args(["--follow", "--cluster", &address]);
+    command.stdout(File::create(target.dir.path().join("follow.log")).unwrap());
+    target.running.push(command.spawn().unwrap());
+    let is_following = async || target.read("follow.log").contains("following").then_some(());
+    until("the store follows", is_following).await;
+}
 
 #[tokio::test]
 async fn an_import_follows_its_source_until_the_switch_and_old_watches_learn_of_it() {
@@ -22,11 +33,8 @@ async fn an_import_follows_its_source_until_the_switch_and_old_watches_learn_of_
     let import = format!("kv import --etcd {}", source.url(0));
     assert!(target.synod(&format!("{import} --switch-over")).err.contains("run --follow first"));
 
-    let address = format!("127.0.0.1:{}", target.ports[0] + 1);
-    let mut follow = synod(target.dir.path());
-    follow.args(import.split(' ')).args(["--follow", "--cluster", &address]).stdout(Stdio::null());
-    target.running.push(follow.spawn().unwrap());
-    let refusal = until("the store follows", async || new.call(&range("a", "")).await.err()).await;
+    follow(&mut target, &import).await;
+    let refusal = new.call(&range("a", "")).await.unwrap_err();
     assert!(refusal.code == Code::Unavailable && refusal.message.contains("--switch-over"));
     assert_eq!(new.call(&put("early", "")).await.unwrap_err(), refusal);
 
@@ -39,12 +47,7 @@ async fn an_import_follows_its_source_until_the_switch_and_old_watches_learn_of_
     let (revision, keys) = contents(&old).await;
     auth::enable(&old).await;
     let switch = format!("{import} --user root:root --switch-over");
-    let switch_over = async |flags: &str| {
-        let is_copied = |ran: &Ran| !ran.err.contains("run --follow first");
-        let run = async || Some(target.synod(&format!("{switch}{flags}"))).filter(is_copied);
-        until("the first copy is complete", run).await
-    };
-    assert!(switch_over("").await.err.contains("--users-to"));
+    assert!(target.synod(&switch).err.contains("--users-to"));
 
     // The hashes of a synod cannot be copied.
     let users = if etcd.is_some() {
@@ -52,7 +55,7 @@ async fn an_import_follows_its_source_until_the_switch_and_old_watches_learn_of_
     } else {
         " --without-users".into()
     };
-    let ran = switch_over(&users).await;
+    let ran = target.synod(&format!("{switch}{users}"));
     let proof = format!("both hold the same {} keys at revision {revision}\n", keys.len());
     assert!(ran.code == Some(0) && ran.out.starts_with(&proof), "{ran:?}");
     let new = if etcd.is_some() { auth::log_in(&new, "root").await } else { new };
@@ -77,4 +80,22 @@ async fn an_import_names_a_key_that_is_too_large() {
     source.client(0).await.call(&put("huge", &"x".repeat(3_000_000))).await.unwrap();
     let ran = Members::start(1).await.synod(&format!("kv import --etcd {}", source.url(0)));
     assert!(ran.code == Some(3) && ran.err.contains("\"huge\" has 3000004 bytes"), "{ran:?}");
+}
+
+#[tokio::test]
+async fn a_copy_outlasts_a_restart_a_wrong_source_and_the_loss_of_its_source() {
+    let (mut source, mut target) = (Members::start(1).await, Members::start(1).await);
+    source.client(0).await.call(&put("a", "1")).await.unwrap();
+    let import = format!("kv import --etcd {}", source.url(0));
+    follow(&mut target, &import).await;
+    source.kill();
+    target.kill();
+
+    let (target, other) = (target.run("").await, Members::start(1).await);
+    let ran = target.synod(&format!("kv import --etcd {} --follow", other.url(0)));
+    assert!(ran.err.contains("follows another cluster"), "{ran:?}");
+    assert_eq!(target.synod(&format!("{import} --switch-over")).code, Some(5));
+    let ran = target.synod(&format!("{import} --switch-over --force"));
+    assert!(ran.code == Some(0) && ran.err.contains("NOT checked"), "{ran:?}");
+    assert_eq!(target.synod("kv get a").out, "1\n");
 }

@@ -121,6 +121,10 @@ async fn a_snapshot_becomes_three_members_with_its_users() {
     }
     fs::remove_dir_all(members.dir.path().join("m0.etcd/synod")).unwrap();
     assert!(members.refused(0, "").err.contains("is gone"));
+    let file = members.read("all/node1.toml").replace("dir = \"node1\"", "dir = \"../m1.etcd\"");
+    fs::write(members.dir.path().join("all/node1.toml"), file).unwrap();
+    let ran = members.synod("node --check --config all/node1.toml");
+    assert!(ran.code == Some(6) && ran.err.contains("under the name `etcd`"), "{ran:?}");
     assert!(members.synod("log m1.etcd").err.contains("standard error"));
     assert!(members.synod("repair m1.etcd").out.contains("Nothing is damaged"));
 }
