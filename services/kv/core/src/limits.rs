@@ -59,6 +59,10 @@ pub const MAX_RANGE_BYTES: usize = 1 << 20;
 /// default.
 pub const MAX_TXN_ACTIONS: usize = 128;
 
+/// The same for a [transaction](crate::mvcc::Txn) without nested ones, from feature level 4 on. The
+/// etcd API allows more than [`MAX_TXN_ACTIONS`] only if its operator asks for it.
+pub const MAX_FLAT_TXN_ACTIONS: usize = 16_384;
+
 /// Maximum number of keys that the comparisons of a transaction may examine. A node proposes no
 /// transaction above it, because other writes would wait (some milliseconds at the limit). The
 /// check is local and does not apply to commands in the log.

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use crate::keys::Keys;
+use crate::limits::MAX_FLAT_TXN_ACTIONS;
 use crate::message::{Record, Relation};
 use crate::mvcc::{Compare, Done, Error, NO_LEASE, Op, Output, Target, Txn};
 use crate::reads::Budget;
@@ -32,18 +33,19 @@ impl Keys {
         if !txn.is_read_only() {
             return Err(Error::NotReadOnly);
         }
+        txn.check_up_to(MAX_FLAT_TXN_ACTIONS)?;
         self.run_reads(&self.checked_plan(txn, budget)?, budget)
     }
 
     /// Makes the changes of `txn` at the next revision, which the caller completes or takes back.
-    pub(crate) fn write_txn(&mut self, txn: &Txn) -> Result<Output, Error> {
+    pub(crate) fn write_txn(&mut self, txn: &Txn, max_flat_ops: usize) -> Result<Output, Error> {
+        txn.check_up_to(max_flat_ops)?;
         let mut budget = self.full_budget();
         let plan = self.checked_plan(txn, &mut budget)?;
         self.run(&plan, &mut budget)
     }
 
     fn checked_plan<'a>(&self, txn: &'a Txn, budget: &mut Budget) -> Result<Plan<'a>, Error> {
-        txn.check()?;
         let plan = self.plan(txn, budget)?;
         // The order of the checks decides which of several errors is reported.
         plan.check(&|op| match op {

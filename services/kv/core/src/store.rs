@@ -7,14 +7,17 @@ use bytes::Bytes;
 use synod_codec::decode;
 use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_engine::Sound;
-use synod_lifecycle::ClusterState;
+use synod_lifecycle::{ClusterState, FeatureLevel};
 
 use crate::compare::Cost;
 use crate::demand::Demand;
 use crate::history::History;
 use crate::keys::Keys;
 use crate::leases::Moment;
-use crate::limits::{MAX_ANSWER_BYTES, MAX_BRIEF_BYTES, MAX_COMMAND_BYTES, MAX_UNANSWERED};
+use crate::limits::{
+    MAX_ANSWER_BYTES, MAX_BRIEF_BYTES, MAX_COMMAND_BYTES, MAX_FLAT_TXN_ACTIONS, MAX_TXN_ACTIONS,
+    MAX_UNANSWERED,
+};
 use crate::message::{Answer, Command, Event, Query, Rejected, Response, Revision, SessionId, Txn};
 use crate::mvcc::{self, Done, Read, Reply, Settings};
 use crate::reads::Budget;
@@ -206,6 +209,9 @@ impl<R: Rules> Store<R> {
 
     fn dispatch(&mut self, index: Index, command: Command) -> Result<Response, Rejected> {
         let now = Moment { index, clock_ms: self.clock_ms() };
+        // Older nodes refuse a longer transaction, so all must do so until every one is upgraded.
+        let is_raised = self.cluster.level >= FeatureLevel::MIGRATION;
+        let max_flat_ops = if is_raised { MAX_FLAT_TXN_ACTIONS } else { MAX_TXN_ACTIONS };
         match command {
             Command::Write { session, number, answered_below, op } => {
                 self.once(session, number, answered_below, |keys| {
@@ -223,10 +229,12 @@ impl<R: Rules> Store<R> {
             {
                 Ok(Response::Mvcc(Err(mvcc::Error::NotUpgraded)))
             }
-            Command::Apply(write) => Ok(Response::Mvcc(self.keys.apply(write, now, usize::MAX))),
+            Command::Apply(write) => {
+                Ok(Response::Mvcc(self.keys.apply(write, now, usize::MAX, max_flat_ops)))
+            }
             Command::Once { session, number, answered_below, write } => {
                 self.once(session, number, answered_below, |keys| {
-                    Outcome::Mvcc(Arc::new(keys.apply(write, now, MAX_ANSWER_BYTES)))
+                    Outcome::Mvcc(Arc::new(keys.apply(write, now, MAX_ANSWER_BYTES, max_flat_ops)))
                 })
             }
             Command::Expiry(expiry) => {

@@ -18,7 +18,14 @@ use crate::mvcc::{
 
 impl Keys {
     /// Applies `write`. A change of keys fails if its answer would exceed `max_answer_bytes`.
-    pub(crate) fn apply(&mut self, write: Write, now: Moment, max_answer_bytes: usize) -> Reply {
+    /// `max_flat_ops` limits a transaction without nested ones.
+    pub(crate) fn apply(
+        &mut self,
+        write: Write,
+        now: Moment,
+        max_answer_bytes: usize,
+        max_flat_ops: usize,
+    ) -> Reply {
         self.check_alarms(&write)?;
         if self.is_following() && !matches!(write, Write::Import(_) | Write::Configure(_)) {
             return Err(Error::Following);
@@ -33,7 +40,9 @@ impl Keys {
                 delete.keys.check()?;
                 Ok(keys.delete_range(&delete))
             }),
-            Write::Txn(txn) => self.change(max_answer_bytes, |keys| keys.write_txn(&txn)),
+            Write::Txn(txn) => {
+                self.change(max_answer_bytes, |keys| keys.write_txn(&txn, max_flat_ops))
+            }
             Write::Grant { lease, ttl_s } => self.leases.grant(lease, ttl_s, now),
             Write::KeepAlive { lease } => self.leases.renew(lease, now),
             Write::Revoke { lease } => self.revoke(lease),

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use synod_consensus::StateMachine;
 use synod_kv_core::Store;
-use synod_kv_core::limits::{MAX_PAIR_BYTES, MIN_LEASE_MS};
+use synod_kv_core::limits::{MAX_FLAT_TXN_ACTIONS, MAX_PAIR_BYTES, MIN_LEASE_MS};
 use synod_kv_core::message::{Answer, Command, Query, Rejected, Response, Span};
 use synod_kv_core::mvcc::{
     self, Alarm, Configure, Delete, Error, Op, Output, Put, Range, Read, Txn, Write,
 };
 use synod_kv_core::wire::{encode_cluster_command, encode_write, is_compaction};
-use synod_lifecycle::ClusterCommand;
+use synod_lifecycle::{ClusterCommand, FeatureLevel};
 
 use crate::client::{Log, put, snapshot};
 
@@ -122,6 +122,22 @@ fn compaction_within_a_chunk_leaves_the_same_state_after_a_snapshot() {
         log.restart();
         assert_eq!(log.store.events_after(0).count() as u64, 513 - revision);
     }
+}
+
+#[test]
+fn a_long_transaction_needs_feature_level_4_and_no_nesting() {
+    let puts =
+        |count| Vec::from_iter((0..count).map(|key| Op::Put(Put::new(format!("{key}"), ""))));
+    let mut log = Log::upgraded();
+    assert_eq!(log.execute(&Write::Txn(txn(puts(129)))).err(), Some(Error::TooManyOps));
+
+    log.store.cluster_mut().level = FeatureLevel::MIGRATION;
+    let nested = [puts(128), vec![Op::Txn(Txn::default())]].concat();
+    for ops in [nested, puts(MAX_FLAT_TXN_ACTIONS + 1)] {
+        assert_eq!(log.execute(&Write::Txn(txn(ops))).err(), Some(Error::TooManyOps));
+    }
+    log.execute(&Write::Txn(txn(puts(MAX_FLAT_TXN_ACTIONS)))).unwrap();
+    assert_eq!(log.store.keys(), MAX_FLAT_TXN_ACTIONS);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::grpc::framing;
 use crate::messages::{Cardinality, Kind, Message, Schema};
 use crate::{Code, Status};
 
-/// Maximum number of elements in the lists of one message: the three lists of a transaction.
+/// The number of elements that the lists of one message may always have: those of a transaction.
 const MAX_OWN_ELEMENTS: usize = 3 * MAX_TXN_ACTIONS;
 /// Maximum number of elements in a request, including those of nested transactions.
 const MAX_ELEMENTS: usize = 65_536;
@@ -25,20 +25,30 @@ const MALFORMED: Status = Status::constant(Code::Internal, "grpc: error unmarsha
 
 /// Decodes a client's request.
 pub(crate) fn decode<M: Message>(bytes: Bytes) -> Result<M, Status> {
-    memory_bytes(M::schema(), &bytes)?;
+    memory_bytes(M::schema(), &bytes, MAX_TXN_ACTIONS)?;
     framing::decode(bytes)
 }
 
 /// Checks the number of elements in a request, and estimates its memory while it is handled.
-pub(crate) fn memory_bytes(schema: &Schema, bytes: &[u8]) -> Result<usize, Status> {
+pub(crate) fn memory_bytes(
+    schema: &Schema,
+    bytes: &[u8],
+    max_txn_ops: usize,
+) -> Result<usize, Status> {
+    let max_own = MAX_OWN_ELEMENTS.max(max_txn_ops.saturating_mul(3));
     // Each element takes at least a byte, so most requests need no count.
     let elements =
-        if bytes.len() > MAX_OWN_ELEMENTS { count_elements(schema, bytes, 0)? } else { 0 };
+        if bytes.len() > MAX_OWN_ELEMENTS { count_elements(schema, bytes, max_own, 0)? } else { 0 };
     // A write is also held as a command.
     Ok(2 * bytes.len() + ELEMENT_BYTES * elements)
 }
 
-fn count_elements(schema: &Schema, mut bytes: &[u8], depth: usize) -> Result<usize, Status> {
+fn count_elements(
+    schema: &Schema,
+    mut bytes: &[u8],
+    max_own: usize,
+    depth: usize,
+) -> Result<usize, Status> {
     if depth > MAX_DEPTH {
         return Err(MALFORMED);
     }
@@ -55,9 +65,9 @@ fn count_elements(schema: &Schema, mut bytes: &[u8], depth: usize) -> Result<usi
             (Cardinality::Repeated, _) => content.len().max(1),
         };
         if let Kind::Message(schema) = field.kind {
-            nested += count_elements(schema(), content, depth + 1)?;
+            nested += count_elements(schema(), content, max_own, depth + 1)?;
         }
-        if own > MAX_OWN_ELEMENTS || own + nested > MAX_ELEMENTS {
+        if own > max_own || own + nested > MAX_ELEMENTS {
             return Err(Status::TOO_MANY_OPS);
         }
     }

@@ -142,7 +142,8 @@ impl Method {
         };
         let request = requests.next().await.ok_or(NOT_ONE_REQUEST)??;
         count_received(request.len());
-        let _charge = call.peer.reserve(memory_bytes(self.request, &request)?)?;
+        let max_ops = call.api.options.max_txn_ops;
+        let _charge = call.peer.reserve(memory_bytes(self.request, &request, max_ops)?)?;
         // Answering before the end of the request would reset its HTTP/2 stream.
         if requests.next().await.transpose()?.is_some() {
             return Err(NOT_ONE_REQUEST);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use synod_cluster::config::LimitSettings;
 use synod_engines::settings::LogSettings;
-use synod_kv_core::limits::{MAX_PAIR_BYTES, MAX_TXN_ACTIONS};
+use synod_kv_core::limits::{MAX_FLAT_TXN_ACTIONS, MAX_PAIR_BYTES};
 use synod_kv_etcd::{Options, Retention};
 
 use super::flags::Flags;
@@ -101,7 +101,7 @@ fn options(flags: &mut Flags) -> Result<Options, String> {
 
     let max_bytes = capped(flags, "max-request-bytes", MAX_PAIR_BYTES)?;
     options.max_request_bytes = max_bytes.unwrap_or(options.max_request_bytes);
-    let max_ops = capped(flags, "max-txn-ops", MAX_TXN_ACTIONS)?;
+    let max_ops = capped(flags, "max-txn-ops", MAX_FLAT_TXN_ACTIONS)?;
     options.max_txn_ops = max_ops.unwrap_or(options.max_txn_ops);
     if let Some(streams @ 1..) = flags.number("max-concurrent-streams")? {
         options.max_streams = streams.min(options.max_streams.into()) as u32;

@@ -109,8 +109,17 @@ async fn the_limits_on_requests_are_those_of_the_flags() {
     assert!(settings.chunks(6).any(|setting| setting == [0, 3, 0, 0, 0, 1]), "{settings:?}");
     members.kill();
 
-    let members = members.run("--max-request-bytes 10485760").await;
-    members.client(0).await.call(&put("a", &"x".repeat(2_000_000))).await.unwrap();
+    let members = members.run("--max-request-bytes 10485760 --max-txn-ops 1000").await;
+    let client = members.client(0).await;
+    let write = |key: usize| RequestOp { request: Some(Request::Put(put(&key.to_string(), ""))) };
+    let writes = TxnRequest { success: (0..1_000).map(write).collect(), ..TxnRequest::default() };
+    // A new cluster may still be raising its feature level.
+    let written =
+        until("the long transaction passes", async || client.call(&writes).await.ok()).await;
+    assert_eq!(written.responses.len(), 1_000);
+    assert_eq!(client.call(&txn(1_000)).await.unwrap().responses.len(), 1_000);
+    assert_eq!(client.call(&txn(1_001)).await, Err(Status::TOO_MANY_OPS));
+    client.call(&put("a", &"x".repeat(2_000_000))).await.unwrap();
     assert!(members.read("m0.log").contains("requests beyond 2097152 are refused"));
 }
 

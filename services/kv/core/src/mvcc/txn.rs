@@ -85,7 +85,17 @@ impl Txn {
     /// # Errors
     /// [`Error::TooManyOps`], [`Error::EmptyKey`], [`Error::TooLarge`] or [`Error::DuplicateKey`].
     pub fn check(&self) -> Result<(), Error> {
-        self.check_sizes(MAX_TXN_ACTIONS)?;
+        self.check_up_to(MAX_TXN_ACTIONS)
+    }
+
+    /// Like [`check`](Self::check), and allows `max_flat_ops` if no transaction is nested.
+    ///
+    /// # Errors
+    /// As [`check`](Self::check).
+    pub fn check_up_to(&self, max_flat_ops: usize) -> Result<(), Error> {
+        // The search for conflicts is quadratic in the number of nested transactions.
+        let is_flat = !self.success.iter().chain(&self.failure).any(|op| matches!(op, Op::Txn(_)));
+        self.check_sizes(if is_flat { max_flat_ops } else { MAX_TXN_ACTIONS })?;
         for branch in [&self.success, &self.failure] {
             // A branch with one plain operation, the most common kind, cannot conflict.
             if !matches!(branch[..], [] | [Op::Range(_) | Op::Put(_) | Op::Delete(_)]) {

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use synod_auth_core::Kind;
-use synod_kv_core::limits::MAX_TXN_ACTIONS;
+use synod_kv_core::limits::MAX_FLAT_TXN_ACTIONS;
 use synod_kv_core::mvcc::{Error, LeaseId, Output, Read, Write};
 
 use super::database::Database;
@@ -35,7 +35,7 @@ impl Database {
             Action::Delete(delete) => convert::delete(&delete).map(Write::Delete),
             Action::Txn(mut txn) => {
                 self.replace_reads(&mut txn);
-                convert::txn(&txn, MAX_TXN_ACTIONS).map(Write::Txn)
+                convert::txn(&txn, MAX_FLAT_TXN_ACTIONS).map(Write::Txn)
             }
             Action::Grant(grant) => {
                 Ok(Write::Grant { lease: grant.id, ttl_s: grant.ttl.max(0) as u64 })

@@ -75,7 +75,7 @@ pub(crate) fn delete(request: &DeleteRangeRequest) -> Result<Delete, Status> {
 
 pub(crate) fn txn(request: &TxnRequest, max_ops: usize) -> Result<Txn, Status> {
     let txn = nested_txn(request, max_ops)?;
-    txn.check()?;
+    txn.check_up_to(max_ops)?;
     Ok(txn)
 }
 
