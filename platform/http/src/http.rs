@@ -303,7 +303,6 @@ impl HttpServer {
 
     /// Like [`serve`](Self::serve) without a listener: serves the connections that the node's other
     /// ports pass on, from this call on.
-    #[must_use]
     pub fn serve_passed(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let (ports, any) = (self.security().ports(), Ipv4Addr::UNSPECIFIED.into());
         let accepting = accept_passed(ports, any, &self.common.slots, Http::new(self));

@@ -36,7 +36,6 @@ impl HttpConnections {
 
     /// Serves a connection until it ends. Requests that `routes` does not claim go to the node's own
     /// routes, if the node serves HTTP at the connection's IP address.
-    #[must_use]
     pub fn serve(
         &self,
         stream: Stream,
