@@ -48,7 +48,7 @@ pub struct Bounds {
     /// needs no snapshot. The default covers a few seconds of peak load.
     pub keep_log_bytes: usize,
     /// Maximum bytes of applied entries cached in memory. A follower that needs older entries is
-    /// served from disk. The default covers about one second of peak load.
+    /// served from disk. The default covers about a quarter of a second of peak load.
     pub max_cached_log_bytes: usize,
     /// Maximum bytes written since the last snapshot, reached when snapshots cannot be written.
     /// Beyond it, proposals are refused. A restart holds at most half of this in memory until it is
@@ -72,7 +72,7 @@ impl Default for Bounds {
             snapshot_every_bytes: 64 << 20,
             snapshot_every: 2_000_000,
             keep_log_bytes: 128 << 20,
-            max_cached_log_bytes: 64 << 20,
+            max_cached_log_bytes: 16 << 20,
             max_log_bytes: 1 << 30,
         }
     }
