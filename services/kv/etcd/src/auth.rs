@@ -39,11 +39,16 @@ pub(crate) struct Permissions(Caller);
 
 /// The caller's current permissions. Every handler checks them before it acts.
 pub(crate) async fn permissions(call: &Call) -> Result<Permissions, Status> {
-    if let Some(mut known) = call.permissions.clone()
+    if let Some(mut known) = call.permissions.as_deref().cloned()
         && !known.0.refresh()
     {
         return Ok(known);
     }
+    // Boxed, so that its size does not add to the cost of every handler.
+    Box::pin(identify_request(call)).await
+}
+
+async fn identify_request(call: &Call) -> Result<Permissions, Status> {
     match identify(call, Purpose::Request).await {
         // The token may be newer than this node's rights.
         Err(status) if status == INVALID_TOKEN && accounts(&call.api)?.catch_up().await => {
@@ -122,7 +127,7 @@ async fn identify(call: &Call, purpose: Purpose) -> Result<Permissions, Status> 
     let (api, security) = (&call.api, call.api.http.security());
     let mut rights = gate(api)?.rights();
     if rights.borrow().is_none() {
-        let loaded = timeout(START_TIMEOUT, rights.wait_for(Option::is_some)).await;
+        let loaded = Box::pin(timeout(START_TIMEOUT, rights.wait_for(Option::is_some))).await;
         loaded.ok().and_then(Result::ok).ok_or(Status::NO_LEADER)?;
     }
     let origin = &call.peer.origin;
@@ -161,9 +166,9 @@ async fn identify(call: &Call, purpose: Purpose) -> Result<Permissions, Status> 
                 Status::PERMISSION_DENIED
             })?
         }
-        (None, _) => {
-            security.identify(origin, None).await.map_err(|_| Status::PERMISSION_DENIED)?
-        }
+        (None, _) => Box::pin(security.identify(origin, None))
+            .await
+            .map_err(|_| Status::PERMISSION_DENIED)?,
     };
     Ok(Permissions(caller))
 }

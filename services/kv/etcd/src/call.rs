@@ -93,8 +93,9 @@ pub(crate) struct Call {
     pub(crate) peer: Arc<Peer>,
     /// The value of the metadata `token`, or else of `authorization`.
     pub(crate) token: Option<HeaderValue>,
-    /// The permissions with which a unary call was admitted.
-    pub(crate) permissions: Option<Permissions>,
+    /// The permissions with which a unary call was admitted. Every nested future of a handler has
+    /// a copy of the call, so its fields are small.
+    pub(crate) permissions: Option<Arc<Permissions>>,
     /// Whether the client wants the call to fail while the node knows no leader.
     pub(crate) requires_leader: bool,
 }

@@ -2,11 +2,12 @@
 //! the gateway share it. The caller is identified before any of its request is read.
 
 use std::future::ready;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, TryFutureExt};
 use http_body_util::BodyExt;
 use hyper::body::Body;
 use tokio::time::timeout;
@@ -48,7 +49,7 @@ impl Method {
         F: Future<Output = Result<R, Status>> + Send + 'static,
     {
         Self::new::<Q>(Handler::Unary(Box::new(move |call, request| match decode(request) {
-            Ok(request) => Box::pin(async move { handler(call, request).await.map(Into::into) }),
+            Ok(request) => Box::pin(handler(call, request).map_ok(Into::into)),
             Err(status) => Box::pin(ready(Err(status))),
         })))
     }
@@ -174,7 +175,7 @@ impl Method {
             permissions = auth::permissions(call).await;
         }
         // A stream identifies its caller for each message, which keeps a login's token valid.
-        call.permissions = Some(permissions?).filter(|_| !self.is_streaming());
+        call.permissions = Some(Arc::new(permissions?)).filter(|_| !self.is_streaming());
         Ok(call.api.options.max_message_bytes())
     }
 
