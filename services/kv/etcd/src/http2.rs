@@ -40,7 +40,7 @@ pub(crate) use hpack::{Fields, put_field};
 const READ_BYTES: usize = 64 << 10;
 /// Amount of unsent output at which responses wait.
 const FULL_BYTES: usize = 128 << 10;
-/// Maximum size of a request's headers, encoded or decoded.
+/// Maximum size of a request's headers. Larger ones end their stream.
 const MAX_HEAD_BYTES: usize = 16 << 10;
 /// Time for which a closing connection waits for its client.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -110,7 +110,7 @@ struct Connection<S: Service> {
     output: Vec<u8>,
     /// The number of bytes of `output` that the socket has taken.
     written_bytes: usize,
-    /// The memory of `input` and `output` between turns.
+    /// The memory of the connection's buffers between turns.
     charge: BufferCharge,
 }
 
@@ -205,7 +205,7 @@ impl<S: Service> Connection<S> {
         if !has_more_input {
             self.input.shrink_to_fit();
         }
-        self.charge.set(self.input.capacity() + self.output.capacity());
+        self.charge.set(self.input.capacity() + self.output.capacity() + self.receiving.bytes());
 
         let can_send_more = is_flushed && self.send_window > 0 && !self.blocked.is_empty();
         if has_more_input || can_send_more {

@@ -56,6 +56,10 @@ impl Fields {
         self.iter().find(|(name, _)| *name == wanted.as_bytes()).map(|(_, value)| value)
     }
 
+    pub(super) fn capacity_bytes(&self) -> usize {
+        self.text.capacity() + self.bounds.capacity() * size_of::<[usize; 3]>()
+    }
+
     /// The size as the protocol counts it.
     pub(super) fn size_bytes(&self) -> usize {
         self.text.len() + FIELD_OVERHEAD_BYTES * self.bounds.len()
@@ -77,7 +81,7 @@ impl Default for Decoder {
 }
 
 impl Decoder {
-    /// Replaces `fields` with those of `block`.
+    /// Replaces `fields` with those of `block`, or with none if they exceed `max_bytes`.
     pub(super) fn decode(
         &mut self,
         mut block: &[u8],
@@ -86,9 +90,15 @@ impl Decoder {
     ) -> Result<(), ErrorCode> {
         fields.text.clear();
         fields.bounds.clear();
+        let mut is_too_large = false;
         while let Some(&first) = block.first() {
             // The leading bits name the representation (section 6).
             let bounds = match first {
+                // One byte can stand for a whole entry, so an excess is not even copied.
+                0x80.. if is_too_large => {
+                    take_integer(&mut block, 7)?;
+                    continue;
+                }
                 0x80.. => {
                     let (name, value) = self.entry(take_integer(&mut block, 7)?)?;
                     let start = fields.text.len();
@@ -114,10 +124,11 @@ impl Decoder {
                 _ => self.literal(&mut block, 4, &mut fields.text)?,
             };
 
-            // One byte can stand for a whole entry, so the decoded size needs a limit of its own.
+            // The rest of a block that is too large still changes the table.
             fields.bounds.push(bounds);
-            if fields.size_bytes() > max_bytes {
-                return Err(ErrorCode::ExcessiveLoad);
+            is_too_large |= fields.size_bytes() > max_bytes;
+            if is_too_large {
+                *fields = Fields::default();
             }
         }
         Ok(())
@@ -237,6 +248,8 @@ mod tests {
             assert_eq!(decoded(&mut Decoder::default(), block), Err(MALFORMED), "{block:?}");
         }
         let repeated = [&b"\x41\x7e"[..], &[b'a'; 126], &[0xbe; 200]].concat();
-        assert_eq!(decoded(&mut Decoder::default(), &repeated), Err(ErrorCode::ExcessiveLoad));
+        let mut decoder = Decoder::default();
+        assert_eq!(decoded(&mut decoder, &[&repeated[..], b"\x40\x01b\x012"].concat()), Ok(vec![]));
+        assert_eq!(decoded(&mut decoder, b"\xbe").unwrap(), ["b=2"]);
     }
 }

@@ -8,6 +8,8 @@ use super::hpack::{Decoder, Fields};
 use super::{Connection, MAX_HEAD_BYTES, Service};
 use crate::limits::CONNECTION_WINDOW_BYTES;
 
+/// Maximum size of encoded headers. Larger ones end the connection, whose table depends on them.
+const MAX_BLOCK_BYTES: usize = 4 * MAX_HEAD_BYTES;
 /// Maximum number of settings that change the windows of more than a hundred streams.
 const MAX_RESIZES: u32 = 10_000;
 
@@ -50,6 +52,14 @@ impl Default for State {
             resizes: 0,
             runnable: Vec::new(),
         }
+    }
+}
+
+impl State {
+    /// The memory of the buffers for headers.
+    pub(super) fn bytes(&self) -> usize {
+        self.head.capacity_bytes()
+            + self.unfinished.as_ref().map_or(0, |head| head.block.capacity())
     }
 }
 
@@ -133,7 +143,7 @@ impl<S: Service> Connection<S> {
         if frame.kind != Kind::CONTINUATION || frame.stream != head.stream {
             return Err(ErrorCode::Protocol);
         }
-        if head.block.len() + frame.payload.len() > MAX_HEAD_BYTES {
+        if head.block.len() + frame.payload.len() > MAX_BLOCK_BYTES {
             return Err(ErrorCode::ExcessiveLoad);
         }
 
@@ -167,6 +177,7 @@ impl<S: Service> Connection<S> {
         if self.is_closing || self.streams.len() >= self.max_streams {
             self.reset(id, ErrorCode::RefusedStream);
         } else if head.get(":method").is_none() || head.get(":path").is_none() {
+            // Headers beyond the announced limit were dropped, and end here too.
             self.reset(id, ErrorCode::Protocol);
         } else {
             *last_started = id;

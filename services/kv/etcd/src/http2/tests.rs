@@ -121,7 +121,7 @@ async fn a_violation_ends_the_connection_with_its_code() {
         (encoded(Kind::HEADERS, END_HEADERS | frame::PADDED, 1, b"\x02\x83"), ErrorCode::Protocol),
         (encoded(Kind::HEADERS, END_HEADERS, 1, b"\xff\x10"), ErrorCode::Compression),
         ([&unfinished[..], &post(3)].concat(), ErrorCode::Protocol),
-        ([&unfinished[..], &more, &more].concat(), ErrorCode::ExcessiveLoad),
+        ([unfinished.clone(), more.repeat(8)].concat(), ErrorCode::ExcessiveLoad),
     ] {
         let input = [PREFACE, &frames].concat();
         let goodbyes = frames_of(Kind::GOAWAY, connect(pending()), &input).await;
