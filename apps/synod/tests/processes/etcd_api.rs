@@ -254,3 +254,28 @@ async fn a_restarted_node_serves_nothing_older_than_before() {
     });
     assert_eq!(first.await.count, 75);
 }
+
+#[tokio::test]
+async fn a_deletion_larger_than_the_history_cancels_no_watch_and_is_logged() {
+    let (cluster, client) = start(1, "").await;
+    client.call(&put("config", "old")).await.unwrap();
+    assert_eq!(
+        cluster.synod_with_long_timeout(&["kv", "history", "--limit", "1MiB"]).code,
+        Some(0)
+    );
+    for number in 0..8 {
+        client.call(&put(format!("junk/{number}"), vec![7; 300_000])).await.unwrap();
+    }
+
+    let request = WatchCreateRequest { key: "config".into(), ..WatchCreateRequest::default() };
+    let mut watch = Watch::open(&client, request).await;
+    let junk =
+        DeleteRangeRequest { key: "junk/".into(), range_end: "junk0".into(), prev_kv: false };
+    assert_eq!(client.call(&junk).await.unwrap().deleted, 8);
+    client.call(&put("config", "new")).await.unwrap();
+    let response = watch.next().await.unwrap();
+    assert!(!response.canceled && response.events.len() == 1, "{response:?}");
+
+    let log = || std::fs::read_to_string(cluster.path("node1.log")).unwrap();
+    until("a warning", async || log().contains("has reached its size limit").then_some(())).await;
+}
