@@ -149,3 +149,22 @@ fn values_lost_with_a_link_are_resent_with_new_ones() {
     assert_eq!(cluster.commits(), [6, 6, 6]);
     cluster.assert_sound();
 }
+
+#[test]
+fn values_commit_on_arrival_if_a_heartbeat_has_overtaken_them() {
+    let mut cluster = Cluster::with(3, |_| ());
+    cluster.elect(1);
+    cluster.at(1, |node| node.propose(7, "x"));
+    let mut late = None;
+    cluster.settle_but(|envelope| {
+        let is_late = envelope.to == 3 && matches!(envelope.message, Message::Accept { .. });
+        if is_late {
+            late = Some(envelope.message.clone());
+        }
+        is_late
+    });
+    assert_eq!(cluster.commits(), [1, 1, 0]);
+
+    cluster.at(3, |node| node.receive(1, late.clone().unwrap()));
+    assert_eq!(cluster.commits(), [1, 1, 1]);
+}

@@ -21,6 +21,8 @@ pub(crate) struct Follower {
     pub(crate) asleep: bool,
     /// The last index at which the log is known to match the leader's.
     shared: Index,
+    /// The leader's commit index while it is beyond `shared`, and otherwise zero.
+    early_commit: Index,
     /// The index that the next flush acknowledges.
     acknowledge: Option<Index>,
     pub(crate) requests: FollowerRequests,
@@ -34,6 +36,7 @@ impl Follower {
             last_contact: None,
             asleep: false,
             shared: Index::ZERO,
+            early_commit: Index::ZERO,
             acknowledge: None,
             requests: FollowerRequests::default(),
         }
@@ -289,7 +292,13 @@ impl Follower {
         let last = state.log.last().index;
 
         // Entries after `shared` may differ from those that the leader committed (figure 2).
+        let commit = commit.max(self.early_commit);
         let to = commit.min(self.shared).min(last);
+
+        // A heartbeat can overtake the entries that it commits, since it has its own lane. If its
+        // index were forgotten, they would wait here for the next heartbeat.
+        self.early_commit = if commit > to { commit } else { Index::ZERO };
+
         let own = &mut |last| self.requests.committed(last);
         state.log.commit_to(&mut state.replica, context, to, own);
         self.requests.answer_reads(&state.replica, context);
@@ -299,7 +308,8 @@ impl Follower {
 /// Omits the time of the leader's last message: the node's fingerprint hashes its age instead.
 impl Hash for Follower {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        let Self { leader, last_contact: _, asleep, shared, acknowledge, requests } = self;
-        (leader, asleep, shared, acknowledge, requests).hash(hasher);
+        let Self { leader, last_contact: _, asleep, shared, early_commit, acknowledge, requests } =
+            self;
+        (leader, asleep, shared, early_commit, acknowledge, requests).hash(hasher);
     }
 }

@@ -8,7 +8,8 @@ use synod_raft::{Message, Timer};
 
 use crate::cluster::{Cluster, RaftCluster as _};
 use crate::driver::{
-    Disk, Node, RaftNode as _, Whole as _, append, batches, config, entry, matches, vote_reply,
+    Disk, Node, RaftNode as _, Whole as _, append, batches, config, entry, heartbeat, matches,
+    vote_reply,
 };
 
 const MOMENT: Duration = Duration::from_millis(100);
@@ -204,4 +205,14 @@ fn a_committed_command_carries_only_its_proposers_token() {
         Event::Committed { own, batch } => own.is_empty() && *batch == batches(1, &[2])[0],
         _ => true,
     }));
+}
+
+#[test]
+fn entries_commit_on_arrival_if_a_heartbeat_has_overtaken_them() {
+    let mut node = Node::with_log(1, 3, 2, &[1, 1]);
+    node.receive(2, heartbeat(2, 2));
+    assert!(node.committed().is_empty(), "its own entries may differ from the leader's");
+
+    node.receive(2, append(2, entry(1, 1), &[2, 2], 0));
+    assert_eq!(node.committed(), [1, 2]);
 }

@@ -337,8 +337,9 @@ impl Follower {
         context: &mut Context<'_, R>,
         chosen: Index,
     ) {
+        // The highest index counts, because a heartbeat can overtake the values that it announces.
         self.learning.chosen = self.learning.chosen.max(chosen);
-        self.commit(state, context, chosen.min(self.prefix));
+        self.commit(state, context, self.learning.chosen.min(self.prefix));
     }
 
     fn commit<R: Rules>(&mut self, state: &mut State<R>, context: &mut Context<'_, R>, to: Index) {
