@@ -318,7 +318,9 @@ pub(super) async fn force(clerk: &Clerk, cluster: &ClusterArgs) -> Result<Exit> 
     match cluster.json {
         true => print_json(&json!({ "revision": revision, "etcd_revision": etcd_revision })),
         false => {
-            outln!("synod serves the copy of revision {etcd_revision}, from revision {revision} on")
+            outln!(
+                "synod serves the copy of revision {etcd_revision}, from revision {revision} on"
+            );
         }
     }
     note!(
