@@ -20,7 +20,7 @@ pub struct Policy {
     pub allowed_names: Vec<String>,
     /// Unless empty: the other side's certificate must be valid for one of these hosts.
     pub allowed_hosts: Vec<String>,
-    /// Whether a caller's certificate must be valid for a server too. This tells peers from clients
+    /// Whether a caller's certificate must be valid for a server too. This distinguishes peers from clients
     /// that have the same authority.
     pub requires_server_usage: bool,
     /// The certificate chain and key for outgoing connections, if they differ from the listener's.

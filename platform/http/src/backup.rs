@@ -91,9 +91,9 @@ impl HttpServer {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Freshness {
-    /// All that were acknowledged. This needs a majority.
+    /// All acknowledged writes. This needs a majority.
     Current,
-    /// Those that this node has applied.
+    /// The writes that this node has applied.
     Applied,
 }
 

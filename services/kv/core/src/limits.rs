@@ -59,7 +59,7 @@ pub const MAX_RANGE_BYTES: usize = 1 << 20;
 /// default.
 pub const MAX_TXN_ACTIONS: usize = 128;
 
-/// The same for a [transaction](crate::mvcc::Txn) without nested ones, from feature level 4 on. The
+/// Most actions of a [transaction](crate::mvcc::Txn) without nested ones, from feature level 4 on. The
 /// etcd API allows more than [`MAX_TXN_ACTIONS`] only if its operator asks for it.
 pub const MAX_FLAT_TXN_ACTIONS: usize = 16_384;
 

@@ -195,7 +195,7 @@ impl Feed {
         let dropped_bytes: usize = dropped.iter().map(Event::size_bytes).sum();
         let are_recent =
             store.compacted() > shown.revision || dropped_bytes > store.history_bytes();
-        // After a snapshot, the feed lacks earlier events too, and `publish` starts it anew.
+        // After a snapshot, the feed lacks earlier events too, and `publish` rebuilds it.
         if dropped.is_empty() || !are_recent || shown.revision < after {
             return;
         }

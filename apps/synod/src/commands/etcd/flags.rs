@@ -1,6 +1,6 @@
 //! Reads etcd's flags from arguments, variables or a file, and collects all that is wrong with them.
 //!
-//! `table` says which flags are supported, and `file` reads `--config-file`.
+//! `table` lists the supported flags, and `file` reads `--config-file`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,7 +19,7 @@ const URLS: &str = "a list of http://HOST:PORT or https://HOST:PORT";
 const NUMBER: &str = "a whole number";
 const DURATION: &str = "a duration such as 30m";
 
-/// The given flags, and what must be said about them.
+/// The given flags, with their warnings and refusals.
 #[derive(Debug, Default)]
 pub(super) struct Flags {
     /// Each flag by its name, with the way in which it was given, and its value.
@@ -115,7 +115,7 @@ impl Flags {
                 text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
             let Some(flag) = table::find(name) else {
                 self.refuse(format!("--{name} is not a flag of etcd"));
-                // Its value is no second mistake.
+                // The flag's value is not reported as a second error.
                 args.next_if(|next| value.is_none() && !next.starts_with('-'));
                 continue;
             };
@@ -170,7 +170,7 @@ impl Flags {
                 }
             }
             Support::Only(_, why) => {
-                self.refuse(format!("{source}={value} is not supported: {why}"))
+                self.refuse(format!("{source}={value} is not supported: {why}"));
             }
             Support::Refused(why) => self.refuse(format!("{source} is not supported: {why}")),
         }
@@ -283,7 +283,7 @@ fn boolean(text: &str) -> Option<&'static str> {
     }
 }
 
-/// Returns a valid value in its usual spelling. The error says what was expected.
+/// Returns a valid value in its usual spelling. The error names the expected form.
 fn normalize(syntax: Syntax, value: &str) -> Result<&str, String> {
     let is_gate = |gate: &str| {
         let pair = gate.split_once('=');

@@ -124,7 +124,7 @@ pub(super) fn for_peers(flags: &Flags, is_https: bool) -> Result<Option<Tls>, St
     Tls::peer_with(files, policy).map(Some).map_err(|error| error.to_string())
 }
 
-/// Whether an authority of the clients is one of the peers too, and no names tell them apart.
+/// Whether an authority of the clients is one of the peers too, and no names distinguish them.
 pub(super) fn peers_trust_clients(flags: &Flags) -> bool {
     let authorities = |name| {
         // A file that cannot be read is reported when it is loaded.

@@ -10,7 +10,7 @@ use crate::message::Revision;
 /// The number of revisions that a [switch](super::Import::Switch) skips.
 ///
 /// The source goes on after the switch, if only to expire leases. A client that has seen those
-/// revisions would miss the store's own events with the same numbers. After the gap, it is told
+/// revisions would miss the store's own events with the same numbers. After the gap, it is notified
 /// that its revision is compacted.
 pub const SWITCH_GAP: Revision = 1_000_000_000;
 

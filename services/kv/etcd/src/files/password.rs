@@ -8,7 +8,7 @@ use synod_auth_core::Password;
 const DEFAULT_COST: u32 = 10;
 const SALT_DIGITS: usize = 22;
 
-/// Parses a hash. The error says what is wrong with it.
+/// Parses a hash. The error gives the cause.
 pub(crate) fn parse(text: &[u8]) -> Result<Password, String> {
     let parts = || {
         let text = str::from_utf8(text).ok()?;
