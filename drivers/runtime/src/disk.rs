@@ -3,7 +3,7 @@
 //!
 //! Below the reserve, the node refuses proposals and a leader's entries, and writes snapshots if
 //! they shorten its log. Half of the reserve is kept for votes ([`Room`]). The disk is
-//! [`Disk::Ample`] again a little above the reserve.
+//! [`Disk::Ample`] again two segments of the log above the reserve.
 
 use std::fmt;
 use std::io;
@@ -196,8 +196,11 @@ impl DiskMonitor {
             }
 
             let reserve = self.limits.disk_reserve_bytes;
+            let ample = self.limits.ample_bytes();
             match now {
-                Disk::Low => warn!("less than {reserve} bytes are free: proposals are refused"),
+                Disk::Low => warn!(
+                    "less than {reserve} bytes are free: proposals are refused until {ample} are"
+                ),
                 Disk::Ample => info!("the disk has room again: proposals are taken"),
             }
             disk = now;

@@ -23,6 +23,8 @@ pub struct Policy {
     /// Whether a caller's certificate must be valid for a server too. This distinguishes peers from clients
     /// that have the same authority.
     pub requires_server_usage: bool,
+    /// Whether a caller who offers both HTTP/1.1 and HTTP/2 gets HTTP/2.
+    pub prefers_http2: bool,
     /// The certificate chain and key for outgoing connections, if they differ from the listener's.
     pub outgoing: Option<(PathBuf, PathBuf)>,
 }

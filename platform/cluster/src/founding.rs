@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use synod_consensus::{Member, Membership};
 use synod_engine::GroupId;
-use synod_kv_client::{Clerk, Expect, Nodes, Operator, Options, Swap};
+use synod_kv_client::{Clerk, Expect, Nodes, Operator, Options, ReadError, Reason, Swap};
 use synod_runtime::AnyNode;
 use tokio::time::sleep;
 
@@ -92,7 +92,12 @@ async fn delete_used_keys(
 ) -> Option<()> {
     let mut are_all_gone = true;
     for (name, _) in services {
-        let Some(entry) = clerk.get(key(name)).await.ok()? else { continue };
+        let entry = match clerk.get(key(name)).await {
+            // The etcd API has closed the keys. Asking again would only fill the audit log.
+            Err(ReadError(Reason::BadRequest(_))) => return Some(()),
+            entry => entry.ok()?,
+        };
+        let Some(entry) = entry else { continue };
         // Any other value is a user's.
         let Ok(founders) = serde_json::from_slice::<Membership>(&entry.value) else { continue };
         let has_begun = |id| {

@@ -39,6 +39,8 @@ pub(crate) struct Overrides {
     pub(crate) connector: Option<Connector>,
     /// Sets up TLS and permissions for clients.
     pub(crate) secure: Option<Secure>,
+    /// Whether no service can be added later, so that none waits to be founded.
+    pub(crate) has_fixed_services: bool,
     /// Stops the node once it is no longer a member.
     pub(crate) removed: Option<Arc<Notify>>,
     #[cfg(feature = "etcd")]
@@ -161,6 +163,7 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
         http_server.clone(),
         config.limits.peer_version(),
     ));
+    let addable = if overrides.has_fixed_services { &[] } else { &services[..] };
     let reason = tokio::select! {
         // Signal handlers are installed before the node reports that it is ready.
         biased;
@@ -173,7 +176,7 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
             background_tasks.abort();
             node.shutdown().await
         }
-        never = found_services(&node, config, &services) => match never {},
+        never = found_services(&node, config, addable) => match never {},
         never = end_restart(config, &http_server) => match never {},
         why = enforce_level(&node, config, cluster) => return Err(Failure::new(Exit::Data, why)),
         reason = node.stopped() => reason,
@@ -255,7 +258,7 @@ async fn stop_cause(
     signal: impl Future<Output = Result<&'static str>>,
     removed: Option<Arc<Notify>>,
 ) -> Result<StopCause> {
-    // Nobody notifies the default.
+    // Without a removal to wait for, the default never fires.
     let removed = removed.unwrap_or_default();
     tokio::select! {
         signal = signal => signal.map(StopCause::Signal),

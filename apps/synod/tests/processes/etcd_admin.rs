@@ -3,6 +3,7 @@
 //! Tests that need `etcd` or `etcdctl` are skipped unless `SYNOD_TEST_ETCD` names their directory.
 
 mod auth;
+mod bad_days;
 mod certificates;
 mod command_line;
 mod concurrency;

@@ -341,8 +341,11 @@ impl Trust<'_> {
             builder.with_client_cert_verifier(clients).with_cert_resolver(own.resolver());
         (config.session_storage, config.send_tls13_tickets) =
             (Arc::new(NoServerSessionStorage {}), 0);
-        // In order of preference. Only the etcd API speaks HTTP/2, and gRPC clients offer nothing else.
+
+        // In order of preference. At a port that it shares, only the etcd API speaks HTTP/2, so a
+        // browser must not get that. gRPC's libraries offer nothing else, but proxies offer both.
         config.alpn_protocols = vec![b"http/1.1".into(), b"http/1.0".into(), HTTP2.into()];
+        config.alpn_protocols.rotate_right(self.policy.prefers_http2.into());
         Ok(Arc::new(config))
     }
 

@@ -49,8 +49,9 @@ fn certificate(error: &CertificateError) -> String {
             "is not valid yet: are both clocks right?".into()
         }
         CertificateError::Revoked => "is revoked".into(),
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "is from another authority".into()
+        CertificateError::UnknownIssuer => "is from another authority".into(),
+        CertificateError::BadSignature => {
+            "is from another authority, or an RSA key has fewer than 2048 bits".into()
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             let hosts = presented
@@ -67,6 +68,9 @@ fn certificate(error: &CertificateError) -> String {
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
             format!("is signed with SHA-1 or with an unsupported key; {KEY_TYPES}")
         }
+        CertificateError::Other(error) => format!(
+            "is not supported ({error}): it must be X.509 version 3, and not that of an authority"
+        ),
         error => format!("is not valid: {error}"),
     }
 }

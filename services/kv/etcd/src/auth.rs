@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use synod_auth_core::{AUTH, KV, Kind, Names, Need, Proof, Rights};
 use synod_http::{Accounts, Caller, Gate};
+use synod_kv_core::mvcc::{Configure, Write};
 use synod_tls::{Connector, Credential, Mode};
 use tokio::time::timeout;
 
@@ -32,6 +33,15 @@ pub(crate) const USER_EMPTY: Status =
     Status::constant(Code::InvalidArgument, "etcdserver: user name is empty");
 const INVALID_TOKEN: Status =
     Status::constant(Code::Unauthenticated, "etcdserver: invalid auth token");
+
+/// The entry of the store's metadata with which an import announces that etcd had authentication.
+/// The command can enable that only after its switch, so the keys stay closed in between.
+pub const AWAITS_AUTHENTICATION: &str = "import/awaits-authentication";
+
+const NOT_ENABLED_YET: Status = Status::constant(
+    Code::Unavailable,
+    "synod: the imported keys need authentication, as in etcd; run `etcdctl auth enable`",
+);
 
 /// The permissions of a caller at one moment.
 #[derive(Clone)]
@@ -209,6 +219,20 @@ pub(crate) fn check_admission(call: &Call) -> Result<(), Status> {
     Err(Status::constant(Code::Unauthenticated, missing))
 }
 
+fn awaits_authentication(api: &Api) -> bool {
+    api.store.settings().metadata.contains_key(AWAITS_AUTHENTICATION)
+}
+
+/// Removes the entry of an import, once the operator has decided about authentication.
+async fn end_wait_of_import(api: &Api) {
+    if awaits_authentication(api) {
+        // An entry that stays keeps out only anonymous callers, and the next decision removes it.
+        api.write(&Write::Configure(Configure::Metadata(AWAITS_AUTHENTICATION.into(), None)))
+            .await
+            .ok();
+    }
+}
+
 /// Whether every call needs a user.
 fn is_enabled(api: &Api, rights: &Rights) -> bool {
     rights.enforced_since().is_some() || is_always_enabled(api)
@@ -235,6 +259,12 @@ impl Permissions {
     /// Whether every check of keys passes.
     pub(crate) fn is_root(&self) -> bool {
         self.0.has(Kind::Admin.on(KV, Names::All))
+    }
+
+    /// Refuses an anonymous caller while an import waits for authentication.
+    pub(crate) fn check_import(&self, api: &Api) -> Result<(), Status> {
+        let must_wait = self.name().is_none() && awaits_authentication(api);
+        if must_wait { Err(NOT_ENABLED_YET) } else { Ok(()) }
     }
 
     /// Checks a read of a range in etcd's notation.

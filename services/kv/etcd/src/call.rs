@@ -11,6 +11,7 @@ use synod_tls::Stream;
 use tokio::time::timeout;
 
 use crate::auth::{self, Permissions, Tokens};
+use crate::low_disk::LowDisk;
 use crate::maintenance::snapshot::Backups;
 use crate::messages::ResponseHeader;
 use crate::metrics::Metrics;
@@ -39,6 +40,7 @@ pub(crate) struct Api {
     pub(crate) adoption: crate::adoption::Adoption,
     pub(crate) uncounted: Uncounted,
     pub(crate) removal: Removal,
+    pub(crate) low_disk: LowDisk,
 }
 
 impl Api {
@@ -126,16 +128,18 @@ impl Call {
         }
     }
 
-    /// Runs a streaming handler until it ends, the node stops, a required leader is lost, or the
-    /// caller's user or credential ends.
+    /// Runs a streaming handler until it ends, the node stops or falls behind, a required leader is
+    /// lost, or the caller's user or credential ends.
     pub(crate) async fn run_stream(
         self,
+        path: &str,
         handler: impl Future<Output = Result<(), Status>>,
     ) -> Result<(), Status> {
         tokio::select! {
             biased;
             () = self.api.http.stopping() => Err(Status::STOPPED),
             () = self.api.leader_lost(), if self.requires_leader => Err(Status::NO_LEADER),
+            status = self.api.low_disk.refusal(path) => Err(status),
             // The handler comes first, so that a watch can report why it is cancelled.
             outcome = handler => outcome,
             outcome = auth::follow(&self) => outcome,

@@ -38,8 +38,6 @@ const LEARNER_NOT_READY: Status = Status::constant(
     Code::FailedPrecondition,
     "etcdserver: can only promote a learner member which is in sync with leader",
 );
-const ID_EXISTS: Status =
-    Status::constant(Code::FailedPrecondition, "etcdserver: member ID already exist");
 const NOT_ENOUGH_MEMBERS: Status = Status::constant(
     Code::FailedPrecondition,
     "etcdserver: re-configuration failed due to not enough started members",
@@ -69,11 +67,9 @@ pub(crate) async fn add(
         return Err(Status::constant(Code::Unimplemented, why));
     }
     let peer_url = unused_url(api, request.peer_urls, None).await?;
-    let newcomer = Newcomer { peer_url, is_learner: request.is_learner };
-    // The id comes from the URL, which a member may have had before an update.
-    if members(api).iter().any(|member| member.id == newcomer.id().0) {
-        return Err(ID_EXISTS);
-    }
+    let taken = Vec::from_iter(members(api).iter().map(|member| member.id));
+    let id = Some(joining::unused_member_id(&peer_url, &taken).0);
+    let newcomer = Newcomer { peer_url, is_learner: request.is_learner, id };
     let members = [members(api), vec![newcomer.member()]].concat();
     joining::set(api, newcomer.id(), Some(&newcomer)).await?;
     Ok(MemberAddResponse { header: api.header(0), member: Some(newcomer.member()), members })

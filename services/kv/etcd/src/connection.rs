@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use crate::call::{Api, Call, Peer};
 use crate::http2::{self, Fields, Part, RequestBody};
 use crate::limits::CALL_BYTES;
+use crate::listeners::Offer;
 use crate::{gateway, grpc};
 
 /// Time for calls in flight when the node stops or needs the slot.
@@ -21,15 +22,23 @@ struct Connection {
     api: Arc<Api>,
     peer: Arc<Peer>,
     slot: ConnectionSlot,
+    offer: Offer,
     /// Asks the protocol to take no further requests.
     stop: Notify,
 }
 
-/// Serves a connection until it ends, is evicted, or the node stops.
-pub(crate) async fn serve(api: Arc<Api>, stream: Stream, slot: ConnectionSlot) {
+/// Serves a connection until it ends, is evicted, or the node stops. `offer` is that of its
+/// listener, unless it came from the node's ports.
+pub(crate) async fn serve(
+    api: Arc<Api>,
+    stream: Stream,
+    slot: ConnectionSlot,
+    offer: Option<Offer>,
+) {
     slot.set_idle(true);
     let peer = Arc::new(Peer::of(&stream, &api.http, slot.is_reserved()));
-    let connection = Connection { api, peer, slot, stop: Notify::new() };
+    let offer = offer.unwrap_or(Offer::Everything);
+    let connection = Connection { api, peer, slot, offer, stop: Notify::new() };
     tokio::select! {
         biased;
         () = connection.expired() => {}
@@ -73,9 +82,11 @@ impl http2::Service for &Connection {
 
     fn start(&mut self, head: &Fields, body: RequestBody) -> Http2Response {
         let call = Call::new(self.api.clone(), self.peer.clone(), |name| head.get(name));
-        match grpc::serve::is_grpc(head) {
+        match matches!(self.offer, Offer::Everything | Offer::Grpc) && grpc::serve::is_grpc(head) {
             true => Http2Response::Grpc(grpc::serve::Response::start(call, head, body)),
-            false => Http2Response::Other(gateway::http2::Response::start(call, head, body)),
+            false => {
+                Http2Response::Other(gateway::http2::Response::start(call, self.offer, head, body))
+            }
         }
     }
 

@@ -12,14 +12,13 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use hyper::header::{CONTENT_TYPE, HeaderName, ORIGIN};
 use hyper::http::request::Parts;
-use hyper::{Request, StatusCode, Version};
+use hyper::{Request, StatusCode};
 use serde_json::json;
 use synod_http::Buffers;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::call::{Api, Call};
-use crate::listeners::Offer;
 use crate::messages::Schema;
 use crate::method::Method;
 use crate::streams::OutboundMessages;
@@ -111,11 +110,6 @@ async fn monitoring(api: &Api, head: &Parts) -> Option<Response> {
 /// Answers any request that is not gRPC.
 pub(crate) async fn serve(mut call: Call, request: Request<Body>) -> Response {
     let (head, body) = request.into_parts();
-    // A listener for gRPC alone has refused HTTP/1 already, and is then the only one with HTTP/2.
-    let is_split = call.api.options.listeners.iter().any(|listener| listener.offer == Offer::Grpc);
-    if is_split && head.version == Version::HTTP_2 {
-        return failure(&NOT_FOUND);
-    }
     if let Some(response) = monitoring(&call.api, &head).await {
         return response;
     }

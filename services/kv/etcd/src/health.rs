@@ -4,10 +4,12 @@
 use std::fmt::Write;
 
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use hyper::header::{ALLOW, CONTENT_TYPE};
 use hyper::{Method, StatusCode, Uri};
 use serde_json::Value;
-use synod_kv_core::mvcc::{Alarm, Read};
+use synod_kv_core::message::Span;
+use synod_kv_core::mvcc::{Alarm, Range, Read};
 use synod_kv_server::Consistency;
 
 use crate::call::Api;
@@ -85,6 +87,8 @@ async fn health(api: &Api, query: Query<'_>) -> Result<(), String> {
     }
     let consistency = match query.values("serializable").any(|value| value == "true") {
         true => Consistency::Serializable,
+        // Probes of liveness ask for a serializable read, and a restart frees no space.
+        false if api.low_disk.is_low() => return Err("DISK LOW".into()),
         false if api.store.leadership().leader.is_none() => return Err("RAFT NO LEADER".into()),
         false => Consistency::Linearizable,
     };
@@ -126,13 +130,17 @@ async fn read(api: &Api, consistency: Consistency) -> Result<(), String> {
         return Err("the member was removed from the cluster".into());
     }
     if consistency == Consistency::Linearizable {
-        api.adoption.check().map_err(|status| status.message)?;
+        api.adoption.check().and(api.low_disk.check("")).map_err(|status| status.message)?;
     }
     let read = async {
-        if consistency == Consistency::Linearizable {
-            api.enable_etcd().await?;
+        if consistency == Consistency::Serializable {
+            return api.store.read(Read::Settings, consistency).await;
         }
-        api.store.read(Read::Settings, consistency).await
+
+        // A store that follows etcd shows its settings, but no key.
+        api.enable_etcd().await?;
+        let key = Range::new(Span::One(Bytes::from_static(b"health")));
+        api.store.read(Read::Range(Range { count_only: true, ..key }), consistency).await
     };
     read.await.map(drop).map_err(|error| Status::from(error).message.into_owned())
 }

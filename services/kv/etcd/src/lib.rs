@@ -29,6 +29,7 @@ mod lease;
 mod limits;
 mod listeners;
 mod lock;
+mod low_disk;
 mod maintenance;
 pub mod messages;
 mod method;
@@ -45,8 +46,9 @@ mod streams;
 mod watch;
 
 pub use adoption::prepare_adoption;
+pub use auth::AWAITS_AUTHENTICATION;
 pub use auth::marker::remember_authentication;
-pub use cluster::joining::added_member_id;
+pub use cluster::joining::{added_member_id, unused_member_id};
 pub use cluster::peer_urls::peer_urls_file;
 pub use listeners::{Listener, Offer};
 pub use maintenance::defragment::release_memory_with;

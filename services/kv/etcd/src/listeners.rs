@@ -127,7 +127,6 @@ impl Accepting {
                 "this port serves clients over TLS only"
             }
             (Offer::Grpc, false) => "this port serves gRPC only; see --listen-client-http-urls",
-            (Offer::Http | Offer::Monitoring, true) => "this port serves HTTP/1 only",
             (Offer::Everything | Offer::Grpc | Offer::Http | Offer::Monitoring, _) => return None,
         };
         Some(refusal("400 Bad Request", why))

@@ -68,7 +68,7 @@ impl Method {
                 let outcome = tokio::select! {
                     biased;
                     never = receiving => match never {},
-                    outcome = call.clone().run_stream(handler(call, Requests::new(inbound), responses)) => outcome,
+                    outcome = call.clone().run_stream(Q::PATH, handler(call, Requests::new(inbound), responses)) => outcome,
                 };
                 counted.end(outcome.as_ref().err().map(|status| status.code));
                 outcome
@@ -163,19 +163,23 @@ impl Method {
         if call.api.removal.is_removed() {
             return Err(Status::STOPPED);
         }
+        call.api.low_disk.check(self.path)?;
         if self.path == AuthenticateRequest::PATH {
             return auth::check_admission(call).map(|()| MAX_LOGIN_BYTES);
         }
+        let is_about_users = self.path.starts_with("/etcdserverpb.Auth/");
         let mut permissions = auth::permissions(call).await;
         // The Auth service sees all earlier changes, also those that concern its caller.
-        if permissions.is_err()
-            && self.path.starts_with("/etcdserverpb.Auth/")
-            && auth::accounts(&call.api)?.catch_up().await
-        {
+        if permissions.is_err() && is_about_users && auth::accounts(&call.api)?.catch_up().await {
             permissions = auth::permissions(call).await;
         }
+        let permissions = permissions?;
+        if !is_about_users {
+            permissions.check_import(&call.api)?;
+        }
+
         // A stream identifies its caller for each message, which keeps a login's token valid.
-        call.permissions = Some(Arc::new(permissions?)).filter(|_| !self.is_streaming());
+        call.permissions = Some(Arc::new(permissions)).filter(|_| !self.is_streaming());
         Ok(call.api.options.max_message_bytes())
     }
 

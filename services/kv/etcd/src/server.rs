@@ -24,6 +24,7 @@ use crate::capacity;
 use crate::connection::{self, DRAIN_TIMEOUT};
 use crate::gateway::routing::{Ports, Routes};
 use crate::listeners::{self, Offer};
+use crate::low_disk::{self, LowDisk};
 use crate::maintenance::housekeeping;
 use crate::maintenance::snapshot::Backups;
 use crate::metrics::Metrics;
@@ -81,6 +82,7 @@ impl Server {
             has_caught_up: false.into(),
             uncounted: Uncounted::default(),
             removal: Removal::default(),
+            low_disk: LowDisk::default(),
             tokens: Tokens::default(),
             backups: Backups::new(backups),
             adoption: crate::adoption::Adoption::of(&http),
@@ -103,6 +105,7 @@ impl Server {
                 _ = async { tokio::join!(passed, own) } => {}
                 () = removal::follow(&api) => {}
                 () = api.metrics.member.follow(&api) => {}
+                () = low_disk::follow(&api) => {}
                 () = api.hub.run() => {}
                 () = api.uncounted.run(api.store.feed()) => {}
                 () = housekeeping::run(&api) => {}
@@ -140,7 +143,7 @@ impl Etcd {
             self.warn_of_limit("may make only short calls, and no watches");
         }
         let serving: BoxFuture<'static, ()> = match (is_http2(&mut stream).await, offer) {
-            (true, _) => Box::pin(connection::serve(api.clone(), stream, slot)),
+            (true, _) => Box::pin(connection::serve(api.clone(), stream, slot, offer)),
             (false, None) => http1.serve(stream, slot, routes.clone(), IDLE_TIMEOUT),
             (false, Some(offer)) => {
                 let routes = Routes { api: api.clone(), ports: Ports::Own(offer) };

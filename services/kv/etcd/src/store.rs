@@ -7,7 +7,7 @@ use synod_kv_core::mvcc::{Done, Error, Read, Write};
 use synod_kv_server::{CallError, Consistency};
 
 use crate::call::Api;
-use crate::{Code, Status};
+use crate::{Code, Status, low_disk};
 
 impl Api {
     pub(crate) async fn write(&self, write: &Write) -> Result<Done, Status> {
@@ -41,7 +41,15 @@ impl Api {
     }
 
     fn failed(&self, error: CallError) -> Status {
-        let status = Status::from(error);
+        let status = match error {
+            // A follower refuses a write before it forwards it, and another member may take it.
+            CallError::Refused(Refusal::DiskFull { node, .. })
+                if Some(node) != self.store.leadership().leader =>
+            {
+                low_disk::LOW_HERE
+            }
+            error => Status::from(error),
+        };
         self.metrics.unavailable.inc_by((status.code == Code::Unavailable).into());
         status
     }
@@ -54,7 +62,7 @@ impl From<CallError> for Status {
             CallError::Refused(Refusal::NotLeader { .. }) => Self::NO_LEADER,
             CallError::Refused(Refusal::Busy) => Self::TOO_MANY_REQUESTS,
             CallError::Refused(Refusal::TooLarge { .. }) => Self::REQUEST_TOO_LARGE,
-            CallError::Refused(Refusal::DiskFull { .. }) => Self::NO_SPACE,
+            CallError::Refused(Refusal::DiskFull { .. }) => low_disk::LOW_AT_LEADER,
             CallError::Refused(refusal) => {
                 Self::new(Code::Unavailable, format!("etcdserver: {refusal}"))
             }

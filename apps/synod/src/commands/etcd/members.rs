@@ -16,7 +16,8 @@ use synod_codec::Hash;
 use synod_engine::{ClusterId, NodeId};
 use synod_kv_client::{OpenError, Options, status_of};
 use synod_kv_core::wire::Goodbye;
-use synod_kv_etcd::added_member_id;
+use synod_kv_etcd::unused_member_id;
+use synod_runtime::Resolver;
 use synod_tls::Connector;
 
 use super::flags::{Flags, Url};
@@ -77,7 +78,7 @@ impl Members {
     /// Reads the members from the data directory, or else from the flags. Changes nothing.
     pub(super) fn find(flags: &Flags, name: &str, data_dir: &Path) -> Result<Self, String> {
         let advertised = flags.text("initial-advertise-peer-urls").and_then(Url::parse);
-        let members = match Layout::of(data_dir) {
+        let mut members = match Layout::of(data_dir) {
             None if convert::is_unfinished(data_dir) => {
                 let dir = data_dir.display();
                 return Err(format!(
@@ -95,6 +96,9 @@ impl Members {
                 ));
             }
         };
+        if flags.text("name").is_some() {
+            name.clone_into(&mut members.own_mut().name);
+        }
         Ok(Self { advertised, ..members })
     }
 
@@ -124,7 +128,8 @@ impl Members {
             let (name, url) = entry.trim().split_once('=')?;
             Some((name.to_owned(), Url::parse(url)?))
         };
-        let entries = founders.cluster.unwrap_or(&alone).split(',').map(entry);
+        let entries = founders.cluster.unwrap_or(&alone).split(',');
+        let entries = entries.filter(|entry| !entry.trim().is_empty()).map(entry);
         let expected = "--initial-cluster must be a list of NAME=URL, with one URL for each member";
         let mut entries = entries.collect::<Option<Vec<_>>>().ok_or(expected)?;
         entries.sort_by(|one, other| one.0.cmp(&other.0));
@@ -148,8 +153,7 @@ impl Members {
         let own = all.iter().find(|member| member.name == name);
         let own =
             own.ok_or_else(|| format!("--initial-cluster has no member {name:?} (--name)"))?;
-        if let Some(url) = advertised.filter(|url| Url::parse(url).as_ref() != Some(&own.peer_url))
-        {
+        if let Some(url) = advertised.filter(|url| !is_same_peer(url, &own.peer_url)) {
             return Err(format!(
                 "--initial-advertise-peer-urls is {url:?}, and must be {}, as in --initial-cluster",
                 own.peer_url
@@ -161,14 +165,11 @@ impl Members {
     /// Replaces the computed ids by those of the running cluster. Leaves out members that are down.
     fn ask_running(self, flags: &Flags) -> Result<Self, String> {
         let tls = super::network::peer_tls(flags, self.own().peer_url.is_https)?;
-        let own_id = added_member_id(&self.own().peer_url.to_string()).0;
         let (mut cluster, mut all) = (None, Vec::new());
         let mut why = "it names no other member".to_owned();
-        for member in self.all {
-            if member.id == self.own_id {
-                all.push(Member { id: own_id, ..member });
-                continue;
-            }
+        let (mut own, others): (Vec<_>, _) =
+            self.all.into_iter().partition(|member| member.id == self.own_id);
+        for member in others {
             let connector = tls.clone().map(Connector::new).unwrap_or_default();
             let asked = connector.scope(identify(&member.peer_url.address, cluster));
             match block_on(async { Ok(asked.await) }).map_err(|failure| failure.what)? {
@@ -181,6 +182,11 @@ impl Members {
         }
         let cluster =
             cluster.ok_or_else(|| format!("no member of --initial-cluster answers ({why})"))?;
+
+        let own = own.pop().expect("checked when it was read");
+        let taken = Vec::from_iter(all.iter().map(|member| member.id));
+        let own_id = unused_member_id(&own.peer_url.to_string(), &taken).0;
+        all.push(Member { id: own_id, ..own });
         Ok(Self { cluster: cluster.0, own_id, joins: true, all, ..Self::default() })
     }
 
@@ -227,6 +233,14 @@ impl Members {
         self.all.retain(|member| member.id == own_id);
         self.cluster = cluster.0;
     }
+}
+
+/// Whether `advertised` leads to `listed`. As in etcd, one may be a name and the other its address.
+fn is_same_peer(advertised: &str, listed: &Url) -> bool {
+    let addresses = |url: &Url| Resolver::default().find(&url.address).unwrap_or_default();
+    Url::parse(advertised).filter(|url| url.is_https == listed.is_https).is_some_and(|url| {
+        url == *listed || addresses(&url).iter().any(|address| addresses(listed).contains(address))
+    })
 }
 
 fn warn_of_forced_cluster() {

@@ -107,6 +107,7 @@ impl Network {
             client_tls.map_or(Ok(()), |tls| http.secure(tls)).map_err(|error| cannot_start(&error))
         };
         Overrides {
+            has_fixed_services: true,
             listening: Some(Listening { clients: Vec::new(), peers, http: Vec::new() }),
             connector,
             secure: Some(Box::new(secure)),

@@ -13,6 +13,9 @@ use super::flags::Flags;
 
 /// The quota without `--quota-backend-bytes`, as in etcd.
 const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+/// The free space that a member keeps: one file of its log. Volumes for etcd are often small, and no
+/// other service writes to them.
+const DISK_RESERVE_BYTES: u64 = 64 << 20;
 
 pub(super) struct Settings {
     pub(super) log: LogSettings,
@@ -52,6 +55,7 @@ fn timing(flags: &mut Flags) -> Result<LogSettings, String> {
 
 fn limits(flags: &mut Flags) -> Result<LimitSettings, String> {
     let mut limits = Map::new();
+    limits.insert("disk_reserve_bytes".into(), DISK_RESERVE_BYTES.into());
     let interval = flags.duration("watch-progress-notify-interval")?;
     if let Some(interval) = interval.filter(|interval| !interval.is_zero()) {
         let interval_ms = interval.as_millis().clamp(100, 86_400_000) as u64;

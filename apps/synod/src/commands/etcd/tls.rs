@@ -95,6 +95,7 @@ pub(super) fn for_clients(
     };
 
     let mut policy = policy(flags)?;
+    policy.prefers_http2 = true;
     policy.requires_certificate = admission >= Admission::Certificate;
     [policy.allowed_names, policy.allowed_hosts] = CLIENT_NAMES.map(|name| flags.list(name));
     Ok((Some(Tls::server_with(files, policy).map_err(|error| error.to_string())?), admission))

@@ -1,5 +1,7 @@
 //! The TLS flags of the `etcd` command line: versions, cipher suites, allowed names, and rotation.
 
+use std::process::{Command, Stdio};
+
 use synod_kv_etcd::client::Client;
 use synod_net::http::{Request, Timeouts};
 use synod_tls::{Connector, Files, Policy, Tls};
@@ -46,6 +48,25 @@ async fn versions_and_cipher_suites_are_those_of_the_flags() {
         assert!(members.serves(0, &members.connector("ann")).await, "{flags}");
         members.kill();
     }
+}
+
+#[tokio::test]
+async fn a_client_that_offers_both_versions_of_http_gets_the_one_for_grpc() {
+    let Some(members) = Members::with_certificates(1) else { return };
+    let members = members.run(FLAGS).await;
+    let Files { ca, own, .. } = members.files("ca", "ann");
+    let (certificate, key) = own.unwrap();
+    let mut command = Command::new("openssl");
+    command.args([
+        "s_client",
+        "-alpn",
+        "http/1.1,h2",
+        "-connect",
+        &members.url(0)["https://".len()..],
+    ]);
+    command.arg("-CAfile").arg(ca).arg("-cert").arg(certificate).arg("-key").arg(key);
+    let output = command.stdin(Stdio::null()).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("ALPN protocol: h2"), "{output:?}");
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use synod_kv_etcd::messages::{
 };
 
 use super::import::{contents, fill};
-use super::{Members, auth, peer, put, range};
+use super::{Members, auth, gateway, peer, put, range};
 use crate::cluster::{synod, until};
 
 /// Starts to follow, and waits until the first copy is complete.
@@ -91,7 +91,13 @@ async fn a_copy_outlasts_a_restart_a_wrong_source_and_the_loss_of_its_source() {
     source.kill();
     target.kill();
 
-    let (target, other) = (target.run("").await, Members::start(1).await);
+    // A member that follows serves no keys, so it must not attract clients.
+    target.spawn("");
+    let health = async || gateway::get(target.ports[0], "/health").await;
+    let follows = async || health().await.filter(|(_, text)| text.contains("--switch-over"));
+    assert_eq!(until("the member reports its import", follows).await.0, 503);
+
+    let other = Members::start(1).await;
     let ran = target.synod(&format!("kv import --etcd {} --follow", other.url(0)));
     assert!(ran.err.contains("follows another cluster"), "{ran:?}");
     assert_eq!(target.synod(&format!("{import} --switch-over")).code, Some(5));

@@ -13,7 +13,9 @@ use synod_lifecycle::FeatureLevel;
 use synod_tls::Credential;
 use tokio::time::{sleep, timeout};
 
-use super::{accounts, audit, gate, is_always_enabled, is_enabled, permissions, tokens};
+use super::{
+    accounts, audit, end_wait_of_import, gate, is_always_enabled, is_enabled, permissions, tokens,
+};
 use crate::call::{Api, Call};
 #[allow(clippy::wildcard_imports, reason = "this module uses every message of the service")]
 use crate::messages::*;
@@ -71,7 +73,9 @@ pub(crate) async fn enable(call: Call, _: AuthEnableRequest) -> Result<AuthEnabl
         require(rights.roles_of(ROOT).ok_or(NO_ROOT_USER)?.contains(ROOT_ROLE), NO_ROOT_ROLE)?;
         Ok(vec![Change::Enforce(true)])
     });
-    Ok(AuthEnableResponse { header: header.await? })
+    let header = header.await?;
+    end_wait_of_import(&call.api).await;
+    Ok(AuthEnableResponse { header })
 }
 
 pub(crate) async fn disable(
@@ -83,7 +87,9 @@ pub(crate) async fn disable(
         require(!is_always_enabled(&call.api), precondition(why))?;
         Ok(Vec::from_iter(rights.enforced_since().map(|_| Change::Enforce(false))))
     });
-    Ok(AuthDisableResponse { header: header.await? })
+    let header = header.await?;
+    end_wait_of_import(&call.api).await;
+    Ok(AuthDisableResponse { header })
 }
 
 pub(crate) async fn status(call: Call, _: AuthStatusRequest) -> Result<AuthStatusResponse, Status> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_codec::Hash;
+use synod_consensus::Status as Log;
 use synod_engine::NodeId;
 use synod_kv_client::{Joining, Operator, status_of};
 use synod_kv_core::mvcc::{Configure, Write};
@@ -24,6 +25,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct Newcomer {
     pub(super) peer_url: String,
     pub(super) is_learner: bool,
+    /// `None` in a request of an earlier release, whose id depends on the URL alone.
+    #[serde(default)]
+    pub(super) id: Option<u64>,
 }
 
 /// The id of the member that is added with this peer URL. The new process computes it too, so it
@@ -35,9 +39,16 @@ pub fn added_member_id(peer_url: &str) -> NodeId {
     NodeId((hash.finish() >> 16) | (1 << 32))
 }
 
+/// Like [`added_member_id`], but skips the ids of members that had the URL before they moved.
+#[must_use]
+pub fn unused_member_id(peer_url: &str, taken: &[u64]) -> NodeId {
+    let first = added_member_id(peer_url).0;
+    NodeId((first..).find(|id| !taken.contains(id)).expect("few ids are taken"))
+}
+
 impl Newcomer {
     pub(super) fn id(&self) -> NodeId {
-        added_member_id(&self.peer_url)
+        self.id.map_or_else(|| added_member_id(&self.peer_url), NodeId)
     }
 
     /// `etcdctl` shows a member without a name as unstarted.
@@ -85,10 +96,13 @@ pub(crate) async fn admit(api: &Api) {
         for newcomer in newcomers(api) {
             let (address, options) = (newcomer.peer_url.split_once("://"), clerk_options(api));
             let address = address.map_or("", |(_, address)| address);
-            if !status_of(address, &options)
-                .await
-                .is_ok_and(|report| report.log.node == newcomer.id())
-            {
+
+            // A removed member that starts with its old directory has the same id. It exits, and
+            // its successor could not join in its place.
+            let has_joined = api.store.status().log.members.contains(newcomer.id());
+            let is_expected =
+                |log: Log| log.node == newcomer.id() && (has_joined || log.members.is_empty());
+            if !status_of(address, &options).await.is_ok_and(|report| is_expected(report.log)) {
                 continue;
             }
             let role = if newcomer.is_learner { Joining::Learner } else { Joining::Voter };

@@ -13,6 +13,7 @@ use hyper::{Method, Request, StatusCode, Version};
 
 use crate::call::Call;
 use crate::http2::{self, Fields, Part, RequestBody, put_field};
+use crate::listeners::Offer;
 
 /// The response to one request.
 pub(crate) enum Response {
@@ -21,12 +22,16 @@ pub(crate) enum Response {
 }
 
 impl Response {
-    pub(crate) fn start(call: Call, head: &Fields, body: RequestBody) -> Self {
+    pub(crate) fn start(call: Call, offer: Offer, head: &Fields, body: RequestBody) -> Self {
         let request = request(head, body);
         Self::Starting(Box::pin(async move {
             let Ok(request) = request else { return StatusCode::BAD_REQUEST.into_response() };
             let wants_body = request.method() != Method::HEAD;
-            let response = super::serve(call, request).await;
+            let response = match offer {
+                Offer::Everything | Offer::Http => super::serve(call, request).await,
+                Offer::Monitoring => super::serve_monitoring(&call.api, request).await,
+                Offer::Grpc => super::failure(&super::NOT_FOUND),
+            };
             response.map(|body| if wants_body { body } else { Body::empty() })
         }))
     }

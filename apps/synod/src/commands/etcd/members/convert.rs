@@ -94,6 +94,12 @@ impl Members {
                 tracing::warn!("the learner {etcd_id:x} is left out; add it again");
                 continue;
             }
+            // Leaving it out is unsafe: this member may merely have missed its start.
+            if member.name.is_empty() {
+                tracing::warn!(
+                    "the member {etcd_id:x} has never started, and cannot join; remove it, and add it again"
+                );
+            }
             let stored = member.peer_urls.first().and_then(|url| Url::parse(url));
             let peer_url = if is_alone { url_of_only_member(stored, flags)? } else { stored };
             let peer_url = peer_url

@@ -6,15 +6,16 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::target::ClusterArgs;
 use synod_cli::{note, outln};
-use synod_kv_client::mvcc::{Checksum, Error, Following, Import, Output, Read, Write};
+use synod_kv_client::mvcc::{Checksum, Configure, Error, Following, Import, Output, Read, Write};
 use synod_kv_client::{Clerk, RequestError};
-use synod_kv_etcd::Status;
 use synod_kv_etcd::messages::{AuthUserListRequest, Event, EventType};
+use synod_kv_etcd::{AWAITS_AUTHENTICATION, Status};
 use synod_lifecycle::FeatureLevel;
 use tokio::time::sleep;
 
@@ -216,6 +217,7 @@ pub(super) async fn switch_over(
         page.iter().for_each(|key| proof.checksum.add(key));
     }
     let users = Users::copy(source).await?;
+    close_keys(clerk, users.as_ref().is_some_and(|users| users.are_required)).await?;
     let feed = Feed::open((source, clerk), import, following.revision, Previous::Included).await;
     let mut feed = feed.map_err(|status| source.failed(status.message))?;
     proof.catch_up(source, &mut feed).await?;
@@ -243,6 +245,13 @@ pub(super) async fn switch_over(
         users.enable().await?;
     }
     Ok(Exit::Done)
+}
+
+/// Keeps anonymous callers out from the switch on, even if this command is killed before it enables
+/// authentication. `false` withdraws that request of an earlier attempt.
+async fn close_keys(clerk: &Clerk, is_closed: bool) -> Result<()> {
+    let mark = Configure::Metadata(AWAITS_AUTHENTICATION.into(), is_closed.then(Bytes::new));
+    Ok(clerk.execute(Write::Configure(mark)).await.map(drop)?)
 }
 
 /// The checksum of etcd's keys.
