@@ -12,7 +12,7 @@ use synod_consensus::Status as Log;
 use synod_engine::NodeId;
 use synod_kv_client::{Joining, Operator, status_of};
 use synod_kv_core::mvcc::{Configure, Write};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{clerk_options, client_addresses};
 use crate::Status;
@@ -20,6 +20,8 @@ use crate::call::Api;
 use crate::messages::Member;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Time for which one round waits for a newcomer to catch up.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Newcomer {
@@ -107,10 +109,15 @@ pub(crate) async fn admit(api: &Api) {
             }
             let role = if newcomer.is_learner { Joining::Learner } else { Joining::Voter };
             let mut operator = Operator::new(client_addresses(api), options).patient();
-            // After a failure of either step the next round tries again.
-            match operator.add(address, role, false).await {
-                Ok(()) => drop(set(api, newcomer.id(), None).await),
-                Err(error) => tracing::warn!("the member at {address} has not joined yet: {error}"),
+
+            // After a failure of either step the next round continues. A newcomer that stops
+            // halfway must not keep the others waiting.
+            match timeout(JOIN_TIMEOUT, operator.add(address, role, false)).await {
+                Ok(Ok(())) => drop(set(api, newcomer.id(), None).await),
+                Ok(Err(error)) => {
+                    tracing::warn!("the member at {address} has not joined yet: {error}")
+                }
+                Err(_) => tracing::info!("the member at {address} has not caught up yet"),
             }
         }
     }
