@@ -23,6 +23,9 @@ pub(super) struct Endpoint {
     pub(super) max_connections: usize,
 }
 
+/// The connections beyond its limit at which the etcd API serves short calls.
+const ETCD_RESERVE: usize = 64;
+
 /// The callers for which a port exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Callers {
@@ -87,6 +90,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             ("dense", "too many operations"),
         ],
         large: Some("get a/large"),
+        max_connections: MAX_CONNECTIONS + ETCD_RESERVE,
         ..endpoint("etcd", Wire::Grpc)
     },
     Endpoint {
@@ -103,6 +107,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             (r#"POST /v3/auth/authenticate {"name":<dense>}"#, "larger than max"),
         ],
         large: Some(r#"POST /v3/kv/range {"key":"YS9sYXJnZQ=="}"#),
+        max_connections: MAX_CONNECTIONS + ETCD_RESERVE,
         ..endpoint("etcd", Wire::Http)
     },
     Endpoint {
