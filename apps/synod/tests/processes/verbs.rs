@@ -7,6 +7,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use synod_kv_client::{Action, Txn};
 
+use crate::cache_cluster::FREE_PORTS;
 use crate::cluster::{AMPLE, Cluster, Ran, TIMEOUT, run, synod, until};
 
 /// Runs a command, whose words are separated by spaces, and checks its exit code.
@@ -111,7 +112,8 @@ async fn both_stores_take_the_same_verbs_and_flags() {
 
 #[tokio::test]
 async fn waiting_does_not_trust_the_last_report_of_a_node() {
-    let cluster = Cluster::start_with(3, r#"services = ["kv", "cache", "store"]"#).await;
+    let settings = format!("services = ['kv', 'cache', 'store']\n{FREE_PORTS}");
+    let cluster = Cluster::start_with(3, &settings).await;
     for service in ["cache", "store"] {
         expect(&cluster, &format!("{service} status --wait --cluster {}", cluster.https[0]), 0);
         // A paused node keeps its connections, so its peers notice nothing at first.
