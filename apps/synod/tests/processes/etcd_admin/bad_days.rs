@@ -19,6 +19,17 @@ async fn a_follower_with_a_low_disk_sends_its_clients_to_the_others() {
     let mut members = Members::start(3).await;
     let other = members.client(0).await;
     until("a put", async || other.call(&put("a", "1")).await.ok()).await;
+
+    // Without saved progress, a restarted member serves not even stale reads until it has caught up.
+    let progress = members.dir.path().join("m2.etcd/synod/committed");
+    let third = members.client(2).await;
+    until("a read", async || third.call(&range("a", "")).await.ok()).await;
+    std::fs::remove_file(&progress).ok();
+    until("the progress is saved", async || {
+        other.call(&put("b", "")).await.ok();
+        progress.exists().then_some(())
+    })
+    .await;
     members.kill_one(2);
     members.start_one(2, &format!("--election-timeout 2000 {LOW_DISK}"));
     let port = members.ports[2];

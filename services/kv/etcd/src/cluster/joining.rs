@@ -115,7 +115,7 @@ pub(crate) async fn admit(api: &Api) {
             match timeout(JOIN_TIMEOUT, operator.add(address, role, false)).await {
                 Ok(Ok(())) => drop(set(api, newcomer.id(), None).await),
                 Ok(Err(error)) => {
-                    tracing::warn!("the member at {address} has not joined yet: {error}")
+                    tracing::warn!("the member at {address} has not joined yet: {error}");
                 }
                 Err(_) => tracing::info!("the member at {address} has not caught up yet"),
             }
