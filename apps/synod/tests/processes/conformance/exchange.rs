@@ -324,7 +324,12 @@ impl Call {
             }
             _ => unreachable!("{verb}"),
         }
-        std::future::pending().await
+
+        // This client learns that the node has closed its connection only when it starts a call.
+        while verb != "get" || client.stream::<RangeRequest>().await.is_ok() {
+            sleep(Duration::from_secs(1)).await;
+        }
+        Ok(())
     }
 
     async fn rpc<Q: Rpc<Response: Debug>>(&self, client: &Client, request: Q) -> Ended {
