@@ -81,7 +81,7 @@ impl Protocol for Accepting {
     async fn serve(self, socket: TcpStream, slot: ConnectionSlot) {
         slot.set_idle(true);
         let opened = tokio::select! {
-            // Boxed, so that the handshake's state is not kept for the life of the connection.
+            // Boxed, so that the handshake's state is freed before the connection is served.
             opened = Box::pin(timeout(FIRST_BYTES_TIMEOUT, self.open(socket))) => opened,
             () = slot.evicted() => return,
             () = self.etcd.api.http.stopping() => return,

@@ -1,4 +1,4 @@
-//! What each port offers, the routing of HTTP requests, and the limits on clients.
+//! The protocols of each port, the routing of HTTP requests, and the limits on clients.
 
 use bytes::Bytes;
 use synod_kv_etcd::client::{Client, Receiver, Sender};

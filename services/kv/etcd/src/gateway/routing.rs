@@ -65,7 +65,7 @@ impl SharedRoutes for Routes {
         let header = |name: &str| request.headers().get(name).map(HeaderValue::as_bytes);
         let call = Call::new(api, Arc::new(peer), header);
         Box::pin(async move {
-            // The closure keeps the charge for as long as the body lives.
+            // The closure keeps the charge until the body is dropped.
             let hold = move |error| {
                 let _held = &charge;
                 error
