@@ -15,7 +15,7 @@ use synod_kv_etcd::messages::{
 use synod_kv_etcd::{Code, Status};
 
 use super::import::{contents, fill};
-use super::{Members, auth, put, range};
+use super::{Members, auth, gateway, put, range};
 use crate::cluster::{Ran, run, three_ports, until};
 
 impl Members {
@@ -206,7 +206,16 @@ async fn a_removal_that_would_lose_the_majority_is_refused_in_the_words_of_etcd(
 
     let mut members = Members::start(3).await;
     members.kill_one(2);
+    // Until the member notices the closed connection, it has no reason to refuse.
+    until("the loss is noticed", async || {
+        let (_, status) = gateway::get(members.ports[0] + 1, "/status").await?;
+        let status: serde_json::Value = serde_json::from_str(&status).ok()?;
+        let mut peers = status["peers"].as_array()?.iter();
+        peers.all(|peer| peer["connected"] == (peer["node"] == 2)).then_some(())
+    })
+    .await;
     let client = members.client(0).await;
+    // The call times out if the killed member was the leader and has no successor yet.
     until("the removal is refused", async || {
         let refusal = client.call(&MemberRemoveRequest { id: 2 }).await.unwrap_err();
         (refusal.message == "etcdserver: unhealthy cluster").then_some(())
