@@ -99,6 +99,10 @@ impl Session {
         match *self {}
     }
 
+    pub(crate) fn subject(&self) -> Option<String> {
+        match *self {}
+    }
+
     pub(crate) fn into_blocking(self) -> io::Result<(std::net::TcpStream, Box<dyn Duplex>)> {
         match self {}
     }

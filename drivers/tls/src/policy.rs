@@ -16,6 +16,11 @@ pub struct Policy {
     pub tls12_suites: Option<Vec<String>>,
     /// Whether the handshake fails for a caller without a certificate. Between peers it always does.
     pub requires_certificate: bool,
+    /// Whether a caller is asked for a certificate that it need not show.
+    pub asks_for_certificate: bool,
+    /// Whether a listener's own certificate may be of X.509 version 1, and so may that of a caller if a
+    /// trusted authority has signed it and there is no revocation list.
+    pub accepts_version_1: bool,
     /// Unless empty: the other side's certificate must have one of these common names.
     pub allowed_names: Vec<String>,
     /// Unless empty: the other side's certificate must be valid for one of these hosts.

@@ -11,6 +11,7 @@ mod read_ahead;
 mod session;
 #[cfg(test)]
 mod tests;
+mod version_1;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -93,12 +94,13 @@ impl Tls {
     }
 
     /// Like [`server`](Self::server) with [`Mode::Accept`], under a policy. It asks for certificates
-    /// if the policy requires them.
+    /// if the policy says so.
     ///
     /// # Errors
     /// If a file cannot be used, or the policy leaves no cipher suite.
     pub fn server_with(files: Files, policy: Policy) -> io::Result<Self> {
-        let usage = Usage::Server { asks_for_certificates: policy.requires_certificate };
+        let asks_for_certificates = policy.requires_certificate || policy.asks_for_certificate;
+        let usage = Usage::Server { asks_for_certificates };
         Self::open(files, usage, Some(Mode::Accept), policy)
     }
 

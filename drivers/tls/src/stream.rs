@@ -98,6 +98,15 @@ impl Stream {
         }
     }
 
+    /// The subject of the other side's certificate in the notation of RFC 2253, as in `CN=ann,O=Shop`.
+    #[must_use]
+    pub fn subject(&self) -> Option<String> {
+        match &self.kind {
+            Kind::Plain(_) => None,
+            Kind::Secure(session) => session.subject(),
+        }
+    }
+
     /// Writes as much as possible without waiting.
     ///
     /// # Errors

@@ -18,11 +18,11 @@ use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVeri
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{
-    CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, Error, RootCertStore,
-    ServerConfig, SignatureScheme, SupportedProtocolVersion,
+    CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, Error, InconsistentKeys,
+    RootCertStore, ServerConfig, SignatureScheme, SupportedProtocolVersion,
 };
 
-use super::{Usage, der, explain};
+use super::{Usage, der, explain, version_1};
 use crate::{Certificate, Files, NODE, Policy};
 
 /// Maximum size of a file. A revocation list of this size names 100,000 certificates.
@@ -143,6 +143,15 @@ impl Configs {
             Usage::Server { asks_for_certificates: false } => {
                 WebPkiClientVerifier::no_client_auth()
             }
+            // Revocation lists are not checked for these certificates.
+            Usage::Server { .. } if policy.accepts_version_1 && files.revoked.is_none() => {
+                let algorithms = trust.provider.signature_verification_algorithms;
+                Arc::new(version_1::Verifier {
+                    others: clients,
+                    roots: trust.roots.clone(),
+                    algorithms,
+                })
+            }
             _ => clients,
         };
         let server = match (usage, &own) {
@@ -261,7 +270,8 @@ impl Trust<'_> {
     ) -> Result<Own<'a>, String> {
         let chain: Vec<CertificateDer<'_>> = all(path, chain, "certificate")?;
         described.push(describe(path, &chain[0])?);
-        if der::is_version_1(&chain[0]) {
+        let version_1_key = der::version_1(&chain[0]).map(|own| own.encoded_key_info.to_vec());
+        if version_1_key.is_some() && !self.policy.accepts_version_1 {
             let why = "it is an X.509 version 1 certificate, and version 3 is needed; issue it with an \
                        extension, such as extendedKeyUsage or subjectAltName";
             return Err(about(path, why));
@@ -273,7 +283,12 @@ impl Trust<'_> {
             about(key_path, format!("the key is damaged or unsupported; {}", explain::KEY_TYPES))
         })?;
         let both = CertifiedKey::new(chain, key);
-        both.keys_match().map_err(|error| match error {
+        let matched = match version_1_key {
+            Some(listed) if both.key.public_key().is_some_and(|own| *own == *listed) => Ok(()),
+            Some(_) => Err(InconsistentKeys::KeyMismatch.into()),
+            None => both.keys_match(),
+        };
+        matched.map_err(|error| match error {
             Error::InconsistentKeys(_) => {
                 about(key_path, format!("it is not the key of {}", path.display()))
             }

@@ -2,6 +2,7 @@
 //! out. Nothing here decides whether one is valid.
 
 use std::iter::from_fn;
+use std::ops::Range;
 use std::time::SystemTime;
 
 use crate::Certificate;
@@ -14,9 +15,14 @@ const VERSION: u8 = 0xa0;
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 
 /// The values that follow each other in `bytes`, each with its tag, up to the first that is damaged.
-fn values(mut bytes: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+fn values(bytes: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+    encodings(bytes).map(|(encoding, value)| (encoding[0], value))
+}
+
+/// Like [`values`], with each value's whole encoding in place of its tag.
+fn encodings(mut bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     from_fn(move || {
-        let (&[tag, first], rest) = bytes.split_first_chunk()?;
+        let (&[_, first], rest) = bytes.split_first_chunk()?;
         let (length, rest) = match first {
             ..=0x7f => (first.into(), rest),
             0x81..=0x83 => {
@@ -26,8 +32,9 @@ fn values(mut bytes: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
             _ => return None,
         };
         let (value, rest) = rest.split_at_checked(length)?;
+        let encoding = &bytes[..bytes.len() - rest.len()];
         bytes = rest;
-        Some((tag, value))
+        Some((encoding, value))
     })
 }
 
@@ -36,9 +43,40 @@ fn signed(bytes: &[u8]) -> Option<impl Iterator<Item = (u8, &[u8])>> {
     Some(values(values(values(bytes).next()?.1).next()?.1))
 }
 
-/// Whether a certificate is of X.509 version 1, which has no field for the version.
-pub(super) fn is_version_1(bytes: &[u8]) -> bool {
-    signed(bytes).and_then(|mut fields| fields.next()).is_some_and(|(tag, _)| tag == INTEGER)
+/// The parts of a certificate of X.509 version 1.
+pub(super) struct Version1<'a> {
+    /// The bytes that the issuer has signed, with the algorithm and the result.
+    pub(super) signed: &'a [u8],
+    pub(super) algorithm: &'a [u8],
+    pub(super) signature: &'a [u8],
+    pub(super) issuer: &'a [u8],
+    pub(super) validity: Range<SystemTime>,
+    /// The subject's public key, without and with its tag and length.
+    pub(super) key_info: &'a [u8],
+    pub(super) encoded_key_info: &'a [u8],
+}
+
+/// `None` for any other version, which has a field for the version before the serial number.
+pub(super) fn version_1(bytes: &[u8]) -> Option<Version1<'_>> {
+    let parts = Vec::from_iter(encodings(values(bytes).next()?.1));
+    let [(signed, fields), (_, algorithm), (_, [0, signature @ ..])] = parts[..] else {
+        return None;
+    };
+    let fields = Vec::from_iter(encodings(fields));
+    let [([INTEGER, ..], _), _, (_, issuer), (_, dates), _, (encoded_key_info, key_info)] =
+        fields[..]
+    else {
+        return None;
+    };
+    let mut dates = values(dates).map(|(tag, text)| time(tag, text));
+    let validity = dates.next()??..dates.next()??;
+    Some(Version1 { signed, algorithm, signature, issuer, validity, key_info, encoded_key_info })
+}
+
+/// The algorithm and the bytes of a public key.
+pub(super) fn public_key(key_info: &[u8]) -> Option<(&[u8], &[u8])> {
+    let mut parts = values(key_info).map(|(_, value)| value);
+    Some((parts.next()?, parts.next()?.strip_prefix(&[0])?))
 }
 
 pub(super) fn certificate(bytes: &[u8]) -> Option<Certificate> {
@@ -57,6 +95,58 @@ pub(super) fn certificate(bytes: &[u8]) -> Option<Certificate> {
         serial: serial.into(),
         expires: time(tag, not_after)?,
     })
+}
+
+/// The subject of a certificate in the notation of RFC 2253, which starts with the last attribute.
+pub(super) fn subject(bytes: &[u8]) -> Option<String> {
+    let (_, subject) = signed(bytes)?.filter(|(tag, _)| *tag != VERSION).nth(4)?;
+    let set = |(_, set)| {
+        let attributes = values(set).map(|(_, bytes)| attribute(bytes));
+        Some(attributes.collect::<Option<Vec<_>>>()?.join("+"))
+    };
+    let mut sets = values(subject).map(set).collect::<Option<Vec<_>>>()?;
+    sets.reverse();
+    Some(sets.join(","))
+}
+
+fn attribute(bytes: &[u8]) -> Option<String> {
+    let mut parts = values(bytes);
+    let ((_, kind), (_, value)) = (parts.next()?, parts.next()?);
+    let keyword = match kind {
+        COMMON_NAME => Some("CN"),
+        [0x55, 4, 6] => Some("C"),
+        [0x55, 4, 7] => Some("L"),
+        [0x55, 4, 8] => Some("ST"),
+        [0x55, 4, 9] => Some("STREET"),
+        [0x55, 4, 10] => Some("O"),
+        [0x55, 4, 11] => Some("OU"),
+        [9, 0x92, 0x26, 0x89, 0x93, 0xf2, 0x2c, 0x64, 1, 1] => Some("UID"),
+        [9, 0x92, 0x26, 0x89, 0x93, 0xf2, 0x2c, 0x64, 1, 0x19] => Some("DC"),
+        _ => None,
+    };
+    if let (Some(keyword), Ok(text)) = (keyword, str::from_utf8(value)) {
+        // Without escapes, one value could pass for several attributes (section 2.4).
+        let escape = |(at, c): (usize, char)| {
+            let is_edge = at == 0 || at + 1 == text.len();
+            let is_special = ",+\"\\<>;=#".contains(c) || c == ' ' && is_edge;
+            is_special.then_some('\\').into_iter().chain([c])
+        };
+        return Some(format!(
+            "{keyword}={}",
+            String::from_iter(text.char_indices().flat_map(escape))
+        ));
+    }
+
+    // Other attributes have a dotted number, and their encoding in hexadecimal (section 2.3).
+    let arc = |digits: &[u8]| {
+        digits.iter().fold(0, |arc: u128, digit| arc << 7 | u128::from(digit & 0x7f))
+    };
+    let mut arcs = kind.split_inclusive(|digit| *digit < 0x80).map(arc);
+    let first = arcs.next()?;
+    let top = (first / 40).min(2);
+    let arcs = [top, first - 40 * top].into_iter().chain(arcs).map(|arc| arc.to_string());
+    let encoded = bytes.get(2 + kind.len()..)?.iter().map(|byte| format!("{byte:02x}"));
+    Some(format!("{}=#{}", Vec::from_iter(arcs).join("."), String::from_iter(encoded)))
 }
 
 /// The serial numbers that a list names.

@@ -114,6 +114,10 @@ impl Session {
         self.certificate.as_ref()
     }
 
+    pub(crate) fn subject(&self) -> Option<String> {
+        der::subject(self.stream.get_ref().1.peer_certificates()?.first()?)
+    }
+
     pub(crate) fn into_blocking(self) -> io::Result<(std::net::TcpStream, Box<dyn Duplex>)> {
         let unwrap = |reader: ReadAhead| {
             let (read, socket) = (reader.unread().to_vec(), reader.socket.into_std()?);
