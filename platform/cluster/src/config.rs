@@ -76,7 +76,7 @@ pub struct Member {
     /// The node's address for other nodes, as `host:port`.
     pub peer: String,
     /// The node's address for metrics and health checks, as `host:port`. `None` if it serves
-    /// neither.
+    /// neither. It may be the address for clients.
     pub http: Option<String>,
 }
 
@@ -359,7 +359,8 @@ pub fn is_host_and_port(address: &str) -> bool {
 fn check_nodes(path: &Path, nodes: &[Member]) -> Result<()> {
     let mut seen = BTreeMap::new();
     for node in nodes {
-        for address in [&node.client, &node.peer].into_iter().chain(&node.http) {
+        let http = node.http.iter().filter(|http| **http != node.client);
+        for address in [&node.client, &node.peer].into_iter().chain(http) {
             if !is_host_and_port(address) {
                 let what = format!("node {}: {address:?} is not host:port", node.id);
                 return Err(invalid(path, &what));

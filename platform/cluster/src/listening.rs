@@ -60,6 +60,8 @@ impl Listening {
         let take = |endpoint: &str, purpose| take(endpoint, purpose, resolver, outward);
         let clients = take(client, "clients")?;
         let peers = take(peer, "peers")?;
+        // The port for clients passes HTTP on, so one listener serves both.
+        let http = http.filter(|http| *http != client);
         let http = http.map_or(Ok(Vec::new()), |http| take(http, "metrics and health"))?;
         Ok(Self { clients, peers, http })
     }

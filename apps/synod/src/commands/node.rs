@@ -157,7 +157,7 @@ async fn serve(config: &Node, mut overrides: Overrides) -> Result<Exit> {
     attach(&mut fronts, &server, &http_server, &clients, &overrides);
     let Member { client, peer, .. } = config.me();
     tracing::info!(node = config.id, pid = std::process::id(), client, peer, "serving");
-    let serving = serve_ports(&node, (&server, clients), (&http_server, http));
+    let serving = serve_ports(&node, config, (&server, clients), (&http_server, http));
     let background_tasks = tokio::spawn(background_tasks(
         server.clone(),
         http_server.clone(),
@@ -228,6 +228,7 @@ fn attach(
 /// Starts the tasks that accept clients and HTTP.
 fn serve_ports(
     node: &AnyNode,
+    config: &Node,
     (server, clients): (&Server, Vec<TcpListener>),
     (http_server, http): (&HttpServer, Vec<TcpListener>),
 ) -> Vec<JoinHandle<()>> {
@@ -241,11 +242,13 @@ fn serve_ports(
         let server = server.clone();
         node.runtime().spawn(async move { server.serve_clients(listener).await })
     });
+    let shares_client_port = http.is_empty() && config.me().http.is_some();
+    let passed = shares_client_port.then(|| tokio::spawn(http_server.serve_passed()));
     let http = http.into_iter().map(|listener| {
         let http = http_server.clone();
         tokio::spawn(async move { http.serve(listener).await })
     });
-    clients.chain(http).collect()
+    clients.chain(http).chain(passed).collect()
 }
 
 /// The reason for a graceful stop.

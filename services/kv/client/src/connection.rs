@@ -44,6 +44,17 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// The server's cluster, if it is not the one that was asked for.
+    #[must_use]
+    pub fn other_cluster(&self) -> Option<ClusterId> {
+        match self {
+            Self::OtherCluster(cluster) | Self::Goodbye(Goodbye::OtherCluster { cluster }) => {
+                Some(*cluster)
+            }
+            _ => None,
+        }
+    }
+
     /// Whether access was denied because of a certificate, a password or a missing permission.
     #[must_use]
     pub fn is_denial(&self) -> bool {

@@ -15,7 +15,6 @@ use synod_cluster::directory::{Layout, MEMBER_NODE_DIR, MEMBERS_FILE};
 use synod_codec::Hash;
 use synod_engine::{ClusterId, NodeId};
 use synod_kv_client::{OpenError, Options, status_of};
-use synod_kv_core::wire::Goodbye;
 use synod_kv_etcd::unused_member_id;
 use synod_runtime::Resolver;
 use synod_tls::Connector;
@@ -268,13 +267,7 @@ async fn identify(
     // A node names its cluster when it is asked for another one.
     let cluster = match (known, status_of(address, &options(known.unwrap_or(ClusterId(0)))).await) {
         (_, Ok(report)) => return Ok((known.unwrap_or(ClusterId(0)), report.log.node)),
-        (
-            None,
-            Err(
-                OpenError::Goodbye(Goodbye::OtherCluster { cluster })
-                | OpenError::OtherCluster(cluster),
-            ),
-        ) => cluster,
+        (None, Err(error)) => error.other_cluster().ok_or(error)?,
         (_, Err(error)) => return Err(error),
     };
     Ok((cluster, status_of(address, &options(cluster)).await?.log.node))
