@@ -13,6 +13,7 @@ pub static SERVICES: &[&Spec] = &[
     &synod_mapreduce_sim::LAB,
     &synod_tasks_sim::LAB,
     &synod_vm_sim::LAB,
+    &synod_zookeeper_sim::LAB,
 ];
 
 /// All systems, in the order of the menu.

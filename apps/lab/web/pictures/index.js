@@ -2,6 +2,7 @@
 
 import logs from "./logs.js";
 import fs from "./fs.js";
+import locks from "./locks.js";
 import mapreduce from "./mapreduce.js";
 import quorums from "./quorums.js";
 import tasks from "./tasks.js";
@@ -21,6 +22,7 @@ import zookeeper from "./zookeeper.js";
 export const PICTURES = {
   log: logs,
   fs,
+  locks,
   mapreduce,
   quorums,
   tasks,

@@ -80,7 +80,7 @@ pub(crate) struct TortureArgs {
     /// Target number of calls per second over all clients; not for job [default: 300; fs: 100; tasks: 5]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     rate: Option<u64>,
-    /// Number of keys or files in use at a time, for kv, store, cache and fs [default: 40]
+    /// Number of keys or files in use at a time, for kv, store, cache, fs and zookeeper [default: 40]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     keys: Option<u64>,
     /// Print one JSON object per round and one at the end

@@ -62,3 +62,4 @@ mod upgrade;
 mod usability;
 mod verbs;
 mod watches;
+mod zookeeper;

@@ -151,6 +151,11 @@ fn the_cache_survives_torture() {
     survives("cache");
 }
 
+#[test]
+fn zookeepers_protocol_survives_torture() {
+    survives("zookeeper");
+}
+
 fn survives(service: &str) {
     let dir = tempfile::tempdir().unwrap();
     let faults = ["--faults", "kill,stop,partition,lead", "--recovery-seconds", "120"];

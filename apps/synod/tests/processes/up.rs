@@ -418,7 +418,10 @@ fn all_stands_for_every_service_that_needs_no_tls() {
     let names = up.started["services"].as_array().unwrap().iter();
     let mut names: Vec<_> = names.map(|name| name.as_str().unwrap()).collect();
     names.sort_unstable();
-    assert_eq!(names, ["cache", "etcd", "fs", "jobs", "kv", "queue", "store", "tasks"]);
+    assert_eq!(
+        names,
+        ["cache", "etcd", "fs", "jobs", "kv", "queue", "store", "tasks", "zookeeper"]
+    );
     up.signal(Signal::TERM);
     assert_eq!(up.ended(), Some(0));
 }

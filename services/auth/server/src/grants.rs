@@ -7,6 +7,8 @@ use synod_auth_core::{AUTH, BACKUP, CLUSTER, Kind, Permission};
 
 /// Built-in services whose requests name no key or path, and so always need a right to the whole service.
 const WITHOUT_NAMES: [&str; 6] = ["queue", "tasks", "jobs", BACKUP, CLUSTER, AUTH];
+/// Built-in services whose names are paths.
+const WITH_PATHS: [&str; 2] = ["fs", "zookeeper"];
 
 /// Checks the permissions of one grant. `services` are the names that this program has, if they are known.
 pub(crate) fn check(permissions: &[Permission], services: Option<&[&str]>) -> Result<(), String> {
@@ -23,8 +25,8 @@ pub(crate) fn check(permissions: &[Permission], services: Option<&[&str]>) -> Re
         if !prefix.is_empty() && WITHOUT_NAMES.contains(&service) {
             return Err(format!("rights on {service} cover all of it; leave out the prefix"));
         }
-        if service == "fs" && !prefix.is_empty() && !prefix.starts_with('/') {
-            return Err("a prefix of fs begins with /".into());
+        if WITH_PATHS.contains(&service) && !prefix.is_empty() && !prefix.starts_with('/') {
+            return Err(format!("a prefix of {service} begins with /"));
         }
         // `read,write,watch` is a common way to write "all but admin", so one kind that applies is enough.
         let mut same = permissions.iter().filter(|other| other.service == service);
@@ -41,7 +43,8 @@ fn applies(kind: Kind, service: &str) -> bool {
         Kind::Read | Kind::Admin => true,
         Kind::Write => ![CLUSTER, AUTH].contains(&service),
         Kind::Watch => {
-            !WITHOUT_NAMES.contains(&service) && !["store", "fs", "cache"].contains(&service)
+            !WITHOUT_NAMES.contains(&service)
+                && !["store", "fs", "cache", "zookeeper"].contains(&service)
         }
     }
 }

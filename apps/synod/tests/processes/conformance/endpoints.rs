@@ -241,6 +241,19 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ..endpoint("cache", Wire::Redis)
     },
     Endpoint {
+        ports: &["client"],
+        requests: &[("reads", "/a/", "get /a/k"), ("writes", "/a/", "set /a/k v")],
+        streams: &[("poll get /a/k", "served")],
+        oversized: &[("set /a/k <long>", "closed")],
+        large: Some("get /a/large"),
+        ..endpoint("zookeeper", Wire::ZooKeeper)
+    },
+    Endpoint {
+        requests: &[("export", "", "GET /zookeeper/export")],
+        oversized: &[("POST /zookeeper/import <long>", TOO_LONG)],
+        ..endpoint("zookeeper", Wire::Http)
+    },
+    Endpoint {
         requests: &[
             ("list users and roles", "", "POST /auth/list"),
             ("change them", "", r#"POST /auth/change {"grant":["other",[]]}"#),

@@ -16,6 +16,7 @@ use synod_kv_etcd::messages::{
     WatchAction, WatchCreateRequest, WatchRequest,
 };
 use synod_tls::{Connector, Credential, Stream};
+use synod_zookeeper_core::jute::Reader;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;
 use tokio::sync::mpsc;
@@ -46,7 +47,7 @@ const DENIALS: [&str; 7] = [
 /// The ways in which a server gives up on a request, and keeps the connection.
 const FAILURES: [&str; 4] = ["HTTP/1.1 503", "HTTP/1.1 504", "CLUSTERDOWN", "TRYAGAIN"];
 
-/// A protocol. In `Files`, `Redis` and `Shuffle`, `poll REQUEST` repeats a request on one connection.
+/// A protocol. In `Files`, `Redis`, `Shuffle` and `ZooKeeper`, `poll REQUEST` repeats a request on one connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wire {
     /// `METHOD PATH BODY`.
@@ -61,6 +62,8 @@ pub(super) enum Wire {
     Redis,
     /// The transfer of map output: `PARTITION`.
     Shuffle,
+    /// `get PATH` or `set PATH DATA`.
+    ZooKeeper,
 }
 
 impl Wire {
@@ -71,7 +74,7 @@ impl Wire {
             Self::Native => &["outcome: Read", "outcome: Written"],
             Self::Grpc => &["Response {"],
             Self::Files => &["Ok("],
-            Self::Redis | Self::Shuffle => &["served"],
+            Self::Redis | Self::Shuffle | Self::ZooKeeper => &["served"],
         }
     }
 }
@@ -255,6 +258,11 @@ impl Call {
                 self.raw(b"", &payloads::shuffle(self.request.trim_start_matches("poll ")), text)
                     .await
             }
+            Wire::ZooKeeper => {
+                let request = self.request.trim_start_matches("poll ");
+                let (login, request) = payloads::zookeeper(request, token);
+                self.raw(&login, &request, zookeeper_frame).await
+            }
             Wire::Grpc => self.grpc().await,
             Wire::Files => self.files().await,
         }
@@ -392,6 +400,18 @@ impl Call {
             }
         }
     }
+}
+
+/// Shows the answer to the request or to the login. That to the handshake starts with a zero.
+fn zookeeper_frame(input: &mut BytesMut) -> Option<String> {
+    let length = Reader(input).bytes().ok()?.len();
+    let frame = input.split_to(4 + length);
+    let mut body = Reader(&frame[4..]);
+    Some(match (body.int().unwrap(), body.long().unwrap(), body.int().unwrap()) {
+        (1, _, 0) => format!("served {}", String::from_utf8_lossy(body.0)),
+        (0, ..) | (.., 0) => String::new(),
+        (.., code) => synod_zookeeper_core::Error::of(code).to_string(),
+    })
 }
 
 fn text(input: &mut BytesMut) -> Option<String> {

@@ -37,9 +37,13 @@ pub(super) struct Node {
 impl Node {
     pub(super) async fn start() -> Self {
         let services = Vec::from_iter(profiles().map(|profile| profile.name));
-        let limits =
-            ["cache.max_connections", "limits.max_connections", "limits.max_http_connections"]
-                .map(|key| format!("{key} = {MAX_CONNECTIONS}\n"));
+        let limits = [
+            "cache.max_connections",
+            "zookeeper.max_connections",
+            "limits.max_connections",
+            "limits.max_http_connections",
+        ]
+        .map(|key| format!("{key} = {MAX_CONNECTIONS}\n"));
         let settings = format!("services = {services:?}\n{}{}", free_ports(), limits.concat());
         let secure = Secure::start_with(1, &settings).await;
         secure.done("store status --wait");
@@ -69,6 +73,8 @@ impl Node {
         self.call("PUT /kv/a/k", "v").await;
         self.call("PUT /store/keys/default/a/large", &large).await;
         self.cache("a/large", &large).await;
+        self.zookeeper("create --parents /a/large", &large).await;
+        self.zookeeper("create /a/k", "v").await;
         self.secure.done("job count synod:///in -o synod:///out --run-on cluster");
 
         // Map output ends with its job, so each worker gets a short and a long partition of job 0.
@@ -108,6 +114,7 @@ impl Node {
         let member = file.unwrap().nodes.remove(0);
         let of_process = |pid| open_ports(pid).pop().map(|number| format!("127.0.0.1:{number}"));
         let find = async || match (service, port) {
+            ("zookeeper", "client") => self.announced("zookeeper client").await,
             (_, "client") => Some(member.client.clone()),
             (_, "http") => member.http.clone(),
             (_, "peer") => Some(member.peer.clone()),
@@ -163,6 +170,14 @@ impl Node {
         eventually(async || client.call(&set).await.map_err(|error| error.to_string())).await;
     }
 
+    async fn zookeeper(&self, words: &str, data: &str) {
+        eventually(async || {
+            let ran = self.secure.with(&[], &format!("zookeeper {words} -"), data);
+            ensure(ran.code == Some(0) || ran.err.contains("exists already"), || ran.err)
+        })
+        .await;
+    }
+
     pub(super) async fn change(&self, command: Value) {
         self.secure.change(&self.secure.user("root"), command).await;
     }
@@ -186,6 +201,7 @@ impl Node {
         self.call("POST /queue/push", &json!({ "work": SECRET }).to_string()).await;
         self.call(&format!("PUT /webhdfs/v1/a/{SECRET}?op=MKDIRS"), "").await;
         self.cache("a/k", SECRET).await;
+        self.zookeeper("set /a/k", SECRET).await;
     }
 
     pub(super) async fn remove_secrets(&self) {
@@ -193,6 +209,7 @@ impl Node {
         self.call("POST /queue/take", r#"{"silence_ms":600000,"wait_ms":0}"#).await;
         self.call(&format!("DELETE /webhdfs/v1/a/{SECRET}?op=DELETE"), "").await;
         self.cache("a/k", "v").await;
+        self.zookeeper("set /a/k", "v").await;
     }
 
     /// The ids of the node, its agent, the storage node and the outside worker.

@@ -54,6 +54,24 @@ pub(super) fn shuffle(request: &str) -> Vec<u8> {
         .map_or_else(|_| request.into(), |partition| vec![6, 0, partition, 0, 0, 0, 0])
 }
 
+/// The handshake with the login, and the request.
+pub(super) fn zookeeper(request: &str, token: Option<&str>) -> (Vec<u8>, Vec<u8>) {
+    use synod_zookeeper_core::{Handshake, Request};
+
+    let (mut login, mut out) = (Vec::new(), Vec::new());
+    Handshake { timeout_ms: 40_000, ..Handshake::default() }.write(&mut login);
+    if let Some(token) = token {
+        Request::Auth { scheme: "token", secret: token.as_bytes() }.write(-4, &mut login);
+    }
+    let (verb, rest) = split(request);
+    let (path, data) = split(rest);
+    match verb {
+        "get" => Request::GetData { path, watch: false }.write(1, &mut out),
+        _ => Request::SetData { path, data: Some(data.as_bytes()), version: -1 }.write(1, &mut out),
+    }
+    (login, out)
+}
+
 pub(super) fn files(request: &str, chunk: &Chunk) -> Request {
     let (path, change) = match split(request) {
         ("list", path) => {

@@ -1,5 +1,5 @@
 //! The data of the services that [`Data`](super::data::Data) leaves out, because the oldest release
-//! in the tests of upgrades lacks them: the etcd API, its users, the cache and jobs.
+//! in the tests of upgrades lacks them: the etcd API, its users, the cache, jobs and ZooKeeper's tree.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{AuthRoleAddRequest, AuthRoleListRequest, PutRequest, RangeRequest};
 
 use super::site::{Site, ensure, eventually};
+use crate::zookeeper;
 
 /// The steps after which the cache, which lives in memory, may lack keys.
 const LOSSY_STEPS: [&str; 4] = ["losing a disk", "a full disk", "backup and restore", "recover"];
@@ -15,7 +16,7 @@ const LOSSY_STEPS: [&str; 4] = ["losing a disk", "a full disk", "backup and rest
 const CACHED_KEYS: usize = 16;
 
 pub(super) struct Records {
-    /// The names of the keys and roles that were written through the etcd API, in order.
+    /// The names of the keys and roles that were written through the etcd API, and of ZooKeeper's nodes.
     names: Vec<String>,
 }
 
@@ -42,6 +43,14 @@ impl Records {
                     .map_err(|error| format!("node {node}: {error}"))
             })
             .await;
+        }
+        for http in site.https() {
+            let client = zookeeper::client(&[zookeeper::address(&http).await]);
+            zookeeper::create(&client, &format!("/{name}"), b"", 0).await;
+            let mut names = zookeeper::children(&client, "/").await;
+            names.retain(|name| name != "zookeeper");
+            assert_eq!(names, self.names, "{step}");
+            client.close().await;
         }
 
         let jobs = eventually(async || job(site, "list --json").await).await;

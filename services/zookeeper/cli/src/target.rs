@@ -1,0 +1,142 @@
+//! Finds the servers of a command: through a cluster's nodes, or by a connect string.
+
+use std::time::Duration;
+
+use clap::Args;
+use futures_util::future::join_all;
+use serde_json::Value;
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::outln;
+use synod_cli::output::{print_json, table};
+use synod_cli::target::{ClusterArgs, address};
+use synod_net::{Error, Outcome};
+use synod_tls::Connector;
+use synod_zookeeper_client::{Options, servers_in, status};
+
+/// The default of `--timeout-ms`, and its upper limit.
+const TIMEOUT_MS: u64 = 5_000;
+const MAX_TIMEOUT_MS: u64 = 86_400_000;
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct TargetArgs {
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+    /// The ports for ZooKeeper's clients, of synod or of ZooKeeper, in place of --cluster
+    #[arg(long, value_name = "HOST:PORT,...", global = true)]
+    server: Option<String>,
+    /// A digest for the ACLs, as `addauth digest` takes it
+    #[arg(
+        long,
+        value_name = "USER:PASSWORD",
+        env = "SYNOD_ZOOKEEPER_DIGEST",
+        hide_env_values = true,
+        global = true
+    )]
+    digest: Option<String>,
+}
+
+pub(crate) fn http_failure(error: Error) -> Failure {
+    match error.outcome {
+        Outcome::NotSent | Outcome::Unknown => Failure::unreachable(error),
+        _ => Failure::new(Exit::NotDone, format!("{error}; nothing was changed")),
+    }
+}
+
+/// A value for people. A dash means unknown.
+pub(crate) fn plain(value: &Value) -> String {
+    match value {
+        Value::Null => "-".into(),
+        Value::String(text) => text.escape_debug().to_string(),
+        other => other.to_string(),
+    }
+}
+
+impl TargetArgs {
+    pub(crate) fn timeout(&self) -> Duration {
+        Duration::from_millis(self.cluster.timeout_ms.unwrap_or(TIMEOUT_MS).min(MAX_TIMEOUT_MS))
+    }
+
+    /// The HTTP addresses of the cluster's nodes.
+    pub(crate) fn nodes(&self) -> Result<Vec<String>> {
+        if self.server.is_some() {
+            return Err(Failure::usage(
+                "this command needs --cluster instead of --server; nothing was changed",
+            ));
+        }
+        let target = self.cluster.target()?;
+        Ok(match target.cluster {
+            Some(cluster) => cluster.nodes.into_iter().filter_map(|node| node.http).collect(),
+            None => target.addresses,
+        })
+    }
+
+    /// The addresses for clients, and the options for them.
+    pub(crate) async fn servers(&self) -> Result<(Vec<String>, Options)> {
+        let servers = match &self.server {
+            Some(typed) => {
+                let connector = Connector::from_environment(None);
+                connector
+                    .map_err(|why| Failure::usage(format!("{why}; nothing was changed")))?
+                    .install();
+                typed.split(',').map(address).collect::<Result<_>>()?
+            }
+            None => servers_in(&self.status(|server| server["address"].is_null()).await?),
+        };
+        if servers.is_empty() {
+            return Err(Failure::unreachable(
+                "no node has opened its port for ZooKeeper's clients",
+            ));
+        }
+        let logins =
+            self.digest.iter().map(|digest| ("digest".into(), digest.clone().into())).collect();
+        Ok((servers, Options { connect_timeout: self.timeout(), logins, ..Options::default() }))
+    }
+
+    /// One node's status. If any server `needs_asking`, all report their own addresses and states: the
+    /// lines of `zoo.cfg` need not have the ports for clients.
+    async fn status(&self, needs_asking: impl Fn(&Value) -> bool) -> Result<Value> {
+        let (nodes, connector) = (self.nodes()?, Connector::current());
+        let mut first = status(&nodes, &connector).await.map_err(http_failure)?;
+        let Some(servers) = first["servers"].as_array_mut() else { return Ok(first) };
+        if servers.iter().any(needs_asking) {
+            let asked = nodes.iter().map(|node| status(std::slice::from_ref(node), &connector));
+            for other in join_all(asked).await.into_iter().flatten() {
+                let mut listed = other["servers"].as_array().into_iter().flatten();
+                let own = listed.find(|server| server["id"] == other["id"]);
+                if let Some((server, own)) =
+                    servers.iter_mut().find(|server| server["id"] == other["id"]).zip(own)
+                {
+                    (server["address"], server["state"]) =
+                        (own["address"].clone(), other["server_state"].clone());
+                }
+            }
+        }
+        Ok(first)
+    }
+
+    pub(crate) async fn show_status(&self) -> Result<Exit> {
+        let status = self.status(|_| true).await?;
+        let field = |name: &str| plain(&status[name]);
+        if self.cluster.json {
+            print_json(&status);
+        } else {
+            let mut servers = table(&["node", "address", "state"]);
+            for server in status["servers"].as_array().into_iter().flatten() {
+                servers.add_row(["id", "address", "state"].map(|name| plain(&server[name])));
+            }
+            outln!("connect string: {}\n{servers}", servers_in(&status).join(","));
+            let (nodes, ephemerals) = (field("znode_count"), field("ephemerals_count"));
+            outln!(
+                "{nodes} nodes, {ephemerals} of them ephemeral; {} sessions",
+                field("global_sessions")
+            );
+        }
+        match &*field("server_state") {
+            state @ ("not serving" | "read-only") => Err(Failure::new(
+                Exit::NotDone,
+                format!("node {} is {state}; see `synod doctor`", field("id")),
+            )),
+            _ => Ok(Exit::Done),
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Handshakes, and the periodic work of a server: renewals, repeated proposals and sweeps.
+
+use alloc::vec::Vec;
+
+use super::apply::MAX_SWEPT;
+use super::queue::{Connection, Phase};
+use super::{Proposal, Purpose, Server, Ticket};
+use crate::command::Entry;
+use crate::expiry::GRACE_MS;
+use crate::{ConnectionId, Handshake, Identity, Mode, Password, Rules, Welcome};
+
+/// Minimum interval between the renewals of one node. Each is a write to the log.
+const RENEWAL_INTERVAL_MS: u64 = GRACE_MS / 2;
+/// Maximum delay of a renewal. Short timeouts have a tenth of their length.
+const MAX_RENEWAL_DELAY_MS: u64 = 1_000;
+/// Maximum number of sessions in one command.
+const MAX_RENEWALS: usize = 16_384;
+/// The bit that marks a session of a read-only server. No other server knows such a session.
+const LOCAL_SESSION: i64 = 1 << 62;
+
+impl<R: Rules> Server<R> {
+    /// Opens a connection. `password` must be random, and becomes that of a new session.
+    pub fn connect(
+        &mut self,
+        mut handshake: Handshake,
+        password: Password,
+        identities: Vec<Identity>,
+    ) -> ConnectionId {
+        self.last_connection = self.last_connection.wrapping_add(1);
+        let id = ConnectionId(self.last_connection);
+        let timeout_ms = handshake.timeout_ms.max(self.config.min_timeout_ms);
+        handshake.timeout_ms = timeout_ms.min(self.config.max_timeout_ms);
+        if handshake.session == 0 {
+            handshake.password = password;
+        }
+        let mut connection = Connection::new(id, handshake, self.time.elapsed_ms);
+        connection.identities = identities;
+        let connection = self.connections.entry(id).or_insert(connection);
+
+        let stored = self.state.sessions.get(&handshake.session);
+        let is_known = stored.is_some_and(|stored| stored.password == Some(handshake.password));
+        let accepts_old_data =
+            handshake.read_only == Some(true) && handshake.last_zxid <= self.state.zxid;
+        match self.mode {
+            Mode::Serving => {
+                let entry =
+                    Entry::Connect { connection: id, cluster: self.config.cluster, handshake };
+                connection.begin_flight(&entry, &mut self.effects);
+                if is_known && !self.rules.handshake_waits_for_log() {
+                    self.welcome(id, handshake.session);
+                }
+            }
+            Mode::ReadOnly if accepts_old_data && is_known => self.welcome(id, handshake.session),
+            Mode::ReadOnly if accepts_old_data && handshake.session == 0 => {
+                self.welcome(id, LOCAL_SESSION | (id.0 >> 2) as i64);
+            }
+            Mode::ReadOnly if accepts_old_data && handshake.session >= LOCAL_SESSION => {
+                self.welcome(id, handshake.session);
+            }
+            // Without a majority, nobody can say that an unknown session has expired.
+            Mode::ReadOnly | Mode::Closed => self.close(id),
+        }
+        id
+    }
+
+    /// Answers the handshake of a connection, unless that is done or too late.
+    pub(super) fn welcome(&mut self, id: ConnectionId, session: i64) {
+        let connection = self.connections.get_mut(&id);
+        let Some(connection) = connection.filter(|own| own.phase == Phase::Opening) else { return };
+        let Handshake { timeout_ms, password, read_only, .. } = connection.handshake;
+        let read_only = read_only.map(|_| self.mode == Mode::ReadOnly);
+        Welcome { timeout_ms, session, password, read_only }.write(&mut connection.output);
+        (connection.phase, connection.handshake.session) = (Phase::Open, session);
+        connection.wake(&mut self.effects);
+    }
+
+    /// Does the periodic work. Call it at least every 100 ms while there are connections, and every
+    /// second otherwise.
+    pub fn tick(&mut self, leads: bool) {
+        let now_ms = self.time.elapsed_ms;
+        let may_renew = self.mode == Mode::Serving && now_ms >= self.next_renewal_ms;
+        let mut renewals = Vec::new();
+        let mut overdue = Vec::new();
+        for connection in self.connections.values_mut().filter(|own| own.phase != Phase::Closed) {
+            if connection.flight.as_ref().is_some_and(|flight| flight.has_failed) {
+                connection.propose(&mut self.effects);
+            }
+
+            // A client takes an open connection as a sign that its session is alive. It must notice
+            // that renewals fail while there is still time to find another server.
+            let timeout_ms = u64::from(connection.handshake.timeout_ms.unsigned_abs());
+            let is_unconfirmed = |since_ms: u64| now_ms > since_ms + timeout_ms / 3;
+            if connection.unconfirmed_ms.is_some_and(is_unconfirmed)
+                || now_ms > connection.heard_ms + timeout_ms
+            {
+                overdue.push(connection.id);
+                continue;
+            }
+
+            let due_ms = connection.renewed_ms + (timeout_ms / 10).min(MAX_RENEWAL_DELAY_MS);
+            let is_due =
+                connection.needs_renewal && now_ms >= due_ms || connection.unconfirmed_ms.is_some();
+            if may_renew && is_due && connection.phase == Phase::Open {
+                (connection.needs_renewal, connection.renewed_ms) = (false, now_ms);
+                connection.unconfirmed_ms.get_or_insert(now_ms);
+                renewals.push((connection.handshake.session, connection.id));
+            }
+        }
+        overdue.into_iter().for_each(|id| self.close(id));
+        for sessions in renewals.chunks(MAX_RENEWALS) {
+            self.next_renewal_ms = now_ms + RENEWAL_INTERVAL_MS;
+            self.propose(&Entry::Renew(sessions.into()), Purpose::Renewal);
+        }
+
+        if leads && now_ms >= self.next_sweep_ms {
+            let time_ms = self.time.wall_ms;
+            let expired = self.state.tree.expired(time_ms).take(MAX_SWEPT).count();
+            if expired > 0 {
+                self.propose(&Entry::Sweep { time_ms }, Purpose::Sweep);
+            }
+            // A full sweep leaves more to do.
+            let interval_ms = self.config.sweep_interval_ms;
+            self.next_sweep_ms = now_ms + if expired == MAX_SWEPT { 1_000 } else { interval_ms };
+        }
+    }
+
+    fn propose(&mut self, entry: &Entry<'_>, purpose: Purpose) {
+        let proposal =
+            Proposal { command: entry.encode(), ticket: Ticket(purpose), growth_bytes: 0 };
+        self.effects.proposals.push(proposal);
+    }
+
+    /// Keeps the connections open although a full disk refuses their renewals. If it is the leader's,
+    /// no session expires. If it is this node's, the node falls behind, and its driver closes it.
+    pub(super) fn excuse_renewals(&mut self) {
+        for since_ms in self.connections.values_mut().filter_map(|own| own.unconfirmed_ms.as_mut())
+        {
+            *since_ms = self.time.elapsed_ms;
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! The thread that serves clients: its ports, its clock, and the decision whether to serve at all.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, TcpListener};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use synod_cluster::config::Node;
+use synod_cluster::listening::allow_connections;
+use synod_consensus::Role;
+use synod_http::{ConnectionSlots, HttpServer, SlotLimits};
+use synod_io::sync::lock;
+use synod_io::task::spawn;
+use synod_runtime::{Reserved, Resolver};
+use synod_tls::Tls;
+use synod_zookeeper_core::Mode;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::connection::Port;
+use crate::replica::Shared;
+use crate::service::PROFILE;
+use crate::settings::{PortTls, Settings};
+use crate::{admin, adoption, members};
+
+/// Interval of the server's ticks while it has clients. A failed batch waits for the next one.
+const TICK: Duration = Duration::from_millis(50);
+const IDLE_TICK: Duration = Duration::from_secs(1);
+/// Interval between the checks that the node follows a majority, while it does and while it does not.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const FIRST_CHECK_INTERVAL: Duration = Duration::from_millis(25);
+/// Minimum time without a majority after which clients are sent away. An election takes less, so
+/// they keep their connections across one.
+const MIN_OUTAGE: Duration = Duration::from_secs(2);
+/// The connections beyond the limit at which four-letter words are still answered.
+const RESERVED_CONNECTIONS: u32 = 16;
+
+/// The parts of the service that exist from the node's start.
+pub(crate) struct Facts {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) settings: Settings,
+    pub(crate) file: Node,
+    /// The address for clients, once the port is open.
+    pub(crate) address: OnceLock<String>,
+    /// The reason why the service cannot start on this node, if any.
+    pub(crate) failure: Mutex<Option<String>>,
+    /// Whether ZooKeeper has left data on this server.
+    pub(crate) has_old_data: bool,
+    /// Whether most of the listed servers belong to another cluster.
+    pub(crate) is_split: AtomicBool,
+    pub(crate) mode: watch::Sender<Mode>,
+    pub(crate) slots: Arc<ConnectionSlots>,
+    pub(crate) tls: Option<Tls>,
+    stop: Notify,
+}
+
+/// The service on a node that serves.
+pub(crate) struct Host {
+    pub(crate) facts: Arc<Facts>,
+    pub(crate) http: HttpServer,
+    /// The number of sessions' connections from each address.
+    pub(crate) per_address: Mutex<BTreeMap<IpAddr, usize>>,
+    pub(crate) has_connected: Notify,
+}
+
+impl std::ops::Deref for Host {
+    type Target = Facts;
+
+    fn deref(&self) -> &Facts {
+        &self.facts
+    }
+}
+
+/// The service on a node that does not serve yet.
+pub(crate) struct Dormant {
+    facts: Arc<Facts>,
+    listeners: Option<Listeners>,
+}
+
+struct Listeners {
+    clients: Vec<(TcpListener, PortTls)>,
+    admin: Vec<TcpListener>,
+}
+
+impl Dormant {
+    /// Opens the ports, if the node's file names the service. A node that joins hosts all services, and
+    /// opens them only once it knows that its cluster has this one.
+    pub(crate) fn open(
+        shared: Arc<Shared>,
+        settings: Settings,
+        file: &Node,
+    ) -> Result<Self, String> {
+        let limits =
+            |max| SlotLimits { max, min_rest_ms: 1_000, patience_ms: 100, silence_ms: 60_000 };
+        let facts = Arc::new(Facts {
+            shared,
+            file: file.clone(),
+            address: OnceLock::new(),
+            failure: Mutex::default(),
+            has_old_data: adoption::has_old_data(&settings),
+            is_split: AtomicBool::new(false),
+            mode: watch::Sender::default(),
+            slots: ConnectionSlots::with_reserve(
+                limits(settings.max_connections),
+                limits(RESERVED_CONNECTIONS),
+            ),
+            tls: settings.load_tls()?,
+            stop: Notify::new(),
+            settings,
+        });
+        let listeners = file.services.has(PROFILE.name).then(|| facts.listen()).transpose()?;
+        Ok(Self { facts, listeners })
+    }
+
+    pub(crate) fn facts(&self) -> Arc<Facts> {
+        self.facts.clone()
+    }
+
+    /// Closes the ports and all connections. The clients move to other nodes with their sessions.
+    pub(crate) fn stop(&self) -> impl Future<Output = ()> + use<> {
+        let facts = self.facts();
+        async move { facts.stop.notify_one() }
+    }
+
+    /// Serves clients on a thread of their own, so that a large answer delays no other service.
+    pub(crate) fn serve(self, http: HttpServer) {
+        let Self { facts, mut listeners } = self;
+        spawn(async move {
+            if listeners.is_none() {
+                facts
+                    .shared
+                    .log()
+                    .changes()
+                    .wait_for(|status| !status.log.members.is_empty())
+                    .await
+                    .ok();
+            }
+            loop {
+                let listeners = listeners.take().map_or_else(|| facts.listen(), Ok);
+                let started = listeners.and_then(|listeners| start(&facts, &http, listeners));
+                lock(&facts.failure).clone_from(&started.clone().err());
+                if started.is_ok() {
+                    return;
+                }
+                sleep(2 * IDLE_TICK).await;
+            }
+        });
+    }
+}
+
+impl Facts {
+    fn listen(&self) -> Result<Listeners, String> {
+        let Self { file, settings, .. } = self;
+        let limits = file.limits.native();
+        let others = limits.max_connections.saturating_add(limits.max_http_connections as u32);
+        allow_connections(others.saturating_mul(2).saturating_add(settings.max_connections));
+
+        let open = |address: &String| {
+            let found = Resolver::default().find(address);
+            let listener = found.and_then(|found| Reserved::take(found[0])?.listen());
+            listener
+                .map_err(|why| format!("cannot listen on {address} for ZooKeeper's clients: {why}"))
+        };
+        let mut clients = Vec::new();
+        for reserved in
+            PROFILE.reserve(file, &Resolver::default()).map_err(|error| error.what)?.remove(0)
+        {
+            let listener = reserved
+                .listen()
+                .map_err(|why| format!("cannot listen for ZooKeeper's clients: {why}"))?;
+            clients.push((listener, settings.tls));
+        }
+        if let Some(address) = &settings.tls_listen {
+            clients.push((open(address)?, PortTls::Require));
+        }
+        let admin = settings.admin_listen.iter().map(open).collect::<Result<_, _>>()?;
+
+        let announced = PROFILE.addresses(file)?.remove(0).announced;
+        let bound = clients[0].0.local_addr().map_err(|why| why.to_string())?;
+        let with_port = announced.strip_suffix(":0").map(|host| format!("{host}:{}", bound.port()));
+        let address = self.address.get_or_init(|| with_port.unwrap_or(announced));
+        tracing::info!(address, "zookeeper: listening");
+        Ok(Listeners { clients, admin })
+    }
+}
+
+fn start(facts: &Arc<Facts>, http: &HttpServer, listeners: Listeners) -> Result<(), String> {
+    let host = Arc::new(Host {
+        facts: facts.clone(),
+        http: http.clone(),
+        per_address: Mutex::default(),
+        has_connected: Notify::new(),
+    });
+    let run = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let register = |listener: TcpListener| {
+            let _context = runtime.enter();
+            listener.set_nonblocking(true)?;
+            tokio::net::TcpListener::from_std(listener)
+        };
+        for (listener, tls) in listeners.clients {
+            let (listener, host) = (register(listener)?, host.clone());
+            runtime.spawn(async move {
+                synod_http::accept(listener, &host.slots, Port { host: host.clone(), tls }).await;
+            });
+        }
+        for listener in listeners.admin {
+            runtime.spawn(admin::serve(register(listener)?, host.clone()));
+        }
+        std::thread::Builder::new().name("synod-zookeeper".into()).spawn(move || {
+            let work = async {
+                tokio::join!(
+                    tick(&host),
+                    choose_mode(&host),
+                    members::follow(&host),
+                    adoption::run(&host)
+                )
+            };
+            synod_io::task::block_on(&runtime, async {
+                tokio::select! {
+                    _ = work => {}
+                    () = host.stop.notified() => {}
+                }
+            });
+            runtime.shutdown_background();
+        })
+    };
+    run().map(drop).map_err(|why| format!("cannot start the thread for ZooKeeper's clients: {why}"))
+}
+
+async fn tick(host: &Host) {
+    let leadership = host.shared.log().leader_changes();
+    loop {
+        let leads = leadership.borrow().role == Role::Leader;
+        let is_idle = host.shared.drive(|inner| {
+            inner.server.tick(leads);
+            inner.clients.is_empty()
+        });
+        if is_idle {
+            timeout(IDLE_TICK, host.has_connected.notified()).await.ok();
+        }
+        sleep(TICK).await;
+    }
+}
+
+/// Serves clients only while linearizable reads succeed. They fail on a node that is cut off, removed,
+/// or behind because of a full disk. Its clients would see no events, and must go elsewhere.
+async fn choose_mode(host: &Host) {
+    let election = Duration::from_millis(host.file.log.election_timeout_max_ms.unwrap_or(0));
+    let max_outage = MIN_OUTAGE.max(2 * election);
+    let mut confirmed = Instant::now();
+    loop {
+        let is_current = timeout(max_outage, host.shared.is_current()).await == Ok(true);
+        let before = *host.mode.borrow();
+        let lacks_data =
+            adoption::problem(host, host.shared.lock().server.state().origin()).is_some();
+        if is_current {
+            confirmed = Instant::now();
+        }
+        let mode = match is_current {
+            // An empty tree must not pass for the data that ZooKeeper has left.
+            _ if lacks_data || host.is_split.load(Relaxed) => Mode::Closed,
+            true => Mode::Serving,
+            false if confirmed.elapsed() < max_outage => before,
+            false if host.settings.read_only_mode && !host.shared.log().is_removed() => {
+                Mode::ReadOnly
+            }
+            false => Mode::Closed,
+        };
+        if mode != before {
+            tracing::info!(?mode, "zookeeper: the mode has changed");
+            host.shared.drive(|inner| inner.server.set_mode(mode));
+            host.mode.send_replace(mode);
+        }
+
+        match host.tls.as_ref().filter(|_| is_current).and_then(Tls::refresh) {
+            Some(Ok(())) => tracing::info!("zookeeper: the new certificates are in use"),
+            Some(Err(why)) => tracing::warn!("zookeeper: the old certificates stay in use: {why}"),
+            None => {}
+        }
+        let is_serving = is_current && mode == Mode::Serving;
+        sleep(if is_serving { CHECK_INTERVAL } else { FIRST_CHECK_INTERVAL }).await;
+    }
+}

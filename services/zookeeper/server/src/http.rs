@@ -1,0 +1,244 @@
+//! The service on the node's HTTP server: its status, import and export, and its health.
+
+use std::convert::Infallible;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use serde_json::{Map, Value, json};
+use synod_auth_core::Kind;
+use synod_engine::{ClusterId, NodeId};
+use synod_http::backup::external::ExternalData;
+use synod_http::{
+    AnnouncedPort, Hosted, Lifecycle, Needs, Page, ReadinessProbe, Service, Setup, refuse,
+};
+use synod_io::sync::lock;
+use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
+use synod_runtime::{MemoryQuota, NodeStatus};
+use synod_zookeeper_core::ensemble::{Ensemble, node_id};
+use synod_zookeeper_core::jute::Reader;
+use synod_zookeeper_core::{Error, Import, Mode};
+
+use crate::adoption::{self, NotImported};
+use crate::host::Facts;
+use crate::members::{SPLIT, SPLIT_ADVICE};
+use crate::{NAME, words};
+
+const STATUS: &str = "/zookeeper/status";
+
+pub(crate) fn shown(facts: Arc<Facts>) -> Hosted {
+    let hosted = Hosted::new(Routes(facts.clone())).with_lifecycle(Operations(facts.clone()));
+    hosted.with_ports(move || {
+        let port =
+            |address: &String| AnnouncedPort::for_clients("zookeeper client", address.clone());
+        facts.address.get().map(port).into_iter().collect()
+    })
+}
+
+struct Routes(Arc<Facts>);
+
+impl Service for Routes {
+    fn name(&self) -> &str {
+        NAME
+    }
+
+    fn status(&self) -> NodeStatus {
+        self.0.shared.log().status()
+    }
+
+    fn twins(&self) -> Vec<NodeId> {
+        self.0.shared.log().twins()
+    }
+
+    fn memory(&self) -> Option<MemoryQuota> {
+        Some(self.0.shared.log().memory().clone())
+    }
+
+    fn ask(&self, probe: ReadinessProbe) {
+        let facts = self.0.clone();
+        synod_io::task::spawn(async move {
+            // A port that cannot be opened is reported as a problem, and keeps no other service out.
+            let is_serving =
+                *facts.mode.borrow() == Mode::Serving || lock(&facts.failure).is_some();
+            if is_serving && facts.shared.is_current().await {
+                probe.answered();
+            }
+        });
+    }
+
+    fn state(&self) -> Map<String, Value> {
+        let nodes = self.0.shared.lock().server.state().tree.node_count();
+        Map::from_iter([("nodes".into(), json!(nodes))])
+    }
+
+    fn routes(&self) -> Router {
+        Router::new()
+            .route("/status", get(status))
+            .route("/import", post(import))
+            .with_state(self.0.clone())
+    }
+
+    fn streams(&self) -> Router {
+        Router::new().route("/zookeeper/export", get(export)).with_state(self.0.clone())
+    }
+
+    /// Import and export pass by all ACLs.
+    fn needs(&self, path: &str) -> Option<Needs> {
+        Some(if path == STATUS { Needs::User } else { Needs::Right(Kind::Admin) })
+    }
+}
+
+async fn status(State(facts): State<Arc<Facts>>) -> impl IntoResponse {
+    let (zxid, ensemble) = {
+        let inner = facts.shared.lock();
+        (inner.server.state().zxid, Ensemble::of(&inner.server.state().tree))
+    };
+    let leader = facts.shared.log().status().log.leader;
+    let own = |id| facts.address.get().filter(|_| id == facts.file.id()).cloned();
+    let describe = |id: NodeId, address: Option<String>, is_observer| json!({ "id": id.0, "address": address, "observer": is_observer, "leader": Some(id) == leader });
+    let mut servers = Vec::from_iter(ensemble.members.iter().map(|(id, member)| {
+        describe(node_id(*id), own(node_id(*id)).or(member.reachable_client()), member.is_observer)
+    }));
+    // The list is published a moment after the start.
+    if !ensemble.members.keys().any(|id| node_id(*id) == facts.file.id()) {
+        servers.push(describe(facts.file.id(), own(facts.file.id()), false));
+    }
+
+    let mut status = Value::from_iter(words::figures(&facts));
+    (status["id"], status["zxid"], status["servers"]) =
+        (json!(facts.file.id), json!(zxid), json!(servers));
+    ([(CONTENT_TYPE, "application/json")], format!("{status}\n"))
+}
+
+/// The body has the number of the upload. A piece adds its own number and its bytes.
+async fn import(State(facts): State<Arc<Facts>>, body: Bytes) -> Response {
+    let mut input = Reader(&body);
+    let step = match (input.unsigned(), input.unsigned()) {
+        (Ok(upload), Ok(number)) => Import::Piece { upload, number, bytes: input.0 },
+        (Ok(upload), Err(_)) if input.0.is_empty() => Import::Finish { upload },
+        _ => return refuse(StatusCode::BAD_REQUEST, "this is no step of an import"),
+    };
+    let Err(error) = adoption::propose(&facts.shared, step).await else {
+        return "{}\n".into_response();
+    };
+    let status = match error {
+        NotImported::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        NotImported::Full(_) => StatusCode::INSUFFICIENT_STORAGE,
+        NotImported::Refused(Error::Marshalling) => StatusCode::BAD_REQUEST,
+        NotImported::Refused(_) => StatusCode::CONFLICT,
+    };
+    refuse(status, error)
+}
+
+async fn export(State(facts): State<Arc<Facts>>) -> Response {
+    if !facts.shared.is_current().await || *facts.mode.borrow() != Mode::Serving {
+        return refuse(StatusCode::SERVICE_UNAVAILABLE, NotImported::Unavailable);
+    }
+    let pieces = facts.shared.lock().server.state().pieces();
+    Body::from_stream(futures_util::stream::iter(pieces.map(Ok::<_, Infallible>))).into_response()
+}
+
+/// All data is in the log, so only the health is the service's own.
+struct Operations(Arc<Facts>);
+
+impl Lifecycle for Operations {
+    fn check(_: &Setup<'_>) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// The state notices the new identity at the next handshake.
+    fn adopt_identity(_: &Path, _: ClusterId, _: NodeId) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn external_data() -> Option<ExternalData> {
+        None
+    }
+
+    async fn health(&self) -> Health {
+        let (facts, mut health) = (&self.0, Health::default());
+        let (state, refused) = {
+            let inner = facts.shared.lock();
+            health.gauge(
+                "connections",
+                "Connections of this node's clients",
+                inner.clients.len() as u64,
+            );
+            health.gauge(
+                "watches",
+                "Watches of this node's clients",
+                inner.server.watch_count() as u64,
+            );
+            (inner.server.state().clone(), inner.server.counters.refused_handshakes)
+        };
+        health.gauge("nodes", "Nodes in the tree", state.tree.node_count() as u64);
+        health.gauge("ephemerals", "Ephemeral nodes", state.tree.ephemeral_count() as u64);
+        health.gauge(
+            "data_bytes",
+            "The size of all paths and data",
+            state.tree.data_bytes() as u64,
+        );
+        health.gauge("sessions", "Sessions in the whole cluster", state.sessions.len() as u64);
+        health.gauge(
+            "refused_handshakes",
+            "Handshakes of clients that had seen a later zxid",
+            refused,
+        );
+
+        let node = facts.file.id;
+        if let Some(why) = lock(&facts.failure).as_ref() {
+            let what = format!("node {node} serves no ZooKeeper clients: {why}");
+            health.problems.push(Problem::error(
+                "not_serving",
+                what,
+                "remove the cause; the node tries again",
+            ));
+        }
+        if facts.is_split.load(Relaxed) {
+            health.problems.push(Problem::error(
+                "split",
+                format!("node {node} does not serve: {SPLIT}"),
+                SPLIT_ADVICE,
+            ));
+        }
+        health.problems.extend(adoption::problem(facts, state.origin()));
+        if let Some(warning) = facts.tls.as_ref().and_then(|tls| tls.first_to_expire().warning()) {
+            health.problems.push(Problem::warning(
+                "certificate",
+                format!("node {node}: {warning}"),
+                "renew it",
+            ));
+        }
+        let exceeded = state.tree.exceeded_quotas();
+        if !exceeded.is_empty() && matches!(words::role(facts), "leader" | "standalone") {
+            let advice = "delete nodes, or raise the limit with `setquota`";
+            let problem =
+                Problem::warning("quota_exceeded", "paths are above their quotas", advice);
+            health.problems.push(problem.affecting(exceeded.len() as u64, exceeded));
+        }
+        health
+    }
+
+    async fn departure(&self, _: NodeId) -> Option<Departure> {
+        Some(Departure::default())
+    }
+
+    async fn follow(&self, _: &ClusterState) {}
+
+    async fn disk_usage(&self) -> DiskUsage {
+        DiskUsage::default()
+    }
+
+    async fn reclaim(&self) {}
+
+    fn page(&self) -> Option<Page> {
+        Some(Page::new("ZooKeeper", include_str!("page.js")))
+    }
+}

@@ -1,0 +1,117 @@
+//! The secrets of SASL, in the format of Java's JAAS:
+//! `Server { ….DigestLoginModule required user_ann="secret"; };`
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::Path;
+
+const MAX_FILE_BYTES: u64 = 4 << 20;
+
+#[derive(PartialEq, Eq, Debug)]
+enum Token {
+    Word(String),
+    Sign(char),
+}
+
+/// Reads the secrets by their users' names. A file without the section `Server` has none.
+pub(crate) fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
+    let mut text = String::new();
+    let read = std::fs::File::open(path)
+        .and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
+    let secrets = read.map_err(|why| why.to_string()).and_then(|_| parse(&text));
+    secrets.map_err(|why| format!("{}: {why}", path.display()))
+}
+
+fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
+    let tokens = tokens(text.trim_start_matches('\u{feff}'))?;
+    let start = [Token::Word("Server".into()), Token::Sign('{')];
+    let Some(position) = tokens.windows(2).position(|pair| pair == start) else {
+        return Ok(BTreeMap::new());
+    };
+    let section = &tokens[position + 2..];
+    let end = section.iter().position(|token| *token == Token::Sign('}'));
+    let section = &section[..end.ok_or("the section Server has no closing brace")?];
+
+    let mut secrets = BTreeMap::new();
+    for entry in section.split(|token| *token == Token::Sign(';')).filter(|entry| !entry.is_empty())
+    {
+        let [Token::Word(module), Token::Word(_flag), options @ ..] = entry else {
+            return Err("an entry of Server must start with a module and `required`".into());
+        };
+        if module.ends_with("Krb5LoginModule") {
+            return Err("Kerberos (GSSAPI) is not supported; use DIGEST-MD5 or certificates".into());
+        }
+        for option in options.chunks(3) {
+            let [Token::Word(key), Token::Sign('='), Token::Word(value)] = option else {
+                return Err("an option of Server must be NAME=\"VALUE\"".into());
+            };
+            secrets.extend(key.strip_prefix("user_").map(|user| (user.into(), value.clone())));
+        }
+    }
+    Ok(secrets)
+}
+
+fn tokens(mut text: &str) -> Result<Vec<Token>, String> {
+    let mut tokens = Vec::new();
+    loop {
+        text = text.trim_start();
+        let mut letters = text.chars();
+        text = match letters.next() {
+            None => return Ok(tokens),
+            Some('/') if text.starts_with("//") => {
+                text.split_once('\n').map_or("", |(_, rest)| rest)
+            }
+            Some('/') if text.starts_with("/*") => {
+                text.split_once("*/").ok_or("a comment has no end")?.1
+            }
+            Some(sign @ ('{' | '}' | ';' | '=')) => {
+                tokens.push(Token::Sign(sign));
+                letters.as_str()
+            }
+            Some(quote @ ('"' | '\'')) => {
+                let mut word = String::new();
+                loop {
+                    match letters.next().ok_or("a quotation has no end")? {
+                        '\\' => word.extend(letters.next()),
+                        letter if letter == quote => break,
+                        letter => word.push(letter),
+                    }
+                }
+                tokens.push(Token::Word(word));
+                letters.as_str()
+            }
+            Some(_) => {
+                let end = text.find(|c: char| c.is_whitespace() || "{};=".contains(c));
+                let (word, rest) = text.split_at(end.unwrap_or(text.len()));
+                tokens.push(Token::Word(word.into()));
+                rest
+            }
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_users_of_the_section_server_count() {
+        let text = "\u{feff}// Users\r\nQuorumServer { a.B required user_peer=\"x\"; };\r\nServer {\r\n \
+                    a.DigestLoginModule required /* old */ user_ann=\"a;\\\"b\"\r\n user_bob = c;\r\n};";
+        let users = Vec::from_iter(parse(text).unwrap());
+        assert_eq!(users, [("ann".into(), "a;\"b".into()), ("bob".into(), "c".into())]);
+        assert!(parse("").unwrap().is_empty());
+    }
+
+    #[test]
+    fn kerberos_and_broken_files_are_refused_with_the_reason() {
+        for (text, why) in [
+            ("Server { com.sun.security.auth.module.Krb5LoginModule required a=b; };", "Kerberos"),
+            ("Server { a.B required user_ann=\"x; };", "quotation"),
+            ("Server { a.B required user_ann; };", "NAME="),
+            ("Server { a.B required", "closing brace"),
+        ] {
+            assert!(parse(text).unwrap_err().contains(why), "{text}");
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Shares the server between the log's apply thread and the connections.
+//!
+//! One lock covers the state, the watches and every connection's output. An event therefore cannot be
+//! overtaken by a read on another thread.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Instant;
+
+use bytes::Bytes;
+use synod_consensus::{Index, Outcome, Refusal, RestoreError, StateMachine};
+use synod_engine::Sound;
+use synod_io::sync::lock;
+use synod_runtime::{Call, Handle, MemoryReservation, Reply};
+use synod_zookeeper_core::{
+    Applied, Config, ConnectionId, Effects, Failure, Proposal, Replicated, Server, State, Ticket,
+    Time,
+};
+use tokio::sync::{Notify, oneshot};
+
+pub(crate) type Log = Handle<Replica, Waiter>;
+
+pub(crate) struct Shared {
+    inner: Mutex<Inner>,
+    /// Set once the node runs. No connection exists before, so nothing is proposed.
+    pub(crate) log: OnceLock<Log>,
+    pub(crate) started: Instant,
+}
+
+pub(crate) struct Inner {
+    pub(crate) server: Server,
+    pub(crate) clients: BTreeMap<ConnectionId, Client>,
+}
+
+/// The socket's side of a connection.
+pub(crate) struct Client {
+    pub(crate) address: SocketAddr,
+    pub(crate) woken: Arc<Notify>,
+}
+
+impl Shared {
+    pub(crate) fn new(config: Config) -> Arc<Self> {
+        let inner = Inner { server: Server::new(config, Sound), clients: BTreeMap::new() };
+        Arc::new(Self { inner: Mutex::new(inner), log: OnceLock::new(), started: Instant::now() })
+    }
+
+    /// Locks the server for a look. A change needs [`drive`](Self::drive).
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
+        lock(&self.inner)
+    }
+
+    pub(crate) fn log(&self) -> &Log {
+        self.log.get().expect("the node runs")
+    }
+
+    /// Runs `step` on the server, and then carries out its effects.
+    pub(crate) fn drive<T>(self: &Arc<Self>, step: impl FnOnce(&mut Inner) -> T) -> T {
+        let mut inner = self.lock();
+        let elapsed_ms = self.started.elapsed().as_millis() as u64;
+        inner.server.set_time(Time { elapsed_ms, wall_ms: synod_io::clock::now_ms() as i64 });
+        let result = step(&mut inner);
+        self.flush(inner);
+        result
+    }
+
+    fn flush(self: &Arc<Self>, mut inner: MutexGuard<'_, Inner>) {
+        let Effects { proposals, woken } = inner.server.take_effects();
+        let clients = woken.iter().filter_map(|id| inner.clients.get(id));
+        let woken = Vec::from_iter(clients.map(|client| client.woken.clone()));
+
+        // A proposal can be refused at once, and its reply takes the lock.
+        drop(inner);
+        woken.iter().for_each(|woken| woken.notify_one());
+        if !proposals.is_empty() {
+            let calls = Vec::from_iter(proposals.into_iter().filter_map(|next| self.admit(next)));
+            self.log().call_all(calls);
+        }
+    }
+
+    fn admit(self: &Arc<Self>, proposal: Proposal) -> Option<Call<Replica, Waiter>> {
+        let Proposal { command, ticket, growth_bytes } = proposal;
+        match self.log().memory().reserve(growth_bytes) {
+            Ok(_memory) => {
+                let reply = Waiter::Server { shared: self.clone(), ticket, _memory };
+                Some(Call::Propose { command, reply })
+            }
+            Err(exceeded) => {
+                let is_transient = exceeded.is_transient();
+                let failure = if is_transient { Failure::Unavailable } else { Failure::OverQuota };
+                self.drive(|inner| inner.server.failed(ticket, failure));
+                None
+            }
+        }
+    }
+
+    /// Proposes a command that belongs to no connection.
+    pub(crate) async fn write(&self, command: Bytes) -> Outcome<Applied> {
+        let (sender, receiver) = oneshot::channel();
+        self.log().propose(command, Waiter::Task(sender));
+        receiver.await.unwrap_or(Outcome::Unknown)
+    }
+
+    /// Whether a majority confirms that this node has applied every committed write.
+    pub(crate) async fn is_current(&self) -> bool {
+        let (sender, receiver) = oneshot::channel();
+        self.log().read((), Waiter::Task(sender));
+        matches!(receiver.await, Ok(Outcome::Done(_)))
+    }
+}
+
+/// The receiver of an outcome.
+pub(crate) enum Waiter {
+    /// The server answers its clients while it applies a command, so it needs only the failures.
+    Server {
+        shared: Arc<Shared>,
+        ticket: Ticket,
+        _memory: MemoryReservation,
+    },
+    Task(oneshot::Sender<Outcome<Applied>>),
+}
+
+impl Reply<Replica> for Waiter {
+    fn written(self, outcome: Outcome<Applied>) {
+        match self {
+            // The task may have given up.
+            Self::Task(sender) => drop(sender.send(outcome)),
+            Self::Server { shared, ticket, .. } => {
+                let failure = match outcome {
+                    Outcome::Done(_) => return,
+                    Outcome::Unknown => Failure::Unknown,
+                    Outcome::Refused(Refusal::DiskFull { .. }) => Failure::DiskFull,
+                    Outcome::Refused(_) => Failure::Unavailable,
+                };
+                shared.drive(|inner| inner.server.failed(ticket, failure));
+            }
+        }
+    }
+
+    fn read(self, outcome: Outcome<()>) {
+        if let (Self::Task(sender), Outcome::Done(())) = (self, outcome) {
+            sender.send(Outcome::Done(Applied::Done)).ok();
+        }
+    }
+
+    fn operated(self, _: Outcome<()>) {}
+}
+
+/// The server as the log's state machine.
+pub(crate) struct Replica {
+    shared: Arc<Shared>,
+    /// The state of a snapshot. It takes effect at the first use, because the runtime drops a
+    /// restored machine whose file turns out to be damaged.
+    restored: Mutex<Option<State>>,
+}
+
+impl Replica {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared, restored: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        let mut inner = self.shared.lock();
+        if let Some(state) = lock(&self.restored).take() {
+            inner.server.install(state);
+        }
+        inner
+    }
+}
+
+/// A replica without clients, for backups.
+impl Default for Replica {
+    fn default() -> Self {
+        Self::new(Shared::new(Config::default()))
+    }
+}
+
+impl StateMachine for Replica {
+    type Response = Applied;
+    type Query = ();
+    type Answer = ();
+    type Frozen = State;
+
+    fn apply(&mut self, index: Index, command: &[u8]) -> Applied {
+        self.lock().server.apply(index.0, command)
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.lock().server.state().memory_bytes()
+    }
+
+    fn settle(&mut self) {
+        self.shared.flush(self.lock());
+    }
+
+    fn read(&self, (): &()) {
+        drop(self.lock());
+    }
+
+    fn freeze(&self) -> State {
+        self.lock().server.state().clone()
+    }
+
+    fn chunks(frozen: &State) -> impl Iterator<Item = Bytes> {
+        frozen.chunks()
+    }
+
+    fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
+        let state = State::restore(chunks).map_err(|error| RestoreError(error.to_string()))?;
+        Ok(Self { shared: self.shared.clone(), restored: Mutex::new(Some(state)) })
+    }
+}
+
+impl Replicated for Replica {
+    type Rules = Sound;
+
+    fn with_server<T>(&self, look: impl FnOnce(&Server) -> T) -> T {
+        look(&self.lock().server)
+    }
+}

@@ -1,0 +1,275 @@
+//! A simulated node's driver: it connects the server to the log and to the clients' sockets.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_consensus::{Event, Index, Outcome, Output, RestoreError, Role, StateMachine, Task};
+use synod_engine::{Blob, Instant, TaskId, Violation, Without};
+use synod_raft::Raft;
+use synod_replica::{Action, Answer, Asked, Callers, Replica, Work};
+use synod_sim::{App, AppContext, Caller, ClientId};
+use synod_zookeeper_core::{
+    Applied, Config, ConnectionId, Effects, Expiry, Failure, Handshake, Mode, Replicated, Server,
+    State, Ticket, Time,
+};
+
+use crate::link::{Packet, Socket};
+
+const TICK: Duration = Duration::from_millis(100);
+
+type Context<'a> = AppContext<'a, Raft, Node>;
+
+/// The server, which the replica and the driver both use.
+#[derive(Clone)]
+pub(crate) struct Shared(Rc<RefCell<Server<Without>>>);
+
+impl StateMachine for Shared {
+    type Response = Applied;
+    type Query = ();
+    type Answer = ();
+    type Frozen = State;
+
+    fn apply(&mut self, index: Index, command: &[u8]) -> Applied {
+        self.0.borrow_mut().apply(index.0, command)
+    }
+
+    fn read(&self, (): &()) {}
+
+    fn freeze(&self) -> State {
+        self.0.borrow().state().clone()
+    }
+
+    fn chunks(frozen: &State) -> impl Iterator<Item = Bytes> {
+        frozen.chunks()
+    }
+
+    fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
+        self.0
+            .borrow_mut()
+            .install(State::restore(chunks).map_err(|error| RestoreError(error.to_string()))?);
+        Ok(self.clone())
+    }
+}
+
+impl Replicated for Shared {
+    type Rules = Without;
+
+    fn with_server<T>(&self, look: impl FnOnce(&Server<Without>) -> T) -> T {
+        look(&self.0.borrow())
+    }
+}
+
+/// A client's socket at the node.
+struct Accepted {
+    caller: Caller,
+    socket: Socket,
+    /// `None` until the handshake has arrived.
+    id: Option<ConnectionId>,
+}
+
+pub(crate) struct Node {
+    server: Shared,
+    replica: Replica<Shared, Expiry>,
+    callers: Callers<Shared, Ticket>,
+    role: Role,
+    sockets: BTreeMap<(ClientId, u64), Accepted>,
+    /// The snapshot that is being written.
+    writing: Option<(TaskId, Index, Blob)>,
+}
+
+impl Node {
+    pub(crate) fn state(&self) -> State {
+        self.server.freeze()
+    }
+
+    pub(crate) fn applied(&self) -> Index {
+        self.replica.applied()
+    }
+
+    fn set_time(&mut self, context: &Context<'_>) {
+        let elapsed_ms = context.now().as_millis() as u64;
+        self.server.0.borrow_mut().set_time(Time { elapsed_ms, wall_ms: elapsed_ms as i64 });
+        self.replica.set_time(Instant::START + context.now());
+    }
+
+    fn perform(
+        &mut self,
+        context: &mut Context<'_>,
+        work: Work<Shared, Ticket>,
+    ) -> Result<(), Violation> {
+        match work {
+            Work::Commit { batch, own } => self.replica.commit(&batch, own, |_, _| ())?,
+            Work::Install(snapshot) => {
+                let pieces = context.blob(snapshot.blob).expect("a snapshot is durable").clone();
+                let restored =
+                    self.server.restore(pieces.iter().cloned()).expect("a snapshot is intact");
+                self.replica.install(snapshot, restored)?;
+                context.reached("snapshot installed");
+            }
+            Work::Read { .. } | Work::Lead(_) => unreachable!("the log reports neither on its own"),
+        }
+        context.submit(synod_engine::Input::Applied(self.replica.applied().0));
+        Ok(())
+    }
+
+    fn handle(&mut self, context: &mut Context<'_>, event: Event) -> Result<(), Violation> {
+        match self.callers.handle_event(event)? {
+            Action::Work(work) => self.perform(context, work)?,
+            Action::Answer(ticket, answer) => {
+                let is_unknown = matches!(answer, Answer::Written(Outcome::Unknown));
+                context.reached(if is_unknown {
+                    "proposal of unknown fate"
+                } else {
+                    "proposal refused"
+                });
+                let failure = if is_unknown { Failure::Unknown } else { Failure::Unavailable };
+                self.server.0.borrow_mut().failed(ticket, failure);
+            }
+            Action::Leadership(leadership) => {
+                self.role = leadership.role;
+                self.replica.lead(leadership.leading_epoch());
+            }
+            Action::Members(_) | Action::Nothing => {}
+        }
+        Ok(())
+    }
+
+    /// Carries out the server's effects, and polls the socket that has just received, if any.
+    fn flush(&mut self, context: &mut Context<'_>, mut due: Vec<ConnectionId>) {
+        let server = &mut *self.server.0.borrow_mut();
+        loop {
+            let Effects { proposals, woken } = server.take_effects();
+            due.extend(woken);
+            if proposals.is_empty() && due.is_empty() {
+                return;
+            }
+            for proposal in proposals {
+                if context.disk_is_full() {
+                    server.failed(proposal.ticket, Failure::DiskFull);
+                    continue;
+                }
+                let (token, request) =
+                    self.callers.ask(Asked::Write(proposal.command), proposal.ticket);
+                context.request(token, request);
+            }
+            self.sockets.retain(|(_, connection), Accepted { caller, socket, id }| {
+                let Some(id) = id.filter(|id| due.contains(id)) else { return true };
+                let mut output = Vec::new();
+                let is_open = server.poll(id, &mut output).is_open;
+                if !output.is_empty() {
+                    context.answer(*caller, socket.send(*connection, Some(output)));
+                }
+                if !is_open {
+                    context.answer(*caller, socket.send(*connection, None));
+                    server.disconnect(id);
+                }
+                is_open
+            });
+            due.clear();
+        }
+    }
+}
+
+impl App<Raft> for Node {
+    /// The initial state, and the disabled rules.
+    type Config = (State, Without);
+    type Call = Packet;
+    type Answer = Packet;
+
+    fn start((initial, rules): &Self::Config, context: &mut Context<'_>) -> Self {
+        let mut config = Config::default();
+        config.first_connection = context.node().0 << 48 | u64::from(context.start_count()) << 32;
+        config.min_timeout_ms = 1;
+
+        // A real node closes when it is cut off. This one serves on, which only asks more of the rules.
+        let mut server = Server::new(config, *rules);
+        server.install(initial.clone());
+        server.set_mode(Mode::Serving);
+        let server = Shared(Rc::new(RefCell::new(server)));
+        context.alarm(TICK, 0);
+        Self {
+            replica: Replica::new(server.clone(), Index::ZERO),
+            server,
+            callers: Callers::default(),
+            role: Role::Follower,
+            sockets: BTreeMap::new(),
+            writing: None,
+        }
+    }
+
+    fn event(&mut self, context: &mut Context<'_>, event: Event) {
+        self.set_time(context);
+        if let Err(Violation { invariant, detail }) = self.handle(context, event) {
+            context.violated(invariant, detail);
+        }
+        self.flush(context, Vec::new());
+    }
+
+    fn task(&mut self, context: &mut Context<'_>, id: TaskId, task: Task) {
+        let output = match task {
+            Task::Snapshot if self.applied() == Index::ZERO => Output::SnapshotFailed,
+            Task::Snapshot => {
+                self.writing =
+                    Some((id, self.applied(), context.write_blob(self.state().chunks())));
+                return;
+            }
+            // The leader sends a snapshot instead.
+            Task::ReadLog { .. } => Output::LogFailed,
+        };
+        context.submit(synod_engine::Input::TaskDone { id, output });
+    }
+
+    fn abort(&mut self, _: &mut Context<'_>, id: TaskId) {
+        self.writing.take_if(|(writing, ..)| *writing == id);
+    }
+
+    fn written(&mut self, context: &mut Context<'_>, blob: Blob) {
+        if let Some((id, index, blob)) = self.writing.take_if(|(.., writing)| *writing == blob) {
+            context.submit(synod_engine::Input::TaskDone {
+                id,
+                output: Output::Snapshot { index, blob },
+            });
+        }
+    }
+
+    fn call(&mut self, context: &mut Context<'_>, caller: Caller, packet: Packet) {
+        self.set_time(context);
+        let accept = || Accepted { caller, socket: Socket::default(), id: None };
+        let accepted =
+            self.sockets.entry((caller.client, packet.connection)).or_insert_with(accept);
+        for frame in accepted.socket.receive(packet).into_iter().flatten() {
+            let mut server = self.server.0.borrow_mut();
+            match accepted.id {
+                Some(id) => server.receive(id, &frame),
+                None => {
+                    let handshake =
+                        Handshake::read(&frame).expect("the first frame is a handshake");
+                    let password = u128::from(context.rng().bits()).to_be_bytes();
+                    accepted.id = Some(server.connect(handshake, password, Vec::new()));
+                }
+            }
+        }
+        let due = Vec::from_iter(accepted.id);
+        self.flush(context, due);
+    }
+
+    fn alarm(&mut self, context: &mut Context<'_>, _: u64) {
+        self.set_time(context);
+        context.alarm(TICK, 0);
+        self.server.0.borrow_mut().tick(self.role == Role::Leader);
+        self.replica.attend(Instant::START + context.now(), |command| {
+            if !context.disk_is_full() {
+                let (token, request) = self.callers.propose(command);
+                context.request(token, request);
+            }
+        });
+        self.flush(context, Vec::new());
+    }
+
+    fn leads(&self) -> bool {
+        self.role == Role::Leader
+    }
+}
