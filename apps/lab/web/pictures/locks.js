@@ -1,6 +1,6 @@
 // A lock in ZooKeeper's tree: what each client believes, and what each server has.
 
-import { box, chip, chips, h, nodeName, section } from "../drawing.js";
+import { box, chip, chips, nodeName, section } from "../drawing.js";
 
 /** @typedef {{role: string, queue?: string[], sessions?: string[], value?: string}} View */
 /** @typedef {Omit<import("../drawing.js").LabNode, "view"> & {view: View}} Server */

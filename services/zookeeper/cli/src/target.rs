@@ -92,7 +92,7 @@ impl TargetArgs {
         Ok((servers, Options { connect_timeout: self.timeout(), logins, ..Options::default() }))
     }
 
-    /// One node's status. If any server `needs_asking`, all report their own addresses and states: the
+    /// Gets the status. If any server `needs_asking`, all report their own addresses and states: the
     /// lines of `zoo.cfg` need not have the ports for clients.
     async fn status(&self, needs_asking: impl Fn(&Value) -> bool) -> Result<Value> {
         let (nodes, connector) = (self.nodes()?, Connector::current());

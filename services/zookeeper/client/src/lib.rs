@@ -84,7 +84,7 @@ impl std::fmt::Display for Unanswered {
 
 impl std::error::Error for Unanswered {}
 
-/// One session. Dropping it closes the connection, and leaves the session to expire.
+/// A session. Dropping it closes the connection, and leaves the session to expire.
 #[derive(Debug)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -242,7 +242,7 @@ impl Drop for Client {
 /// Fetches `/zookeeper/status` from the first of these nodes that answers.
 ///
 /// # Errors
-/// The most telling failure, if none answers.
+/// The most specific failure, if none answers.
 pub async fn status(nodes: &[String], connector: &Connector) -> Result<Value, NetError> {
     let http =
         http::Client::new(connector.clone(), Timeouts::new(ATTEMPT_TIMEOUT, ATTEMPT_TIMEOUT));

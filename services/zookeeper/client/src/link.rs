@@ -96,7 +96,7 @@ async fn exchange(shared: &Shared, stream: Stream) -> Result<std::convert::Infal
     let third = Duration::from_millis(timeout_ms.unsigned_abs().into()) / 3;
     let (reader, writer) = tokio::io::split(stream);
 
-    // These are the intervals of ZooKeeper's own client. They leave a third of the timeout for a move.
+    // ZooKeeper's own client has the same intervals. They leave a third of the timeout for a move.
     tokio::select! {
         end = write(shared, writer, third) => end,
         end = read(shared, reader, 2 * third) => end,

@@ -20,7 +20,7 @@ pub struct Identity {
     pub id: String,
 }
 
-/// One entry of an access control list.
+/// An entry of an access control list.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Acl {
     /// A sum of the constants of this type.

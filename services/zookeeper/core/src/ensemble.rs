@@ -12,7 +12,7 @@ use crate::{CONFIG, Error, Node, Tree};
 /// Maximum number of servers.
 const MAX_SERVERS: usize = 255;
 
-/// One server: `HOST:QUORUM_PORT:ELECTION_PORT[:ROLE][;[CLIENT_HOST:]CLIENT_PORT]`.
+/// A server: `HOST:QUORUM_PORT:ELECTION_PORT[:ROLE][;[CLIENT_HOST:]CLIENT_PORT]`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
     /// The host at which other servers reach it. An IPv6 address has brackets.

@@ -122,7 +122,7 @@ impl<S: Replicated> Duties<S> for Expiry {
                 orders.set_timer(timer, RETRY);
             }
             Timer::Session(session) => {
-                // One probe serves all sessions that are silent when it is applied.
+                // A probe serves all sessions that are silent when it is applied.
                 if self.silent.is_empty() {
                     orders.set_timer(Timer::Probe, Duration::ZERO);
                 }

@@ -12,7 +12,7 @@ use crate::{Acl, ConnectionId, Error, EventKind, Identity, Node, Request, Tree, 
 /// Maximum size of the answer to a read-only `multi`, which could name one large node many times.
 const MAX_MULTI_BYTES: usize = 16 << 20;
 
-/// One connection's view of the tree.
+/// A connection's view of the tree.
 pub(crate) struct Reading<'a> {
     pub(crate) tree: &'a Tree,
     pub(crate) watches: &'a mut Watches,

@@ -1,4 +1,4 @@
-//! One node's server: its copy of the state, its connections and their watches.
+//! A node's server: its copy of the state, its connections and their watches.
 //!
 //! A driver passes in frames, the time and committed commands. After each call it takes the
 //! [`Effects`], proposes their commands, and [polls](Server::poll) the connections that they name.
@@ -73,7 +73,7 @@ pub enum Mode {
     /// None, because the node is not known to follow a majority.
     #[default]
     Closed,
-    /// Those that accept old data and no writes.
+    /// Clients that accept old data and no writes.
     ReadOnly,
     /// All.
     Serving,
@@ -117,13 +117,13 @@ enum Purpose {
 /// The reason why a proposal was not committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failure {
-    /// It may still be committed.
+    /// The proposal may still be committed.
     Unknown,
-    /// It was refused, and another attempt may succeed soon.
+    /// The proposal was refused, and another attempt may succeed soon.
     Unavailable,
-    /// It was refused, because a disk is full.
+    /// The proposal was refused, because a disk is full.
     DiskFull,
-    /// It was refused, because the memory is full.
+    /// The proposal was refused, because the memory is full.
     OverQuota,
 }
 
@@ -177,7 +177,7 @@ pub struct Counters {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct ConnectionInfo {
-    /// Its session, or 0 during the handshake.
+    /// The session, or 0 during the handshake.
     pub session: i64,
     /// The session's timeout.
     pub timeout_ms: i32,
@@ -187,7 +187,7 @@ pub struct ConnectionInfo {
     pub received: u64,
 }
 
-/// One node's server.
+/// A node's server.
 #[derive(Debug)]
 pub struct Server<R = Sound> {
     state: State,

@@ -1,4 +1,4 @@
-//! One server whose log commits at once. Simulations cover several, and tests of processes compare the
+//! Tests of a server whose log commits at once. Simulations cover several, and tests of processes compare the
 //! answers with ZooKeeper's.
 
 use alloc::vec::Vec;

@@ -56,7 +56,7 @@ pub(crate) fn replay(path: &Path, state: &mut State) -> Result<(), String> {
             return if is_padded { Err(damaged(state.zxid)) } else { Ok(()) };
         };
         if end != END_OF_RECORD || checksum != i64::from(adler32_slice(record)) {
-            // The same holds for a record whose end is still the padding, unless more follows.
+            // A last record whose end is still the padding was not acknowledged either.
             let is_tail = end == [0] && input.0.iter().all(|byte| *byte == 0);
             return if is_tail { Ok(()) } else { Err(damaged(state.zxid)) };
         }

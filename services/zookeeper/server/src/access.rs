@@ -34,7 +34,7 @@ pub(crate) struct Access<'a> {
 }
 
 impl<'a> Access<'a> {
-    /// Identifies a client by its address and certificate. `None` if the node cannot say yet.
+    /// Identifies a client by its address and certificate. `None` if the users are not loaded yet.
     pub(crate) async fn new(host: &'a Host, stream: &Stream) -> Option<Self> {
         let (security, origin) = (host.http.security(), Origin::of(stream));
         let address = origin.address().to_canonical().to_string();
@@ -196,7 +196,7 @@ impl<'a> Access<'a> {
         let credential = match scheme {
             "digest" => Credential::password(user, password),
             "token" if self.origin.is_secure() => Credential::Token(secret.into()),
-            // These identities come with the connection.
+            // The address and the certificate come with the connection.
             "ip" | "x509" if self.identities.iter().any(|own| own.scheme == scheme) => {
                 return Ok(());
             }

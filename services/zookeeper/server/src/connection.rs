@@ -1,4 +1,4 @@
-//! One client's socket: the handshake, and then frames in both directions.
+//! A client's socket: the handshake, and then frames in both directions.
 
 use std::io;
 use std::net::IpAddr;
@@ -45,7 +45,7 @@ pub(crate) struct Port {
 impl Protocol for Port {
     async fn serve(self, socket: TcpStream, slot: ConnectionSlot) {
         let host = &*self.host;
-        // A client that says nothing gives its slot to the next one.
+        // A client that sends nothing gives its slot to the next one.
         slot.set_idle(true);
         let opened = tokio::select! {
             opened = timeout(OPENING_TIMEOUT, self.open(socket)) => opened.ok().flatten(),

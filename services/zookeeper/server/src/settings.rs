@@ -167,7 +167,7 @@ impl Settings {
             (own.servers, own.reconfig, own.data_dir) = (Vec::new(), false, None);
         }
 
-        // These ports know nothing of the node's users.
+        // The service's own TLS and the AdminServer do not check the node's users.
         let has_own_rules = own.tls_key_file.is_some() || !own.admin_listen.is_empty();
         require(
             file.tls.is_none() || !has_own_rules,

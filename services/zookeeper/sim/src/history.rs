@@ -40,7 +40,7 @@ pub enum Call {
 pub struct Answer {
     /// The session of the call.
     pub session: i64,
-    /// The zxid in the answer's header. 0 if the answer says nothing about the tree.
+    /// The zxid in the answer's header. 0 if the answer shows nothing of the tree.
     pub zxid: i64,
     /// The keys whose events have arrived since the session's previous answer.
     pub events: Vec<u64>,
@@ -66,7 +66,7 @@ pub enum Reply {
     Unexpected(String),
 }
 
-/// One state of a node.
+/// A state of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct Version {
     number: i32,

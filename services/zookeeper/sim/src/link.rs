@@ -24,7 +24,7 @@ pub(crate) struct Packet {
     pub(crate) bytes: Option<Vec<u8>>,
 }
 
-/// One end of a connection.
+/// An end of a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Socket {
     sent: u64,

@@ -44,6 +44,6 @@ fn each_injected_bug_breaks_its_guarantee() {
 }
 
 #[test]
-fn the_scenario_ends_as_its_text_says() {
+fn the_scenario_matches_its_text() {
     synod_lab::verify(&LAB);
 }

@@ -1,4 +1,4 @@
-//! The same random requests go to ZooKeeper and to synod. `SYNOD_TEST_REQUESTS` sets their number.
+//! Sends the same random requests to ZooKeeper and synod. `SYNOD_TEST_REQUESTS` sets their number.
 //!
 //! The requests avoid the differences that `docs/reference/zookeeper.md` lists. Times are left out of
 //! the comparison, and zxids and sessions are counted from the start of the test.
@@ -21,7 +21,7 @@ pub(super) const FLAGS: &str = "-Dzookeeper.DigestAuthenticationProvider.superDi
 const LOGINS: [&str; 4] = ["", "ann:a", "bo:b", "super:test"];
 const SUPER: usize = 3;
 
-/// One server's sessions.
+/// The sessions at a server.
 pub(super) struct Side {
     address: String,
     clients: Vec<Client>,

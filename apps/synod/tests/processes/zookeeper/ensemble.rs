@@ -12,7 +12,7 @@ use crate::cluster::{synod, three_ports, until};
 
 pub(super) const JAR: &str = "/usr/share/java/zookeeper.jar";
 
-/// Whether ZooKeeper is installed. Says so if it is not.
+/// Whether ZooKeeper is installed. If not, reports the test as skipped.
 pub(super) fn has_zookeeper() -> bool {
     let is_installed = Path::new(JAR).exists();
     if !is_installed {

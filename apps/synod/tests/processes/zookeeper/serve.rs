@@ -145,7 +145,7 @@ key='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
 for ca in ca other; do openssl req -x509 $key -subj /CN=ca -keyout $ca.key -out $ca.pem; done
 sign() { openssl req $key -subj "/O=team/CN=$1" -keyout $1.key | openssl x509 -req -CA $2.pem -CAkey $2.key -out $1.pem $3; }
 echo subjectAltName=IP:127.0.0.1 >names
-sign server ca '-extfile names' && cat server.key >>server.pem && sign ann ca && sign stranger other
+sign server ca '-extfile names' && cat server.key >>server.pem && sign ann ca && sign foreign other
 "#;
 
 #[tokio::test]
@@ -167,7 +167,7 @@ async fn a_certificate_is_an_identity_only_if_the_authority_has_signed_it() {
     Request::CloseSession.write(2, &mut frames);
     fs::write(ensemble.path("frames"), frames).unwrap();
     for version in ["-tls1_2", "-tls1_3"] {
-        for (name, is_known) in [("ann", true), ("stranger", false)] {
+        for (name, is_known) in [("ann", true), ("foreign", false)] {
             let mut command = Command::new("openssl");
             command.args(["s_client", "-quiet", version, "-connect", &ensemble.address(1)]);
             command.args(["-cert", &format!("{name}.pem"), "-key", &format!("{name}.key")]);

@@ -27,7 +27,7 @@ pub(super) static TORTURE: Subject =
 const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// One in so many calls is made by a client that has crashed, and has left its session behind.
+/// Mean number of calls after which a client crashes, and leaves its session behind.
 const CALLS_PER_CRASH: u64 = 500;
 
 struct Run;

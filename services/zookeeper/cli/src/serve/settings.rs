@@ -247,7 +247,7 @@ impl Translation {
     }
 
     fn limits(&mut self, properties: &mut Properties) {
-        // These defaults are ZooKeeper's.
+        // The defaults are ZooKeeper's.
         let tick_ms = properties.number::<i64>("tickTime").unwrap_or(3_000);
         for (from, to, ticks) in [
             ("minSessionTimeout", "min_session_timeout_ms", 2),
@@ -405,7 +405,7 @@ fn own_id(data_dir: &Path, ensemble: &Ensemble) -> Result<u64, String> {
         (id, _) if ensemble.members.is_empty() => Ok(id.unwrap_or(1)),
         (None, Err(_)) if ensemble.members.len() == 1 => Ok(ensemble.voters().next().unwrap_or(1)),
         (Some(id), _) => {
-            Err(format!("{} says {id}, and there is no line server.{id}", file.display()))
+            Err(format!("{} holds {id}, and there is no line server.{id}", file.display()))
         }
         (None, Ok(_)) => Err(format!("{} must hold this server's number", file.display())),
         (None, Err(why)) => Err(format!("cannot read {}: {why}", file.display())),

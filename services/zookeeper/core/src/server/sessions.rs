@@ -57,7 +57,7 @@ impl<R: Rules> Server<R> {
             Mode::ReadOnly if accepts_old_data && handshake.session >= LOCAL_SESSION => {
                 self.welcome(id, handshake.session);
             }
-            // Without a majority, nobody can say that an unknown session has expired.
+            // Without a majority, the node cannot know that an unknown session has expired.
             Mode::ReadOnly | Mode::Closed => self.close(id),
         }
         id
