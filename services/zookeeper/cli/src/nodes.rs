@@ -191,7 +191,7 @@ impl Session {
     async fn run(&self, command: Command) -> Result<Exit> {
         match command {
             Command::Ls { path } => {
-                self.children(&path).await?.iter().for_each(|name| self.print("name", name))
+                self.children(&path).await?.iter().for_each(|name| self.print("name", name));
             }
             Command::Tree { path } => self.walk(&path, |path| self.print("path", path)).await?,
             Command::Get { path, raw } => {
@@ -272,9 +272,9 @@ impl Session {
 
     fn report(&self, change: &str, path: &str) {
         if self.json {
-            print_json(&json!({ "path": path, change: true }))
+            print_json(&json!({ "path": path, change: true }));
         } else {
-            outln!("{change}")
+            outln!("{change}");
         }
     }
 
@@ -413,9 +413,9 @@ impl Session {
                 EventKind::ChildrenChanged => "children",
             };
             if self.json {
-                print_json(&json!({ "event": change, "path": path }))
+                print_json(&json!({ "event": change, "path": path }));
             } else {
-                outln!("{change} {path}")
+                outln!("{change} {path}");
             }
         }
         Ok(())

@@ -68,7 +68,9 @@ fn report(target: &TargetArgs, done: &str, state: &State, file: Option<&Path>) -
     let place = file.map(|file| format!(" to {}", file.display())).unwrap_or_default();
     match target.cluster.json {
         true => {
-            print_json(&json!({ "nodes": nodes, "sessions": sessions, "zxid": zxid, "file": file }))
+            print_json(
+                &json!({ "nodes": nodes, "sessions": sessions, "zxid": zxid, "file": file }),
+            );
         }
         false => outln!("{done} {nodes} nodes and {sessions} sessions as of zxid {zxid}{place}"),
     }

@@ -261,7 +261,7 @@ pub async fn status(nodes: &[String], connector: &Connector) -> Result<Value, Ne
         match ask(node).await {
             Ok(status) => return Ok(status),
             Err(error) if matches!(failure.outcome, Outcome::NotSent | Outcome::Unknown) => {
-                failure = error
+                failure = error;
             }
             Err(_) => {}
         }

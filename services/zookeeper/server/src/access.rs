@@ -256,7 +256,8 @@ impl<'a> Access<'a> {
                 Some(caller) => self.set_caller(caller),
                 None if self.caller.is_some() => {}
                 None => {
-                    return self.fail(&format!("the SASL user {user:?} is no user of this cluster"));
+                    return self
+                        .fail(&format!("the SASL user {user:?} is no user of this cluster"));
                 }
             }
         }

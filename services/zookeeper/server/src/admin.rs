@@ -37,10 +37,10 @@ async fn command(State(host): State<Arc<Host>>, Path(name): Path<String>) -> imp
             (status, fields["error"]) = (StatusCode::SERVICE_UNAVAILABLE, json!(NOT_SERVING));
         }
         "mntr" | "monitor" => {
-            fields.extend(figures(&host).into_iter().map(|(name, value)| (name.into(), value)))
+            fields.extend(figures(&host).into_iter().map(|(name, value)| (name.into(), value)));
         }
         "isro" | "is_read_only" => {
-            drop(fields.insert("read_only".into(), json!(mode == Mode::ReadOnly)))
+            drop(fields.insert("read_only".into(), json!(mode == Mode::ReadOnly)));
         }
         _ => {
             let why = "synod supports the commands ruok, monitor and is_read_only";

@@ -127,7 +127,7 @@ async fn change_members(host: &Host, status: &NodeStatus, wanted: &Ensemble) {
         if host.settings.reconfig || !is_connected(status, node) {
             match operator.change(vec![Change::Remove(node)]).await {
                 Ok(()) => {
-                    tracing::info!("zookeeper: removed server {}, which is not listed", node.0)
+                    tracing::info!("zookeeper: removed server {}, which is not listed", node.0);
                 }
                 Err(why) => tracing::warn!("zookeeper: cannot remove server {} yet: {why}", node.0),
             }

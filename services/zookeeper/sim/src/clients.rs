@@ -105,7 +105,7 @@ impl Workload<Raft, Node> for Clients {
             0..16 => client.link.disconnect(),
             16 => {
                 client.paused_until =
-                    world.now() + world.rng().duration(Duration::ZERO, 2 * MAX_TIMEOUT)
+                    world.now() + world.rng().duration(Duration::ZERO, 2 * MAX_TIMEOUT);
             }
             17 | 18 => {
                 world.reached("client crashed");

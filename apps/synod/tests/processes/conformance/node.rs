@@ -96,7 +96,9 @@ impl Node {
         for endpoint in ENDPOINTS {
             let count = if endpoint.ports == SHARED { shared_ports } else { usize::MAX };
             for &port in endpoint.ports.iter().take(count) {
-                let address = self.address(endpoint.service, port).await;
+                // A service's own port may have the name of a shared one.
+                let owner = if endpoint.ports == SHARED { "" } else { endpoint.service };
+                let address = self.address(owner, port).await;
                 let connector = match endpoint.callers {
                     Callers::Users => self.secure.anonymous(),
                     Callers::Nodes(_) => self.secure.user("any"),
@@ -114,10 +116,9 @@ impl Node {
         let member = file.unwrap().nodes.remove(0);
         let of_process = |pid| open_ports(pid).pop().map(|number| format!("127.0.0.1:{number}"));
         let find = async || match (service, port) {
-            ("zookeeper", "client") => self.announced("zookeeper client").await,
-            (_, "client") => Some(member.client.clone()),
-            (_, "http") => member.http.clone(),
-            (_, "peer") => Some(member.peer.clone()),
+            ("", "client") => Some(member.client.clone()),
+            ("", "http") => member.http.clone(),
+            ("", "peer") => Some(member.peer.clone()),
             ("tasks", "executors") => {
                 let number = fs::read_to_string(self.secure.0.path("node1/agent/port")).ok()?;
                 Some(format!("127.0.0.1:{number}"))

@@ -116,6 +116,7 @@ impl Site {
 
     /// Lists exactly these nodes in `cluster.toml`.
     pub(crate) fn set_members(&mut self, members: BTreeSet<usize>) {
+        synod_host::declare_services();
         let entry =
             |node: &usize| config::Node::read(&self.cluster.config(*node)).unwrap().me().clone();
         let file = self.cluster.path("cluster.toml");

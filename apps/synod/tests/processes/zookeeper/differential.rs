@@ -214,7 +214,7 @@ impl Requests {
     fn note(&mut self, response: &Response) {
         match response {
             Response::Path(path, _) if path.ends_with(|c: char| c.is_ascii_digit()) => {
-                self.sequential.push(path.clone())
+                self.sequential.push(path.clone());
             }
             Response::Multi(parts) => parts.iter().flatten().for_each(|part| self.note(part)),
             _ => {}

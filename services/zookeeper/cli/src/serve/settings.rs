@@ -196,7 +196,7 @@ impl Translation {
             (Some(_), Some(secure)) => self.set("tls_listen", secure.clone()),
             (None, Some(_)) => self.set("tls", "require"),
             (None, None) => {
-                properties.refusals.push("neither clientPort nor secureClientPort is set".into())
+                properties.refusals.push("neither clientPort nor secureClientPort is set".into());
             }
             (Some(_), None) => {}
         }
@@ -325,7 +325,7 @@ impl Translation {
         ) {
             (true, _) => self.set("required_schemes", vec!["sasl"]),
             (false, true) if schemes.is_empty() => {
-                properties.refusals.push("enforce.auth.enabled needs enforce.auth.schemes".into())
+                properties.refusals.push("enforce.auth.enabled needs enforce.auth.schemes".into());
             }
             (false, true) => self.set("required_schemes", schemes),
             (false, false) => {}
