@@ -28,7 +28,7 @@ pub(crate) struct TargetArgs {
     #[arg(
         long,
         value_name = "USER:PASSWORD",
-        env = "SYNOD_ZOOKEEPER_DIGEST",
+        env = "ZOOKEEPER_DIGEST",
         hide_env_values = true,
         global = true
     )]
