@@ -94,7 +94,7 @@ impl Tls {
     }
 
     /// Like [`server`](Self::server) with [`Mode::Accept`], under a policy. It asks for certificates
-    /// if the policy says so.
+    /// if the policy requires or requests them.
     ///
     /// # Errors
     /// If a file cannot be used, or the policy leaves no cipher suite.
