@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::time::Duration;
 
 use tempfile::TempDir;
+use tokio::time::timeout;
 
 use super::word;
 use crate::cluster::{synod, three_ports, until};
@@ -130,7 +132,10 @@ impl Ensemble {
     /// Waits until the server's mode is one of these, which are separated by spaces.
     pub(super) async fn wait_for(&self, server: usize, modes: &str) {
         until(&format!("server {server} is {modes}"), async || {
-            let answer = word(&self.address(server), "srvr").await;
+            // ZooKeeper never closes a connection that ends after it has opened its port and before
+            // it has a database: `removeCnxn` throws then.
+            let address = self.address(server);
+            let answer = timeout(Duration::from_secs(3), word(&address, "srvr")).await.ok()?;
             modes.split(' ').any(|mode| answer.contains(&format!("Mode: {mode}"))).then_some(())
         })
         .await;
