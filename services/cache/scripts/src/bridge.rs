@@ -139,7 +139,7 @@ impl<'a> Bridge<'a> {
             match value {
                 Value::String(text) => bytes.extend_from_slice(&text.as_bytes()),
                 Value::Integer(number) => bytes.extend(number.to_string().bytes()),
-                Value::Number(number) => bytes.extend(number.to_string().bytes()),
+                Value::Number(number) => bytes.extend(crate::convert::number_text(*number).bytes()),
                 _ => return Err("ERR Command arguments must be strings or integers".into()),
             }
             if bytes.len() > self.max_bytes {

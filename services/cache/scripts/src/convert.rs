@@ -25,6 +25,26 @@ pub(crate) fn to_lua(lua: &Lua, input: &mut &[u8]) -> Result<Value> {
             *input = &input[number as usize + 2..];
             Ok(Value::String(text))
         }
+        b'=' => {
+            // The text starts with a format of three letters and a colon.
+            let (format, text) = (&input[..3], &input[4..number as usize]);
+            *input = &input[number as usize + 2..];
+            let fields =
+                [("string", lua.create_string(text)?), ("format", lua.create_string(format)?)];
+            wrap("verbatim_string", Value::Table(lua.create_table_from(fields)?))
+        }
+        b'#' => Ok(Value::Boolean(line == b"t")),
+        b',' => {
+            wrap("double", Value::Number(String::from_utf8_lossy(line).parse().unwrap_or(f64::NAN)))
+        }
+        b'(' => wrap("big_number", Value::String(lua.create_string(line)?)),
+        b'~' => {
+            let set = lua.create_table()?;
+            for _ in 0..number {
+                set.raw_set(to_lua(lua, input)?, true)?;
+            }
+            wrap("set", Value::Table(set))
+        }
         b'*' => {
             let items = lua.create_table_with_capacity(number as usize, 0)?;
             for index in 1..=number as usize {
@@ -40,6 +60,49 @@ pub(crate) fn to_lua(lua: &Lua, input: &mut &[u8]) -> Result<Value> {
             wrap("map", Value::Table(map))
         }
         _ => Ok(Value::Nil),
+    }
+}
+
+/// A number as the argument of a command. Valkey's rules decide whether it has an exponent.
+pub(crate) fn number_text(number: f64) -> String {
+    // Commands that expect integers do not accept exponents.
+    if number.fract() == 0.0 && number.abs() <= (1_u64 << 62) as f64 {
+        return (number as i64).to_string();
+    }
+    let sign = if number.is_sign_negative() { "-" } else { "" };
+    if !number.is_finite() {
+        return format!("{sign}{}", if number.is_nan() { "nan" } else { "inf" });
+    }
+
+    let (digits, exponent) = decimal_digits(&format!("{:e}", number.abs()));
+    let last_digit_exponent = exponent + 1 - digits.len() as i32;
+    let is_plain = match last_digit_exponent {
+        ..-6 => exponent.abs() < 4,
+        -6..8 => true,
+        _ => false,
+    };
+    if is_plain {
+        format!("{sign}{}", without_exponent(&digits, exponent))
+    } else {
+        format!("{sign}{}e{exponent:+}", without_exponent(&digits, 0))
+    }
+}
+
+/// The significant digits and the exponent of a positive number in Rust's format `{:e}`.
+pub(crate) fn decimal_digits(scientific: &str) -> (String, i32) {
+    let (mantissa, exponent) = scientific.split_once('e').expect("the format has an exponent");
+    let digits = mantissa.trim_end_matches('0').replace('.', "");
+    (digits, exponent.parse().expect("an exponent is an integer"))
+}
+
+/// Writes a number in full. `exponent` is the power of ten of the first digit.
+pub(crate) fn without_exponent(digits: &str, exponent: i32) -> String {
+    let Ok(exponent) = usize::try_from(exponent) else {
+        return format!("0.{}{digits}", "0".repeat(exponent.unsigned_abs() as usize - 1));
+    };
+    match digits.split_at_checked(exponent + 1) {
+        Some((whole, fraction)) if !fraction.is_empty() => format!("{whole}.{fraction}"),
+        _ => format!("{digits:0<width$}", width = exponent + 1),
     }
 }
 
@@ -128,7 +191,7 @@ impl ResultWriter<'_, '_> {
     }
 }
 
-fn as_number(value: &Value) -> Option<f64> {
+pub(crate) fn as_number(value: &Value) -> Option<f64> {
     match value {
         Value::Integer(number) => Some(*number as f64),
         Value::Number(number) => Some(*number),

@@ -13,15 +13,21 @@
 //! | `bridge.rs`, `convert.rs` | `redis.call`, and the conversions between RESP and Lua |
 //! | `sandbox.rs`, `sandbox.lua`, `timer.rs` | the globals that scripts see, and the time limit |
 //! | `pattern.rs`, `bit.rs` | patterns that the time limit can interrupt, and the `bit` library |
+//! | `cjson.rs`, `cmsgpack.rs`, `structs.rs` | the libraries `cjson`, `cmsgpack` and `struct` |
+//! | `native.rs` | the arguments, errors and limits of those three libraries |
 
 mod bit;
 mod bridge;
 mod cache;
+mod cjson;
+mod cmsgpack;
 mod convert;
 mod engine;
+mod native;
 mod pattern;
 mod sandbox;
 mod source;
+mod structs;
 mod timer;
 
 pub use bridge::{Call, Check, NON_LOCAL_KEY};

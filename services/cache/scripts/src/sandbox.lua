@@ -307,6 +307,7 @@ end
 math.randomseed(host.seed)
 local libraries = {
   bit = host.bit, coroutine = coroutine, math = math, os = { clock = host.clock },
+  cjson = host.cjson, cmsgpack = host.cmsgpack, struct = host.struct,
   redis = redis, string = string, table = table,
 }
 for name, library in pairs(libraries) do

@@ -13,9 +13,10 @@ use synod_cache_keyspace::Protocol;
 
 use crate::bridge::CommandError;
 use crate::engine::Limits;
+use crate::native::Budget;
 use crate::source::{CHUNK_NAME, compile, sha1_hex};
 use crate::timer::Timer;
-use crate::{bit, pattern};
+use crate::{bit, cjson, cmsgpack, pattern, structs};
 
 /// Instructions between checks of the time. One instruction can copy megabytes.
 const CHECK_INSTRUCTIONS: u32 = 32;
@@ -33,6 +34,8 @@ pub(crate) struct Sandbox {
     pub(crate) protocol: Rc<Cell<Protocol>>,
     /// The line of the script at which an uncaught error was raised.
     pub(crate) failed_line: Rc<Cell<Option<usize>>>,
+    /// The settings of `cjson`. They last for one script.
+    json_settings: Rc<Cell<cjson::Settings>>,
     runner: Function,
     memory_bytes: usize,
 }
@@ -47,6 +50,11 @@ impl Sandbox {
         add_limits(&lua, &host, &timer)?;
         add_errors(&lua, &host, &failed_line)?;
         add_library(&lua, &host, &environment, &protocol)?;
+        let json_settings = Rc::default();
+        let budget = Budget { timer: Rc::clone(&timer), memory_bytes: limits.memory_bytes };
+        host.set("cjson", cjson::library(&lua, &budget, &json_settings)?)?;
+        host.set("cmsgpack", cmsgpack::library(&lua, &budget)?)?;
+        host.set("struct", structs::library(&lua, &budget)?)?;
         let setup = lua.load(include_str!("sandbox.lua")).set_name("=sandbox");
         let runner = setup.call((host, &environment))?;
         let hook_timer = Rc::clone(&timer);
@@ -54,7 +62,16 @@ impl Sandbox {
         lua.set_global_hook(triggers, move |_, _| hook_timer.check().map(|()| VmState::Continue))?;
         lua.set_memory_limit(limits.memory_bytes)?;
         let memory_bytes = limits.memory_bytes;
-        Ok(Self { lua, environment, timer, protocol, failed_line, runner, memory_bytes })
+        Ok(Self {
+            lua,
+            environment,
+            timer,
+            protocol,
+            failed_line,
+            json_settings,
+            runner,
+            memory_bytes,
+        })
     }
 
     /// Runs `script` with its `redis.call`, `redis.pcall`, `KEYS` and `ARGV`.
@@ -63,6 +80,7 @@ impl Sandbox {
         script: &Function,
         (call, pcall, keys, arguments): (Function, Function, Table, Table),
     ) -> Result<Value> {
+        self.json_settings.take();
         match self.runner.call((script, call, pcall, keys, arguments))? {
             (true, result) => Ok(result),
             (false, Value::Error(error)) => Err(*error),

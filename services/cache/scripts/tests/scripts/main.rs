@@ -1,6 +1,7 @@
 //! Tests of scripts through the public interface.
 #![allow(clippy::unwrap_used)]
 
+mod encodings;
 mod library;
 mod limits;
 
