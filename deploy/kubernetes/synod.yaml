@@ -27,7 +27,8 @@ spec:
   ports:
     - {name: client, port: 7101}
     - {name: http, port: 7301}
-    # Served once SYNOD_NODE_SERVICES names the cache.
+    # Served once SYNOD_NODE_SERVICES names `redis` or `cache`.
+    - {name: redis, port: 7801}
     - {name: cache-cluster, port: 7401}
     - {name: cache-plain, port: 7501}
 ---

@@ -20,6 +20,7 @@ register! {
     (feature = "tasks") ["tasks", "up tasks"], node: synod_tasks_server::DECLARATION, cli: synod_tasks_cli::COMMANDS, kit: synod_tasks_cli::kit::KIT;
     (feature = "job") ["job"], node: synod_mapreduce_server::DECLARATION, cli: synod_mapreduce_cli::COMMANDS, kit: synod_mapreduce_cli::kit::KIT;
     (feature = "etcd") ["up etcd"], node: synod_kv_etcd::DECLARATION, cli: etcd::COMMANDS;
+    (feature = "cache") ["up redis"], node: synod_cache_server::DURABLE;
     (feature = "cache") ["cache", "up cache", "up --safe"], node: synod_cache_server::DECLARATION, cli: synod_cache_cli::COMMANDS, kit: synod_cache_cli::kit::KIT;
     (feature = "zookeeper") ["zookeeper", "up zookeeper"], node: synod_zookeeper_server::DECLARATION, cli: synod_zookeeper_cli::COMMANDS, kit: synod_zookeeper_cli::kit::KIT;
     (feature = "cast") ["chat", "cast"], cli: synod_cast_cli::COMMANDS;

@@ -172,6 +172,12 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
         self.contacts.client_address(node)
     }
 
+    /// The peer address that `node` has advertised since this node started.
+    #[must_use]
+    pub fn peer_address(&self, node: NodeId) -> Option<String> {
+        Some(self.contacts.of(node)?.address)
+    }
+
     /// The HTTP address that `node` has advertised since this node started.
     #[must_use]
     pub fn http_address(&self, node: NodeId) -> Option<String> {

@@ -41,6 +41,8 @@ pub struct Service {
     pub save_stopped: Option<SaveStopped>,
     /// The reason why backups leave the service out, if they do.
     pub without_backup: Option<&'static str>,
+    /// A service that `synod up` starts beside this one in a new cluster.
+    pub brings: Option<&'static str>,
     /// Returns a paragraph that `synod up` prints, such as the addresses for clients.
     pub startup_text: Option<fn(&Startup<'_>) -> String>,
     /// Example HTTP requests that `synod up` prints, as path and body.
@@ -75,6 +77,7 @@ impl Service {
             replay: |_| Err("the service has no state of its own".into()),
             save_stopped: None,
             without_backup: None,
+            brings: None,
             startup_text: None,
             tries: &[],
             hints: &[],

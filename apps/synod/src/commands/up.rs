@@ -72,8 +72,13 @@ impl UpArgs {
             services.retain(|name| name != ALL);
             services.extend(names.map(str::to_owned));
         }
-        let required =
-            services.iter().filter_map(|name| synod_host::Service::named(name)?.requires());
+        let is_new = !self.dir.join(CLUSTER_FILE).exists();
+        let named = services.iter().filter_map(|name| synod_host::Service::named(name));
+        let required = named
+            .flat_map(|service| {
+                [service.requires(), service.declaration().brings.filter(|_| is_new)]
+            })
+            .flatten();
         for name in required.map(str::to_owned).collect::<Vec<_>>() {
             if !services.contains(&name) {
                 services.push(name);
@@ -100,7 +105,7 @@ fn port_help() -> String {
     let mut services = String::new();
     for profile in Profile::declared().iter().filter(|profile| !profile.ports.is_empty()) {
         let offsets = Vec::from_iter(profile.ports.iter().map(|port| port.offset.to_string()));
-        services += &format!(", and the {}'s {}", profile.name, offsets.join(" and "));
+        services += &format!(", {} for {}", offsets.join(" and "), profile.name);
     }
     format!(
         "The first client port of a new cluster [default: 7101]; peer ports are 100 higher, HTTP \

@@ -11,16 +11,20 @@ use serde_json::Value;
 use crate::cluster::{Cluster, Ran, run, three_ports};
 use crate::manual::root;
 
-mod plain_port;
+pub(crate) mod plain_port;
 mod replication;
 
 /// Starts three nodes whose cache ports stay the same across restarts. Returns the settled status.
 async fn start(is_safe: bool) -> (Cluster, Value) {
+    start_with(&format!("safe = {is_safe}")).await
+}
+
+async fn start_with(settings: &str) -> (Cluster, Value) {
     let mut cluster = Cluster::make(3, "services = [\"kv\", \"cache\"]");
     for node in 1..=3 {
         let port = three_ports();
         let mut file = std::fs::File::options().append(true).open(cluster.config(node)).unwrap();
-        writeln!(file, "[cache]\nsafe = {is_safe}\naddress = \"127.0.0.1:{port}\"").unwrap();
+        writeln!(file, "[cache]\n{settings}\naddress = \"127.0.0.1:{port}\"").unwrap();
         writeln!(file, "plain_address = \"127.0.0.1:{}\"", port + 1).unwrap();
     }
     cluster.run_all();
@@ -79,7 +83,9 @@ async fn libraries_survive_kills(is_safe: bool) {
     if !found.is_ok_and(|found| found.status.success()) {
         return synod_skip::skipped("Django, Flask-Limiter or redis-py is not installed");
     }
-    let (mut cluster, status) = start(is_safe).await;
+    // Django's `set_many` is a transaction on several slots.
+    let (mut cluster, status) =
+        start_with(&format!("safe = {is_safe}\nsplit_transactions = true")).await;
     let mut command = Command::new(python);
     command.arg(root().join("apps/synod/tests/processes/cache_clients/libraries.py"));
     command.arg(format!("redis://{}", address(&status, 1, "plain")));

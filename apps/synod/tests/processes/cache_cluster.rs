@@ -152,6 +152,20 @@ async fn keys_survive_restarts_and_the_loss_of_a_node() {
 }
 
 #[tokio::test]
+async fn keys_survive_a_planned_stop_of_all_nodes() {
+    let mut site = start(3, "").await;
+    let writer = Writer::new(&site);
+    writer.across(async {}).await;
+    (1..=3).for_each(|node| site.cluster.signal(node, synod_io::process::Signal::TERM));
+    for node in 1..=3 {
+        assert_eq!(site.cluster.ended(node).await, Some(0));
+    }
+    site.cluster.run_all();
+    balanced(&site).await;
+    writer.across(async {}).await;
+}
+
+#[tokio::test]
 async fn doctor_names_missing_replicas_another_mode_and_lost_keys() {
     let mut site = start(3, "cache.safe = true").await;
     let writer = Writer::new(&site);
@@ -173,7 +187,7 @@ async fn a_backup_leaves_the_cache_out_and_a_recovered_node_serves_it_empty() {
     Writer::new(&site).across(async {}).await;
     let saved = site.attempt("backup saved.backup").await;
     assert!(
-        format!("{saved:?}").contains("NOT in this backup: cache; its keys are in memory"),
+        format!("{saved:?}").contains("NOT in this backup: cache; its keys may be lost"),
         "{saved:?}"
     );
     let restored =

@@ -48,6 +48,7 @@ mod partitions;
 mod paxos;
 mod ports;
 mod recover;
+mod redis;
 mod reference;
 mod repair;
 mod sdk;

@@ -152,6 +152,11 @@ fn the_cache_survives_torture() {
 }
 
 #[test]
+fn the_durable_mode_of_the_cache_survives_torture() {
+    survives("redis");
+}
+
+#[test]
 fn zookeepers_protocol_survives_torture() {
     survives("zookeeper");
 }

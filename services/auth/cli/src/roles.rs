@@ -40,7 +40,7 @@ struct Right {
     /// read, write, watch or admin; several with commas between them
     #[arg(value_parser = kinds)]
     kinds: Kinds,
-    /// kv, queue, store, fs, tasks, cluster (members, metrics, doctor), auth (users and roles), backup; '*' for all
+    /// A service such as kv, fs or redis; cluster (members, metrics, doctor), auth (users and roles), backup; '*' for all
     service: String,
     /// Limit the permission to names with this prefix: keys of kv, KEYSPACE/KEY of the store, a directory of fs
     prefix: Option<String>,

@@ -44,7 +44,7 @@ fn applies(kind: Kind, service: &str) -> bool {
         Kind::Write => ![CLUSTER, AUTH].contains(&service),
         Kind::Watch => {
             !WITHOUT_NAMES.contains(&service)
-                && !["store", "fs", "cache", "zookeeper"].contains(&service)
+                && !["store", "fs", "cache", "redis", "zookeeper"].contains(&service)
         }
     }
 }

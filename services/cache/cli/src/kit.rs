@@ -2,9 +2,11 @@
 
 mod bench;
 mod driver;
+mod durable;
 pub mod load;
 mod torture;
 
+use synod_cache_sim::durable as durable_sim;
 use synod_harness::sim::Subject;
 use synod_harness::trial;
 use synod_kit::Kit;
@@ -14,16 +16,23 @@ use synod_kit::command::Command;
 /// The service's entries for the test tools.
 pub static KIT: Kit = Kit {
     simulations: &[(40, SIMULATIONS)],
-    tortures: &[(100, &driver::TORTURE)],
+    tortures: &[(100, &driver::TORTURE), (101, &durable::TORTURE)],
     benchmarks: &[(40, CACHE_BENCH)],
     ..Kit::EMPTY
 };
 
-static SIMULATIONS: &[Subject] = &[Subject::Alone(trial!(
-    "cache",
-    "The cache: failovers, replication and moves of slots",
-    synod_cache_sim
-))];
+static SIMULATIONS: &[Subject] = &[
+    Subject::Alone(trial!(
+        "cache",
+        "The cache: failovers, replication and moves of slots",
+        synod_cache_sim
+    )),
+    Subject::Alone(trial!(
+        "redis",
+        "The durable mode of the cache: transactions, scripts and blocking pops on the log",
+        durable_sim
+    )),
+];
 
 const CACHE_BENCH: Command = command!(
     "cache",

@@ -1,8 +1,9 @@
 //! `synod cache`: the command line of the cache.
 //!
-//! `keys` reads and writes through a plain port, and `status` shows the shards.
+//! `keys` reads and writes, `status` shows the nodes and shards, and `import` copies from Redis.
 
 mod declaration;
+mod import;
 mod keys;
 #[cfg(feature = "kit")]
 pub mod kit;
@@ -29,6 +30,9 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(86_400);
 pub struct CacheArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
+    /// Use the durable mode instead of the sharded cache
+    #[arg(long, global = true)]
+    durable: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -85,21 +89,34 @@ enum Command {
         #[command(flatten)]
         escape: EscapeArgs,
     },
+    /// Copy the keys of a running Redis or Valkey into the durable mode, with their lifetimes
+    Import(import::ImportArgs),
 }
 
 /// Runs the command.
-pub async fn run(CacheArgs { cluster, command }: CacheArgs) -> Result<Exit> {
+pub async fn run(CacheArgs { cluster, durable, command }: CacheArgs) -> Result<Exit> {
     let (target, json) = (cluster.target()?, cluster.json);
     let nodes = match &target.cluster {
         Some(cluster) => cluster.nodes.iter().filter_map(|node| node.http.clone()).collect(),
         None => target.addresses.clone(),
     };
     let limit = |timeout_ms| Duration::from_millis(timeout_ms).min(MAX_TIMEOUT);
+    let is_durable = match &command {
+        Command::Import(args) if args.sharded && durable => {
+            return Err(Failure::usage("give either --durable or --sharded").in_json(json));
+        }
+        Command::Import(args) => !args.sharded,
+        _ => durable,
+    };
     let cache = Client::new(nodes, limit(target.options.timeout_ms));
+    let cache = if is_durable { cache.durable() } else { cache };
     let result = match command {
         Command::Status { wait } => {
             let wait = wait.then(|| cluster.timeout_ms.map_or(MAX_TIMEOUT, limit));
-            status::show(&cache, wait, json).await
+            match is_durable {
+                true => status::show_durable(&cache, wait, json).await,
+                false => status::show(&cache, wait, json).await,
+            }
         }
         Command::Set { key, value, ttl } => keys::set(&cache, &key, value, ttl, json).await,
         Command::Get { key, raw } => keys::get(&cache, &key, raw, json).await,
@@ -109,6 +126,7 @@ pub async fn run(CacheArgs { cluster, command }: CacheArgs) -> Result<Exit> {
         Command::Keys { pattern, limit, escape } => {
             keys::list(&cache, &pattern, limit.unwrap_or(usize::MAX), escape, json).await
         }
+        Command::Import(args) => import::run(&cache, &args, json).await,
     };
     result.map_err(|failure| failure.in_json(json))
 }

@@ -38,6 +38,72 @@ pub(crate) async fn show(cache: &Client, wait: Option<Duration>, json: bool) -> 
     Ok(Exit::Done)
 }
 
+pub(crate) async fn show_durable(
+    cache: &Client,
+    wait: Option<Duration>,
+    json: bool,
+) -> Result<Exit> {
+    let deadline = wait.map(|wait| Instant::now() + wait);
+    let (nodes, is_ready) = loop {
+        let nodes = cache.durable_nodes().await;
+        let is_ready = nodes.iter().all(|node| node.as_ref().is_ok_and(|node| node.ready));
+        let is_refused = nodes.iter().any(|node| {
+            node.as_ref()
+                .is_err_and(|error| matches!(error.outcome, Outcome::Denied | Outcome::Refused))
+        });
+        if is_ready || is_refused || deadline.is_none_or(|deadline| Instant::now() >= deadline) {
+            break (nodes, is_ready);
+        }
+        sleep(POLL_INTERVAL).await;
+    };
+    let (up, mut errors): (Vec<_>, Vec<_>) = (
+        nodes.iter().flatten().cloned().collect(),
+        nodes.into_iter().filter_map(std::result::Result::err).collect(),
+    );
+    if up.is_empty() {
+        return Err(errors.pop().map_or_else(
+            || Failure::unreachable("no HTTP address of a node is known"),
+            read_failure,
+        ));
+    }
+    if json {
+        print_json(
+            &json!({ "nodes": up, "unreachable": Vec::from_iter(errors.iter().map(ToString::to_string)) }),
+        );
+    } else {
+        let mut rows = table(&["node", "state", "address", "keys", "memory", "clients"]);
+        for node in up {
+            let state = if !node.ready {
+                "not ready"
+            } else if node.leader == Some(node.id) {
+                "leader"
+            } else {
+                "follower"
+            };
+            let memory = format!(
+                "{} of {}",
+                size::format(node.used_bytes),
+                size::format(node.max_memory_bytes)
+            );
+            let address = node.address.unwrap_or("-".into());
+            rows.add_row([
+                node.id.to_string(),
+                state.into(),
+                address,
+                node.keys.to_string(),
+                memory,
+                node.connections.to_string(),
+            ]);
+        }
+        outln!("{rows}");
+        errors.iter().for_each(|error| outln!("{error}"));
+    }
+    if wait.is_some() && !is_ready {
+        return Err(Failure::new(Exit::NotDone, "not all nodes have become ready in time"));
+    }
+    Ok(Exit::Done)
+}
+
 fn print(status: &Status) {
     let mut hosts = table(&["node", "state", "plain port", "cluster port", "memory"]);
     for host in &status.hosts {

@@ -55,11 +55,30 @@ impl Receiver for Vec<u8> {
     }
 }
 
+/// Keeps replies apart.
+struct Replies(Vec<Vec<u8>>);
+
+impl Receiver for Replies {
+    fn receive(&mut self, reply: &[u8]) {
+        self.0.push(reply.into());
+    }
+
+    fn may_buffer(&mut self, bytes: usize) -> bool {
+        bytes <= MAX_REPLY_BYTES
+    }
+}
+
 /// A connection. Drop it after an exchange has failed or was cancelled.
 #[derive(Debug)]
 pub struct Connection {
     stream: Stream,
     buffer: Vec<u8>,
+}
+
+impl From<Stream> for Connection {
+    fn from(stream: Stream) -> Self {
+        Self { stream, buffer: Vec::new() }
+    }
 }
 
 impl Connection {
@@ -68,7 +87,7 @@ impl Connection {
     /// # Errors
     /// An error of the network or of TLS.
     pub async fn open(connector: &Connector, address: &str) -> io::Result<Self> {
-        Ok(Self { stream: connector.connect(address).await?, buffer: Vec::new() })
+        Ok(connector.connect(address).await?.into())
     }
 
     /// Whether the server has closed this idle connection. A write that is sent on such a
@@ -86,6 +105,20 @@ impl Connection {
         encode(&mut request, args);
         self.exchange(&request, 1, &mut reply).await?;
         Ok(reply)
+    }
+
+    /// Sends commands, and returns their encoded replies.
+    ///
+    /// # Errors
+    /// As [`exchange`](Self::exchange).
+    pub async fn pipeline(
+        &mut self,
+        commands: &[Vec<impl AsRef<[u8]>>],
+    ) -> io::Result<Vec<Vec<u8>>> {
+        let (mut request, mut replies) = (Vec::new(), Replies(Vec::new()));
+        commands.iter().for_each(|args| encode(&mut request, args));
+        self.exchange(&request, commands.len(), &mut replies).await?;
+        Ok(replies.0)
     }
 
     /// Sends `count` encoded commands and passes their replies to `receiver`. Reads while it

@@ -15,6 +15,10 @@ use synod_engine::NodeId;
 /// The number of slots, as in Redis Cluster.
 pub const SLOTS: u16 = 16384;
 
+/// Moves are numbered from here in a cache that does not split transactions. The map's format was
+/// released without a field for that.
+pub(crate) const FIRST_MOVE_WITHOUT_SPLITTING: u64 = 1 << 32;
+
 /// The name of a shard. It is never used again after the shard is deleted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -114,6 +118,13 @@ pub enum Phase {
 }
 
 impl Map {
+    /// Whether the cache was started by a release that runs a transaction on several slots as one
+    /// for each slot. Its clients may depend on that.
+    #[must_use]
+    pub fn splits_transactions(&self) -> bool {
+        self.version > 0 && self.last_move < FIRST_MOVE_WITHOUT_SPLITTING
+    }
+
     /// The shard that owns `slot`. `None` before the cache has started.
     #[must_use]
     pub fn shard_of(&self, slot: u16) -> Option<ShardId> {

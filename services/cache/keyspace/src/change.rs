@@ -3,16 +3,14 @@
 //! During a slot copy, an effect can arrive before its key does. Every operation therefore accepts
 //! a missing key and a key of another type. The dump overwrites the result later.
 
-use crate::effect::{Effect, MalformedEffects, Op};
-use crate::entry::{Entry, Object, Value};
-use crate::garbage::Garbage;
+use crate::effect::{Effect, MalformedEffects, Op, removed_count};
+use crate::entry::Entry;
+use crate::journal::{Undo, inverse};
 use crate::keyspace::{Keyspace, Now};
 use crate::list::{End, List};
 use crate::store::Key;
-use crate::table::{Hasher, Table};
-
-/// Hashes with at most this many fields keep the order of insertion, as small hashes do in Redis.
-const ORDERED_FIELDS: usize = 32;
+use crate::table::Hasher;
+use crate::value::{Object, Shape, Value};
 
 impl Keyspace {
     /// Applies effects and dump chunks of another copy. Read `now` after receiving them.
@@ -32,6 +30,12 @@ impl Keyspace {
         Ok(())
     }
 
+    /// Applies effects that this process has written.
+    pub(crate) fn replay(&mut self, effects: &[u8], now_ms: u64) {
+        let now = Now { monotonic_ms: now_ms, unix_ms: 0 };
+        self.apply(effects, now).expect("a keyspace writes whole effects");
+    }
+
     /// Changes the data, and appends the change to `effects`.
     #[inline]
     pub(crate) fn commit(
@@ -48,24 +52,47 @@ impl Keyspace {
 
     fn change(&mut self, op: Op, key: Key<'_>, number: u64, items: &[&[u8]], now_ms: u64) {
         match op {
-            Op::DropSlot => return self.store.drop_slot(key.slot),
+            Op::DropSlot => return self.remove_slot(key.slot),
             // A watch notices a deletion by itself.
             Op::Delete => {}
             _ => self.watches.notify(key.name),
         }
+        self.waiters.notify(key.name);
         // Writes free garbage faster than they can create it.
         if !self.store.garbage.is_empty() {
             self.store.garbage.free(4 * (1 + items.len()));
         }
-        let usage = &self.usage;
+        let (usage, journal) = (&self.usage, self.journal.as_mut());
         self.store.update(key, |entry, hasher, garbage| {
             let old_usage = entry.as_ref().map(Entry::usage);
-            let mut place = Place { entry, key: key.name, garbage };
+            let is_replaced =
+                entry.is_some() && matches!(op, Op::Set | Op::Replace | Op::Delete | Op::Blank);
+            let undo = (journal.is_some() && !is_replaced)
+                .then(|| Undo::Effects(inverse((op, key, number), items, entry.as_ref(), hasher)));
+
+            let mut place = Place { entry, key: key.name, replaced: None };
             place.change(op, number, items, now_ms, hasher);
+            match (journal, undo, place.replaced) {
+                (Some(journal), Some(undo), _) => journal.steps.push_back(undo),
+                (Some(journal), None, Some(old)) => {
+                    journal.steps.push_back(Undo::Entry(key.slot, old));
+                }
+                (None, _, Some(old)) => _ = garbage.add(old),
+                (_, _, None) => {}
+            }
             if let Some(entry) = entry {
                 entry.set_usage(usage.after_use(old_usage, now_ms));
             }
         });
+    }
+
+    fn remove_slot(&mut self, slot: u16) {
+        self.waiters.notify_slot(slot);
+        match (self.store.take_slot(slot), &mut self.journal) {
+            (Some(keys), Some(journal)) => journal.steps.push_back(Undo::Slot(slot, keys)),
+            (Some(keys), None) => self.store.garbage.add_table(keys),
+            (None, _) => {}
+        }
     }
 }
 
@@ -73,7 +100,8 @@ impl Keyspace {
 struct Place<'a> {
     entry: &'a mut Option<Entry>,
     key: &'a [u8],
-    garbage: &'a mut Garbage,
+    /// The first entry that the change has replaced or deleted.
+    replaced: Option<Entry>,
 }
 
 impl Place<'_> {
@@ -88,16 +116,25 @@ impl Place<'_> {
             Op::Expire => {
                 *self.entry = self.entry.as_mut().map(|entry| entry.rebuild(self.key, deadline_ms));
             }
-            Op::SetFields => self.change_hash(|fields| {
-                for [field, value] in items.as_chunks().0 {
-                    put_field(fields, hasher, field, Some(Entry::text(field, value, None)));
+            Op::SetFields => {
+                let shape = Shape::of(number).expect("reading an effect checks its shape");
+                if self.entry.as_ref().and_then(|entry| entry.value().shape()) != Some(shape) {
+                    self.put_object(shape.empty());
                 }
-            }),
-            Op::DeleteFields => self.change_hash(|fields| {
-                for field in items {
-                    put_field(fields, hasher, field, None);
+                let pairs = items.as_chunks().0.iter();
+                self.put_fields(pairs.map(|[name, value]| (*name, Some(*value))), hasher);
+            }
+            Op::DeleteFields => self.put_fields(items.iter().map(|name| (*name, None)), hasher),
+            Op::Splice => {
+                self.change_list(|list| list.splice(count, removed_count(items), &items[1..]));
+            }
+            Op::Blank => self.put_object(Object::List(List::blank(count))),
+            Op::Truncate => {
+                self.patch(0, &[]);
+                if let Some(Object::Text(text)) = self.object() {
+                    text.truncate(count);
                 }
-            }),
+            }
             Op::PushFront | Op::PushBack => self.change_list(|list| {
                 for item in items {
                     list.push(if op == Op::PushFront { End::Front } else { End::Back }, item);
@@ -119,9 +156,8 @@ impl Place<'_> {
     }
 
     fn put(&mut self, entry: Option<Entry>) {
-        if let Some(old) = std::mem::replace(self.entry, entry) {
-            self.garbage.add(old);
-        }
+        let old = std::mem::replace(self.entry, entry);
+        self.replaced = self.replaced.take().or(old);
     }
 
     fn put_object(&mut self, object: Object) {
@@ -147,15 +183,15 @@ impl Place<'_> {
         }
     }
 
-    fn change_hash(&mut self, change: impl FnOnce(&mut Table)) {
-        if !matches!(self.object(), Some(Object::Hash(_))) {
-            self.put_object(Object::Hash(Table::default()));
-        }
-        if let Some(Object::Hash(fields)) = self.object() {
-            change(fields);
-            if fields.len() == 0 {
-                self.put(None);
-            }
+    fn put_fields<'f>(
+        &mut self,
+        fields: impl Iterator<Item = (&'f [u8], Option<&'f [u8]>)>,
+        hasher: &Hasher,
+    ) {
+        let Some(object) = self.object() else { return };
+        fields.for_each(|(name, value)| object.put_field(hasher, name, value));
+        if object.value().len() == 0 {
+            self.put(None);
         }
     }
 
@@ -170,8 +206,4 @@ impl Place<'_> {
             }
         }
     }
-}
-
-fn put_field(fields: &mut Table, hasher: &Hasher, field: &[u8], new: Option<Entry>) {
-    fields.update(hasher, (hasher.hash(field), field), ORDERED_FIELDS, |entry| *entry = new);
 }

@@ -1,8 +1,10 @@
-//! The table of all commands.
+//! The properties of commands, and the positions of their keys.
 
-use std::iter::StepBy;
+mod table;
+
 use std::ops::Range;
 
+pub use self::table::{COMMANDS, Id};
 use crate::number::parse_i64;
 
 /// The part of the cache that runs a command.
@@ -35,6 +37,8 @@ impl Flags {
     pub const NO_AUTH: Self = Self(1 << 5);
     /// Has keys whose positions depend on the arguments.
     pub const MOVABLEKEYS: Self = Self(1 << 6);
+    /// May wait for another client's write.
+    pub const BLOCKING: Self = Self(1 << 7);
 
     /// Whether all of `flags` are set.
     #[must_use]
@@ -44,13 +48,23 @@ impl Flags {
 
     /// Redis's names of the flags that are set.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
-        let names = ["write", "readonly", "denyoom", "noscript", "fast", "no_auth", "movablekeys"];
-        (0..).zip(names).filter(move |(bit, _)| self.0 >> bit & 1 == 1).map(|(_, name)| name)
+        let names = [
+            "write",
+            "readonly",
+            "denyoom",
+            "noscript",
+            "fast",
+            "no_auth",
+            "movablekeys",
+            "blocking",
+        ];
+        (0..8).zip(names).filter(move |(bit, _)| self.0 >> bit & 1 == 1).map(|(_, name)| name)
     }
 }
 
 /// One row of the table of commands. Argument 0 is the command's name.
 #[derive(Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Command {
     /// The command, for `match`.
     pub id: Id,
@@ -66,148 +80,60 @@ pub struct Command {
     pub flags: Flags,
     /// Position of the first key, or 0 if no key has a fixed position.
     pub first_key: i32,
-    /// Position of the last key, or -1 if keys continue to the end.
+    /// Position of the last key, or a negative number that counts from the end.
     pub last_key: i32,
     /// Distance between keys.
     pub key_step: i32,
 }
 
-macro_rules! commands {
-    ($($id:ident $name:literal $kind:ident $group:literal $arity:literal, [$($flag:ident)+]
-        ($first:literal, $last:literal, $step:literal);)+) => {
-        /// Identifies a command.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-        pub enum Id {
-            $(#[doc = concat!("`", $name, "`")] $id,)+
-        }
-
-        /// All commands of the cache.
-        pub static COMMANDS: [Command; 88] = [$(Command {
-            id: Id::$id,
-            name: $name,
-            kind: Kind::$kind,
-            group: $group,
-            arity: $arity,
-            flags: Flags($(Flags::$flag.0)|+),
-            first_key: $first,
-            last_key: $last,
-            key_step: $step,
-        },)+];
-    };
-}
-
-commands! {
-    Get "get" Data "string" 2, [READONLY FAST] (1, 1, 1);
-    Set "set" Data "string" -3, [WRITE DENYOOM] (1, 1, 1);
-    Setnx "setnx" Data "string" 3, [WRITE DENYOOM FAST] (1, 1, 1);
-    Setex "setex" Data "string" 4, [WRITE DENYOOM] (1, 1, 1);
-    Psetex "psetex" Data "string" 4, [WRITE DENYOOM] (1, 1, 1);
-    Getex "getex" Data "string" -2, [WRITE FAST] (1, 1, 1);
-    Getdel "getdel" Data "string" 2, [WRITE FAST] (1, 1, 1);
-    Getset "getset" Data "string" 3, [WRITE DENYOOM FAST] (1, 1, 1);
-    Mget "mget" Data "string" -2, [READONLY FAST] (1, -1, 1);
-    Mset "mset" Data "string" -3, [WRITE DENYOOM] (1, -1, 2);
-    Msetnx "msetnx" Data "string" -3, [WRITE DENYOOM] (1, -1, 2);
-    Incr "incr" Data "string" 2, [WRITE DENYOOM FAST] (1, 1, 1);
-    Decr "decr" Data "string" 2, [WRITE DENYOOM FAST] (1, 1, 1);
-    Incrby "incrby" Data "string" 3, [WRITE DENYOOM FAST] (1, 1, 1);
-    Decrby "decrby" Data "string" 3, [WRITE DENYOOM FAST] (1, 1, 1);
-    Incrbyfloat "incrbyfloat" Data "string" 3, [WRITE DENYOOM FAST] (1, 1, 1);
-    Append "append" Data "string" 3, [WRITE DENYOOM FAST] (1, 1, 1);
-    Strlen "strlen" Data "string" 2, [READONLY FAST] (1, 1, 1);
-    Getrange "getrange" Data "string" 4, [READONLY] (1, 1, 1);
-    Setrange "setrange" Data "string" 4, [WRITE DENYOOM] (1, 1, 1);
-    Del "del" Data "generic" -2, [WRITE] (1, -1, 1);
-    Unlink "unlink" Data "generic" -2, [WRITE FAST] (1, -1, 1);
-    Exists "exists" Data "generic" -2, [READONLY FAST] (1, -1, 1);
-    Touch "touch" Data "generic" -2, [READONLY FAST] (1, -1, 1);
-    Type "type" Data "generic" 2, [READONLY FAST] (1, 1, 1);
-    Rename "rename" Data "generic" 3, [WRITE] (1, 2, 1);
-    Renamenx "renamenx" Data "generic" 3, [WRITE FAST] (1, 2, 1);
-    Expire "expire" Data "generic" -3, [WRITE FAST] (1, 1, 1);
-    Pexpire "pexpire" Data "generic" -3, [WRITE FAST] (1, 1, 1);
-    Expireat "expireat" Data "generic" -3, [WRITE FAST] (1, 1, 1);
-    Pexpireat "pexpireat" Data "generic" -3, [WRITE FAST] (1, 1, 1);
-    Persist "persist" Data "generic" 2, [WRITE FAST] (1, 1, 1);
-    Ttl "ttl" Data "generic" 2, [READONLY FAST] (1, 1, 1);
-    Pttl "pttl" Data "generic" 2, [READONLY FAST] (1, 1, 1);
-    Expiretime "expiretime" Data "generic" 2, [READONLY FAST] (1, 1, 1);
-    Pexpiretime "pexpiretime" Data "generic" 2, [READONLY FAST] (1, 1, 1);
-    Scan "scan" Data "generic" -2, [READONLY] (0, 0, 0);
-    Keys "keys" Data "generic" 2, [READONLY] (0, 0, 0);
-    Hset "hset" Data "hash" -4, [WRITE DENYOOM FAST] (1, 1, 1);
-    Hmset "hmset" Data "hash" -4, [WRITE DENYOOM FAST] (1, 1, 1);
-    Hsetnx "hsetnx" Data "hash" 4, [WRITE DENYOOM FAST] (1, 1, 1);
-    Hget "hget" Data "hash" 3, [READONLY FAST] (1, 1, 1);
-    Hmget "hmget" Data "hash" -3, [READONLY FAST] (1, 1, 1);
-    Hgetall "hgetall" Data "hash" 2, [READONLY] (1, 1, 1);
-    Hdel "hdel" Data "hash" -3, [WRITE FAST] (1, 1, 1);
-    Hexists "hexists" Data "hash" 3, [READONLY FAST] (1, 1, 1);
-    Hlen "hlen" Data "hash" 2, [READONLY FAST] (1, 1, 1);
-    Hkeys "hkeys" Data "hash" 2, [READONLY] (1, 1, 1);
-    Hvals "hvals" Data "hash" 2, [READONLY] (1, 1, 1);
-    Hincrby "hincrby" Data "hash" 4, [WRITE DENYOOM FAST] (1, 1, 1);
-    Hscan "hscan" Data "hash" -3, [READONLY] (1, 1, 1);
-    Lpush "lpush" Data "list" -3, [WRITE DENYOOM FAST] (1, 1, 1);
-    Rpush "rpush" Data "list" -3, [WRITE DENYOOM FAST] (1, 1, 1);
-    Lpop "lpop" Data "list" -2, [WRITE FAST] (1, 1, 1);
-    Rpop "rpop" Data "list" -2, [WRITE FAST] (1, 1, 1);
-    Lindex "lindex" Data "list" 3, [READONLY] (1, 1, 1);
-    Lrange "lrange" Data "list" 4, [READONLY] (1, 1, 1);
-    Ltrim "ltrim" Data "list" 4, [WRITE] (1, 1, 1);
-    Llen "llen" Data "list" 2, [READONLY FAST] (1, 1, 1);
-    Dbsize "dbsize" Data "server" 1, [READONLY FAST] (0, 0, 0);
-    Flushdb "flushdb" Data "server" -1, [WRITE] (0, 0, 0);
-    Flushall "flushall" Data "server" -1, [WRITE] (0, 0, 0);
-    Memory "memory" Data "server" -2, [READONLY] (0, 0, 0);
-    Time "time" Data "server" 1, [FAST] (0, 0, 0);
-    Ping "ping" Data "connection" -1, [FAST] (0, 0, 0);
-    Echo "echo" Data "connection" 2, [FAST] (0, 0, 0);
-    Eval "eval" Script "scripting" -3, [NOSCRIPT MOVABLEKEYS] (0, 0, 0);
-    Evalsha "evalsha" Script "scripting" -3, [NOSCRIPT MOVABLEKEYS] (0, 0, 0);
-    Script "script" Script "scripting" -2, [NOSCRIPT] (0, 0, 0);
-    Function "function" Script "scripting" -2, [NOSCRIPT] (0, 0, 0);
-    Multi "multi" Server "transactions" 1, [NOSCRIPT FAST] (0, 0, 0);
-    Exec "exec" Server "transactions" 1, [NOSCRIPT] (0, 0, 0);
-    Discard "discard" Server "transactions" 1, [NOSCRIPT FAST] (0, 0, 0);
-    Watch "watch" Server "transactions" -2, [NOSCRIPT FAST] (1, -1, 1);
-    Unwatch "unwatch" Server "transactions" 1, [NOSCRIPT FAST] (0, 0, 0);
-    Hello "hello" Server "connection" -1, [NOSCRIPT FAST NO_AUTH] (0, 0, 0);
-    Auth "auth" Server "connection" -2, [NOSCRIPT FAST NO_AUTH] (0, 0, 0);
-    Quit "quit" Server "connection" -1, [NOSCRIPT FAST NO_AUTH] (0, 0, 0);
-    Select "select" Server "connection" 2, [FAST] (0, 0, 0);
-    Client "client" Server "connection" -2, [NOSCRIPT] (0, 0, 0);
-    Command "command" Server "server" -1, [NOSCRIPT] (0, 0, 0);
-    Info "info" Server "server" -1, [NOSCRIPT] (0, 0, 0);
-    Config "config" Server "server" -2, [NOSCRIPT] (0, 0, 0);
-    Cluster "cluster" Server "cluster" -2, [NOSCRIPT] (0, 0, 0);
-    Readonly "readonly" Server "cluster" 1, [NOSCRIPT FAST] (0, 0, 0);
-    Readwrite "readwrite" Server "cluster" 1, [NOSCRIPT FAST] (0, 0, 0);
-    Asking "asking" Server "cluster" 1, [NOSCRIPT FAST] (0, 0, 0);
-    Wait "wait" Server "generic" 3, [NOSCRIPT] (0, 0, 0);
-}
+const CELLS: usize = 1024;
 
 /// Open-addressing hash table of positions in [`COMMANDS`]. `u8::MAX` marks a free cell.
-static BY_NAME: [u8; 256] = {
-    let mut cells = [u8::MAX; 256];
+static BY_NAME: [u8; CELLS] = {
+    assert!(COMMANDS.len() < u8::MAX as usize);
+    let mut cells = [u8::MAX; CELLS];
     let mut index = 0;
     while index < COMMANDS.len() {
         let mut cell = name_hash(COMMANDS[index].name.as_bytes());
-        while cells[cell as usize] != u8::MAX {
-            cell = cell.wrapping_add(1);
+        while cells[cell] != u8::MAX {
+            cell = (cell + 1) % CELLS;
         }
-        cells[cell as usize] = index as u8;
+        cells[cell] = index as u8;
         index += 1;
     }
     cells
 };
 
 /// A hash that ignores the case of letters.
-const fn name_hash(name: &[u8]) -> u8 {
+const fn name_hash(name: &[u8]) -> usize {
     let [first, second, .., last] = name else { return 0 };
     let word = u32::from_le_bytes([*first, *second, *last, name.len() as u8]) | 0x0020_2020;
-    (word.wrapping_mul(0x9e37_79b1) >> 24) as u8
+    (word.wrapping_mul(0x9e37_79b1) >> 22) as usize
 }
+
+/// The keys that follow their count, which is at `position`.
+fn counted(args: &[&[u8]], position: usize) -> Range<usize> {
+    let count = args.get(position).and_then(|count| usize::try_from(parse_i64(count)?).ok());
+    let start = position + 1;
+    start..start + count.filter(|count| *count <= args.len() - start).unwrap_or(0)
+}
+
+/// The first of the `options`, from position `from` on. The others have their number of values.
+fn find_option(
+    args: &[&[u8]],
+    mut from: usize,
+    wanted: &str,
+    options: &[(&str, usize)],
+) -> Option<usize> {
+    while !args.get(from)?.eq_ignore_ascii_case(wanted.as_bytes()) {
+        let known =
+            options.iter().find(|(name, _)| args[from].eq_ignore_ascii_case(name.as_bytes()));
+        from += 1 + known.map_or(0, |(_, values)| *values);
+    }
+    Some(from)
+}
+
+const SORT_OPTIONS: &[(&str, usize)] = &[("limit", 2), ("by", 1), ("get", 1), ("store", 1)];
 
 impl Command {
     /// The command called `name`, in any case.
@@ -215,11 +141,11 @@ impl Command {
     pub fn find(name: &[u8]) -> Option<&'static Self> {
         let mut cell = name_hash(name);
         loop {
-            let command = COMMANDS.get(usize::from(BY_NAME[usize::from(cell)]))?;
+            let command = COMMANDS.get(usize::from(BY_NAME[cell]))?;
             if command.name.as_bytes().eq_ignore_ascii_case(name) {
                 return Some(command);
             }
-            cell = cell.wrapping_add(1);
+            cell = (cell + 1) % CELLS;
         }
     }
 
@@ -248,19 +174,59 @@ impl Command {
         self.flags.contains(Flags::READONLY)
     }
 
+    /// Whether the command runs a script.
+    #[must_use]
+    pub fn is_eval(&self) -> bool {
+        matches!(self.id, Id::Eval | Id::Evalsha | Id::EvalRo | Id::EvalshaRo)
+    }
+
+    /// Whether the command is a `SORT` that reads keys whose names depend on the data.
+    #[must_use]
+    pub fn reads_unnamed_keys(&self, args: &[&[u8]]) -> bool {
+        let is_pattern = |pair: &[&[u8]]| {
+            let is_option = |name: &[u8]| pair[0].eq_ignore_ascii_case(name);
+            (is_option(b"by") || is_option(b"get")) && pair[1].contains(&b'*')
+        };
+        matches!(self.id, Id::Sort | Id::SortRo) && args.windows(2).skip(2).any(is_pattern)
+    }
+
     /// The positions of the keys in `args`. They are within `args`, even if `args` is malformed.
     #[inline]
-    pub fn key_positions(&self, args: &[&[u8]]) -> StepBy<Range<usize>> {
-        let range = match self.id {
-            Id::Eval | Id::Evalsha => {
-                let count = args.get(2).and_then(|count| usize::try_from(parse_i64(count)?).ok());
-                3..3 + count.filter(|count| *count <= args.len() - 3).unwrap_or(0)
-            }
-            Id::Memory if args.len() > 2 && args[1].eq_ignore_ascii_case(b"usage") => 2..3,
-            _ if self.first_key == 0 => 0..0,
-            _ if self.last_key < 0 => self.first_key as usize..args.len(),
-            _ => self.first_key as usize..args.len().min(self.last_key as usize + 1),
+    pub fn key_positions(&self, args: &[&[u8]]) -> impl Iterator<Item = usize> + use<> {
+        let end = match usize::try_from(self.last_key) {
+            Ok(last) => args.len().min(last + 1),
+            Err(_) => (args.len() + 1).saturating_sub(self.last_key.unsigned_abs() as usize),
         };
-        range.step_by(self.key_step.max(1) as usize)
+        let fixed = if self.first_key == 0 { 0..0 } else { self.first_key as usize..end };
+        let is_fixed = self.first_key != 0 && !self.flags.contains(Flags::MOVABLEKEYS);
+        let movable = if is_fixed { 0..0 } else { self.movable_keys(args) };
+        fixed.step_by(self.key_step.max(1) as usize).chain(movable)
+    }
+
+    /// The position of the number of keys, if the command has one.
+    pub(crate) fn count_position(&self) -> Option<usize> {
+        match self.id {
+            Id::Lmpop | Id::Zmpop | Id::Sintercard | Id::Zintercard => Some(1),
+            Id::Zinter | Id::Zunion | Id::Zdiff => Some(1),
+            Id::Blmpop | Id::Bzmpop | Id::Zinterstore | Id::Zunionstore | Id::Zdiffstore => Some(2),
+            _ => self.is_eval().then_some(2),
+        }
+    }
+
+    fn movable_keys(&self, args: &[&[u8]]) -> Range<usize> {
+        match self.id {
+            Id::Memory | Id::Object | Id::Xgroup | Id::Xinfo => 2..args.len().min(3),
+            Id::Xread | Id::Xreadgroup => {
+                let streams =
+                    find_option(args, 1, "streams", &[("group", 2), ("count", 1), ("block", 1)]);
+                streams.map_or(0..0, |at| at + 1..at + 1 + (args.len() - at - 1) / 2)
+            }
+            // The command refuses a second `STORE`.
+            Id::Sort => {
+                let store = find_option(args, 2, "store", SORT_OPTIONS);
+                store.map_or(0..0, |at| at + 1..args.len().min(at + 2))
+            }
+            _ => self.count_position().map_or(0..0, |position| counted(args, position)),
+        }
     }
 }

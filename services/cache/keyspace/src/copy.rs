@@ -1,16 +1,218 @@
-//! Copying a slot in steps, while writes go on.
+//! Copying keys in steps, while writes go on.
+
+use std::ops::{Bound, Range};
 
 use crate::effect::{Effect, Op};
-use crate::entry::{Entry, Value};
+use crate::entry::Entry;
 use crate::keyspace::{Keyspace, Now};
+use crate::list::List;
+use crate::value::Value;
+
+/// A value with more fields or items is copied in pieces.
+const MAX_WHOLE_ITEMS: usize = 256;
+
+/// The progress of a copy of some slots.
+///
+/// The receiver starts without keys in these slots. It applies the chunks, and all effects on the
+/// slots since the first chunk, in the order in which the source produced them. After the last
+/// chunk its copy is exact.
+#[derive(Debug)]
+pub struct Dump {
+    /// The slots that are still to be read.
+    slots: Range<u16>,
+    /// The cursor in the first of the slots.
+    cursor: u32,
+    max_whole_items: usize,
+    /// Large keys of the bucket before the cursor, with their slot. The last one is being copied.
+    large: Vec<(u16, Vec<u8>)>,
+    progress: Option<Progress>,
+}
+
+/// The position within a large value.
+#[derive(Debug)]
+enum Progress {
+    Table {
+        cursor: u32,
+    },
+    /// `changes` is the list's count of them when it had `copied` items behind it.
+    List {
+        copied: usize,
+        changes: usize,
+    },
+    Stream {
+        last_path: Vec<u8>,
+    },
+}
+
+impl Dump {
+    /// A copy that has not begun.
+    #[must_use]
+    pub fn new(slots: Range<u16>) -> Self {
+        let max_whole_items = MAX_WHOLE_ITEMS;
+        Self { slots, cursor: 0, max_whole_items, large: Vec::new(), progress: None }
+    }
+
+    /// Splits no key, for a receiver that does not know the effects for that.
+    #[must_use]
+    pub fn with_whole_keys(self) -> Self {
+        Self { max_whole_items: usize::MAX, ..self }
+    }
+
+    /// Appends about `max_bytes` of effects to `out`, and returns whether they were the last.
+    /// Without `now`, they have exact deadlines, and must be applied at the time 0.
+    pub fn step(
+        &mut self,
+        keyspace: &Keyspace,
+        max_bytes: usize,
+        now: Option<Now>,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let (limit, now_ms) =
+            (out.len().saturating_add(max_bytes), now.map(|now| now.monotonic_ms));
+        while out.len() < limit {
+            if let Some((slot, name)) = self.large.last() {
+                let entry = keyspace.store.get(keyspace.store.key_in(*slot, name));
+                let progress = self.progress.take();
+                self.progress = entry.and_then(|entry| {
+                    Piece { entry, slot: *slot, now_ms, limit, out }.write(progress)
+                });
+                if self.progress.is_none() {
+                    self.large.pop();
+                }
+            } else if !self.write_bucket(keyspace, now_ms, out) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns false if no bucket is left.
+    fn write_bucket(
+        &mut self,
+        keyspace: &Keyspace,
+        now_ms: Option<u64>,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let next = keyspace.next_slot(self.slots.start).filter(|slot| self.slots.contains(slot));
+        let Some((slot, keys)) = next.and_then(|slot| Some((slot, keyspace.store.slot(slot)?)))
+        else {
+            return false;
+        };
+        let (entries, cursor) =
+            keys.table.scan(if slot == self.slots.start { self.cursor } else { 0 });
+        for entry in entries {
+            if entry.value().len() > self.max_whole_items {
+                self.large.push((slot, entry.key().to_vec()));
+            } else {
+                write_entry(entry, (slot, entry.key()), now_ms, out);
+            }
+        }
+        (self.slots.start, self.cursor) = (slot + u16::from(cursor == 0), cursor);
+        true
+    }
+}
+
+/// The writer of the next part of a large value.
+struct Piece<'a> {
+    entry: &'a Entry,
+    slot: u16,
+    now_ms: Option<u64>,
+    /// The length of `out` at which the piece ends.
+    limit: usize,
+    out: &'a mut Vec<u8>,
+}
+
+impl Piece<'_> {
+    fn effect(&mut self, op: Op, number: u64, items: &[&[u8]]) {
+        let effect = Effect { op, slot: self.slot, key: self.entry.key(), number };
+        effect.write(items.len(), items.iter().copied(), self.out);
+    }
+
+    /// Returns `None` after the last piece.
+    fn write(&mut self, progress: Option<Progress>) -> Option<Progress> {
+        let value = self.entry.value();
+        let progress = match (progress, value) {
+            (Some(progress), _) => progress,
+            (None, Value::Text(_)) => return None,
+            // Effects name the items of a list by position, so the receiver needs its length at once.
+            (None, Value::List(list)) => {
+                self.effect(Op::Blank, list.len() as u64, &[]);
+                Progress::List { copied: 0, changes: list.changes() }
+            }
+            (None, _) => {
+                self.effect(Op::Delete, 0, &[]);
+                match value {
+                    Value::Stream(_) => Progress::Stream { last_path: Vec::new() },
+                    _ => Progress::Table { cursor: 0 },
+                }
+            }
+        };
+        let next = match (progress, value) {
+            (Progress::List { copied, changes }, Value::List(list)) => {
+                self.write_items(list, copied, changes)
+            }
+            (Progress::Stream { last_path }, Value::Stream(stream)) => {
+                let mut last = None;
+                for record in stream.from(Bound::Excluded(&last_path)) {
+                    self.effect(Op::SetFields, value.shape()? as u64, &record);
+                    if self.out.len() >= self.limit {
+                        last = Some(record[0].to_vec());
+                        break;
+                    }
+                }
+                last.map(|last_path| Progress::Stream { last_path })
+            }
+            (Progress::Table { cursor }, _) => self.write_fields(value, cursor),
+            // The key has a new value, all of which was in the effects.
+            _ => None,
+        };
+
+        // The receiver's part may have become empty in between, and lost its deadline then.
+        if next.is_none() {
+            self.effect(Op::Expire, lifetime(self.entry, self.now_ms), &[]);
+        }
+        next
+    }
+
+    fn write_fields(&mut self, value: Value<'_>, mut cursor: u32) -> Option<Progress> {
+        let (mut items, mut length) = (Vec::new(), self.out.len());
+        loop {
+            let (entries, next) = value.table()?.scan(cursor);
+            for entry in entries {
+                items.extend([entry.key(), entry.field_value()]);
+                length += 2 + entry.key().len() + entry.field_value().len();
+            }
+            cursor = next;
+            if cursor == 0 || length >= self.limit {
+                self.effect(Op::SetFields, value.shape()? as u64, &items);
+                return (cursor != 0).then_some(Progress::Table { cursor });
+            }
+        }
+    }
+
+    fn write_items(&mut self, list: &List, copied: usize, changes: usize) -> Option<Progress> {
+        // Each change has moved the first missing item by at most one position. The piece covers
+        // that range in addition, so that the copy advances however busy the list is.
+        let moved = list.changes().abs_diff(changes);
+        let start = copied.saturating_sub(moved).min(list.len());
+        let mut end = list.len().min(copied + moved);
+        let mut length = self.out.len();
+        for item in list.range(end..list.len()) {
+            (end, length) = (end + 1, length + 1 + item.len());
+            if length >= self.limit {
+                break;
+            }
+        }
+        let count = ((end - start) as u64).to_le_bytes();
+        let items = Vec::from_iter([&count[..]].into_iter().chain(list.range(start..end)));
+        self.effect(Op::Splice, start as u64, &items);
+        (end < list.len()).then(|| Progress::List { copied: end, changes: list.changes() })
+    }
+}
 
 impl Keyspace {
-    /// Appends about `max_bytes` of the slot's keys to `out`, as effects. A key is never split.
-    /// The first cursor is 0. Returns the next cursor, or `None` after the last chunk.
-    ///
-    /// The receiver starts with an empty slot. It applies the chunks, and all of the slot's effects
-    /// since the first chunk, in the order in which this keyspace produced them. After the last
-    /// chunk its copy is exact.
+    /// Like [`Dump::step`] for one slot, but never splits a key. The first cursor is 0. Returns the
+    /// next cursor, or `None` after the last chunk.
     pub fn dump(
         &self,
         slot: u16,
@@ -19,37 +221,66 @@ impl Keyspace {
         now: Now,
         out: &mut Vec<u8>,
     ) -> Option<u64> {
-        let table = &self.store.slot(slot)?.table;
-        let (start, mut cursor) = (out.len(), cursor as u32);
-        loop {
-            let (entries, next) = table.scan(cursor);
-            for entry in entries {
-                write_entry(entry, slot, now.monotonic_ms, out);
-            }
-            cursor = next;
-            if cursor == 0 || out.len() - start >= max_bytes {
-                return (cursor != 0).then_some(cursor.into());
-            }
-        }
+        let mut dump =
+            Dump { cursor: cursor as u32, ..Dump::new(slot..slot + 1).with_whole_keys() };
+        dump.step(self, max_bytes.max(1), Some(now), out);
+        (dump.cursor != 0 && self.slot_len(slot) > 0).then_some(dump.cursor.into())
+    }
+
+    /// Appends effects that create a copy of `key` with the name `target`, for
+    /// [`adopt`](Self::adopt). Returns false if the key does not exist.
+    pub fn export(&self, key: &[u8], target: &[u8], now: Now, out: &mut Vec<u8>) -> bool {
+        let entry = self.store.get(self.store.key(key));
+        let entry = entry.filter(|entry| !entry.is_expired(now.monotonic_ms));
+        // The copy is on the same clock, and needs no allowance for rounding.
+        let (slot, now_ms) = (self.store.key(target).slot, now.monotonic_ms + 1);
+        entry.inspect(|entry| write_entry(entry, (slot, target), Some(now_ms), out)).is_some()
+    }
+
+    /// Deletes a key that has moved to another keyspace.
+    pub fn take_away(&mut self, key: &[u8], now: Now, effects: &mut Vec<u8>) {
+        self.commit((Op::Delete, self.store.key(key), 0), &[], now.monotonic_ms, effects);
+        self.notify(b'g', "move_from", key);
+    }
+
+    /// Makes the changes that a keyspace on the same clock has described, and appends them to
+    /// `effects`.
+    ///
+    /// # Panics
+    /// If `changes` are no effects.
+    pub fn adopt(&mut self, changes: &[u8], now: Now, effects: &mut Vec<u8>) {
+        self.replay(changes, now.monotonic_ms);
+        effects.extend(changes);
     }
 }
 
-/// Appends effects that recreate `entry`, whatever the receiver holds under its key.
-pub(crate) fn write_entry(entry: &Entry, slot: u16, now_ms: u64, out: &mut Vec<u8>) {
-    // One more millisecond makes up for the rounding of the two clocks.
-    let lifetime = entry.deadline_ms().map_or(0, |ms| ms.saturating_sub(now_ms).saturating_add(2));
-    let effect = |op, number| Effect { op, slot, key: entry.key(), number };
-    match entry.value() {
-        Value::Text(text) => return effect(Op::Set, lifetime).write(1, [text], out),
-        Value::Hash(fields) => {
-            effect(Op::Delete, 0).write(0, [], out);
-            let items = fields.iter().flat_map(|field| [field.key(), field.field_value()]);
-            effect(Op::SetFields, 0).write(2 * fields.len(), items, out);
-        }
-        Value::List(list) => {
-            effect(Op::Delete, 0).write(0, [], out);
-            effect(Op::PushBack, 0).write(list.len(), list.range(0..list.len()), out);
-        }
+/// The number for an effect that sets the entry's deadline.
+fn lifetime(entry: &Entry, now_ms: Option<u64>) -> u64 {
+    // One more millisecond makes up for the rounding of two clocks.
+    let number = |ms: u64| match now_ms {
+        Some(now_ms) => ms.saturating_add(2).saturating_sub(now_ms).max(1),
+        None => ms.saturating_add(1),
+    };
+    entry.deadline_ms().map_or(0, number)
+}
+
+/// Appends effects that recreate `entry` under `key`, whatever the receiver holds there.
+pub(crate) fn write_entry(
+    entry: &Entry,
+    (slot, key): (u16, &[u8]),
+    now_ms: Option<u64>,
+    out: &mut Vec<u8>,
+) {
+    let (value, lifetime) = (entry.value(), lifetime(entry, now_ms));
+    let effect = |op, number| Effect { op, slot, key, number };
+    if let Value::Text(text) = value {
+        return effect(Op::Set, lifetime).write(1, [text], out);
+    }
+    effect(Op::Delete, 0).write(0, [], out);
+    if let Value::List(list) = value {
+        effect(Op::PushBack, 0).write(list.len(), list.range(0..list.len()), out);
+    } else if let Some(shape) = value.shape() {
+        effect(Op::SetFields, shape as u64).write(2 * value.len(), value.fields().flatten(), out);
     }
     if lifetime != 0 {
         effect(Op::Expire, lifetime).write(0, [], out);

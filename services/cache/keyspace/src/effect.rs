@@ -1,4 +1,4 @@
-//! The format in which changes reach other copies.
+//! The format in which changes reach other copies, and in which the durable mode stores them.
 //!
 //! An effect is an operation (1 byte), a slot (2 bytes, little-endian), a number, the count of
 //! items, the key, and the items. The key and each item start with their length. The number, the
@@ -8,6 +8,8 @@ use std::fmt;
 
 use crate::entry::MAX_KEY_BYTES;
 use crate::slot::SLOTS;
+use crate::sorted::decode_score;
+use crate::value::Shape;
 
 /// The operation of an effect. The values are sent between nodes and must not change.
 ///
@@ -23,7 +25,7 @@ pub(crate) enum Op {
     Delete = 3,
     /// Sets the lifetime to the number.
     Expire = 4,
-    /// The items are pairs of a field and its value.
+    /// The items are pairs of a field and its value. The number is the [`Shape`].
     SetFields = 5,
     DeleteFields = 6,
     PushFront = 7,
@@ -34,9 +36,16 @@ pub(crate) enum Op {
     PopBack = 10,
     /// Deletes all keys of the slot. The key is empty.
     DropSlot = 11,
+    /// Replaces items of a list, from the number on. The first item is their count, in 8 bytes,
+    /// little-endian. The others take their place.
+    Splice = 12,
+    /// Stores a list of empty items. The number is its length.
+    Blank = 13,
+    /// Cuts a string. The number is its length.
+    Truncate = 14,
 }
 
-const OPS: [Op; 12] = [
+const OPS: [Op; 15] = [
     Op::Set,
     Op::Replace,
     Op::Patch,
@@ -49,7 +58,15 @@ const OPS: [Op; 12] = [
     Op::PopFront,
     Op::PopBack,
     Op::DropSlot,
+    Op::Splice,
+    Op::Blank,
+    Op::Truncate,
 ];
+
+/// The number of items that an [`Op::Splice`] removes.
+pub(crate) fn removed_count(items: &[&[u8]]) -> usize {
+    items[0].try_into().map_or(0, u64::from_le_bytes).try_into().unwrap_or(usize::MAX)
+}
 
 /// Bytes that are not a sequence of whole effects. The effects before the fault were applied, so
 /// the copy must be loaded again.
@@ -105,10 +122,19 @@ impl<'a> Effect<'a> {
         let has_valid_items = match op {
             Op::Set | Op::Replace | Op::Patch => count == 1,
             Op::SetFields => {
-                count % 2 == 0 && items.iter().step_by(2).all(|field| field.len() <= MAX_KEY_BYTES)
+                let (shape, (pairs, rest)) = (Shape::of(number)?, items.as_chunks());
+                rest.is_empty()
+                    && pairs.iter().all(|[field, value]| {
+                        field.len() <= MAX_KEY_BYTES
+                            && !(shape == Shape::Sorted && decode_score(value).is_nan())
+                    })
             }
+            Op::Splice => count > 0,
+            Op::Blank => count == 0 && number <= u32::MAX.into(),
             Op::DeleteFields | Op::PushFront | Op::PushBack => true,
-            Op::Delete | Op::Expire | Op::PopFront | Op::PopBack | Op::DropSlot => count == 0,
+            Op::Delete | Op::Expire | Op::PopFront | Op::PopBack | Op::DropSlot | Op::Truncate => {
+                count == 0
+            }
         };
         let is_valid = has_valid_items && usize::from(slot) < SLOTS && key.len() <= MAX_KEY_BYTES;
         is_valid.then_some(Self { op, slot, key, number })
@@ -139,7 +165,7 @@ fn write_number(mut number: u64, out: &mut Vec<u8>) {
     out.push(number as u8);
 }
 
-fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     write_number(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }
@@ -156,7 +182,7 @@ fn read_number(input: &mut &[u8]) -> Option<u64> {
     None
 }
 
-fn read_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(crate) fn read_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(read_number(input)?).ok()?;
     input.split_off(..length)
 }

@@ -13,8 +13,7 @@ use std::cell::Cell;
 use std::ptr::NonNull;
 use std::slice;
 
-use crate::list::List;
-use crate::table::Table;
+use crate::value::{Object, Value};
 
 /// Maximum length of a key, and of a field of a hash.
 pub const MAX_KEY_BYTES: usize = (1 << 24) - 1;
@@ -29,21 +28,6 @@ const USAGE_SHIFT: u32 = 40;
 
 /// Size of each optional part.
 const WORD: usize = 8;
-
-/// A value that has allocations of its own.
-pub(crate) enum Object {
-    Text(Vec<u8>),
-    Hash(Table),
-    List(List),
-}
-
-/// A borrowed value.
-#[derive(Clone, Copy)]
-pub(crate) enum Value<'a> {
-    Text(&'a [u8]),
-    Hash(&'a Table),
-    List(&'a List),
-}
 
 /// The rest of a bucket's chain.
 pub(crate) type Link = Option<Entry>;
@@ -191,12 +175,7 @@ impl Entry {
     }
 
     pub(crate) fn value(&self) -> Value<'_> {
-        match self.object_ref() {
-            None => Value::Text(self.inline()),
-            Some(Object::Text(text)) => Value::Text(text),
-            Some(Object::Hash(fields)) => Value::Hash(fields),
-            Some(Object::List(list)) => Value::List(list),
-        }
+        self.object_ref().map_or_else(|| Value::Text(self.inline()), Object::value)
     }
 
     /// The value of a hash's field, which is always a string.
@@ -227,11 +206,7 @@ impl Entry {
 
     /// The memory of the entry and its value. Takes constant time.
     pub(crate) fn bytes(&self) -> usize {
-        let contents = self.object_ref().map(|object| match object {
-            Object::Text(text) => allocated(text.capacity()),
-            Object::Hash(fields) => fields.bytes(),
-            Object::List(list) => list.bytes(),
-        });
+        let contents = self.object_ref().map(Object::bytes);
         allocated(layout(self.bits()).size())
             + contents.map_or(0, |bytes| bytes + allocated(size_of::<Object>()))
     }

@@ -61,6 +61,27 @@ impl Usage {
         u32::from(minute(now_ms)) << 8 | count
     }
 
+    /// The bits of a key that `RESTORE` has created. The figure of the other policy does not matter.
+    pub(crate) fn restored(&self, idle_s: Option<u64>, frequency: Option<u8>, now_ms: u64) -> u32 {
+        let new = self.after_use(None, now_ms);
+        if self.counts_frequency {
+            return frequency.map_or(new, |count| new & !0xff | u32::from(count));
+        }
+        let ticks = idle_s.unwrap_or(0).saturating_mul(1000) / LRU_TICK_MS;
+        new.wrapping_sub(ticks.min((USAGE_MASK / 2).into()) as u32) & USAGE_MASK
+    }
+
+    /// The time since the last use, unless the policy counts uses.
+    pub(crate) fn idle_ms(&self, usage: u32, now_ms: u64) -> Option<u64> {
+        let ticks = self.after_use(None, now_ms + 60_000).wrapping_sub(usage) & USAGE_MASK;
+        (!self.counts_frequency).then(|| (u64::from(ticks) * LRU_TICK_MS).saturating_sub(60_000))
+    }
+
+    /// The logarithmic count of uses, if the policy keeps one.
+    pub(crate) fn frequency(&self, usage: u32, now_ms: u64) -> Option<u32> {
+        self.counts_frequency.then(|| frequency(usage, now_ms))
+    }
+
     fn random(&self) -> u32 {
         let state = self.random.get().wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         self.random.set(state);
@@ -161,6 +182,7 @@ impl Keyspace {
                 Some((slot, name)) => {
                     let key = self.store.key_in(slot, &name);
                     self.commit((Op::Delete, key, 0), &[], now_ms, effects);
+                    self.notify(b'e', "evicted", &name);
                     self.evicted += 1;
                 }
                 None => return budget == 0,

@@ -47,6 +47,7 @@ impl Keyspace {
 
     fn expire(&mut self, key: Key<'_>, now_ms: u64, effects: &mut Vec<u8>) {
         self.commit((Op::Delete, key, 0), &[], now_ms, effects);
+        self.notify(b'x', "expired", key.name);
         self.expired += 1;
     }
 

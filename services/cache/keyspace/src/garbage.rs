@@ -1,10 +1,11 @@
 //! Dropped slots and large values, which are freed in steps.
 
-use crate::entry::{Entry, Object};
+use crate::entry::Entry;
 use crate::list::End;
 use crate::table::Table;
+use crate::value::Object;
 
-/// Hashes and lists with at most this many items are freed at once.
+/// Values with at most this many items are freed at once.
 const SMALL_ITEMS: usize = 64;
 
 #[derive(Default)]
@@ -21,13 +22,9 @@ impl Garbage {
 
     /// Frees `entry` now or later. Returns the number of items that were freed now.
     pub(crate) fn add(&mut self, mut entry: Entry) -> usize {
-        let items = match entry.object_mut() {
-            Some(Object::Hash(fields)) => fields.len(),
-            Some(Object::List(list)) => list.len(),
-            Some(Object::Text(_)) | None => 0,
-        };
+        let items = entry.value().len();
         if items <= SMALL_ITEMS {
-            return 1 + items;
+            return items;
         }
         self.0.extend(entry.take_object());
         1
@@ -44,7 +41,18 @@ impl Garbage {
                     list.pop(End::Back, SMALL_ITEMS);
                     freed += SMALL_ITEMS;
                 }
-                Some(Object::Hash(table)) => match table.drain_bucket() {
+                Some(Object::Sorted(set)) if set.len() > 0 => {
+                    set.order.remove(set.len() - 1);
+                }
+                Some(Object::Sorted(set)) => {
+                    let scores = std::mem::take(&mut set.scores);
+                    self.0.pop();
+                    self.add_table(scores);
+                }
+                Some(Object::Stream(stream)) if !stream.records.is_empty() => {
+                    stream.records.pop_last();
+                }
+                Some(Object::Hash(table) | Object::Set(table)) => match table.drain_bucket() {
                     Some(mut chain) => {
                         while let Some(mut entry) = chain {
                             chain = entry.next_mut().take();
@@ -53,7 +61,7 @@ impl Garbage {
                     }
                     None => drop(self.0.pop()),
                 },
-                Some(Object::List(_) | Object::Text(_)) => drop(self.0.pop()),
+                Some(Object::List(_) | Object::Text(_) | Object::Stream(_)) => drop(self.0.pop()),
             }
         }
     }

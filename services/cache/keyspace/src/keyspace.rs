@@ -1,16 +1,20 @@
 //! The public operations on the data of one shard.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 
 use crate::command::{Command, Flags};
 use crate::config::{Config, Policy};
-use crate::effect::{Effect, Op};
+use crate::effect::Op;
+use crate::events::EventClasses;
 use crate::eviction::{Average, OOM_ERROR, Usage};
 use crate::expiry::Position;
+use crate::journal::Journal;
 use crate::reply::Reply;
 use crate::run::Run;
 use crate::store::Store;
+use crate::table::Hasher;
+use crate::waiting::{Blocked, Waiters};
 use crate::watch::Watches;
 
 /// Items of garbage that one call of [`Keyspace::maintain`] frees.
@@ -52,6 +56,14 @@ pub struct Keyspace {
     pub(crate) config: Config,
     pub(crate) store: Store,
     pub(crate) watches: Watches,
+    pub(crate) waiters: Waiters,
+    pub(crate) journal: Option<Journal>,
+    pub(crate) event_classes: EventClasses,
+    /// The names of the events that have not been taken, each with its key.
+    pub(crate) events: RefCell<Vec<(&'static str, Vec<u8>)>>,
+    /// Approximate trimming removes whole blocks of this many entries.
+    pub(crate) stream_block: usize,
+    random: Cell<u64>,
     pub(crate) usage: Usage,
     pub(crate) is_primary: bool,
     /// Position of the search for expired keys.
@@ -80,6 +92,13 @@ impl Keyspace {
         Self {
             store: Store::new(config.seed),
             watches: Watches::default(),
+            waiters: Waiters::default(),
+            journal: None,
+            event_classes: EventClasses::default(),
+            events: RefCell::default(),
+            stream_block: 100,
+            // Clients see the numbers, which must not reveal the key of the hash function.
+            random: Cell::new(Hasher::new(config.seed).hash(b"random").into()),
             usage: Usage::new(config.policy),
             is_primary: true,
             sweep: Position::default(),
@@ -105,13 +124,28 @@ impl Keyspace {
         reply: &mut Reply<'_>,
         effects: &mut Vec<u8>,
     ) {
+        self.attempt(command, args, now, reply, effects);
+    }
+
+    /// Like [`Self::execute`]. A blocking command that finds nothing writes the reply that it has
+    /// in a transaction, and returns what its client waits for.
+    #[inline]
+    pub fn attempt(
+        &mut self,
+        command: &Command,
+        args: &[&[u8]],
+        now: Now,
+        reply: &mut Reply<'_>,
+        effects: &mut Vec<u8>,
+    ) -> Option<Blocked> {
         if command.flags.contains(Flags::DENYOOM)
             && command.accepts(args.len())
             && !self.admit(now, effects)
         {
-            return reply.error(OOM_ERROR);
+            reply.error(OOM_ERROR);
+            return None;
         }
-        self.execute_admitted(command, args, now, reply, effects);
+        self.run(command, args, now, reply, effects)
     }
 
     /// Like [`Self::execute`], but neither evicts nor refuses at the memory limit. A script or a
@@ -124,14 +158,28 @@ impl Keyspace {
         reply: &mut Reply<'_>,
         effects: &mut Vec<u8>,
     ) {
+        self.run(command, args, now, reply, effects);
+    }
+
+    fn run(
+        &mut self,
+        command: &Command,
+        args: &[&[u8]],
+        now: Now,
+        reply: &mut Reply<'_>,
+        effects: &mut Vec<u8>,
+    ) -> Option<Blocked> {
         if !command.accepts(args.len()) {
-            return reply.wrong_arity(command.name);
+            reply.wrong_arity(command.name);
+            return None;
         }
         let start = reply.position();
-        if let Err(error) = (Run { keyspace: self, command, now, effects }).dispatch(args, reply) {
+        let mut run = Run { keyspace: self, command, now, effects, blocked: None };
+        if let Err(error) = run.dispatch(args, reply) {
             reply.rewind(start);
             reply.error(&error);
         }
+        run.blocked
     }
 
     /// Runs one bounded step of expiry, eviction and freeing. Returns whether another step should
@@ -152,6 +200,11 @@ impl Keyspace {
         }
     }
 
+    /// Sets the number of entries that `XADD` and `XTRIM` remove together if they may be approximate.
+    pub fn set_stream_block(&mut self, entries: usize) {
+        self.stream_block = entries.max(1);
+    }
+
     /// Sets the role. Only a primary removes expired keys and evicts. A change fails all watches.
     pub fn set_primary(&mut self, is_primary: bool) {
         if std::mem::replace(&mut self.is_primary, is_primary) != is_primary {
@@ -167,15 +220,14 @@ impl Keyspace {
 
     /// Deletes the keys of a slot in constant time. [`Self::maintain`] frees their memory.
     pub fn drop_slot(&mut self, slot: u16, effects: &mut Vec<u8>) {
-        Effect { op: Op::DropSlot, slot, key: &[], number: 0 }.write(0, [], effects);
-        self.store.drop_slot(slot);
+        self.commit((Op::DropSlot, self.store.key_in(slot, &[]), 0), &[], 0, effects);
     }
 
     /// Deletes all keys without effects, and fails all watches. Hidden slots stay hidden.
     pub fn clear(&mut self) {
         let mut from = 0;
         while let Some(slot) = self.next_slot(from) {
-            self.store.drop_slot(slot);
+            self.drop_slot(slot, &mut Vec::new());
             from = slot;
         }
         self.watches = Watches::default();
@@ -230,6 +282,15 @@ impl Keyspace {
             expired: self.expired,
             evicted: self.evicted,
         }
+    }
+
+    /// A pseudo-random number below `bound`, by `SplitMix64`.
+    pub(crate) fn below(&self, bound: usize) -> usize {
+        self.random.set(self.random.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
+        let mut bits = self.random.get();
+        bits = (bits ^ bits >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((bits ^ bits >> 31) % bound as u64) as usize
     }
 
     /// The wall clock, without the jitter that comes from rounding two clocks.

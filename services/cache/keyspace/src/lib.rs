@@ -1,4 +1,4 @@
-//! The data of one cache shard, and the Redis commands that read and change it.
+//! The data of one cache shard or one durable database, and the Redis commands that read and change it.
 //!
 //! The library has no threads, no I/O and no clock. [`Keyspace::execute`] runs one command, writes
 //! its RESP reply into one buffer, and appends its effects to another. A replica passes the effects
@@ -21,39 +21,55 @@
 //! | `command.rs`, `describe.rs` | the table of commands, and the reply of `COMMAND` |
 //! | `run.rs`, `run/` | the dispatch table, and the commands by data type |
 //! | `keyspace.rs` | the public operations |
-//! | `effect.rs`, `change.rs`, `copy.rs` | the format of effects, their meaning, and slot copies |
-//! | `expiry.rs`, `eviction.rs`, `garbage.rs`, `watch.rs` | background work, and `WATCH` |
-//! | `store.rs`, `table.rs`, `entry.rs`, `list.rs` | slots, hash tables, keys and lists in memory |
+//! | `effect.rs`, `change.rs` | the format of effects, and their meaning |
+//! | `copy.rs`, `journal.rs` | copies of slots, and undo |
+//! | `expiry.rs`, `eviction.rs`, `garbage.rs` | background work |
+//! | `watch.rs`, `waiting.rs`, `events.rs` | `WATCH`, blocked clients, and notifications |
+//! | `store.rs`, `table.rs`, `entry.rs` | slots, hash tables and keys in memory |
+//! | `value.rs`, `list.rs`, `sorted.rs`, `sequence.rs`, `stream.rs` | values in memory |
 
 mod change;
-mod command;
+pub mod command;
 mod config;
 mod copy;
+mod deprecated;
 mod describe;
 mod effect;
 mod entry;
+mod events;
 mod eviction;
 mod expiry;
 mod garbage;
 mod glob;
+mod journal;
 mod keyspace;
 mod list;
 mod number;
 mod reply;
 mod run;
+mod sequence;
 mod slot;
+mod sorted;
 mod store;
+mod stream;
 mod table;
+mod value;
+mod waiting;
 mod watch;
 
-pub use command::{COMMANDS, Command, Flags, Id, Kind};
+pub use command::{Flags, Kind};
 pub use config::{Config, Policy, UnknownPolicy};
+pub use copy::Dump;
+#[allow(deprecated)]
+pub use deprecated::{COMMANDS, Command, Id};
 pub use effect::{MalformedEffects, filter_effects};
 pub use entry::MAX_KEY_BYTES;
+pub use events::EventClasses;
 pub use eviction::OOM_ERROR;
 pub use glob::glob_match;
 pub use keyspace::{Keyspace, Now, Stats};
 pub use number::parse_i64;
 pub use reply::{Protocol, Reply};
 pub use slot::{SLOTS, key_slot};
+pub use waiting::Blocked;
 pub use watch::Watch;

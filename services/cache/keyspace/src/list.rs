@@ -16,9 +16,20 @@ pub(crate) enum End {
 pub(crate) struct List {
     items: VecDeque<Box<[u8]>>,
     item_bytes: usize,
+    /// The number of items that were ever added or removed.
+    changes: usize,
 }
 
 impl List {
+    /// A list of empty items.
+    pub(crate) fn blank(length: usize) -> Self {
+        Self { items: vec![Box::default(); length].into(), ..Self::default() }
+    }
+
+    pub(crate) fn changes(&self) -> usize {
+        self.changes
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.items.len()
     }
@@ -30,12 +41,13 @@ impl List {
     pub(crate) fn range(
         &self,
         range: std::ops::Range<usize>,
-    ) -> impl DoubleEndedIterator<Item = &[u8]> {
+    ) -> impl DoubleEndedIterator<Item = &[u8]> + ExactSizeIterator {
         self.items.range(range).map(|item| &**item)
     }
 
     pub(crate) fn push(&mut self, end: End, item: &[u8]) {
         self.item_bytes += allocated(item.len());
+        self.changes += 1;
         match end {
             End::Front => self.items.push_front(item.into()),
             End::Back => self.items.push_back(item.into()),
@@ -46,8 +58,27 @@ impl List {
     pub(crate) fn pop(&mut self, end: End, count: usize) {
         let count = count.min(self.len());
         let start = if end == End::Front { 0 } else { self.len() - count };
-        for item in self.items.drain(start..start + count) {
-            self.item_bytes -= allocated(item.len());
+        self.splice(start, count, &[]);
+    }
+
+    /// Replaces up to `count` items from `start` on.
+    pub(crate) fn splice(&mut self, start: usize, count: usize, new: &[&[u8]]) {
+        let start = start.min(self.len());
+        let end = start + count.min(self.len() - start);
+        let overwritten = new.len().min(end - start);
+        self.item_bytes += new.iter().map(|item| allocated(item.len())).sum::<usize>();
+        self.item_bytes -= self.range(start..end).map(|item| allocated(item.len())).sum::<usize>();
+        self.changes += (end - start).abs_diff(new.len());
+
+        for (old, item) in self.items.range_mut(start..end).zip(new) {
+            *old = (*item).into();
+        }
+        self.items.drain(start + overwritten..end);
+        if new.len() > overwritten {
+            let tail = self.len() - end;
+            self.items.rotate_right(tail);
+            self.items.extend(new[overwritten..].iter().map(|item| Box::from(*item)));
+            self.items.rotate_left(tail);
         }
     }
 

@@ -44,6 +44,42 @@ impl Digits {
     }
 }
 
+/// Parses a number as C's `strtod` does, but refuses NaN, spaces, and numbers that are too large.
+pub(crate) fn parse_f64(text: &[u8]) -> Option<f64> {
+    let text = str::from_utf8(text).ok()?;
+    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+    if let Some(digits) = unsigned.strip_prefix("0x").or(unsigned.strip_prefix("0X")) {
+        let add = |size: f64, digit: char| Some(size * 16.0 + f64::from(digit.to_digit(16)?));
+        let size = digits
+            .chars()
+            .try_fold(0.0, add)
+            .filter(|size| size.is_finite() && !digits.is_empty())?;
+        return Some(if text.starts_with('-') { -size } else { size });
+    }
+    let number = text.parse::<f64>().ok()?;
+    (number.is_finite() || unsigned.starts_with(['i', 'I'])).then_some(number)
+}
+
+/// The shortest text that reads as `number`. It has an exponent where Redis writes one.
+pub(crate) fn double_text(number: f64) -> String {
+    if number.is_nan() {
+        return "nan".into();
+    } else if number.is_infinite() || number == 0.0 {
+        return number.to_string();
+    } else if number.fract() == 0.0 && number.abs() <= 2_f64.powi(62) {
+        return (number as i64).to_string();
+    }
+    let scientific = format!("{number:e}");
+    let (mantissa, exponent) = scientific.split_once('e').expect("the format has an exponent");
+    let exponent: i32 = exponent.parse().expect("the exponent is a number");
+    let zeros = exponent + 1 - mantissa.bytes().filter(u8::is_ascii_digit).count() as i32;
+    if (-6..8).contains(&zeros) || (zeros < 0 && exponent.abs() < 4) {
+        number.to_string()
+    } else {
+        format!("{mantissa}e{exponent:+}")
+    }
+}
+
 /// An operand of `INCRBYFLOAT`.
 ///
 /// Redis adds in `long double`, so that 0.1 + 0.2 prints as 0.3. Rust has no such type. Numbers
@@ -56,9 +92,12 @@ pub(crate) struct Float {
 
 impl Float {
     pub(crate) fn parse(text: &[u8]) -> Option<Self> {
-        let text = str::from_utf8(text).ok()?;
-        let approximate = text.parse::<f64>().ok().filter(|number| !number.is_nan())?;
-        Some(Self { approximate, exact: parse_fixed_point(text) })
+        let approximate = parse_f64(text)?;
+        Some(Self { approximate, exact: parse_fixed_point(str::from_utf8(text).ok()?) })
+    }
+
+    pub(crate) fn is_finite(&self) -> bool {
+        self.approximate.is_finite()
     }
 
     /// The sum without an exponent or trailing zeros, or `None` if it is not finite.

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::number::Digits;
+use crate::number::{Digits, double_text};
 
 /// Maximum number of a client's bytes that an error message repeats.
 const QUOTED_BYTES: usize = 128;
@@ -119,6 +119,18 @@ impl<'a> Reply<'a> {
         self.header(self.choose(b"*", b"~")[0], length as i64);
     }
 
+    /// Starts a message of `length` replies that the client has not asked for.
+    pub fn push(&mut self, length: usize) {
+        self.header(self.choose(b"*", b">")[0], length as i64);
+    }
+
+    /// Writes the reply to a command's `HELP`: the subcommands that the cache has.
+    pub fn help(&mut self, command: &str, subcommands: &[&str]) {
+        self.array(1 + subcommands.len());
+        self.simple(&format!("{command} <subcommand> [<arg> ...]. Subcommands are:"));
+        subcommands.iter().for_each(|line| self.simple(line));
+    }
+
     /// Writes text that is meant for people, such as the reply of `INFO`.
     pub fn verbatim(&mut self, text: &str) {
         self.verbatim_as(*b"txt", text.as_bytes());
@@ -137,8 +149,7 @@ impl<'a> Reply<'a> {
 
     /// Writes a floating-point number.
     pub fn double(&mut self, number: f64) {
-        let text = if number.is_nan() { "nan".to_owned() } else { number.to_string() };
-        self.number_text(b',', &text);
+        self.number_text(b',', &double_text(number));
     }
 
     /// Writes an integer of any size, given by its digits.
@@ -169,7 +180,25 @@ impl<'a> Reply<'a> {
             let _ = write!(listed, "'{}' ", quoted(arg));
         }
         let name = quoted(args.first().copied().unwrap_or_default());
-        self.error(&format!("ERR unknown command '{name}', with args beginning with: {listed}"));
+        let reason = match name.to_ascii_lowercase().as_str() {
+            name if name.starts_with("geo") => "synod has no geo commands",
+            "fcall" | "fcall_ro" => "synod has no functions",
+            name if name == "module" || name.contains('.') => "synod has no modules",
+            "save" | "bgsave" | "bgrewriteaof" | "lastsave" => {
+                "the durable mode stores each write, and `synod backup` saves a copy"
+            }
+            "replicaof" | "slaveof" | "sync" | "psync" | "migrate" => {
+                "`synod cache import` copies keys from another server"
+            }
+            "sentinel" | "failover" => "every node serves all commands, so connect to any of them",
+            "acl" => "users are managed with `synod users` and `synod roles`",
+            _ => {
+                return self.error(&format!(
+                    "ERR unknown command '{name}', with args beginning with: {listed}"
+                ));
+            }
+        };
+        self.error(&format!("ERR unknown command '{name}': {reason}"));
     }
 
     /// Writes the error for a subcommand that the cache does not have.

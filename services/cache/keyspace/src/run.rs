@@ -1,24 +1,46 @@
-//! The dispatch table of the commands on data, and the steps that they share.
+//! The steps that the commands on data share. Start with the table in `dispatch`.
 
+mod algebra;
+mod bitfield;
+mod bits;
+mod claims;
+mod dispatch;
+mod dumps;
+mod fields;
+mod groups;
 mod hashes;
+mod hyperloglogs;
 mod keys;
+mod lcs;
 mod lifetimes;
 mod lists;
+mod pops;
+mod ranges;
 mod scan;
+mod sets;
+mod sort;
+mod sorted_sets;
+mod stream_info;
+mod stream_reads;
+mod streams;
 mod strings;
 
 use std::borrow::Cow;
+use std::ops::Range;
 
-use self::lifetimes::Unit;
 use crate::command::{Command, Id};
 use crate::effect::Op;
-use crate::entry::{Entry, MAX_KEY_BYTES, Value};
+use crate::entry::{Entry, MAX_KEY_BYTES};
 use crate::keyspace::{Keyspace, Now};
-use crate::list::{End, List};
-use crate::number::{Digits, parse_i64};
+use crate::list::List;
+use crate::number::{parse_f64, parse_i64};
 use crate::reply::{Reply, wrong_arity};
+use crate::sorted::SortedSet;
 use crate::store::Key;
-use crate::table::Table;
+use crate::stream::Stream;
+use crate::table::{Hasher, Table};
+use crate::value::{Shape, Value};
+use crate::waiting::Blocked;
 
 /// The text of an error reply. A command that fails has changed nothing.
 type Error = Cow<'static, str>;
@@ -28,6 +50,9 @@ const SYNTAX: Error = Cow::Borrowed("ERR syntax error");
 const WRONG_TYPE: Error =
     Cow::Borrowed("WRONGTYPE Operation against a key holding the wrong kind of value");
 const NOT_AN_INTEGER: Error = Cow::Borrowed("ERR value is not an integer or out of range");
+const NOT_A_FLOAT: Error = Cow::Borrowed("ERR value is not a valid float");
+const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
+const NO_SUCH_KEY: Error = Cow::Borrowed("ERR no such key");
 const OVERFLOW: Error = Cow::Borrowed("ERR increment or decrement would overflow");
 const TOO_LONG: Error =
     Cow::Borrowed("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
@@ -38,109 +63,28 @@ pub(crate) struct Run<'a> {
     pub(crate) command: &'a Command,
     pub(crate) now: Now,
     pub(crate) effects: &'a mut Vec<u8>,
+    /// Set by a blocking command that has found nothing.
+    pub(crate) blocked: Option<Blocked>,
 }
 
 impl Run<'_> {
-    /// Runs the command. The number of `args` agrees with its arity.
-    pub(crate) fn dispatch(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
-        if self.command.is_write() {
-            self.check_lengths(args)?;
-        }
-        match self.command.id {
-            Id::Get => self.get(args, reply),
-            Id::Set => self.set(args, reply),
-            Id::Setnx => self.setnx(args, reply),
-            Id::Setex => self.setex(args, Unit::Seconds, reply),
-            Id::Psetex => self.setex(args, Unit::Milliseconds, reply),
-            Id::Getex => self.getex(args, reply),
-            Id::Getdel => self.getdel(args, reply),
-            Id::Getset => self.set(&[args[0], args[1], args[2], b"get"], reply),
-            Id::Mget => self.mget(args, reply),
-            Id::Mset | Id::Msetnx => self.mset(args, reply),
-            Id::Incr => self.increment(args[1], 1, reply),
-            Id::Decr => self.increment(args[1], -1, reply),
-            Id::Incrby => self.increment(args[1], integer(args[2])?, reply),
-            Id::Decrby => {
-                let step = integer(args[2])?.checked_neg().ok_or("ERR decrement would overflow")?;
-                self.increment(args[1], step, reply)
-            }
-            Id::Incrbyfloat => self.incrbyfloat(args, reply),
-            Id::Append => self.append(args, reply),
-            Id::Strlen => self.strlen(args, reply),
-            Id::Getrange => self.getrange(args, reply),
-            Id::Setrange => self.setrange(args, reply),
-
-            Id::Del | Id::Unlink => self.del(args, reply),
-            Id::Exists | Id::Touch => self.exists(args, reply),
-            Id::Type => self.key_type(args, reply),
-            Id::Rename | Id::Renamenx => self.rename(args, reply),
-            Id::Flushdb | Id::Flushall => self.flush(args, reply),
-            Id::Memory => self.memory(args, reply),
-            Id::Scan => self.scan(args, reply),
-            Id::Keys => self.keys(args, reply),
-
-            Id::Expire => self.expire(args, Unit::Seconds, reply),
-            Id::Pexpire => self.expire(args, Unit::Milliseconds, reply),
-            Id::Expireat => self.expire(args, Unit::UnixSeconds, reply),
-            Id::Pexpireat => self.expire(args, Unit::UnixMilliseconds, reply),
-            Id::Ttl => self.ttl(args, Unit::Seconds, reply),
-            Id::Pttl => self.ttl(args, Unit::Milliseconds, reply),
-            Id::Expiretime => self.ttl(args, Unit::UnixSeconds, reply),
-            Id::Pexpiretime => self.ttl(args, Unit::UnixMilliseconds, reply),
-            Id::Persist => self.persist(args, reply),
-
-            Id::Hset | Id::Hmset => self.hset(args, reply),
-            Id::Hsetnx => self.hsetnx(args, reply),
-            Id::Hget | Id::Hmget => self.hget(args, reply),
-            Id::Hgetall | Id::Hkeys | Id::Hvals => self.hgetall(args, reply),
-            Id::Hdel => self.hdel(args, reply),
-            Id::Hexists => self.hexists(args, reply),
-            Id::Hlen => self.hlen(args, reply),
-            Id::Hincrby => self.hincrby(args, reply),
-            Id::Hscan => self.hscan(args, reply),
-
-            Id::Lpush => self.push(args, Op::PushFront, reply),
-            Id::Rpush => self.push(args, Op::PushBack, reply),
-            Id::Lpop => self.pop(args, End::Front, reply),
-            Id::Rpop => self.pop(args, End::Back, reply),
-            Id::Lindex => self.lindex(args, reply),
-            Id::Lrange => self.lrange(args, reply),
-            Id::Ltrim => self.ltrim(args, reply),
-            Id::Llen => self.llen(args, reply),
-
-            _ => self.without_keys(args, reply),
-        }
-    }
-
-    fn without_keys(&self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
-        match (self.command.id, args) {
-            (Id::Dbsize, _) => reply.integer(self.keyspace.len() as i64),
-            (Id::Ping, [_]) => reply.simple("PONG"),
-            (Id::Ping | Id::Echo, [_, message]) => reply.bulk(message),
-            (Id::Ping, _) => return Err(self.wrong_arity()),
-            (Id::Time, _) => {
-                reply.array(2);
-                for part in [self.now.unix_ms / 1000, self.now.unix_ms % 1000 * 1000] {
-                    reply.bulk(Digits::new(part as i64).as_bytes());
-                }
-            }
-            _ => return Err(format!("ERR '{}' is not allowed here", self.command.name).into()),
-        }
-        Ok(())
-    }
-
     fn check_lengths(&self, args: &[&[u8]]) -> Outcome {
         let longest = args.iter().map(|arg| arg.len()).max().unwrap_or(0);
         if longest > self.keyspace.config.max_value_bytes {
             return Err(TOO_LONG);
         }
-        if longest > MAX_KEY_BYTES {
-            let has_fields =
-                matches!(self.command.id, Id::Hset | Id::Hmset | Id::Hsetnx | Id::Hincrby);
-            let fields = (2..args.len()).step_by(2).filter(|_| has_fields);
+        // The path of a stream's record has two names.
+        let has_names = self.command.group == "stream" && self.command.id != Id::Xadd;
+        let limit = if has_names { MAX_KEY_BYTES / 4 } else { MAX_KEY_BYTES };
+        if longest > limit {
+            let is_field = |position: &usize| match self.command.group {
+                "hash" => position.is_multiple_of(2),
+                group => has_names || group.ends_with("set"),
+            };
+            let fields = (2..args.len()).filter(is_field);
             let mut names = self.command.key_positions(args).chain(fields);
-            if names.any(|position| args[position].len() > MAX_KEY_BYTES) {
-                return Err(format!("ERR key or field is longer than {MAX_KEY_BYTES} bytes").into());
+            if names.any(|position| args[position].len() > limit) {
+                return Err(format!("ERR key or field is longer than {limit} bytes").into());
             }
         }
         Ok(())
@@ -187,6 +131,9 @@ impl Run<'_> {
         if self.command.is_readonly() {
             let counter = if entry.is_some() { &self.keyspace.hits } else { &self.keyspace.misses };
             counter.set(counter.get() + 1);
+            if entry.is_none() {
+                self.keyspace.notify(b'm', "keymiss", key.name);
+            }
         }
         entry
     }
@@ -224,9 +171,110 @@ impl Run<'_> {
         }
     }
 
+    fn sorted(&self, key: Key<'_>) -> Outcome<Option<&SortedSet>> {
+        match self.value(key) {
+            None => Ok(None),
+            Some(Value::Sorted(set)) => Ok(Some(set)),
+            Some(_) => Err(WRONG_TYPE),
+        }
+    }
+
+    fn stream(&self, key: Key<'_>) -> Outcome<Option<&Stream>> {
+        match self.value(key) {
+            None => Ok(None),
+            Some(Value::Stream(stream)) => Ok(Some(stream)),
+            Some(_) => Err(WRONG_TYPE),
+        }
+    }
+
+    /// The value of `key`, which must have the type that the command's group is named after.
+    fn collection(&self, key: Key<'_>) -> Outcome<Option<Value<'_>>> {
+        match (self.value(key), self.command.group) {
+            (value @ None, _)
+            | (value @ Some(Value::Hash(_)), "hash")
+            | (value @ Some(Value::List(_)), "list")
+            | (value @ Some(Value::Set(_)), "set")
+            | (value @ Some(Value::Sorted(_)), "sorted-set") => Ok(value),
+            _ => Err(WRONG_TYPE),
+        }
+    }
+
+    /// The number of items in the [collection](Self::collection).
+    fn length(&self, key: Key<'_>) -> Outcome<usize> {
+        Ok(self.collection(key)?.map_or(0, Value::len))
+    }
+
+    fn hasher(&self) -> &Hasher {
+        &self.keyspace.store.hasher
+    }
+
+    /// Makes a change that is no event of its own.
+    #[inline]
+    fn change(&mut self, op: Op, key: Key<'_>, number: u64, items: &[&[u8]]) {
+        self.keyspace.commit((op, key, number), items, self.now.monotonic_ms, self.effects);
+    }
+
+    /// Makes a change, and reports it under the name that Redis has for it.
     #[inline]
     fn commit(&mut self, op: Op, key: Key<'_>, number: u64, items: &[&[u8]]) {
-        self.keyspace.commit((op, key, number), items, self.now.monotonic_ms, self.effects);
+        if !self.keyspace.event_classes.is_on() {
+            return self.change(op, key, number, items);
+        }
+        let is_new = self.keyspace.store.get(key).is_none();
+        self.change(op, key, number, items);
+        if is_new {
+            self.keyspace.notify(b'n', "new", key.name);
+        }
+        let (class, name) = self.event(op, number);
+        self.keyspace.notify(class, name, key.name);
+        if op == Op::Set && number != 0 {
+            self.keyspace.notify(b'g', "expire", key.name);
+        } else if op != Op::Delete && self.keyspace.store.get(key).is_none() {
+            self.keyspace.notify(b'g', "del", key.name);
+        }
+    }
+
+    /// The class and the name of the event for a change.
+    fn event(&self, op: Op, number: u64) -> (u8, &'static str) {
+        let class = match self.command.group {
+            "hash" => b'h',
+            "list" => b'l',
+            "set" => b's',
+            "sorted-set" => b'z',
+            "stream" => b't',
+            _ => b'$',
+        };
+        let name = match (op, self.command.id) {
+            (Op::Delete, _) => return (b'g', "del"),
+            (Op::Expire, _) => return (b'g', if number == 0 { "persist" } else { "expire" }),
+            (_, Id::Sort) => return (b'l', "sortstore"),
+            (_, Id::Ltrim) => "ltrim",
+            (Op::PushFront, _) => "lpush",
+            (Op::PushBack, _) => "rpush",
+            (Op::PopFront, _) => "lpop",
+            (Op::PopBack, _) => "rpop",
+            (_, Id::Pfadd | Id::Pfmerge) => "pfadd",
+            (Op::Set, _) | (_, Id::Set) => "set",
+            (_, Id::Incr | Id::Decr | Id::Decrby) => "incrby",
+            (_, Id::Bitfield) => "setbit",
+            (_, Id::Hmset | Id::Hsetnx) => "hset",
+            (Op::DeleteFields, Id::Smove) => "srem",
+            (_, Id::Smove) => "sadd",
+            (_, Id::Zincrby) => "zincr",
+            // A deletion has no use for its number, so pops tell their end with it.
+            (
+                _,
+                Id::Zpopmin | Id::Zpopmax | Id::Bzpopmin | Id::Bzpopmax | Id::Zmpop | Id::Bzmpop,
+            ) => {
+                if number == 0 {
+                    "zpopmin"
+                } else {
+                    "zpopmax"
+                }
+            }
+            _ => self.command.name,
+        };
+        (class, name)
     }
 
     /// Deletes `key`. Returns whether it existed.
@@ -237,10 +285,46 @@ impl Run<'_> {
         }
         exists
     }
+
+    /// Replaces the value of `key` by a list, or by fields of `shape`. No items delete the key.
+    fn store(&mut self, key: Key<'_>, shape: Option<Shape>, items: &[Vec<u8>]) {
+        if items.is_empty() {
+            self.delete(key);
+            return;
+        }
+        self.change(Op::Delete, key, 0, &[]);
+        match shape {
+            Some(shape) => self.commit(Op::SetFields, key, shape as u64, &borrow(items)),
+            None => self.commit(Op::PushBack, key, 0, &borrow(items)),
+        }
+    }
+
+    /// Notes that the client waits, unless the command is part of a script or a transaction.
+    fn block(&mut self, timeout_ms: u64, args: &[&[u8]]) {
+        self.blocked =
+            Some(Blocked { timeout_ms, args: args.iter().map(|arg| arg.to_vec()).collect() });
+    }
 }
 
 fn integer(arg: &[u8]) -> Outcome<i64> {
     parse_i64(arg).ok_or(NOT_AN_INTEGER)
+}
+
+/// An integer that is at least `min`. Any other argument gives `error`.
+fn at_least(min: usize, arg: &[u8], error: &'static str) -> Outcome<usize> {
+    let number = parse_i64(arg).and_then(|number| usize::try_from(number).ok());
+    Ok(number.filter(|number| *number >= min).ok_or(error)?)
+}
+
+/// An integer whose negation is one too.
+fn symmetric(arg: &[u8]) -> Outcome<i64> {
+    let range =
+        || format!("ERR value is out of range, value must between {} and {}", -i64::MAX, i64::MAX);
+    Ok(Some(integer(arg)?).filter(|number| *number != i64::MIN).ok_or_else(range)?)
+}
+
+fn float(arg: &[u8]) -> Outcome<f64> {
+    parse_f64(arg).ok_or(NOT_A_FLOAT)
 }
 
 /// Whether `arg` is the option `name`, in any case.
@@ -248,10 +332,19 @@ fn is(arg: &[u8], name: &str) -> bool {
     arg.eq_ignore_ascii_case(name.as_bytes())
 }
 
-fn type_name(value: Value<'_>) -> &'static str {
-    match value {
-        Value::Text(_) => "string",
-        Value::Hash(_) => "hash",
-        Value::List(_) => "list",
-    }
+/// Takes the value of an option.
+fn next<'a>(args: &mut &[&'a [u8]]) -> Outcome<&'a [u8]> {
+    args.split_off_first().copied().ok_or(SYNTAX)
+}
+
+fn borrow(items: &[Vec<u8>]) -> Vec<&[u8]> {
+    items.iter().map(Vec::as_slice).collect()
+}
+
+/// The positions from `first` to `last` that exist. Negative positions count from the end.
+fn resolve(first: i64, last: i64, length: usize) -> Range<usize> {
+    let length = length as i64;
+    let absolute = |index: i64| if index < 0 { index + length } else { index };
+    let (first, last) = (absolute(first).max(0), absolute(last).min(length - 1));
+    if first > last { 0..0 } else { first as usize..last as usize + 1 }
 }

@@ -130,13 +130,14 @@ impl Store {
         }
     }
 
-    pub(crate) fn drop_slot(&mut self, number: u16) {
-        let Some(slot) = self.slots[usize::from(number)].take() else { return };
+    /// Removes a slot, and returns its keys.
+    pub(crate) fn take_slot(&mut self, number: u16) -> Option<Table> {
+        let slot = self.slots[usize::from(number)].take()?;
         self.keys -= slot.table.len();
         self.expiring_keys -= slot.expiring_keys;
         self.bytes -= slot.bytes();
         self.occupied.set(number, false);
         self.expiring.set(number, false);
-        self.garbage.add_table(slot.table);
+        Some(slot.table)
     }
 }

@@ -1,6 +1,6 @@
 //! A chained hash table that grows and shrinks by one bucket at a time (linear hashing).
 //!
-//! The table holds the keys of a slot, or the fields of a hash. It has one to two buckets per
+//! The table holds the keys of a slot, or the fields of a collection. It has one to two buckets per
 //! entry, and is never rehashed as a whole.
 
 use std::hash::{BuildHasher as _, Hasher as _};
@@ -10,6 +10,11 @@ use crate::entry::{Entry, Link, allocated};
 /// Buckets per allocation. Arrays that grow beyond this would leave the allocator's pages of each
 /// size mostly empty, because the tables of all slots grow together.
 const CHUNK: usize = 32;
+
+/// Collections with at most this many fields keep the order of insertion, as small ones do in Redis.
+const ORDERED_FIELDS: usize = 32;
+/// Nearly all chains are at most this long.
+const USUAL_CHAIN: usize = 4;
 
 /// The keyed hash function of a keyspace.
 pub(crate) struct Hasher(ahash::RandomState);
@@ -90,6 +95,31 @@ impl Table {
             entry = entry.next()?;
         }
         Some(entry)
+    }
+
+    /// The value of a collection's field.
+    pub(crate) fn field(&self, hasher: &Hasher, name: &[u8]) -> Option<&[u8]> {
+        self.get(hasher.hash(name), name).map(Entry::field_value)
+    }
+
+    /// Writes or deletes a collection's field. Returns the old one.
+    pub(crate) fn put_field(&mut self, hasher: &Hasher, name: &[u8], value: Option<&[u8]>) -> Link {
+        let new = value.map(|value| Entry::text(name, value, None));
+        let place = (hasher.hash(name), name);
+        self.update(hasher, place, ORDERED_FIELDS, |entry| std::mem::replace(entry, new))
+    }
+
+    /// One of the entries, each about equally often. `below` draws a number below its argument.
+    pub(crate) fn random(&self, below: impl Fn(usize) -> usize) -> &Entry {
+        assert!(self.len > 0, "no table is empty");
+        loop {
+            // Drawing a position that a short chain may lack keeps its entries from being preferred.
+            let index = below(self.buckets);
+            let position = below(self.chain(index).count().max(USUAL_CHAIN));
+            if let Some(entry) = self.chain(index).nth(position) {
+                return entry;
+            }
+        }
     }
 
     /// Lets `change` insert, modify, replace or remove the entry of `key`.

@@ -3,9 +3,8 @@
 use std::fmt;
 
 use mlua::{Lua, MultiValue, Value};
-use synod_cache_keyspace::{
-    Command, Flags, Id, Keyspace, Now, OOM_ERROR, Protocol, Reply, key_slot, parse_i64,
-};
+use synod_cache_keyspace::command::{Command, Id};
+use synod_cache_keyspace::{Flags, Keyspace, Now, OOM_ERROR, Protocol, Reply, key_slot, parse_i64};
 
 use crate::convert::to_lua;
 use crate::source::Shebang;
@@ -14,9 +13,10 @@ use crate::source::Shebang;
 pub const NON_LOCAL_KEY: &str = "ERR Script attempted to access a non local key in a cluster node";
 
 /// Decides whether a script may run a command. The error is the command's reply.
-pub type Check<'a> = dyn Fn(&Command, &[&[u8]]) -> Result<(), String> + 'a;
+#[allow(deprecated)]
+pub type Check<'a> = dyn Fn(&synod_cache_keyspace::Command, &[&[u8]]) -> Result<(), String> + 'a;
 
-/// The shard on which a script runs.
+/// A shard on which a script runs with the first 88 commands. A [`Target`] can have all.
 pub struct Call<'a> {
     /// The shard's data.
     pub keyspace: &'a mut Keyspace,
@@ -26,6 +26,55 @@ pub struct Call<'a> {
     pub effects: &'a mut Vec<u8>,
     /// Runs before each command. Scripts may use keys that they did not declare.
     pub check: &'a Check<'a>,
+}
+
+/// The data on which a script runs.
+pub trait Target {
+    /// Whether keys belong to the slots of a cluster.
+    fn has_slots(&self) -> bool;
+
+    /// Decides whether the script may run a command. Scripts may use keys that they did not declare.
+    ///
+    /// # Errors
+    /// The command's reply.
+    fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), String>;
+
+    /// Whether a write may use more memory.
+    fn admit(&mut self) -> bool;
+
+    /// The length of all effects so far, and the memory of the data.
+    fn sizes(&self) -> (usize, u64);
+
+    /// Runs a command that has passed the check, whatever the memory limit says.
+    fn run(&mut self, command: &'static Command, args: &[&[u8]], reply: &mut Reply<'_>);
+}
+
+impl Target for Call<'_> {
+    fn has_slots(&self) -> bool {
+        true
+    }
+
+    #[allow(deprecated)]
+    fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), String> {
+        let unknown = || format!("ERR Unknown command called from script: '{}'", command.name);
+        (self.check)(synod_cache_keyspace::COMMANDS.get(command.index()).ok_or_else(unknown)?, args)
+    }
+
+    fn admit(&mut self) -> bool {
+        self.keyspace.admit(self.now, self.effects)
+    }
+
+    fn sizes(&self) -> (usize, u64) {
+        (self.effects.len(), self.keyspace.stats().used_bytes)
+    }
+
+    fn run(&mut self, command: &'static Command, args: &[&[u8]], reply: &mut Reply<'_>) {
+        match command.id {
+            Id::Select if parse_i64(args[1]) == Some(0) => reply.ok(),
+            Id::Select => reply.error("ERR SELECT is not allowed in cluster mode"),
+            _ => self.keyspace.execute_admitted(command, args, self.now, reply, self.effects),
+        }
+    }
 }
 
 /// The error reply of a command, on its way through Lua.
@@ -42,7 +91,7 @@ impl std::error::Error for CommandError {}
 
 /// The state of the commands of one running script.
 pub(crate) struct Bridge<'a> {
-    call: Call<'a>,
+    target: &'a mut dyn Target,
     shebang: Option<Shebang>,
     /// The slot to which a script with a `#!lua` line is confined.
     slot: Option<u16>,
@@ -52,28 +101,32 @@ pub(crate) struct Bridge<'a> {
     max_bytes: usize,
     /// Length of the effects and memory of the keyspace when the script started.
     start_bytes: (usize, u64),
+    pub(crate) has_written_too_much: bool,
     reply: Vec<u8>,
 }
 
 impl<'a> Bridge<'a> {
     /// Fails if the script declares writes and memory is full.
     pub(crate) fn new(
-        call: Call<'a>,
+        target: &'a mut dyn Target,
         shebang: Option<Shebang>,
         keys: &[&[u8]],
         max_bytes: usize,
     ) -> Result<Self, String> {
-        if shebang.is_some_and(|flags| !flags.no_writes && !flags.allows_oom)
-            && !call.keyspace.admit(call.now, call.effects)
+        if shebang.is_some_and(|flags| flags.no_cluster) && target.has_slots() {
+            return Err("ERR Can not run script on cluster, 'no-cluster' flag is set.".into());
+        } else if shebang.is_some_and(|flags| !flags.no_writes && !flags.allows_oom)
+            && !target.admit()
         {
             return Err(OOM_ERROR.into());
         }
         Ok(Self {
-            start_bytes: (call.effects.len(), call.keyspace.stats().used_bytes),
+            start_bytes: target.sizes(),
             slot: keys.first().map(|key| key_slot(key)),
             is_admitted: shebang.is_some(),
+            has_written_too_much: false,
             reply: Vec::new(),
-            call,
+            target,
             shebang,
             max_bytes,
         })
@@ -114,19 +167,18 @@ impl<'a> Bridge<'a> {
         if command.flags.contains(Flags::NOSCRIPT) && command.id != Id::Wait {
             return Err("ERR This command is not allowed from script".into());
         }
-        (self.call.check)(command, &args)?;
+        self.target.check(command, &args)?;
         self.check_slots(command, &args)?;
         if command.is_write() {
             self.admit_write(command)?;
         }
         let mut reply = Reply::new(&mut self.reply, protocol);
-        let Call { keyspace, now, effects, .. } = &mut self.call;
         match command.id {
             // No replica can have the script's writes before the script ends.
             Id::Wait => reply.integer(0),
-            Id::Select if parse_i64(args[1]) == Some(0) => reply.ok(),
-            Id::Select => reply.error("ERR SELECT is not allowed in cluster mode"),
-            _ => keyspace.execute_admitted(command, &args, *now, &mut reply, effects),
+            // The figures of the other sections need locks that a script cannot take.
+            Id::Info => reply.verbatim("# Server\r\nredis_version:7.2.4\r\nserver_name:synod\r\n"),
+            _ => self.target.run(command, &args, &mut reply),
         }
         Ok(())
     }
@@ -138,7 +190,9 @@ impl<'a> Bridge<'a> {
             let start = bytes.len();
             match value {
                 Value::String(text) => bytes.extend_from_slice(&text.as_bytes()),
-                Value::Integer(number) => bytes.extend(number.to_string().bytes()),
+                Value::Integer(number) => {
+                    bytes.extend(crate::convert::number_text(*number as f64).bytes());
+                }
                 Value::Number(number) => bytes.extend(crate::convert::number_text(*number).bytes()),
                 _ => return Err("ERR Command arguments must be strings or integers".into()),
             }
@@ -151,7 +205,7 @@ impl<'a> Bridge<'a> {
     }
 
     fn check_slots(&mut self, command: &Command, args: &[&[u8]]) -> Result<(), &'static str> {
-        if self.shebang.is_some_and(|flags| !flags.allows_cross_slot) {
+        if self.shebang.is_some_and(|flags| !flags.allows_cross_slot) && self.target.has_slots() {
             for slot in command.key_positions(args).map(|position| key_slot(args[position])) {
                 if *self.slot.get_or_insert(slot) != slot {
                     return Err(
@@ -167,15 +221,13 @@ impl<'a> Bridge<'a> {
         if self.shebang.is_some_and(|flags| flags.no_writes) {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
-        let Call { keyspace, now, effects, .. } = &mut self.call;
-        let growth = keyspace.stats().used_bytes.saturating_sub(self.start_bytes.1) as usize;
-        if growth.max(effects.len() - self.start_bytes.0) > self.max_bytes {
+        let (effect_bytes, used_bytes) = self.target.sizes();
+        let growth = used_bytes.saturating_sub(self.start_bytes.1) as usize;
+        if growth.max(effect_bytes - self.start_bytes.0) > self.max_bytes {
+            self.has_written_too_much = true;
             return Err(format!("ERR Script has written more than {} bytes", self.max_bytes));
         }
-        if !self.is_admitted
-            && command.flags.contains(Flags::DENYOOM)
-            && !keyspace.admit(*now, effects)
-        {
+        if !self.is_admitted && command.flags.contains(Flags::DENYOOM) && !self.target.admit() {
             return Err(OOM_ERROR.into());
         }
         self.is_admitted = true;

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mlua::{Lua, LuaOptions, StdLib};
-use synod_cache_keyspace::{Command, Id, Reply};
+use synod_cache_keyspace::Reply;
+use synod_cache_keyspace::command::{Command, Id};
 
 use crate::source::{Sha, compile_script, parse_sha, sha1_hex};
 
@@ -94,6 +95,29 @@ impl ScriptCache {
         let _ = self.check_and_add(source, false);
     }
 
+    /// Remembers a script that has compiled on another node.
+    pub fn adopt(&self, source: &[u8]) {
+        self.lock().add(sha1_hex(source), source, true);
+    }
+
+    /// Whether the script with this text is known.
+    #[must_use]
+    pub fn contains(&self, source: &[u8]) -> bool {
+        self.lock().by_sha.contains_key(&sha1_hex(source))
+    }
+
+    /// All scripts, the first to be forgotten first.
+    #[must_use]
+    pub fn sources(&self) -> Vec<Arc<[u8]>> {
+        let sources = self.lock();
+        sources.by_rank.values().map(|sha| sources.by_sha[sha].0.clone()).collect()
+    }
+
+    /// Forgets all scripts.
+    pub fn clear(&self) {
+        *self.lock() = Sources::default();
+    }
+
     /// Remembers a script that has compiled.
     pub(crate) fn add(&self, sha: Sha, source: &[u8]) {
         self.lock().add(sha, source, false);
@@ -117,7 +141,7 @@ impl ScriptCache {
         match (command.id, subcommand.to_ascii_lowercase().as_str(), rest) {
             (_, "flush", [] | [_]) if rest.iter().all(|mode| is_flush_mode(mode)) => {
                 if command.id == Id::Script {
-                    *self.lock() = Sources::default();
+                    self.clear();
                 }
                 reply.ok();
             }
@@ -143,6 +167,15 @@ impl ScriptCache {
             (Id::Script, "kill", []) => reply.error("NOTBUSY No scripts in execution right now."),
             (Id::Script, name @ ("load" | "exists" | "show" | "kill"), _) => {
                 reply.wrong_arity(&format!("script|{name}"));
+            }
+            (Id::Script, "help", []) => {
+                reply.help(
+                    "SCRIPT",
+                    &["LOAD <script>", "EXISTS <sha1> ...", "SHOW <sha1>", "FLUSH", "KILL"],
+                );
+            }
+            (Id::Function, _, _) => {
+                reply.error("ERR synod has no functions: use EVAL or SCRIPT LOAD");
             }
             _ => reply.unknown_subcommand(args),
         }

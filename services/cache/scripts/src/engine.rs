@@ -7,13 +7,14 @@ use std::fmt;
 use std::time::Duration;
 
 use mlua::{Lua, MultiValue, Table, Value};
-use synod_cache_keyspace::{Command, Id, Protocol, Reply, parse_i64};
+use synod_cache_keyspace::command::{Command, Id};
+use synod_cache_keyspace::{Protocol, Reply, parse_i64};
 
-use crate::bridge::{Bridge, Call};
+use crate::bridge::{Bridge, Call, Target};
 use crate::cache::{NO_SCRIPT, ScriptCache};
 use crate::convert::ResultWriter;
 use crate::sandbox::Sandbox;
-use crate::source::{Compiled, Sha, compile_script, parse_sha, sha1_hex};
+use crate::source::{Compiled, Sha, Shebang, compile_script, parse_sha, sha1_hex};
 
 /// Lua is restarted between scripts when it holds more compiled scripts than this.
 const MAX_COMPILED: usize = 1000;
@@ -31,6 +32,15 @@ impl Default for Limits {
     fn default() -> Self {
         Self { time: Duration::from_secs(1), memory_bytes: 64 << 20 }
     }
+}
+
+/// The way in which a script has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// By itself, with a result or an error.
+    Finished,
+    /// At one of its [`Limits`], which Redis does not have.
+    Stopped,
 }
 
 /// The Lua engine of one thread. Lua starts with the first script.
@@ -72,17 +82,26 @@ impl Scripts {
         &mut self,
         command: &Command,
         args: &[&[u8]],
-        call: Call<'_>,
+        mut call: Call<'_>,
         reply: &mut Reply<'_>,
     ) {
-        if !matches!(command.id, Id::Eval | Id::Evalsha) {
-            return self.cache.execute(command, args, reply);
-        }
-        if !command.accepts(args.len()) {
-            return reply.wrong_arity(command.name);
-        }
-        let start = reply.position();
-        if let Err(error) = self.eval(command.id, args, call, reply) {
+        self.execute_on(command, args, &mut call, reply);
+    }
+
+    /// Like [`execute`](Self::execute), on any data.
+    pub fn execute_on(
+        &mut self,
+        command: &Command,
+        args: &[&[u8]],
+        target: &mut dyn Target,
+        reply: &mut Reply<'_>,
+    ) -> Ending {
+        let (start, mut ending) = (reply.position(), Ending::Finished);
+        if !command.is_eval() {
+            self.cache.execute(command, args, reply);
+        } else if !command.accepts(args.len()) {
+            reply.wrong_arity(command.name);
+        } else if let Err(error) = self.eval(command.id, args, (target, &mut ending), reply) {
             reply.rewind(start);
             reply.error(&error);
         }
@@ -91,13 +110,14 @@ impl Scripts {
             engine.sandbox.lua.used_memory() > self.limits.memory_bytes / 8
                 || engine.compiled.len() > MAX_COMPILED
         });
+        ending
     }
 
     fn eval(
         &mut self,
         id: Id,
         args: &[&[u8]],
-        call: Call<'_>,
+        (target, ending): (&mut dyn Target, &mut Ending),
         reply: &mut Reply<'_>,
     ) -> Result<(), String> {
         let count = parse_i64(args[2]).ok_or("ERR value is not an integer or out of range")?;
@@ -106,7 +126,8 @@ impl Scripts {
             .split_at_checked(count)
             .ok_or("ERR Number of keys can't be greater than number of args")?;
         let cached;
-        let (sha, source) = if id == Id::Eval {
+        let has_source = matches!(id, Id::Eval | Id::EvalRo);
+        let (sha, source) = if has_source {
             (sha1_hex(args[1]), args[1])
         } else {
             cached = self.cache.source(args[1]).ok_or(NO_SCRIPT)?;
@@ -124,19 +145,24 @@ impl Scripts {
         if let Entry::Vacant(entry) = compiled.entry(sha) {
             entry.insert(compile_script(&sandbox.lua, source, &sandbox.environment)?);
         }
-        if id == Id::Eval {
+        if has_source {
             self.cache.add(sha, source);
         }
         let script = &compiled[&sha];
         let max_bytes = self.limits.memory_bytes;
-        let bridge = Bridge::new(call, script.shebang, keys, max_bytes)?;
-        let outcome = run(sandbox, script, bridge, [keys, arguments]).and_then(|result| {
+        let shebang = restricted(script.shebang, id)?;
+        let bridge = RefCell::new(Bridge::new(target, shebang, keys, max_bytes)?);
+        let outcome = run(sandbox, script, &bridge, [keys, arguments]).and_then(|result| {
             let max_position = reply.position().saturating_add(max_bytes);
             let (script_protocol, timer) = (sandbox.protocol.get(), &*sandbox.timer);
             ResultWriter { reply, script_protocol, timer, max_position }.write(&result, 0)
         });
         outcome.map_err(|error| {
+            let is_out_of_memory = crate::sandbox::is_out_of_memory(&error);
             let (error, sha) = (sandbox.explain(&error), String::from_utf8_lossy(&sha));
+            if bridge.borrow().has_written_too_much || sandbox.timer.is_over() || is_out_of_memory {
+                *ending = Ending::Stopped;
+            }
             match sandbox.failed_line.take() {
                 Some(line) => format!("{error} script: {sha}, on @user_script:{line}."),
                 None => format!("{error} script: {sha}"),
@@ -145,13 +171,27 @@ impl Scripts {
     }
 }
 
+/// The flags under which a script runs. `EVAL_RO` and `EVALSHA_RO` forbid writes.
+fn restricted(shebang: Option<Shebang>, id: Id) -> Result<Option<Shebang>, &'static str> {
+    match shebang {
+        _ if matches!(id, Id::Eval | Id::Evalsha) => Ok(shebang),
+        Some(Shebang { no_writes: false, .. }) => {
+            Err("ERR Can not execute a script with write flag using *_ro command.")
+        }
+        Some(_) => Ok(shebang),
+        None => {
+            Ok(Some(Shebang { no_writes: true, allows_cross_slot: true, ..Shebang::default() }))
+        }
+    }
+}
+
 fn run(
     sandbox: &Sandbox,
     script: &Compiled,
-    bridge: Bridge<'_>,
+    bridge: &RefCell<Bridge<'_>>,
     [keys, arguments]: [&[&[u8]]; 2],
 ) -> mlua::Result<Value> {
-    let (lua, bridge) = (&sandbox.lua, RefCell::new(bridge));
+    let lua = &sandbox.lua;
     sandbox.timer.start();
     sandbox.protocol.set(Protocol::Resp2);
     sandbox.failed_line.set(None);

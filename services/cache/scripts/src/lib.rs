@@ -3,8 +3,8 @@
 //! A script runs to its end while it holds its shard, with the clock frozen. Replicas receive the
 //! effects of its commands, never the script.
 //!
-//! A script that fails, or that exceeds its [`Limits`], is not rolled back. The commands that it
-//! completed stay in effect and are replicated, as after a script error in Redis.
+//! The commands that a failed script has completed stay in effect, as in Redis. The caller learns
+//! whether one of the [`Limits`] has stopped it, and may undo them then.
 //!
 //! | file | contents |
 //! |---|---|
@@ -30,6 +30,6 @@ mod source;
 mod structs;
 mod timer;
 
-pub use bridge::{Call, Check, NON_LOCAL_KEY};
+pub use bridge::{Call, Check, NON_LOCAL_KEY, Target};
 pub use cache::ScriptCache;
-pub use engine::{Limits, Scripts};
+pub use engine::{Ending, Limits, Scripts};

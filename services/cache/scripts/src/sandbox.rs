@@ -107,6 +107,10 @@ impl Sandbox {
     }
 }
 
+pub(crate) fn is_out_of_memory(error: &Error) -> bool {
+    message(error) == ("not enough memory".into(), false)
+}
+
 /// The text of an error without mlua's additions, and whether it is a command's error reply.
 fn message(error: &Error) -> (String, bool) {
     match error {

@@ -28,6 +28,7 @@ pub(crate) fn parse_sha(text: &[u8]) -> Option<Sha> {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Shebang {
     pub(crate) no_writes: bool,
+    pub(crate) no_cluster: bool,
     pub(crate) allows_oom: bool,
     pub(crate) allows_cross_slot: bool,
 }
@@ -54,11 +55,7 @@ fn split_shebang(source: &[u8]) -> Result<(Option<Shebang>, &[u8]), String> {
                 "allow-cross-slot-keys" => shebang.allows_cross_slot = true,
                 // Scripts run on primaries only, which are never stale.
                 "allow-stale" => {}
-                "no-cluster" => {
-                    return Err(
-                        "ERR Can not run script on cluster, 'no-cluster' flag is set.".into()
-                    );
-                }
+                "no-cluster" => shebang.no_cluster = true,
                 _ => return Err(format!("ERR Unexpected flag in script shebang: {flag}")),
             }
         }

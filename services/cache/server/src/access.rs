@@ -1,14 +1,13 @@
 //! The permissions that commands need, and their check against a connection's user.
 
 use synod_auth_core::{Kind, Names, Need, Permission};
-use synod_cache_keyspace::{Command, Id};
+use synod_cache_keyspace::command::{Command, Id};
 use synod_http::Caller;
-
-/// The cache's name in permissions.
-const SERVICE: &str = "cache";
 
 /// The rights of a connection.
 pub(crate) struct Access {
+    /// The name in permissions.
+    service: &'static str,
     /// `None` until the client has authenticated.
     caller: Option<Caller>,
     /// A further limit, which a node sets while it forwards the commands of a user.
@@ -18,19 +17,45 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    pub(crate) fn new(caller: Option<Caller>) -> Self {
-        let mut access = Self { caller, restriction: None, is_unlimited: false };
+    pub(crate) fn new(service: &'static str, caller: Option<Caller>) -> Self {
+        let mut access = Self { service, caller, restriction: None, is_unlimited: false };
         access.update();
         access
     }
 
     /// Applies changes of the user's permissions. A user whose password or token is no longer valid
-    /// must authenticate again.
-    pub(crate) fn refresh(&mut self) {
-        if self.caller.as_mut().is_some_and(Caller::refresh) {
+    /// must authenticate again. Returns whether the rights may have changed.
+    pub(crate) fn refresh(&mut self) -> bool {
+        let has_changed = self.caller.as_mut().is_some_and(Caller::refresh);
+        if has_changed {
             self.caller.take_if(|caller| !caller.is_valid());
             self.update();
         }
+        has_changed
+    }
+
+    /// Waits until there may be something to [refresh](Self::refresh).
+    pub(crate) async fn changed(&mut self) {
+        match &mut self.caller {
+            Some(caller) => caller.changed().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    pub(crate) fn is_unlimited(&self) -> bool {
+        self.is_unlimited
+    }
+
+    /// The permissions for [`check_in_script`], if they are limited.
+    pub(crate) fn rights(&self) -> Option<Vec<u8>> {
+        let caller =
+            self.caller.as_ref().filter(|caller| !self.is_unlimited && caller.is_restricted())?;
+        let mut permissions = caller.permissions();
+        permissions
+            .retain(|permission| permission.service == self.service || permission.service == "*");
+        let mut encoded = Vec::new();
+        synod_codec::encode(&permissions, &mut encoded);
+        Some(encoded)
     }
 
     pub(crate) fn is_authenticated(&self) -> bool {
@@ -72,7 +97,7 @@ impl Access {
         caller.name()?;
         let mut command = vec![b"CLIENT".to_vec(), b"RESTRICT".to_vec(), b"TO".to_vec()];
         for Permission { service, prefix, kind } in caller.permissions() {
-            if service == SERVICE || service == "*" {
+            if service == self.service || service == "*" {
                 command.extend([kind.name().into(), prefix.into_bytes()]);
             }
         }
@@ -86,7 +111,7 @@ impl Access {
             let [kind, prefix] = pair else { return None };
             let kind = str::from_utf8(kind).ok()?.parse().ok()?;
             let prefix = str::from_utf8(prefix).ok()?.into();
-            Some(Permission { service: SERVICE.into(), prefix, kind })
+            Some(Permission { service: self.service.into(), prefix, kind })
         };
         self.restriction = match options {
             [] => None,
@@ -104,7 +129,7 @@ impl Access {
     }
 
     fn update(&mut self) {
-        self.is_unlimited = self.has(Kind::Admin.on(SERVICE, Names::All));
+        self.is_unlimited = self.has(Kind::Admin.on(self.service, Names::All));
     }
 
     fn has(&self, need: Need<'_>) -> bool {
@@ -117,34 +142,74 @@ impl Access {
 
     /// The first permission that the command needs and the connection lacks.
     fn missing<'a>(&self, command: &Command, args: &[&'a [u8]]) -> Option<Need<'a>> {
-        let lacks =
-            |kind: Kind, names| Some(kind.on(SERVICE, names)).filter(|need| !self.has(*need));
-        let is = |word: &str| args.get(1).is_some_and(|arg| is_word(arg, word));
-        match command.id {
-            Id::Keys => lacks(Kind::Read, literal_prefix(args.get(1).copied())),
-            Id::Scan => {
-                let mut options = args.get(2..).unwrap_or_default().chunks_exact(2);
-                let pattern = options.rfind(|pair| is_word(pair[0], "match")).map(|pair| pair[1]);
-                lacks(Kind::Read, literal_prefix(pattern))
-            }
-            Id::Dbsize => lacks(Kind::Read, Names::Any),
-            Id::Flushall | Id::Flushdb => lacks(Kind::Write, Names::All),
-            Id::Cluster if is("getkeysinslot") => lacks(Kind::Read, Names::All),
-            Id::Config if !is("get") => lacks(Kind::Admin, Names::All),
-            Id::Client if is("list") || is("kill") => lacks(Kind::Admin, Names::All),
-            Id::Script if is("flush") => lacks(Kind::Admin, Names::All),
-            // Each command that a script calls is checked then.
-            Id::Eval | Id::Evalsha | Id::Script => {
-                lacks(Kind::Read, Names::Any).and(lacks(Kind::Write, Names::Any))
-            }
-            _ => {
-                let reads = !command.is_write() || reveals_value(command, args);
+        missing(self.service, |need| self.has(need), command, args)
+    }
+}
+
+/// Checks a script's command on the leader of the durable mode, which has only the client's
+/// [rights](Access::rights).
+pub(crate) fn check_in_script(
+    rights: &[u8],
+    command: &Command,
+    args: &[&[u8]],
+) -> Result<(), String> {
+    let permissions: Vec<Permission> = synod_codec::decode(rights).unwrap_or_default();
+    let has = |need: Need<'_>| permissions.iter().any(|permission| permission.covers(need));
+    missing(crate::durable::NAME, has, command, args)
+        .map_or(Ok(()), |need| Err(format!("NOPERM the user lacks {need}")))
+}
+
+fn missing<'a>(
+    service: &'static str,
+    has: impl Fn(Need<'_>) -> bool,
+    command: &Command,
+    args: &[&'a [u8]],
+) -> Option<Need<'a>> {
+    let lacks = |kind: Kind, names| Some(kind.on(service, names)).filter(|need| !has(*need));
+    let is = |word: &str| args.get(1).is_some_and(|arg| is_word(arg, word));
+    match command.id {
+        Id::Keys => lacks(Kind::Read, literal_prefix(args.get(1).copied())),
+        Id::Scan => {
+            let mut options = args.get(2..).unwrap_or_default().chunks_exact(2);
+            let pattern = options.rfind(|pair| is_word(pair[0], "match")).map(|pair| pair[1]);
+            lacks(Kind::Read, literal_prefix(pattern))
+        }
+        Id::Dbsize => lacks(Kind::Read, Names::Any),
+        Id::Randomkey => lacks(Kind::Read, Names::All),
+        Id::Flushall | Id::Flushdb | Id::Swapdb => lacks(Kind::Write, Names::All),
+        Id::Cluster if is("getkeysinslot") => lacks(Kind::Read, Names::All),
+        Id::Config if !is("get") => lacks(Kind::Admin, Names::All),
+        Id::Client if is("list") || is("kill") || is("unblock") => lacks(Kind::Admin, Names::All),
+        Id::Monitor | Id::Slowlog => lacks(Kind::Admin, Names::All),
+        Id::Script if is("flush") => lacks(Kind::Admin, Names::All),
+        // Each command that a script calls is checked then.
+        _ if command.is_eval() || command.id == Id::Script => {
+            lacks(Kind::Read, Names::Any).and(lacks(Kind::Write, Names::Any))
+        }
+
+        // Channels count as keys.
+        Id::Publish | Id::Spublish => lacks(Kind::Write, Names::One(args.get(1)?)),
+        Id::Subscribe | Id::Ssubscribe => {
+            args[1..].iter().find_map(|name| lacks(Kind::Read, Names::One(name)))
+        }
+        Id::Psubscribe => {
+            args[1..].iter().find_map(|pattern| lacks(Kind::Read, literal_prefix(Some(pattern))))
+        }
+        Id::Pubsub if is("numsub") || is("shardnumsub") => {
+            args[2..].iter().find_map(|name| lacks(Kind::Read, Names::One(name)))
+        }
+        Id::Pubsub => lacks(Kind::Read, literal_prefix(args.get(2).copied())),
+
+        _ => {
+            let reads = !command.is_write() || reveals_value(command, args);
+            let unnamed = command.reads_unnamed_keys(args).then(|| lacks(Kind::Read, Names::All));
+            unnamed.flatten().or_else(|| {
                 command.key_positions(args).find_map(|position| {
                     let key = Names::One(args[position]);
                     let write = command.is_write().then(|| lacks(Kind::Write, key)).flatten();
                     write.or_else(|| reads.then(|| lacks(Kind::Read, key)).flatten())
                 })
-            }
+            })
         }
     }
 }
@@ -156,13 +221,28 @@ pub(crate) fn is_word(argument: &[u8], word: &str) -> bool {
 
 /// Whether a write also returns a stored value, or moves it to another key.
 fn reveals_value(command: &Command, args: &[&[u8]]) -> bool {
+    let has = |word| args.iter().skip(2).any(|option| is_word(option, word));
     match command.id {
-        Id::Getset | Id::Getdel | Id::Getex | Id::Lpop | Id::Rpop | Id::Rename | Id::Renamenx => {
-            true
-        }
-        Id::Incr | Id::Incrby | Id::Incrbyfloat | Id::Decr | Id::Decrby | Id::Hincrby => true,
         Id::Set => args.iter().skip(3).any(|option| is_word(option, "get")),
-        _ => false,
+        Id::Zadd => has("incr"),
+        // A command that is not listed needs both rights, which is the safe side for a new one.
+        Id::Setnx | Id::Setex | Id::Psetex | Id::Mset | Id::Msetnx | Id::Append | Id::Setrange => {
+            false
+        }
+        Id::Del | Id::Unlink | Id::Restore | Id::Persist | Id::Pfadd => false,
+        Id::Expire | Id::Pexpire | Id::Expireat | Id::Pexpireat => false,
+        Id::Hset | Id::Hmset | Id::Hsetnx | Id::Hdel | Id::Sadd | Id::Srem | Id::Zrem => false,
+        Id::Lpush
+        | Id::Rpush
+        | Id::Lpushx
+        | Id::Rpushx
+        | Id::Ltrim
+        | Id::Lset
+        | Id::Linsert
+        | Id::Lrem => false,
+        Id::Zremrangebyrank | Id::Zremrangebyscore | Id::Zremrangebylex => false,
+        Id::Xadd | Id::Xdel | Id::Xtrim | Id::Xsetid | Id::Xgroup | Id::Xack => false,
+        _ => true,
     }
 }
 

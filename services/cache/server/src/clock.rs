@@ -11,7 +11,8 @@ pub(crate) fn now() -> Instant {
     Instant::START + ORIGIN.elapsed()
 }
 
-/// The current time in milliseconds.
+/// The current time in milliseconds. It starts at 34 years, so that saved keys can have been written
+/// before this process began.
 pub(crate) fn now_ms() -> u64 {
-    ORIGIN.elapsed().as_millis() as u64
+    (1 << 40) + ORIGIN.elapsed().as_millis() as u64
 }

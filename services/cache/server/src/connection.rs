@@ -1,4 +1,4 @@
-//! The loop of a connection at either port.
+//! The loop of a connection at any port.
 //!
 //! One round reads once, runs all complete requests without leaving the thread, waits until their
 //! replies may leave, and writes once.
@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use synod_cache_keyspace::{Protocol, Reply};
 use synod_http::{Caller, ConnectionSlot, Origin, Unidentified};
 use synod_tls::{Mode, Refused, Stream, send_and_close};
@@ -17,10 +18,9 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::host::Host;
-use crate::plain::Proxy;
+use crate::client::{Client, Passwords};
+use crate::front::Front;
 use crate::resp::{Parser, ProtocolError};
-use crate::session::{Refusal, Session, Step};
 use crate::wire::{End, NO_MEMORY, OUTPUT_BYTES, Wire};
 
 /// Maximum number of requests of one connection that run before other connections get a turn.
@@ -30,53 +30,119 @@ const MAX_BATCH: u64 = 1_024;
 const SHARD_WAIT: Duration = Duration::from_secs(2);
 /// Interval between attempts to run a request on an unavailable shard.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
-/// Interval between checks whether the client of a blocked command has left.
-const DEPARTURE_CHECK: Duration = Duration::from_secs(1);
+/// Time after which a waiting request ends if its client has stopped sending. A client may do so
+/// and still read its replies.
+const DEPARTURE_DELAY: Duration = Duration::from_secs(1);
 
-/// The two ports of a node.
+/// The three ports of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PortKind {
     /// Speaks Redis Cluster.
     Cluster,
     /// Looks like a single Redis server.
     Plain,
+    /// Serves the durable mode.
+    Durable,
+}
+
+/// The result of [`Backend::dispatch`]. Except for `Done`, the request has had no effect.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Step {
+    /// The request has its reply, or [is pending](Backend::is_pending).
+    Done,
+    /// The request needs [`Backend::run_slow`].
+    Slow,
+    /// The request can run once the pending ones have their replies.
+    AfterPending,
+    /// The request's shard may be available soon.
+    Unavailable,
+}
+
+/// The part of a connection that runs commands on data, in the sharded or in the durable mode.
+pub(crate) trait Backend: Send + 'static {
+    fn client(&mut self) -> &mut Client;
+
+    /// Called before the requests that have arrived together.
+    fn begin_batch(&mut self) {}
+
+    /// Checks and runs one request, which has at least one argument.
+    fn dispatch(&mut self, args: &[&[u8]], out: &mut Vec<u8>) -> Step;
+
+    /// Whether requests have no reply yet.
+    fn is_pending(&self) -> bool;
+
+    /// Appends the replies of the next pending requests. The caller sends these before it calls again.
+    fn finish(
+        &mut self,
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) -> impl Future<Output = Result<(), End>> + Send;
+
+    fn run_slow(
+        &mut self,
+        args: &[&[u8]],
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) -> impl Future<Output = Result<(), End>> + Send;
+
+    /// Whether the replies so far must wait for [`release_replies`](Self::release_replies).
+    fn has_held_replies(&self) -> bool {
+        false
+    }
+
+    /// Returns false if the replies must never be sent.
+    fn release_replies(&mut self) -> impl Future<Output = bool> + Send {
+        std::future::ready(true)
+    }
+
+    /// Answers the request whose shard has stayed unavailable.
+    fn give_up(&mut self, _out: &mut Vec<u8>) {}
 }
 
 /// Passes the connections of one port to the data threads.
 #[derive(Clone)]
-pub(crate) struct Listener {
-    pub host: Arc<Host>,
+pub(crate) struct Listener<F> {
+    pub front: Arc<Front>,
     pub kind: PortKind,
+    /// Creates the backend of a connection.
+    pub open: F,
 }
 
-impl synod_http::Protocol for Listener {
+impl<B: Backend, F: Fn(Client) -> B + Clone + Send + Sync + 'static> synod_http::Protocol
+    for Listener<F>
+{
     async fn serve(self, socket: TcpStream, slot: ConnectionSlot) {
         let Ok(socket) = socket.into_std() else { return };
-        self.host.threads.choose().clone().spawn(async move {
+        self.front.threads.choose().clone().spawn(async move {
             if let Ok(socket) = TcpStream::from_std(socket)
-                && let Some((stream, caller)) = admit(&self.host, socket).await
+                && let Some((stream, caller)) = admit(&self.front, socket).await
             {
-                Connection::new(&self.host, self.kind, stream, caller).serve().await;
+                serve((self.open)(Client::new(&self.front, self.kind, &stream, caller)), stream)
+                    .await;
             }
             drop(slot);
         });
     }
 
     async fn turn_away(self, socket: TcpStream) {
-        self.host.stats.refused_connections.fetch_add(1, Ordering::Relaxed);
-        self.host.security.turn_away(socket, b"-ERR max number of clients reached\r\n").await;
+        self.front.stats.refused_connections.fetch_add(1, Ordering::Relaxed);
+        self.front.security.turn_away(socket, b"-ERR max number of clients reached\r\n").await;
     }
 }
 
 /// Makes the TLS handshake if the client starts one, and identifies a client that needs no `AUTH`.
-async fn admit(host: &Host, socket: TcpStream) -> Option<(Stream, Option<Caller>)> {
-    let is_open = host.security.tls_mode() != Some(Mode::Require);
+async fn admit(front: &Front, socket: TcpStream) -> Option<(Stream, Option<Caller>)> {
+    let is_open = front.security.tls_mode() != Some(Mode::Require);
     if is_open {
         // A pool may open a connection long before it sends a command.
         socket.readable().await.ok()?;
     }
-    let mut stream = match timeout(host.limits.stall_timeout, host.security.accept(socket)).await {
+    let mut stream = match timeout(front.limits.stall_timeout, front.security.accept(socket)).await
+    {
         Ok(Ok(stream)) => stream,
+        Ok(Err(Refused::Plain(socket))) if matches!(front.passwords, Passwords::OfUsers) => {
+            socket.into()
+        }
         Ok(Err(Refused::Plain(mut socket))) => {
             let error = b"-ERR this port speaks TLS only: use rediss:// or --tls\r\n";
             send_and_close(&mut socket, error).await;
@@ -84,10 +150,12 @@ async fn admit(host: &Host, socket: TcpStream) -> Option<(Stream, Option<Caller>
         }
         Ok(Err(Refused::Gone | Refused::Handshake(_))) | Err(_) => return None,
     };
-    if !is_open && stream.certificate().is_none() {
+    if (!is_open || matches!(front.passwords, Passwords::Shared(_)))
+        && stream.certificate().is_none()
+    {
         return Some((stream, None));
     }
-    match host.security.identify(&Origin::of(&stream), None).await {
+    match front.security.identify(&Origin::of(&stream), None).await {
         Ok(caller) => Some((stream, Some(caller))),
         Err(Unidentified::Denied(_)) => Some((stream, None)),
         Err(error @ Unidentified::NotYet) => {
@@ -108,64 +176,77 @@ enum Pause {
     Malformed(ProtocolError),
 }
 
-struct Connection {
+struct Connection<B> {
     wire: Wire,
     parser: Parser,
     /// The length of the request that has been parsed and has not run yet.
     current: Option<usize>,
-    session: Session,
-    /// Runs the commands on data at the plain port.
-    proxy: Option<Proxy>,
+    backend: B,
+    /// Whether the output is the reply of one request, which the client does not want.
+    drops_output: bool,
     /// The time until which the requests in the buffer wait for unavailable shards.
     wait_until: Option<Instant>,
     /// The time by which the client must have authenticated.
     login_deadline: Option<Instant>,
 }
 
-impl Connection {
-    fn new(host: &Arc<Host>, kind: PortKind, stream: Stream, caller: Option<Caller>) -> Self {
-        Self {
-            session: Session::new(host, kind, &stream, caller),
-            wire: Wire::new(stream, host.budget.charge(), host.limits),
-            parser: Parser::default(),
-            current: None,
-            proxy: (kind == PortKind::Plain).then(|| Proxy::new(host)),
-            wait_until: None,
-            login_deadline: None,
-        }
-    }
-
-    async fn serve(mut self) {
-        let end = loop {
-            if let Err(end) = self.round().await {
+/// Serves a connection until it ends.
+pub(crate) async fn serve(mut backend: impl Backend, stream: Stream) {
+    let (front, mailbox) = (backend.client().front.clone(), backend.client().mailbox.clone());
+    let wire = Wire::new(stream, front.budget.charge(), front.limits);
+    let mut connection = Connection {
+        wire,
+        parser: Parser::default(),
+        current: None,
+        backend,
+        drops_output: false,
+        wait_until: None,
+        login_deadline: None,
+    };
+    let rounds = async {
+        loop {
+            if let Err(end) = connection.round().await {
                 break end;
             }
-        };
-        let Self { wire, session, proxy, .. } = self;
-        let owes_replies = proxy.is_some_and(|proxy| proxy.is_pending());
-        let mut message = Vec::new();
-        if end != End::Closed {
-            session.host.stats.dropped_connections.fetch_add(1, Ordering::Relaxed);
         }
-        match end {
-            End::Closed => {}
-            _ if owes_replies => {}
-            End::Limit(error) => Reply::new(&mut message, Protocol::Resp2).error(error),
-            End::Malformed(error) => {
-                Reply::new(&mut message, Protocol::Resp2).error(&error.to_string());
-            }
-        }
-        drop(session);
-        wire.close(&message).await;
-    }
+    };
+    let end = tokio::select! {
+        biased;
+        () = mailbox.closed() => End::Closed,
+        end = rounds => end,
+    };
 
+    let Connection { mut wire, backend, .. } = connection;
+    let mut message = Vec::new();
+    if matches!(end, End::Limit(_) | End::Malformed(_)) {
+        front.stats.dropped_connections.fetch_add(1, Ordering::Relaxed);
+    }
+    match end {
+        End::Closed => {}
+        End::Unavailable(error) => {
+            message = std::mem::take(&mut wire.output);
+            Reply::new(&mut message, Protocol::Resp2).error(error);
+        }
+        _ if backend.is_pending() => {}
+        End::Limit(error) => Reply::new(&mut message, Protocol::Resp2).error(error),
+        End::Malformed(error) => {
+            Reply::new(&mut message, Protocol::Resp2).error(&error.to_string());
+        }
+    }
+    drop(backend);
+    wire.close(&message).await;
+}
+
+impl<B: Backend> Connection<B> {
     async fn round(&mut self) -> Result<(), End> {
         let pause = loop {
             let mut pause = self.run_batch();
-            while let Some(proxy) = self.proxy.as_mut().filter(|proxy| proxy.is_pending()) {
-                let finish = proxy.finish(&mut self.session, &mut self.wire.output);
-                unless_gone(&self.wire.stream, finish).await?;
-                if proxy.is_pending() && self.wire.output.len() >= OUTPUT_BYTES {
+            while self.backend.is_pending() {
+                self.backend.finish(self.wire.stream.socket(), &mut self.wire.output).await?;
+                let is_blocked = self.backend.client().mailbox.is_blocked.load(Ordering::Relaxed);
+                if self.backend.is_pending()
+                    && (is_blocked || self.wire.output.len() >= OUTPUT_BYTES)
+                {
                     self.send(false).await?;
                     // More requests may have arrived meanwhile.
                     if matches!(pause, Pause::NeedsInput) {
@@ -173,19 +254,19 @@ impl Connection {
                     }
                 }
             }
-            if !matches!(pause, Pause::At(Step::AfterForwarded)) {
+            if !matches!(pause, Pause::At(Step::AfterPending)) {
                 break pause;
             }
         };
         self.send(matches!(pause, Pause::NeedsInput)).await?;
         match pause {
-            _ if self.session.is_closing => return Err(End::Closed),
+            _ if self.backend.client().is_closing => return Err(End::Closed),
             Pause::NeedsInput => self.wait_until = None,
-            Pause::Full | Pause::At(Step::Done | Step::AfterForwarded) => {
+            Pause::Full | Pause::At(Step::Done | Step::AfterPending) => {
                 tokio::task::yield_now().await;
             }
             Pause::At(Step::Slow) => self.run_slow().await?,
-            Pause::At(Step::Unavailable(refusal)) => self.wait_for_shard(refusal).await,
+            Pause::At(Step::Unavailable) => self.wait_for_shard().await?,
             Pause::Malformed(error) => return Err(End::Malformed(error)),
         }
         Ok(())
@@ -193,13 +274,34 @@ impl Connection {
 
     /// Runs requests until one of them has to wait.
     fn run_batch(&mut self) -> Pause {
-        let Self { wire, parser, current, session, proxy, .. } = self;
-        let (view, mut count) = (session.begin_batch(), 0);
-        let limits = session.host.limits;
-        wire.limits = if session.is_authenticated() { limits } else { limits.unauthenticated() };
+        let Self { wire, parser, current, backend, drops_output, .. } = self;
+        if *drops_output && current.is_none() {
+            *drops_output = false;
+            wire.output.clear();
+        }
+        let (client, mut count) = (backend.client(), 0);
+        if *drops_output {
+            client.refresh_rights();
+        } else {
+            client.refresh(&mut wire.output);
+        }
+        let limits = client.front.limits;
+        wire.limits =
+            if client.access.is_authenticated() { limits } else { limits.unauthenticated() };
         let limits = wire.limits.request;
+        backend.begin_batch();
         let pause = loop {
-            if count == MAX_BATCH || wire.output.len() >= OUTPUT_BYTES || session.is_closing {
+            if count == MAX_BATCH
+                || wire.output.len() >= OUTPUT_BYTES
+                || backend.client().is_closing
+            {
+                break Pause::Full;
+            }
+            // A request without a reply runs alone, so that all output is its own.
+            if backend.client().is_muted()
+                && current.is_none()
+                && (count > 0 || !wire.output.is_empty())
+            {
                 break Pause::Full;
             }
             let input = &mut wire.input[wire.parsed..];
@@ -209,41 +311,57 @@ impl Connection {
                 Ok(None) => break Pause::NeedsInput,
                 Err(error) => break Pause::Malformed(error),
             };
-            let run =
-                |args: &[&[u8]]| session.dispatch(&view, args, proxy.as_mut(), &mut wire.output);
-            let step = parser.with_arguments(input, run);
+            let step = parser.with_arguments(input, |args| {
+                if current.is_none() {
+                    let client = backend.client();
+                    client.show(args);
+                    *drops_output = client.is_muted() && client.mutes(args);
+                }
+                if args.is_empty() { Step::Done } else { backend.dispatch(args, &mut wire.output) }
+            });
             if step != Step::Done {
                 *current = Some(length);
                 break Pause::At(step);
             }
             (*current, wire.parsed, count) = (None, wire.parsed + length, count + 1);
-            if std::mem::take(&mut session.was_slow) {
+            if std::mem::take(&mut backend.client().was_slow) || *drops_output {
                 break Pause::Full;
             }
         };
         if current.is_none() {
             parser.shrink();
         }
-        session.host.stats.commands.fetch_add(count, Ordering::Relaxed);
+        if count > 0 {
+            backend.client().note_activity();
+        }
+        backend.client().front.stats.commands.fetch_add(count, Ordering::Relaxed);
         pause
     }
 
     /// Sends the replies once replication has released them.
     async fn send(&mut self, needs_input: bool) -> Result<(), End> {
-        let other_bytes = self.parser.bytes() + self.session.bytes();
-        if self.session.has_held_replies() {
+        if self.drops_output {
+            self.wire.output.clear();
+        }
+        let other_bytes = self.parser.bytes() + self.backend.client().bytes();
+        if self.backend.has_held_replies() {
             let fits = self.wire.charge(other_bytes);
-            if !fits || !self.session.release_replies().await {
+            if !fits || !self.backend.release_replies().await {
                 // The client cannot know the outcome, just as if this node had failed.
                 return Err(if fits { End::Closed } else { NO_MEMORY });
             }
         }
-        let exchange = self.wire.exchange(needs_input && !self.session.is_closing, other_bytes);
-        if self.session.is_authenticated() {
+        let client = self.backend.client();
+        let needs_input = needs_input && !client.is_closing;
+        if needs_input && client.is_listening() {
+            return listen(&mut self.wire, client, other_bytes).await;
+        }
+        let exchange = self.wire.exchange(needs_input, other_bytes);
+        if client.access.is_authenticated() {
             self.login_deadline = None;
             return exchange.await;
         }
-        let limit = self.session.host.limits.stall_timeout;
+        let limit = client.front.limits.stall_timeout;
         let deadline = *self.login_deadline.get_or_insert_with(|| Instant::now() + limit);
         let late = Err(End::Limit("NOAUTH timeout: the client has not authenticated"));
         if Instant::now() > deadline {
@@ -255,44 +373,74 @@ impl Connection {
 
     /// Runs the current request, which waits for something else than a shard.
     async fn run_slow(&mut self) -> Result<(), End> {
-        let Self { wire, parser, session, proxy, .. } = self;
+        let Self { wire, parser, backend, .. } = self;
         let args: Vec<_> = parser.arguments(&wire.input[wire.parsed..]).collect();
-        let run = session.run_slow(&args, proxy.as_mut(), &mut wire.output);
-        unless_gone(&wire.stream, run).await?;
+        backend.run_slow(&args, wire.stream.socket(), &mut wire.output).await?;
         self.finish_request();
         Ok(())
     }
 
     /// Pauses before the next attempt of the current request, or refuses it.
-    async fn wait_for_shard(&mut self, refusal: Refusal) {
+    async fn wait_for_shard(&mut self) -> Result<(), End> {
         if Instant::now() < *self.wait_until.get_or_insert_with(|| Instant::now() + SHARD_WAIT) {
-            return sleep(RETRY_PAUSE).await;
+            sleep(RETRY_PAUSE).await;
+            // The client may have gone on elsewhere, and this write would undo what it does there.
+            return if has_left(self.wire.stream.socket()) { Err(End::Closed) } else { Ok(()) };
         }
-        let view = self.session.host.view();
-        self.session.give_up(&view, refusal, &mut self.wire.output);
+        self.backend.give_up(&mut self.wire.output);
         self.finish_request();
+        Ok(())
     }
 
     fn finish_request(&mut self) {
         self.wire.parsed += self.current.take().expect("a request was parsed");
-        self.session.host.stats.commands.fetch_add(1, Ordering::Relaxed);
+        self.backend.client().front.stats.commands.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Sends the replies, and then waits for a request, a message, or a change of the client's rights.
+async fn listen(wire: &mut Wire, client: &mut Client, other_bytes: usize) -> Result<(), End> {
+    // Messages stay in the mailbox while the client does not read, where their size is limited.
+    let waiting = wire.input.len() - wire.parsed;
+    wire.exchange(false, other_bytes).await?;
+    if wire.input.len() - wire.parsed > waiting {
+        return Ok(());
+    }
+    tokio::select! {
+        received = wire.exchange(true, other_bytes) => received,
+        () = client.mailbox.has_messages.notified() => Ok(()),
+        () = client.access.changed() => Ok(()),
+    }
+}
+
+/// Whether the client has closed its sending side, as far as this thread has noticed.
+pub(crate) fn has_left(socket: &TcpStream) -> bool {
+    let state = tokio::task::unconstrained(socket.ready(Interest::READABLE)).now_or_never();
+    state.is_some_and(|state| !state.is_ok_and(|state| !state.is_read_closed()))
+}
+
+/// Returns once `delay` has passed and the client has closed its sending side.
+pub(crate) async fn departure(socket: &TcpStream, delay: Duration) {
+    if !delay.is_zero() {
+        sleep(delay).await;
+    }
+    // Unread requests keep the socket ready, so their end cannot be awaited.
+    while socket.ready(Interest::READABLE).await.is_ok_and(|state| !state.is_read_closed()) {
+        let peek = || socket2::SockRef::from(socket).peek(&mut [std::mem::MaybeUninit::uninit()]);
+        if socket.try_io(Interest::READABLE, peek).is_ok() {
+            sleep(2 * RETRY_PAUSE).await;
+        }
     }
 }
 
 /// Awaits `work`, unless it takes long and the client closes the connection meanwhile.
-async fn unless_gone(stream: &Stream, work: impl Future<Output = ()>) -> Result<(), End> {
-    let departure = async {
-        loop {
-            sleep(DEPARTURE_CHECK).await;
-            let state = stream.socket().ready(Interest::READABLE).await;
-            if !state.is_ok_and(|state| !state.is_read_closed()) {
-                return;
-            }
-        }
-    };
+pub(crate) async fn unless_gone<T>(
+    socket: &TcpStream,
+    work: impl Future<Output = T>,
+) -> Result<T, End> {
     tokio::select! {
         biased;
-        () = work => Ok(()),
-        () = departure => Err(End::Closed),
+        result = work => Ok(result),
+        () = departure(socket, DEPARTURE_DELAY) => Err(End::Closed),
     }
 }

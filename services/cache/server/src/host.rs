@@ -3,96 +3,95 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::ops::Deref;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 use std::{io, mem};
 
 use synod_cache_core::{Picture, Report, ShardId};
-use synod_cache_keyspace::{Config, Keyspace, Now, Policy};
+use synod_cache_keyspace::{Config, EventClasses, Keyspace, Now, Policy};
 use synod_cache_scripts::{ScriptCache, Scripts};
-use synod_http::{ConnectionSlots, Security, SlotLimits};
 use synod_io::sync::lock;
 use synod_tls::Connector;
 use tokio::sync::watch;
 
+use crate::bus::Bus;
 use crate::connection::{Listener, PortKind};
-use crate::limits::{Budget, Limits};
+use crate::front::{Front, FrontOptions};
+use crate::plain::{self, Pool};
 use crate::replication::{self, ShardReplication};
-use crate::session::ClientInfo;
+use crate::saved::{self, Saved};
+use crate::session::Waiters;
 use crate::shard::{Shard, ShardState};
-use crate::threads::DataThreads;
+use crate::sharded::Sharded;
 
 /// Interval between rounds of expiry, eviction and freeing.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(50);
-/// Time after which the connections of a vanished client are closed.
-const SILENCE_MS: u64 = 60_000;
 
 /// The settings and connections that a [`Host`] starts with.
 pub(crate) struct HostOptions {
+    pub front: FrontOptions,
     pub cluster_listeners: Vec<TcpListener>,
     pub plain_listeners: Vec<TcpListener>,
-    pub security: Arc<Security>,
     /// Connects to other nodes with this node's certificate.
     pub connector: Connector,
     pub picture: watch::Receiver<Arc<Picture>>,
     pub reports: watch::Sender<Report>,
-    /// The number of data threads. 0 chooses it by the number of cores.
-    pub threads: usize,
-    /// The memory for the keys of all copies on this node. 0 is no limit.
-    pub max_memory_bytes: u64,
-    /// `None` chooses the policy by the cache's mode.
-    pub eviction: Option<Policy>,
-    /// Maximum number of connections at both ports together.
-    pub max_connections: usize,
+    pub tunables: Tunables,
     pub replica_timeout_ms: u64,
     pub script_timeout_ms: u64,
-}
-
-/// Counters since the node's start.
-#[derive(Default, Debug)]
-pub(crate) struct Stats {
-    /// Connections that were accepted.
-    pub connections: AtomicU64,
-    /// Connections that were refused because all slots were taken.
-    pub refused_connections: AtomicU64,
-    /// Connections that were closed for a malformed request or an exceeded limit.
-    pub dropped_connections: AtomicU64,
-    /// Requests that were received.
-    pub commands: AtomicU64,
-    /// Requests that were answered with `MOVED`.
-    pub redirects: AtomicU64,
-    /// Requests that were answered with `TRYAGAIN` or `CLUSTERDOWN`.
-    pub unavailable: AtomicU64,
+    /// `None` leaves it to the map.
+    pub splits_transactions: Option<bool>,
+    /// This node's address for the durable mode, if it serves that.
+    pub durable_address: Option<String>,
+    /// The data directory and its identity, where the copies are kept over a planned stop.
+    pub storage: Option<(PathBuf, [u64; 2])>,
 }
 
 /// The settings that `CONFIG SET` changes.
 #[derive(Clone, Debug)]
 pub(crate) struct Tunables {
+    /// The memory for the keys of all copies on this node. 0 is no limit.
     pub max_memory_bytes: u64,
+    /// `None` chooses the policy by the cache's mode.
     pub eviction: Option<Policy>,
-    /// The limits of Redis's compact encodings that clients have set.
-    pub encoding_limits: BTreeMap<&'static str, i64>,
+    pub events: EventClasses,
+    pub stream_block: usize,
+}
+
+impl Default for Tunables {
+    fn default() -> Self {
+        Self {
+            max_memory_bytes: 0,
+            eviction: None,
+            events: EventClasses::default(),
+            stream_block: 100,
+        }
+    }
 }
 
 /// The data plane of a node.
 pub(crate) struct Host {
-    pub security: Arc<Security>,
+    pub front: Arc<Front>,
+    pub weak: Weak<Self>,
     pub connector: Connector,
+    pub pool: Pool,
+    pub bus: Bus,
     pub reports: watch::Sender<Report>,
-    pub stats: Stats,
     pub replication: replication::Counters,
     pub scripts: ScriptCache,
-    pub budget: Budget,
-    pub limits: Limits,
     pub tunables: Mutex<Tunables>,
-    /// The open connections, by their ids.
-    pub clients: Mutex<BTreeMap<u64, ClientInfo>>,
-    pub threads: DataThreads,
-    pub max_connections: usize,
     pub replica_timeout_ms: u64,
     pub script_timeout_ms: u64,
-    pub started: Instant,
+    /// Whether the cluster may have nodes that know only strings, hashes and lists.
+    pub has_old_nodes: AtomicBool,
+    /// The copies from before the last stop that no shard has claimed yet.
+    pub saved: Mutex<BTreeMap<ShardId, Saved>>,
+    splits_transactions: Option<bool>,
+    durable_address: Option<String>,
+    storage: Option<(PathBuf, [u64; 2])>,
     picture: watch::Receiver<Arc<Picture>>,
     /// The copies, in ascending order of their ids.
     shards: Mutex<Arc<[Arc<Shard>]>>,
@@ -100,6 +99,14 @@ pub(crate) struct Host {
     seed: [u64; 4],
     /// Chosen at random at each start.
     run_number: u8,
+}
+
+impl Deref for Host {
+    type Target = Front;
+
+    fn deref(&self) -> &Front {
+        &self.front
+    }
 }
 
 /// The picture and the copies at one moment. A connection takes a view for each batch of requests.
@@ -111,6 +118,10 @@ pub(crate) struct View {
     pub now: Now,
 }
 
+fn new_keyspace(seed: [u64; 4]) -> Keyspace {
+    Keyspace::new(Config { seed, ..Config::default() })
+}
+
 /// Reads the data threads' clock and the wall clock.
 pub(crate) fn now() -> Now {
     Now { monotonic_ms: crate::clock::now_ms(), unix_ms: synod_io::clock::now_ms() }
@@ -119,54 +130,88 @@ pub(crate) fn now() -> Now {
 impl Host {
     /// Starts the data threads, and serves both ports until [`stop`](Self::stop).
     pub(crate) fn start(options: HostOptions) -> io::Result<Arc<Self>> {
-        Self::start_with(options, Limits::default())
-    }
-
-    /// Like [`start`](Self::start), with other limits on clients.
-    pub(crate) fn start_with(options: HostOptions, limits: Limits) -> io::Result<Arc<Self>> {
-        let HostOptions { max_memory_bytes, eviction, .. } = options;
         let random = || getrandom::u64().map_err(|error| io::Error::other(error.to_string()));
-        let host = Arc::new(Self {
-            seed: [random()?, random()?, random()?, random()?],
-            run_number: random()? as u8,
-            security: options.security,
+        let (seed, run_number) = ([random()?, random()?, random()?, random()?], random()? as u8);
+        let saved = options
+            .storage
+            .as_ref()
+            .map(|(dir, identity)| saved::load(dir, *identity, || new_keyspace(seed)));
+        let saved = saved.transpose()?.unwrap_or_default();
+        let front = Front::start(options.front)?;
+        let host = Arc::new_cyclic(|weak| Self {
+            front,
+            weak: weak.clone(),
             connector: options.connector,
+            pool: Pool::default(),
+            bus: Bus::default(),
             reports: options.reports,
-            stats: Stats::default(),
             replication: replication::Counters::default(),
             scripts: ScriptCache::default(),
-            budget: Budget::new(limits.budget_bytes),
-            limits,
-            tunables: Mutex::new(Tunables {
-                max_memory_bytes,
-                eviction,
-                encoding_limits: BTreeMap::new(),
-            }),
-            clients: Mutex::default(),
-            threads: DataThreads::start(options.threads)?,
-            max_connections: options.max_connections,
+            tunables: Mutex::new(options.tunables),
             replica_timeout_ms: options.replica_timeout_ms,
             script_timeout_ms: options.script_timeout_ms,
-            started: Instant::now(),
+            has_old_nodes: false.into(),
+            saved: Mutex::new(saved),
+            splits_transactions: options.splits_transactions,
+            durable_address: options.durable_address,
+            storage: options.storage,
             picture: options.picture,
             shards: Mutex::default(),
+            seed,
+            run_number,
         });
+
         let cluster = options.cluster_listeners.into_iter().map(|port| (PortKind::Cluster, port));
         let plain = options.plain_listeners.into_iter().map(|port| (PortKind::Plain, port));
-        host.listen(cluster.chain(plain)).inspect_err(|_| host.stop())?;
+        for (kind, listener) in cluster.chain(plain) {
+            let (front, owner) = (host.front.clone(), host.clone());
+            let open = move |client| Sharded::new(&owner, client);
+            host.listen(listener, Listener { front, kind, open }).inspect_err(|_| host.stop())?;
+        }
         host.spawn(host.clone().maintain());
+        plain::serve_links(&host);
         replication::start(&host);
         Ok(host)
     }
 
-    /// Closes the ports and all connections, and waits for the data threads to end.
-    pub(crate) fn stop(&self) {
-        self.threads.stop();
+    /// Stops, and writes the copies to the data directory.
+    pub(crate) fn stop_and_save(&self) {
+        self.stop();
+        if let Some((dir, identity)) = &self.storage {
+            // A host that stops before it has got its shards must not lose their keys.
+            for (id, saved) in mem::take(&mut *lock(&self.saved)) {
+                self.add_copy(id, ShardReplication::new(<_>::default()), Some(saved));
+            }
+            saved::save(self, dir, *identity);
+        }
     }
 
-    /// Runs `task` on the first data thread.
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.threads.first().spawn(task);
+    pub(crate) fn is_upgraded(&self) -> bool {
+        !self.has_old_nodes.load(Ordering::Relaxed)
+    }
+
+    /// Whether the plain port runs a transaction on several slots as one for each.
+    pub(crate) fn splits_transactions(&self) -> bool {
+        self.splits_transactions.unwrap_or_else(|| self.picture.borrow().map.splits_transactions())
+    }
+
+    /// The end of an error message for something that only the durable mode can do.
+    pub(crate) fn durable_advice(&self) -> String {
+        match &self.durable_address {
+            Some(address) => format!("use the durable mode at {address}"),
+            None => "use the durable mode, which the service `redis` adds to the cluster".into(),
+        }
+    }
+
+    /// Passes a copy's new effects to replication as one unit, and tells those who wait for them.
+    #[inline]
+    pub(crate) fn commit(&self, state: &mut ShardState, now: Now) -> Option<replication::Ticket> {
+        let ticket = state.replication.commit();
+        state.serve_waiters(now);
+        state
+            .keyspace
+            .take_events(0, |channel, message| _ = self.broadcast(b"plain", channel, message));
+        ticket
     }
 
     pub(crate) fn picture(&self) -> Arc<Picture> {
@@ -191,9 +236,28 @@ impl Host {
         lock(&self.shards).iter().find(|shard| shard.id == id).cloned()
     }
 
-    /// Creates an empty copy of a shard that has none on this host.
+    /// Creates a copy of a shard that has none on this host: the saved one, or else an empty one.
     pub(crate) fn add_shard(&self, id: ShardId, replication: ShardReplication) -> Arc<Shard> {
-        let state = ShardState { keyspace: self.new_keyspace(), replication };
+        let saved = lock(&self.saved).remove(&id);
+        self.add_copy(id, replication, saved)
+    }
+
+    fn add_copy(
+        &self,
+        id: ShardId,
+        mut replication: ShardReplication,
+        saved: Option<Saved>,
+    ) -> Arc<Shard> {
+        let mut keyspace = saved.map_or_else(
+            || self.new_keyspace(),
+            |saved| {
+                replication.restore(saved.position, saved.map_version);
+                saved.keyspace
+            },
+        );
+        // Only a primary may remove expired keys.
+        keyspace.set_primary(false);
+        let state = ShardState { keyspace, replication, waiters: Waiters::default() };
         let shard = Arc::new(Shard::new(id, state));
         self.change_shards(|shards| {
             assert!(shards.iter().all(|shard| shard.id != id), "shard {id} has a copy here");
@@ -212,7 +276,7 @@ impl Host {
     }
 
     pub(crate) fn new_keyspace(&self) -> Keyspace {
-        Keyspace::new(Config { seed: self.seed, ..Config::default() })
+        new_keyspace(self.seed)
     }
 
     /// Calls `run` with the Lua interpreter of the current data thread.
@@ -233,8 +297,8 @@ impl Host {
         (tunables.max_memory_bytes, chosen.unwrap_or(Policy::default_for(is_safe)))
     }
 
-    /// Divides the memory limit among the copies, by the slots that each has or is receiving.
-    pub(crate) fn share_memory(&self) {
+    /// Applies the tunables. The memory limit is divided by the slots that each copy has or is receiving.
+    pub(crate) fn tune_copies(&self) {
         let ((bytes, policy), shards, picture) =
             (self.memory_limit(), self.shards(), self.picture());
         let weight = |shard: &Arc<Shard>| {
@@ -242,10 +306,23 @@ impl Host {
             let slots = usize::from(picture.map.slot_count(shard.id));
             (slots + arriving.map_or(0, |moving| moving.slots.len())).max(1) as u128
         };
-        let total: u128 = shards.iter().map(weight).sum();
+        // While members change, a host has a third copy for a moment. Making room for it would
+        // evict keys that fit before and after.
+        let is_passing = |shard: &Arc<Shard>| {
+            let placed = picture.map.shards.get(&shard.id);
+            placed.is_none_or(|placed| placed.copies.len() > 2 || placed.home.is_none())
+        };
+        let is_changing = !picture.map.moves.is_empty() || shards.iter().any(is_passing);
+        let mut weights = Vec::from_iter(shards.iter().map(weight));
+        weights.sort_unstable();
+        let total: u128 = weights.iter().rev().take(if is_changing { 2 } else { usize::MAX }).sum();
+        let Tunables { events, stream_block, .. } = *lock(&self.tunables);
         for shard in &shards {
             let share = (u128::from(bytes) * weight(shard)).div_ceil(total);
-            shard.lock().keyspace.set_memory_limit(share.try_into().unwrap_or(usize::MAX), policy);
+            let keyspace = &mut shard.lock().keyspace;
+            keyspace.set_memory_limit(share.try_into().unwrap_or(usize::MAX), policy);
+            keyspace.set_event_classes(events);
+            keyspace.set_stream_block(stream_block);
         }
     }
 
@@ -261,32 +338,15 @@ impl Host {
         *shards = changed.into();
     }
 
-    fn listen(
-        self: &Arc<Self>,
-        listeners: impl Iterator<Item = (PortKind, TcpListener)>,
-    ) -> io::Result<()> {
-        let max = u32::try_from(self.max_connections).unwrap_or(u32::MAX);
-        let limits = SlotLimits { max, min_rest_ms: 1_000, patience_ms: 0, silence_ms: SILENCE_MS };
-        let slots = ConnectionSlots::new(limits);
-        let _runtime = self.threads.first().enter();
-        for (kind, listener) in listeners {
-            listener.set_nonblocking(true)?;
-            let listener = tokio::net::TcpListener::from_std(listener)?;
-            let (slots, protocol) = (slots.clone(), Listener { host: self.clone(), kind });
-            self.spawn(async move { synod_http::accept(listener, &slots, protocol).await });
-        }
-        Ok(())
-    }
-
     /// Expires, evicts and frees keys in short steps, between which connections run.
     async fn maintain(self: Arc<Self>) {
         loop {
-            self.share_memory();
+            self.tune_copies();
             let mut is_unfinished = false;
             for shard in self.shards() {
                 let state = &mut *shard.lock();
                 is_unfinished |= state.keyspace.maintain(now(), &mut state.replication.effects);
-                state.replication.commit();
+                self.commit(state, now());
             }
             if is_unfinished {
                 tokio::task::yield_now().await;

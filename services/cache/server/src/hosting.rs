@@ -28,12 +28,15 @@ use synod_tls::Connector;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
+use crate::front::FrontOptions;
 use crate::host::{Host, HostOptions};
+use crate::limits::Limits;
 use crate::service::PROFILE;
 use control::Control;
 pub use lifecycle::CacheLifecycle;
-pub(crate) use settings::CacheSettings;
+pub(crate) use metrics::encode_counters;
 pub use settings::Settings;
+pub(crate) use settings::{CacheSettings, within};
 
 /// Maximum number of statuses from other nodes that wait. Further ones are dropped.
 const MAX_QUEUED_STATUSES: usize = 256;
@@ -146,7 +149,7 @@ impl Opened {
         async move {
             let Some(host) = control.host.get().cloned() else { return };
             control.hand_over().await;
-            synod_io::task::spawn_blocking(move || host.stop()).await.ok();
+            synod_io::task::spawn_blocking(move || host.stop_and_save()).await.ok();
         }
     }
 
@@ -161,8 +164,13 @@ impl Opened {
             let addresses = loop {
                 let listeners =
                     listeners.take().map_or_else(|| listen(&file, &control.settings), Ok);
-                let started =
-                    listeners.and_then(|listeners| start(&control, &file, listeners, &security));
+                // Reading the saved copies can take seconds.
+                let (owner, file, security, connector) =
+                    (control.clone(), file.clone(), security.clone(), Connector::current());
+                let start = move || start(&owner, &file, listeners?, &security, connector);
+                let started = synod_io::task::spawn_blocking(start)
+                    .await
+                    .unwrap_or_else(|error| Err(error.to_string()));
                 control.set_failure(started.as_ref().err());
                 match started {
                     Ok(addresses) => break addresses,
@@ -194,6 +202,7 @@ fn start(
     file: &Node,
     [cluster_listeners, plain_listeners]: Listeners,
     security: &Arc<Security>,
+    connector: Connector,
 ) -> Result<Addresses, String> {
     let cannot = |error: io::Error| format!("cannot start the cache: {error}");
     let announce = |address: String, listeners: &[TcpListener]| match address.strip_suffix(":0") {
@@ -210,19 +219,27 @@ fn start(
     let host = Host::start(HostOptions {
         cluster_listeners,
         plain_listeners,
-        security: security.clone(),
-        connector: Connector::current(),
+        front: FrontOptions {
+            service: PROFILE.name,
+            security: security.clone(),
+            passwords: settings.passwords(file)?,
+            threads: settings.threads,
+            max_connections: settings.max_connections as usize,
+            limits: Limits::default(),
+        },
+        connector,
         picture: control.pictures.subscribe(),
         reports: control.reports.clone(),
-        threads: settings.threads,
-        max_memory_bytes: settings.max_memory_bytes,
-        eviction: settings.eviction,
-        max_connections: settings.max_connections as usize,
+        tunables: settings.tunables.clone(),
+        splits_transactions: settings.split_transactions,
+        durable_address: crate::durable::address(file),
+        storage: Some((file.dir.clone(), [file.cluster().0, control.incarnation])),
         replica_timeout_ms: settings.replica_timeout_ms,
         script_timeout_ms: settings.script_timeout_ms,
     });
     let host = host.map_err(cannot)?;
     control.host.get_or_init(|| host);
+    control.pass_level();
     tracing::info!(cluster = addresses.cluster, plain = addresses.plain, "cache: listening");
     Ok(addresses)
 }

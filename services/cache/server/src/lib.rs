@@ -1,19 +1,35 @@
-//! The server of the cache: Redis's protocol, replication and the lifecycle.
+//! The server of the cache, in its two modes.
+//!
+//! | part | modules |
+//! |---|---|
+//! | both modes: Redis's protocol and the clients | `connection`, `wire`, `resp`, `client`, `access`, `front`, `subscribers` |
+//! | the durable mode, which is the service `redis` | `durable` |
+//! | the sharded mode, which is the service `cache` | `service`, `hosting`, `host`, `sharded`, `session`, `plain`, `replication`, `bus`, `saved` |
 
 mod access;
+mod bus;
+mod client;
 mod clock;
 mod connection;
+mod durable;
+mod front;
 mod host;
 mod hosting;
 mod limits;
+mod mailbox;
+mod peer_port;
 mod plain;
 mod replication;
 mod resp;
+mod saved;
 mod service;
 mod session;
 mod shard;
+mod sharded;
+mod subscribers;
 mod threads;
 mod wire;
 
+pub use durable::DURABLE;
 pub use hosting::{CacheLifecycle, Dormant, Groups, Opened, Settings};
 pub use service::DECLARATION;

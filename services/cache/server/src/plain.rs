@@ -5,7 +5,8 @@
 //! |---|---|
 //! | `split` | cuts a command into pieces of one slot, and merges their replies |
 //! | `dispatch` | delivers pieces to their primaries, and retries during failovers and moves |
-//! | `link` | the connection to another host |
+//! | `link`, `pool` | the connections to other hosts, which clients take turns with |
+//! | `blocking` | the commands that wait for a key |
 //! | `gather` | the commands that concern all hosts |
 //! | `transaction` | `WATCH` and `EXEC` |
 //!
@@ -17,25 +18,31 @@
 //! 3. A write that may have run is sent again only outside safe mode, and only if it is an
 //!    unconditional overwrite. Every other one is answered with `UNKNOWN`.
 
+mod blocking;
 mod dispatch;
 mod gather;
 mod link;
+mod pool;
 mod split;
 mod transaction;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use synod_cache_keyspace::{Id, Reply};
+use synod_cache_keyspace::Reply;
+use synod_cache_keyspace::command::Id;
 use synod_engine::NodeId;
 use synod_io::sync::lock;
+use tokio::net::TcpStream;
 
 use crate::host::Host;
 use crate::limits::Charge;
 use crate::session::Session;
 use dispatch::{Request, Target};
 pub(crate) use gather::layout;
-use link::Link;
+pub(crate) use link::{Link, Settings};
+pub(crate) use pool::{Pool, serve_links};
+pub(crate) use split::borrow;
 use split::{Args, Merge, Split, command};
 use transaction::Watch;
 
@@ -99,11 +106,10 @@ pub(crate) struct Proxy {
     /// The number of pending commands that run together.
     window: usize,
     memory: Memory,
+    /// The links that this client has taken from the pool.
     links: BTreeMap<NodeId, Link>,
-    /// The number of rounds of delivery so far. A link takes it as its serial number.
-    round: u64,
-    /// The hosts that have taken writes, with the first link that carried one. `WAIT` asks them.
-    written: BTreeMap<NodeId, Option<u64>>,
+    /// The hosts that have taken writes, each with the [epochs](gather::epochs) at the first. `WAIT` asks them.
+    written: BTreeMap<NodeId, u64>,
     watch: Option<Watch>,
 }
 
@@ -115,7 +121,6 @@ impl Proxy {
             window: FIRST_WINDOW,
             memory: Memory::new(host),
             links: BTreeMap::new(),
-            round: 0,
             written: BTreeMap::new(),
             watch: None,
         }
@@ -130,8 +135,8 @@ impl Proxy {
             && command.key_positions(args).next().is_some()
             && session.run_local(args, out).is_ok()
         {
-            if command.is_write() || matches!(command.id, Id::Eval | Id::Evalsha) {
-                self.written.insert(self.host.picture().me, None);
+            if command.is_write() || command.is_eval() {
+                self.written.insert(self.host.picture().me, 0);
             }
             return;
         }
@@ -146,7 +151,12 @@ impl Proxy {
 
     /// Runs the next window of pending commands and appends their replies. The caller sends these
     /// before it calls again, so that a pipeline of large replies needs little memory.
-    pub(crate) async fn finish(&mut self, session: &mut Session, out: &mut Vec<u8>) {
+    pub(crate) async fn finish(
+        &mut self,
+        session: &mut Session,
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) {
         let (count, start) = (self.window.min(self.pending.len()), out.len());
         let mut pipeline = Vec::new();
         for args in Vec::from_iter(self.pending.drain(..count)) {
@@ -156,40 +166,61 @@ impl Proxy {
                     pipeline.push(self.plan(args));
                 }
                 Some(args) => {
-                    self.run_pipeline(session, std::mem::take(&mut pipeline), out).await;
+                    self.run_pipeline(session, std::mem::take(&mut pipeline), socket, out).await;
                     match command(&args).id {
-                        Id::Watch => self.watch(session, args, out).await,
+                        Id::Watch => self.watch(session, args, socket, out).await,
                         Id::Wait => self.wait(session, &args, out).await,
-                        Id::Script => self.script(session, args, out).await,
-                        Id::Scan => self.scan(session, args, out).await,
-                        _ => self.gather(session, args, out).await,
+                        Id::Script => self.script(session, args, socket, out).await,
+                        Id::Scan => self.scan(session, args, socket, out).await,
+                        _ => self.gather(session, args, socket, out).await,
                     }
                 }
             }
         }
-        self.run_pipeline(session, pipeline, out).await;
+        self.run_pipeline(session, pipeline, socket, out).await;
+        self.give_back_links();
         let fitting = count * WINDOW_BYTES / (out.len() - start).max(1);
         self.window = if self.is_pending() { fitting.clamp(1, 4 * count) } else { FIRST_WINDOW };
         self.memory
             .reduce_to(self.pending.iter().flatten().map(|args| size_when_forwarded(args)).sum());
     }
 
+    /// Returns the links to the pool, except one that holds the client's watch.
+    fn give_back_links(&mut self) {
+        let watched = self.watch.and_then(Watch::host);
+        for (node, link) in self.links.extract_if(.., |node, _| Some(*node) != watched) {
+            link.give_back(&self.host, node);
+        }
+    }
+
     /// Splits a command. A script travels as source, because its primary may have restarted since
     /// the client loaded it.
     fn plan(&self, mut args: Args) -> Result<Split, String> {
         match command(&args).id {
-            Id::Eval => self.host.scripts.insert(&args[1]),
-            Id::Evalsha => {
+            Id::Eval | Id::EvalRo => self.host.scripts.insert(&args[1]),
+            id @ (Id::Evalsha | Id::EvalshaRo) => {
                 if let Some(source) = self.host.scripts.source(&args[1]) {
                     if !self.memory.add(2 * source.len()) {
                         return Err(OUT_OF_MEMORY.into());
                     }
-                    (args[0], args[1]) = ("EVAL".into(), source.to_vec());
+                    (args[0], args[1]) = (
+                        if id == Id::Evalsha { "EVAL" } else { "EVAL_RO" }.into(),
+                        source.to_vec(),
+                    );
                 }
             }
             _ => {}
         }
-        split::split(args)
+        split::split(args).map_err(|error| self.advise(error))
+    }
+
+    /// Adds the way out to the refusal of keys in several slots.
+    fn advise(&self, error: String) -> String {
+        if error.starts_with("CROSSSLOT") {
+            format!("{error}, or {}", self.host.durable_advice())
+        } else {
+            error
+        }
     }
 
     /// Runs commands on all their hosts at once. An `Err` is the error reply of its command.
@@ -197,6 +228,7 @@ impl Proxy {
         &mut self,
         session: &mut Session,
         pipeline: Vec<Result<Split, String>>,
+        socket: &TcpStream,
         out: &mut Vec<u8>,
     ) {
         let (mut requests, mut merges) = (Vec::new(), Vec::<Result<(Merge, _), _>>::new());
@@ -210,7 +242,7 @@ impl Proxy {
                 (merge, start..requests.len())
             }));
         }
-        self.deliver(session, &mut requests).await;
+        self.deliver(session, &mut requests, socket).await;
         let replies: Vec<_> = requests.iter().map(Request::reply).collect();
         let mut out = Reply::new(out, session.protocol);
         for merge in merges {
@@ -224,8 +256,8 @@ impl Proxy {
 
 /// Whether a command concerns only the slots of its keys, and leaves no state in the proxy.
 fn is_routed_by_keys(id: Id) -> bool {
-    use Id::{Dbsize, Flushall, Flushdb, Keys, Scan, Script, Wait, Watch};
-    !matches!(id, Dbsize | Flushall | Flushdb | Keys | Scan | Script | Wait | Watch)
+    use Id::{Dbsize, Flushall, Flushdb, Keys, Randomkey, Scan, Script, Wait, Watch};
+    !matches!(id, Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan | Script | Wait | Watch)
 }
 
 /// The memory of a command that is held as arguments and in its encoding.

@@ -35,9 +35,12 @@ pub(crate) static PROFILE: Profile = Profile {
 /// The cache as a service of a node.
 pub static DECLARATION: Service = Service {
     other_groups: &[GROUPS.election, GROUPS.exchange],
-    check_settings: |file| Settings::checked(&file.settings(PROFILE.name)?).map(drop),
+    check_settings: |file| {
+        Settings::checked(&file.settings(PROFILE.name)?)?.passwords(file).map(drop)
+    },
     offline: Offline::of::<CacheLifecycle>(),
-    without_backup: Some("its keys are in memory only, and a restored cache starts empty"),
+    without_backup: Some("its keys may be lost by design, and a restored cache starts empty"),
+    brings: Some(crate::durable::NAME),
     startup_text: Some(startup_text),
     hints: &["{synod} cache status{cluster}"],
     ..Service::new::<Map>(PROFILE, GROUPS.map.0, seed)
@@ -46,6 +49,7 @@ pub static DECLARATION: Service = Service {
 fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, String> {
     let table = base.file.map(|file| file.settings(PROFILE.name)).transpose()?;
     let settings = Settings::checked(&table.unwrap_or_default())?;
+    base.file.map(|file| settings.passwords(file)).transpose()?;
     let mut map = base.seed::<Map, Oneshot<Map>, MapDuties>(service, Map::default());
     let (cache, [election, exchange]) = Dormant::new(base.node.node, settings, GROUPS, &mut map);
     base.front(|node, file| {

@@ -1,55 +1,39 @@
-//! The state of a connection, and the dispatch of its requests.
+//! The commands of a connection in the sharded mode.
 //!
 //! | commands | module |
 //! |---|---|
-//! | on keys of one slot, and scripts | `data` |
+//! | on keys of one slot | `data` |
+//! | scripts | `script` |
+//! | that wait for a key | `blocking` |
 //! | on all keys of the host | `keyless` |
-//! | `MULTI`, `EXEC`, `DISCARD`, `WATCH`, `UNWATCH` | `transaction` |
-//! | `AUTH`, `HELLO` | `login` |
-//! | `CLIENT`, `CLUSTER`, `CONFIG`, `COMMAND`, `INFO` | the module of that name |
+//! | `EXEC`, `WATCH`, `UNWATCH` | `transaction` |
+//! | `PUBLISH`, `PUBSUB`, `CONFIG`, `INFO` | `hosts` |
+//! | `CLUSTER` | `cluster` |
 
-mod client;
+mod blocking;
 mod cluster;
-mod command;
-mod config;
 mod data;
-mod info;
+mod hosts;
 mod keyless;
-mod login;
+mod script;
 mod transaction;
 
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use synod_cache_keyspace::{Command, Id, Kind, Protocol, Reply, parse_i64};
-use synod_http::{Caller, Origin};
-use synod_io::sync::lock;
-use synod_tls::Stream;
+use synod_cache_keyspace::command::{Command, Id};
+use synod_cache_keyspace::{Reply, parse_i64};
 
-pub(crate) use self::client::ClientInfo;
+pub(crate) use self::blocking::Waiters;
+pub(crate) use self::cluster::endpoint;
 pub(crate) use self::data::Refusal;
-use self::transaction::{Queue, Watches};
-use crate::access::Access;
-use crate::connection::PortKind;
+use self::transaction::Watches;
+use crate::access::is_word;
+use crate::client::{Client, NOT_AN_INTEGER, subcommand};
+use crate::connection::{PortKind, Step};
 use crate::host::{Host, View};
-use crate::plain::Proxy;
 use crate::replication::Ticket;
 use crate::shard::Shard;
-
-/// The version of Redis whose behaviour the commands follow. Clients choose features by it.
-const REDIS_VERSION: &str = "7.2.4";
-
-/// The result of [`Session::dispatch`]. Except for `Done`, the request has had no effect.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Step {
-    Done,
-    /// The request needs [`Session::run_slow`].
-    Slow,
-    /// The request can run once the replies to forwarded requests have arrived.
-    AfterForwarded,
-    /// The request's shard may be available soon.
-    Unavailable(Refusal),
-}
 
 /// Whether a connection carries the requests of another node's plain port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,23 +44,17 @@ enum Forwarding {
     Stopped,
 }
 
-/// The state of a connection.
+/// A client, and its state on this host's shards.
 pub(crate) struct Session {
     pub host: Arc<Host>,
-    pub protocol: Protocol,
-    /// Whether the connection ends after the replies so far.
-    pub is_closing: bool,
-    /// Whether the last request may have taken long, so that the batch should end.
-    pub was_slow: bool,
     /// The layout under which a plain port is gathering the replies of all hosts.
     pub required_layout: Option<u64>,
-    id: u64,
-    port: PortKind,
-    origin: Origin,
-    access: Access,
+    client: Client,
     forwarding: Forwarding,
-    /// The commands since `MULTI`.
-    queue: Option<Queue>,
+    /// The reason why the current request waits for its shard.
+    refusal: Refusal,
+    /// The command that has just found nothing to take.
+    blocked: Option<synod_cache_keyspace::Blocked>,
     watches: Watches,
     /// The positions that replicas must reach before the unsent replies may leave.
     held: Vec<(Arc<Shard>, Ticket)>,
@@ -84,133 +62,107 @@ pub(crate) struct Session {
     written: Vec<(Arc<Shard>, Ticket)>,
 }
 
+impl Deref for Session {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.client
+    }
+}
+
+impl DerefMut for Session {
+    fn deref_mut(&mut self) -> &mut Client {
+        &mut self.client
+    }
+}
+
 impl Session {
-    pub(crate) fn new(
-        host: &Arc<Host>,
-        port: PortKind,
-        stream: &Stream,
-        caller: Option<Caller>,
-    ) -> Self {
-        let id = host.stats.connections.fetch_add(1, Ordering::Relaxed) + 1;
-        let access = Access::new(caller);
-        lock(&host.clients).insert(id, ClientInfo::new(stream.socket(), access.user()));
+    pub(crate) fn new(host: &Arc<Host>, client: Client) -> Self {
         Self {
             host: host.clone(),
-            protocol: Protocol::Resp2,
-            is_closing: false,
-            was_slow: false,
             required_layout: None,
-            id,
-            port,
-            origin: Origin::of(stream),
-            access,
+            client,
             forwarding: Forwarding::No,
-            queue: None,
+            refusal: Refusal::Down,
+            blocked: None,
             watches: Watches::default(),
             held: Vec::new(),
             written: Vec::new(),
         }
     }
 
-    /// Reloads the user's rights, and returns the view for the requests that have arrived.
-    pub(crate) fn begin_batch(&mut self) -> View {
-        self.access.refresh();
-        self.host.view()
-    }
-
-    pub(crate) fn is_authenticated(&self) -> bool {
-        self.access.is_authenticated()
-    }
-
-    /// The command that limits another node's connection to this user's rights, if they are limited.
-    pub(crate) fn restriction(&self) -> Option<Vec<Vec<u8>>> {
-        self.access.restriction()
-    }
-
-    /// The memory that the client's requests keep in this session.
-    pub(crate) fn bytes(&self) -> usize {
-        self.transaction_bytes() + self.access.bytes()
-    }
-
-    /// Checks and runs one request. `proxy` exists at the plain port.
-    #[inline]
-    pub(crate) fn dispatch(
+    /// Runs a command that needs no shard, without waiting for other hosts. Returns false for any other.
+    pub(crate) fn run_simple(
         &mut self,
-        view: &View,
+        command: &Command,
         args: &[&[u8]],
-        proxy: Option<&mut Proxy>,
         out: &mut Vec<u8>,
-    ) -> Step {
-        let Some(name) = args.first() else { return Step::Done };
-        let found = Command::find(name);
-        let accepted = found.filter(|command| {
-            command.accepts(args.len())
-                && (self.is_authenticated()
-                    || matches!(command.id, Id::Auth | Id::Hello | Id::Quit))
-                && self.access.allows(command, args)
-        });
-        let needs_shard = self.queue.is_none() && accepted.is_some_and(needs_shard);
-        match (accepted, proxy) {
-            (_, Some(proxy)) if needs_shard => proxy.push(self, args, out),
-            (_, Some(proxy)) if proxy.is_pending() => return Step::AfterForwarded,
-            (None, _) => self.reject(found, args, out),
-            (Some(command), None) if needs_shard && command.id != Id::Wait => {
-                let result = self.run_on_data(view, command, args, out);
-                return self.conclude(view, result, out);
-            }
-            (Some(command), _) => return self.run_other(view, command, args, out),
-        }
-        Step::Done
-    }
-
-    /// Runs a request for which [`dispatch`](Self::dispatch) returned [`Step::Slow`].
-    pub(crate) async fn run_slow(
-        &mut self,
-        args: &[&[u8]],
-        proxy: Option<&mut Proxy>,
-        out: &mut Vec<u8>,
-    ) {
-        match (Command::find(args[0]).map(|command| command.id), proxy) {
-            (Some(Id::Auth), _) => self.auth(args, out).await,
-            (Some(Id::Hello), _) => self.hello(args, out).await,
-            (Some(Id::Wait), _) => self.wait_local(args, out).await,
-            (Some(id), Some(proxy)) => self.end_proxied_transaction(id, proxy, out).await,
-            (id, _) => unreachable!("{id:?} is not slow"),
-        }
-    }
-
-    /// Runs a command that needs no shard and never waits. Returns `false` for any other.
-    pub(crate) fn run_simple(&mut self, args: &[&[u8]], out: &mut Vec<u8>) -> bool {
-        let Some(command) = Command::find(args[0]) else { return false };
+    ) -> bool {
         let reply = &mut Reply::new(out, self.protocol);
-        match (command.id, args) {
-            (Id::Ping, [_]) => reply.simple("PONG"),
-            (Id::Ping | Id::Echo, [_, message]) => reply.bulk(message),
-            (Id::Ping | Id::Echo, _) => reply.wrong_arity(command.name),
-            (Id::Time, _) => {
-                let now = synod_io::clock::now();
-                reply.array(2);
-                reply.bulk(now.as_secs().to_string().as_bytes());
-                reply.bulk(now.subsec_micros().to_string().as_bytes());
-            }
-            (Id::Select, [_, index]) => match (parse_i64(index), self.port) {
-                (Some(0), _) => reply.ok(),
-                (None, _) => reply.error(NOT_AN_INTEGER),
-                (_, PortKind::Cluster) => reply.error("ERR SELECT is not allowed in cluster mode"),
-                (_, PortKind::Plain) => {
-                    reply.error("ERR DB index is out of range: the cache has only database 0");
-                }
-            },
-            // No replica is announced and no `ASK` is sent, so these modes change nothing. `UNWATCH`
-            // arrives here only within a transaction, whose end removes the watches.
-            (Id::Readonly | Id::Readwrite | Id::Asking | Id::Unwatch, _) => reply.ok(),
+        match command.id {
+            Id::Select => self.select(args[1], reply),
+            Id::Swapdb => reply.error("ERR SWAPDB is not allowed in cluster mode"),
+            // `UNWATCH` arrives here only within a transaction, whose end removes the watches.
+            Id::Unwatch => reply.ok(),
             // Within a transaction, no replica can have its writes yet.
-            (Id::Wait, _) => reply.integer(0),
-            (Id::Client, _) => self.client(args, reply),
-            (Id::Cluster, _) => cluster::run(&self.host, self.port, args, reply),
-            (Id::Command, _) => command::run(args, reply),
-            (Id::Config, _) => config::run(&self.host, self.port, args, reply),
-            (Id::Info, _) => info::run(&self.host, self.port, args, reply),
+            Id::Wait => reply.integer(0),
+            Id::Client if self.run_for_nodes(args, reply) => {}
+            Id::Cluster if self.port == PortKind::Cluster => cluster::run(&self.host, args, reply),
+            Id::Config => drop(self.config(args, reply)),
+            Id::Info => self.info(&self.facts(&[]), args, reply),
+            Id::Publish | Id::Spublish => reply.integer(self.host.publish(command, args) as i64),
+            Id::Pubsub => self.describe_listeners(&[], args, reply),
+            _ => return self.client.run_simple(command, args, out),
+        }
+        true
+    }
+
+    fn select(&mut self, index: &[u8], reply: &mut Reply<'_>) {
+        match (parse_i64(index), self.port) {
+            (Some(0), _) => reply.ok(),
+            (None, _) => reply.error(NOT_AN_INTEGER),
+            (_, PortKind::Cluster) => reply.error("ERR SELECT is not allowed in cluster mode"),
+            _ => {
+                // Some libraries ignore the error, and would then use or flush database 0.
+                self.is_closing = true;
+                let advice = self.host.durable_advice();
+                reply.error(&format!(
+                    "ERR DB index is out of range: the sharded cache has only database 0; {advice}"
+                ));
+            }
+        }
+    }
+
+    /// Runs the subcommands of `CLIENT` that concern other nodes. Returns false for the others.
+    fn run_for_nodes(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> bool {
+        let is_from_node = self.port == PortKind::Cluster && self.access.is_trusted_as_node();
+        match (subcommand(args).as_str(), &args[2..]) {
+            ("kill", [option, kind])
+                if is_word(option, "type")
+                    && (is_word(kind, "replica") || is_word(kind, "slave")) =>
+            {
+                reply.integer(crate::replication::disconnect_replicas(&self.host) as i64);
+            }
+            _ if !is_from_node => return false,
+            ("restrict", options) => match self.access.restrict(options) {
+                Some(()) => reply.ok(),
+                None => reply.error("ERR syntax error"),
+            },
+            ("forward", layout @ ([] | [_])) => {
+                let own = layout.first().map(|_| crate::plain::layout(&self.host.picture()));
+                let agrees = own.is_none_or(|own| layout[0] == own.to_string().as_bytes());
+                self.required_layout = own;
+                self.forwarding = if agrees { Forwarding::Running } else { Forwarding::Stopped };
+                // The link may now carry another client's commands.
+                self.written.clear();
+                // The following commands need a view that is as new as the compared layout.
+                self.was_slow |= !layout.is_empty();
+                reply.ok();
+            }
+            ("deliver", [kind, channel, message]) => {
+                reply.integer(self.host.deliver(kind, channel, message) as i64);
+            }
+            ("listeners", []) => self.list_listeners(reply),
             _ => return false,
         }
         true
@@ -218,92 +170,47 @@ impl Session {
 
     /// Runs or queues a command that does not go straight to a shard.
     #[inline(never)]
-    fn run_other(
+    pub(crate) fn run_other(
         &mut self,
         view: &View,
         command: &'static Command,
         args: &[&[u8]],
         out: &mut Vec<u8>,
     ) -> Step {
-        let (is_queuing, is_plain) = (self.queue.is_some(), self.port == PortKind::Plain);
-        let reply = &mut Reply::new(out, self.protocol);
+        let is_plain = self.port == PortKind::Plain;
         match command.id {
-            Id::Quit => {
-                self.is_closing = true;
-                reply.ok();
-            }
-            Id::Multi if is_queuing => {
-                self.fail_transaction();
-                reply.error("ERR MULTI calls can not be nested");
-            }
-            Id::Multi => {
-                self.queue = Some(Queue::default());
-                reply.ok();
-            }
-            Id::Exec if !is_queuing => reply.error("ERR EXEC without MULTI"),
-            Id::Discard if !is_queuing => reply.error("ERR DISCARD without MULTI"),
-            Id::Exec | Id::Discard if is_plain => return Step::Slow,
+            _ if self.frame_transaction(command, out) => {}
+            Id::Exec | Id::Discard | Id::Reset if is_plain => return Step::Slow,
             Id::Exec => return self.exec(view, out),
             Id::Discard => {
                 self.end_transaction();
-                reply.ok();
+                Reply::new(out, self.protocol).ok();
             }
-            Id::Watch => reply.error("ERR WATCH inside MULTI is not allowed"),
-            _ if is_queuing => self.enqueue(view, command, args, out),
+            Id::Reset => {
+                self.end_transaction();
+                self.unsubscribe_all(|_, _, _| ());
+                self.reset(out);
+            }
+            _ if self.queue.is_some() && command.id != Id::Quit => {
+                self.route_and_enqueue(view, command, args, out);
+            }
             Id::Auth | Id::Hello | Id::Wait => return Step::Slow,
-            Id::Unwatch if is_plain => return Step::Slow,
-            Id::Unwatch => {
-                self.unwatch_local();
-                reply.ok();
+            Id::Unwatch | Id::Publish | Id::Spublish | Id::Pubsub | Id::Config | Id::Info
+                if is_plain =>
+            {
+                return Step::Slow;
+            }
+            _ if command.name.ends_with("subscribe") => {
+                self.subscribe(command, args, |_, _, _| (), out);
             }
             _ => {
+                if command.id == Id::Unwatch {
+                    self.unwatch_local();
+                }
                 self.was_slow = matches!(command.id, Id::Info | Id::Config);
-                assert!(self.run_simple(args, out), "{} has no handler", command.name);
+                assert!(self.run_simple(command, args, out), "{} has no handler", command.name);
             }
         }
         Step::Done
     }
-
-    /// Answers a request that is unknown, malformed or not allowed.
-    #[cold]
-    fn reject(&mut self, command: Option<&Command>, args: &[&[u8]], out: &mut Vec<u8>) {
-        self.fail_transaction();
-        let reply = &mut Reply::new(out, self.protocol);
-        match command {
-            None => reply.unknown_command(args),
-            Some(command) if !command.accepts(args.len()) => reply.wrong_arity(command.name),
-            Some(command) => {
-                let denial = self.access.check(command, args).err();
-                reply.error(denial.as_deref().unwrap_or("NOAUTH Authentication required."));
-            }
-        }
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        lock(&self.host.clients).remove(&self.id);
-    }
-}
-
-const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
-
-/// Whether a command runs on shards, or on the script cache that their hosts have.
-#[inline]
-fn needs_shard(command: &Command) -> bool {
-    match command.id {
-        Id::Ping | Id::Echo | Id::Time => false,
-        Id::Watch | Id::Wait => true,
-        _ => command.kind != Kind::Server,
-    }
-}
-
-/// An argument as it is shown in an error reply.
-fn shown(argument: &[u8]) -> impl std::fmt::Display {
-    argument[..argument.len().min(128)].escape_ascii()
-}
-
-/// The subcommand of `args` in lower case. An overlong one is cut, and matches nothing.
-fn subcommand(args: &[&[u8]]) -> String {
-    args.get(1).map_or_else(String::new, |word| shown(word).to_string().to_ascii_lowercase())
 }

@@ -8,6 +8,7 @@ use synod_io::sync::lock;
 use tokio::sync::Notify;
 
 use crate::replication::ShardReplication;
+use crate::session::Waiters;
 
 /// A copy of a shard on this host. Any data thread may run commands on it.
 pub(crate) struct Shard {
@@ -21,6 +22,7 @@ pub(crate) struct Shard {
 pub(crate) struct ShardState {
     pub keyspace: Keyspace,
     pub replication: ShardReplication,
+    pub waiters: Waiters,
 }
 
 impl Shard {

@@ -25,6 +25,8 @@ pub(crate) enum End {
     Closed,
     /// The client has exceeded a limit, and gets this error if it reads.
     Limit(&'static str),
+    /// The next request cannot run. The client gets this error after the replies so far.
+    Unavailable(&'static str),
     Malformed(ProtocolError),
 }
 

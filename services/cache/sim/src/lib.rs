@@ -3,6 +3,7 @@
 //! | part | role |
 //! |---|---|
 //! | [`run`] | the run of one seed: faults, and hosts that join, restart, drain and die |
+//! | [`durable`] | the simulation of the durable mode |
 //! | `cluster` | the simulated nodes, and the conditions that tests wait for |
 //! | `machine`, `host` | a node; a host with its election and its copies |
 //! | `copy`, `stream`, `transfer` | one copy of a shard, its replication, and moves of slots |
@@ -16,6 +17,7 @@ mod checker;
 mod clients;
 mod cluster;
 mod copy;
+pub mod durable;
 mod host;
 mod keys;
 mod machine;

@@ -10,16 +10,16 @@ use super::{address, settled, start};
 
 const LOAD: &str = "SCRIPT LOAD return(redis.call('incr',KEYS[1]))";
 
-pub(super) struct Client(Connection);
+pub(crate) struct Client(pub Connection);
 
 impl Client {
-    pub(super) async fn open(address: &str) -> Self {
+    pub(crate) async fn open(address: &str) -> Self {
         Self(Connection::open(&Connector::default(), address).await.unwrap())
     }
 
     /// Sends commands, separated by `; `, as one pipeline. Returns the replies with spaces in place
     /// of line ends.
-    pub(super) async fn send(&mut self, pipeline: &str) -> String {
+    pub(crate) async fn send(&mut self, pipeline: &str) -> String {
         let (mut request, mut replies) = (Vec::new(), Vec::new());
         for command in pipeline.split("; ") {
             encode(&mut request, &Vec::from_iter(command.split(' ')));
@@ -28,8 +28,18 @@ impl Client {
         String::from_utf8(replies).unwrap().replace("\r\n", " ").trim_end().into()
     }
 
+    /// Waits for a message of a subscription.
+    pub(crate) async fn receive(&mut self) -> String {
+        let mut message = Vec::new();
+        tokio::time::timeout(crate::cluster::TIMEOUT, self.0.exchange(&[], 1, &mut message))
+            .await
+            .unwrap()
+            .unwrap();
+        String::from_utf8(message).unwrap().replace("\r\n", " ").trim_end().into()
+    }
+
     /// Checks that the replies to each pipeline contain a text.
-    async fn expect(&mut self, steps: &[(&str, &str)]) {
+    pub(crate) async fn expect(&mut self, steps: &[(&str, &str)]) {
         for (pipeline, text) in steps {
             let replies = self.send(pipeline).await;
             assert!(replies.contains(text), "{pipeline}: {replies}");
@@ -61,11 +71,9 @@ async fn commands_on_many_slots_are_split_gathered_or_refused() {
             ("WAIT 1 9000; WAIT x 0", ":1 -ERR"),
             ("RENAME a b; MSETNX x 1 y 2; GET a", "-CROSSSLOT the keys of MSETNX"),
             ("RENAME a {a}2; UNLINK {a}2 b x; DEL a c", "+OK :2 :1"),
-            (
-                "MULTI; MSET a 1 b 2 c 3; EXPIRE a 99; PING; MGET c b; EXEC",
-                "*4 +OK :1 +PONG *2 $1 3 $1 2",
-            ),
-            ("MULTI; INCR a; RENAME b c; EXEC; GET a", "{user1}:b $1 1"),
+            ("MULTI; SET a 1; SET b 2; EXEC", "CROSSSLOT"),
+            ("EXISTS a b; MSET a 1 b 2 c 3", ":0 +OK"),
+            ("MULTI; SET a 1; PING; MGET a {a}2; EXEC", "*3 +OK +PONG *2 $1 1 $-1"),
             ("MULTI; INCR a; FLUSHDB; EXEC; GET a", "part of a transaction $1 1"),
             ("MULTI; EXEC", "+OK *0"),
             ("WATCH a b", "-CROSSSLOT"),
@@ -99,6 +107,26 @@ async fn commands_on_many_slots_are_split_gathered_or_refused() {
             ("HSET a f 1; HSET b f 1; HGETALL a; HGETALL b", "%1 $1 f $1 1 %1"),
         ])
         .await;
+}
+
+#[tokio::test]
+async fn waits_and_messages_cross_nodes() {
+    let (_cluster, status) = start(false).await;
+    let mut client = Client::open(address(&status, 1, "plain")).await;
+    let mut listener = Client::open(address(&status, 2, "plain")).await;
+    listener.expect(&[("SUBSCRIBE news", ":1")]).await;
+    client.expect(&[("PUBLISH news hello", ":")]).await;
+    assert_eq!(listener.receive().await, "*3 $7 message $4 news $5 hello");
+
+    for key in ["a", "b", "c"] {
+        let mut worker = Client::open(address(&status, 3, "plain")).await;
+        let job = tokio::spawn(async move {
+            worker.send(&format!("BLPOP {key} 0.05; BZPOPMIN {key} 0")).await
+        });
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        client.expect(&[(&format!("ZADD {key} 1 job"), ":1")]).await;
+        assert!(job.await.unwrap().ends_with(&format!("*3 $1 {key} $3 job $1 1")));
+    }
 }
 
 #[tokio::test]

@@ -242,6 +242,18 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         ports: &["client"],
+        requests: &[
+            ("reads", "a/", "GET a/k"),
+            ("writes", "a/", "SET a/k v"),
+            ("`CONFIG SET` and the like", "", "SCRIPT FLUSH"),
+        ],
+        streams: &[("poll GET a/k", "served")],
+        oversized: &[("*2000000", "invalid multibulk length"), ("*1\r\n$99999999", "-ERR")],
+        large: Some("GET a/large"),
+        ..endpoint("redis", Wire::Redis)
+    },
+    Endpoint {
+        ports: &["client"],
         requests: &[("reads", "/a/", "get /a/k"), ("writes", "/a/", "set /a/k v")],
         streams: &[("poll get /a/k", "served")],
         oversized: &[("set /a/k <long>", "closed")],

@@ -39,6 +39,7 @@ impl Node {
         let services = Vec::from_iter(profiles().map(|profile| profile.name));
         let limits = [
             "cache.max_connections",
+            "redis.max_connections",
             "zookeeper.max_connections",
             "limits.max_connections",
             "limits.max_http_connections",
@@ -166,9 +167,11 @@ impl Node {
         let connect = || {
             synod_cache_client::Client::new(self.secure.0.https.clone(), crate::cluster::TIMEOUT)
         };
-        let client = self.secure.user("root").sync_scope(connect);
+        let connect = || self.secure.user("root").sync_scope(connect);
         let set: [&[u8]; 3] = [b"SET", key.as_bytes(), value.as_bytes()];
-        eventually(async || client.call(&set).await.map_err(|error| error.to_string())).await;
+        for client in [connect(), connect().durable()] {
+            eventually(async || client.call(&set).await.map_err(|error| error.to_string())).await;
+        }
     }
 
     async fn zookeeper(&self, words: &str, data: &str) {

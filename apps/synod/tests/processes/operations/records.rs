@@ -1,5 +1,5 @@
 //! The data of the services that [`Data`](super::data::Data) leaves out, because the oldest release
-//! in the tests of upgrades lacks them: the etcd API, its users, the cache, jobs and ZooKeeper's tree.
+//! in the tests of upgrades lacks them: the etcd API, its users, both modes of the cache, jobs and ZooKeeper's tree.
 
 use std::time::Duration;
 
@@ -45,6 +45,21 @@ impl Records {
             .await;
         }
         for http in site.https() {
+            let redis =
+                synod_cache_client::Client::new(vec![http.clone()], Duration::from_secs(10))
+                    .durable();
+            let call = async |args: &[&[u8]]| {
+                eventually(async || redis.call(args).await.map_err(|error| error.to_string())).await
+            };
+            call(&[b"ZADD", b"records", b"0", name.as_bytes()]).await;
+            let found = call(&[b"ZRANGE", b"records", b"0", b"-1"]).await;
+            assert!(
+                reply::elements(&found)
+                    .filter_map(reply::bulk)
+                    .eq(self.names.iter().map(String::as_bytes)),
+                "{step}"
+            );
+
             let client = zookeeper::client(&[zookeeper::address(&http).await]);
             zookeeper::create(&client, &format!("/{name}"), b"", 0).await;
             let mut names = zookeeper::children(&client, "/").await;

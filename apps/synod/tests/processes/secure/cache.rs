@@ -47,6 +47,35 @@ async fn start() -> (Secure, [String; 2]) {
 }
 
 #[tokio::test]
+async fn the_durable_mode_takes_plain_passwords_if_asked_and_drops_a_removed_user() {
+    let settings = "services = ['kv', 'redis']\nredis.listen = '127.0.0.1:0'\nredis.allow_plain_passwords = true";
+    let secure = Secure::start_with(1, settings).await;
+    secure.done("roles grant app read,write redis app:");
+    secure.done("users add ann --role app");
+    let login = format!("AUTH {}", secure.done("users token ann web").trim());
+    let status: Value =
+        serde_json::from_str(&secure.done("cache status --durable --wait --json")).unwrap();
+    let address = status["nodes"][0]["address"].as_str().unwrap();
+
+    let mut ann = Client::connect(&Connector::default(), address).await;
+    ann.expect(&[
+        ("GET app:a", "-NOAUTH"),
+        (&login, "+OK"),
+        ("RPUSH app:a 1", ":1"),
+        ("LMOVE app:a secret LEFT LEFT", "-NOPERM"),
+        ("SORT app:a GET secret*", "-NOPERM"),
+        ("EVAL \"return redis.call('get', 'secret')\" 0", "NOPERM"),
+        ("SUBSCRIBE secret", "-NOPERM"),
+        ("MONITOR", "-NOPERM"),
+    ])
+    .await;
+    let wait = tokio::spawn(async move { ann.ask("BLPOP app:jobs 0").await });
+    secure.done("users remove ann");
+    secure.done("cache set app:jobs 1 --durable");
+    assert!(wait.await.unwrap().starts_with("-NOAUTH"));
+}
+
+#[tokio::test]
 async fn the_cache_serves_users_over_tls_within_their_permissions() {
     let (secure, [cluster, plain]) = start().await;
     secure.done("roles grant app read,write cache app:");

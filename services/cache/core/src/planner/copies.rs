@@ -7,10 +7,12 @@ use alloc::vec::Vec;
 use synod_engine::{Instant, NodeId};
 
 use super::{Members, Planner};
-use crate::{Map, Shard, ShardId};
+use crate::{Map, ShardId};
 
 /// The number of copies of a shard: a primary and a replica.
 const COPIES: usize = 2;
+/// The part of its memory up to which a host takes a further copy. The rest is for new keys.
+const ROOM_PERCENT: u64 = 90;
 
 impl Planner {
     /// Brings the copies of each shard a step closer to the wanted ones.
@@ -21,7 +23,7 @@ impl Planner {
                 self.stop_waiting(map, id, members, now);
                 continue;
             }
-            let wanted = self.wanted_copies(&map.shards[&id], map, members, now);
+            let wanted = self.wanted_copies(id, map, members, now);
             let copies = &mut map.shards.get_mut(&id).expect("the id is from this map").copies;
             for node in &wanted {
                 if !copies.contains(node) && self.is_available(*node, members) {
@@ -55,12 +57,12 @@ impl Planner {
     /// The hosts that should have a copy of `shard`, the one that should lead first.
     fn wanted_copies(
         &self,
-        shard: &Shard,
+        id: ShardId,
         map: &Map,
         members: &Members,
         now: Instant,
     ) -> Vec<NodeId> {
-        let holders = members.holders.iter().copied();
+        let (shard, holders) = (&map.shards[&id], members.holders.iter().copied());
         let candidates: Vec<_> = match shard.home {
             Some(home) => {
                 let (earlier, later): (Vec<_>, Vec<_>) = holders.partition(|node| *node < home);
@@ -74,7 +76,21 @@ impl Planner {
         };
         let is_usable =
             |node: &NodeId| map.hosts.contains_key(node) && !self.is_given_up(*node, members, now);
-        candidates.into_iter().filter(is_usable).take(COPIES).collect()
+        // A host stands in for a silent one only if that costs it none of its own keys.
+        let fits = |(rank, node): &(usize, NodeId)| {
+            *rank < COPIES || shard.copies.contains(node) || self.has_room(*node, id, map)
+        };
+        let fitting = candidates.into_iter().enumerate().filter(fits).map(|(_, node)| node);
+        fitting.filter(is_usable).take(COPIES).collect()
+    }
+
+    /// Whether every copy on `node` would fit into its share of the memory with one of `shard` added.
+    fn has_room(&self, node: NodeId, shard: ShardId, map: &Map) -> bool {
+        let limit_bytes = self.survey.host(node).map_or(0, |host| host.max_memory_bytes);
+        let shards = Vec::from_iter(map.copies_on(node).chain([shard]));
+        let used = shards.iter().filter_map(|id| Some(self.survey.primary(*id)?.1.used_bytes));
+        limit_bytes == 0
+            || used.max().unwrap_or(0) * shards.len() as u64 <= limit_bytes / 100 * ROOM_PERCENT
     }
 
     /// The epoch of the shard's primary, if the election agrees with the map and every copy is current.
@@ -97,7 +113,7 @@ impl Planner {
         now: Instant,
     ) -> Option<u64> {
         let shard = &map.shards[&id];
-        let is_settled = shard.copies == self.wanted_copies(shard, map, members, now)
+        let is_settled = shard.copies == self.wanted_copies(id, map, members, now)
             && shard.copies.iter().all(|node| self.is_available(*node, members))
             && self.survey.primary(id)?.0 == shard.copies[0];
         self.healthy_epoch(id, map).filter(|_| is_settled)

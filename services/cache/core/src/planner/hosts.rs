@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use synod_engine::NodeId;
 
 use super::{Members, Planner};
+use crate::map::FIRST_MOVE_WITHOUT_SPLITTING;
 use crate::{HostStatus, Map, SLOTS, Shard, ShardId};
 
 impl Planner {
@@ -33,8 +34,8 @@ impl Planner {
         }
         // If the hosts disagree, the safer mode wins. The others report the mismatch.
         let safe = up.values().filter_map(|host| host.safe).max().unwrap_or(old.safe);
-        let mut map =
-            Map { safe, last_shard: old.last_shard, last_move: old.last_move, ..Map::default() };
+        let last_move = if old.version == 0 { FIRST_MOVE_WITHOUT_SPLITTING } else { old.last_move };
+        let mut map = Map { safe, last_shard: old.last_shard, last_move, ..Map::default() };
         up.iter().for_each(|(node, host)| add_host(&mut map, *node, host));
         let boundary =
             |position: usize| (position * usize::from(SLOTS)).div_ceil(homes.len()) as u16;

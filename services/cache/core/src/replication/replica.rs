@@ -57,6 +57,18 @@ impl<R: Rules> Replica<R> {
         }
     }
 
+    /// A complete copy that was kept over a restart.
+    pub fn restored(rules: R, position: Position, map_version: u64) -> Self {
+        let position = Some(position);
+        Self {
+            applied: position,
+            reported: position,
+            is_complete: true,
+            map_version,
+            ..Self::new(rules)
+        }
+    }
+
     pub(super) fn demoted(rules: R, end: Position, backlog: Backlog, map_version: u64) -> Self {
         let (end, backlog) = (Some(end), Some(backlog));
         Self { rules, applied: end, reported: end, is_complete: true, map_version, backlog }

@@ -1,17 +1,16 @@
 //! Commands on hashes.
 
-use super::{OVERFLOW, Outcome, Run, integer};
+use super::{NOT_A_FLOAT, OVERFLOW, Outcome, Run, integer};
 use crate::command::Id;
 use crate::effect::Op;
-use crate::entry::Entry;
-use crate::number::{Digits, parse_i64};
+use crate::number::{Digits, Float, parse_i64};
 use crate::reply::Reply;
 use crate::store::Key;
 use crate::table::Table;
 
 impl Run<'_> {
     fn field<'t>(&self, fields: Option<&'t Table>, name: &[u8]) -> Option<&'t [u8]> {
-        fields?.get(self.keyspace.store.hasher.hash(name), name).map(Entry::field_value)
+        fields?.field(self.hasher(), name)
     }
 
     fn count_fields(&self, key: Key<'_>) -> Outcome<i64> {
@@ -70,25 +69,23 @@ impl Run<'_> {
         self.write_all(items, reply)
     }
 
-    pub(super) fn hdel(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+    pub(super) fn hstrlen(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
         let key = self.key(args[1]);
-        let (fields, before) = (self.hash(key)?, self.count_fields(key)?);
-        if args[2..].iter().any(|name| self.field(fields, name).is_some()) {
-            self.commit(Op::DeleteFields, key, 0, &args[2..]);
+        reply.integer(self.field(self.hash(key)?, args[2]).map_or(0, <[u8]>::len) as i64);
+        Ok(())
+    }
+
+    pub(super) fn hincrbyfloat(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+        let step = Float::parse(args[3]).ok_or(NOT_A_FLOAT)?;
+        if !step.is_finite() {
+            return Err("ERR value is NaN or Infinity".into());
         }
-        reply.integer(before - self.count_fields(key)?);
-        Ok(())
-    }
-
-    pub(super) fn hexists(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
         let key = self.key(args[1]);
-        reply.integer(self.field(self.hash(key)?, args[2]).is_some().into());
-        Ok(())
-    }
-
-    pub(super) fn hlen(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
-        let key = self.key(args[1]);
-        reply.integer(self.count_fields(key)?);
+        let old = Float::parse(self.field(self.hash(key)?, args[2]).unwrap_or(b"0"));
+        let sum = old.ok_or("ERR hash value is not a float")?.add(&step);
+        let sum = sum.ok_or("ERR increment would produce NaN or Infinity")?;
+        self.commit(Op::SetFields, key, 0, &[args[2], sum.as_bytes()]);
+        reply.bulk(sum.as_bytes());
         Ok(())
     }
 

@@ -1,12 +1,16 @@
 //! Commands on keys of any type.
 
-use super::{Outcome, Run, SYNTAX, integer, is, type_name};
+use super::{NO_SUCH_KEY, Outcome, Run, SYNTAX, integer, is, next};
 use crate::command::Id;
-use crate::copy::write_entry;
 use crate::effect::Op;
-use crate::entry::Link;
+use crate::entry::{Entry, Link};
 use crate::reply::{Reply, wrong_arity};
+use crate::slot::SLOTS;
 use crate::store::Key;
+use crate::value::Value;
+
+/// Attempts of `RANDOMKEY` to find a key that has not expired.
+const MAX_DRAWS: usize = 100;
 
 impl Run<'_> {
     pub(super) fn del(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
@@ -32,17 +36,20 @@ impl Run<'_> {
 
     pub(super) fn key_type(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
         let key = self.key(args[1]);
-        reply.simple(self.peek(key).map_or("none", |entry| type_name(entry.value())));
+        reply.simple(self.peek(key).map_or("none", |entry| entry.value().type_name()));
         Ok(())
     }
 
     pub(super) fn rename(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
         let (from, to) = (self.key(args[1]), self.key(args[2]));
-        self.value(from).ok_or("ERR no such key")?;
+        self.value(from).ok_or(NO_SUCH_KEY)?;
         let keeps_target = self.command.id == Id::Renamenx;
         let is_moved = from.name != to.name && !(keeps_target && self.peek(to).is_some());
         if is_moved {
-            self.move_value(from, to);
+            self.copy_value(from, to);
+            self.change(Op::Delete, from, 0, &[]);
+            self.keyspace.notify(b'g', "rename_from", from.name);
+            self.keyspace.notify(b'g', "rename_to", to.name);
         }
         if keeps_target {
             reply.integer(is_moved.into());
@@ -53,20 +60,90 @@ impl Run<'_> {
     }
 
     /// The effect carries the whole value, because a copy in progress may not have `from` yet.
-    fn move_value(&mut self, from: Key<'_>, to: Key<'_>) {
-        let mut moved = None;
-        self.keyspace.store.update(from, |entry, _, _| moved = entry.take());
-        let Some(mut old) = moved else { return };
-        let new = old.rebuild(to.name, old.deadline_ms());
-        new.set_usage(old.usage());
-        self.commit(Op::Delete, from, 0, &[]);
-        write_entry(&new, to.slot, self.now.monotonic_ms, self.effects);
-        self.keyspace.watches.notify(to.name);
-        self.keyspace.store.update(to, |entry, _, garbage| {
-            if let Some(replaced) = entry.replace(new) {
-                garbage.add(replaced);
+    fn copy_value(&mut self, from: Key<'_>, to: Key<'_>) -> bool {
+        let mut changes = Vec::new();
+        let exists = self.keyspace.export(from.name, to.name, self.now, &mut changes);
+        self.keyspace.adopt(&changes, self.now, self.effects);
+        exists
+    }
+
+    /// A keyspace is database 0 to itself. The durable mode handles the option `DB`.
+    pub(super) fn copy(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+        let (mut options, mut replaces) = (&args[3..], false);
+        while let Some(option) = options.split_off_first() {
+            if is(option, "replace") {
+                replaces = true;
+            } else if !is(option, "db") {
+                return Err(SYNTAX);
+            } else if integer(next(&mut options)?)? != 0 {
+                return Err("ERR Copying to another database is not allowed in cluster mode".into());
             }
+        }
+        if args[1] == args[2] {
+            return Err("ERR source and destination objects are the same".into());
+        }
+        let (from, to) = (self.key(args[1]), self.key(args[2]));
+        let is_copied = (replaces || self.peek(to).is_none()) && self.copy_value(from, to);
+        if is_copied {
+            self.keyspace.notify(b'g', "copy_to", to.name);
+        }
+        reply.integer(is_copied.into());
+        Ok(())
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "all commands have the same form")]
+    pub(super) fn randomkey(&mut self, reply: &mut Reply<'_>) -> Outcome {
+        let (keyspace, store) = (&*self.keyspace, &self.keyspace.store);
+        let draws = (0..MAX_DRAWS).map_while(|_| {
+            let slot = store.next_visible(keyspace.below(SLOTS) as u16).or(store.next_visible(0))?;
+            Some(store.slot(slot)?.table.random(|bound| keyspace.below(bound)))
         });
+        let mut live = draws.filter(|entry| !entry.is_expired(self.now.monotonic_ms));
+        reply.optional(live.next().map(Entry::key));
+        Ok(())
+    }
+
+    pub(super) fn object(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+        let known = ["encoding", "refcount", "idletime", "freq"];
+        let (Some(name), [_, _, key]) = (known.into_iter().find(|name| is(args[1], name)), args)
+        else {
+            match is(args[1], "help") {
+                true => reply.help(
+                    "OBJECT",
+                    &["ENCODING <key>", "FREQ <key>", "IDLETIME <key>", "REFCOUNT <key>"],
+                ),
+                false => reply.unknown_subcommand(args),
+            }
+            return Ok(());
+        };
+        let key = self.key(key);
+        let (usage, now_ms) = (&self.keyspace.usage, self.now.monotonic_ms);
+        match (name, self.peek(key)) {
+            (_, None) => reply.null(),
+            // No value has one of Redis's compact encodings. These are the names of the others.
+            ("encoding", Some(entry)) => reply.bulk(match entry.value() {
+                Value::Text(_) => b"raw",
+                Value::Hash(_) | Value::Set(_) => b"hashtable",
+                Value::List(_) => b"quicklist",
+                Value::Sorted(_) => b"skiplist",
+                Value::Stream(_) => b"stream",
+            }),
+            ("idletime", Some(entry)) => {
+                let idle_ms = usage.idle_ms(entry.usage(), now_ms);
+                reply.integer(
+                    idle_ms
+                        .ok_or("ERR An LFU maxmemory policy is selected, idle time not tracked")?
+                        as i64
+                        / 1000,
+                );
+            }
+            ("freq", Some(entry)) => {
+                let count = usage.frequency(entry.usage(), now_ms);
+                reply.integer(count.ok_or("ERR An LFU maxmemory policy is not selected, access frequency not tracked")?.into());
+            }
+            (_, Some(_)) => reply.integer(1),
+        }
+        Ok(())
     }
 
     pub(super) fn flush(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
@@ -85,7 +162,10 @@ impl Run<'_> {
     }
 
     pub(super) fn memory(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
-        if !is(args[1], "usage") {
+        if is(args[1], "help") {
+            reply.help("MEMORY", &["USAGE <key>"]);
+            return Ok(());
+        } else if !is(args[1], "usage") {
             reply.unknown_subcommand(args);
             return Ok(());
         }

@@ -59,7 +59,7 @@ impl Run<'_> {
     }
 
     /// The time from now until `time`. The date of the expiry must fit into an `i64`.
-    fn ttl_ms(&mut self, time: i64, unit: Unit) -> Outcome<i64> {
+    pub(super) fn ttl_ms(&mut self, time: i64, unit: Unit) -> Outcome<i64> {
         let unix_ms = self.keyspace.steady_unix_ms(self.now);
         match time.checked_mul(unit.in_ms()) {
             Some(date_ms) if unit.is_date() => Ok(date_ms.saturating_sub(unix_ms)),

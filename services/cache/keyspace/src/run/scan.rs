@@ -1,24 +1,25 @@
-//! `KEYS`, `SCAN` and `HSCAN`.
+//! `KEYS`, `SCAN`, `HSCAN`, `SSCAN` and `ZSCAN`.
 //!
 //! A cursor of `SCAN` has the slot in its low 14 bits, and the cursor of the slot's table above.
 //! After a failover or a move, a table can have another order. A cursor of `HSCAN` therefore carries
 //! a tag of the hash function, and starts again if it differs. The server does the same for `SCAN`.
 
-use super::{Outcome, Run, SYNTAX, integer, is, type_name};
+use super::{Outcome, Run, SYNTAX, integer, is};
 use crate::command::Id;
 use crate::entry::Entry;
 use crate::expiry::Position;
 use crate::glob::try_match;
-use crate::number::Digits;
+use crate::number::{Digits, double_text};
 use crate::reply::{Reply, quoted};
 use crate::slot::SLOTS;
+use crate::sorted::decode_score;
+use crate::value::Value;
 
 /// `COUNT` is a hint. Larger values are reduced to this one, which bounds the time of a call.
 const MAX_COUNT: usize = 100_000;
 /// Bits of the two parts of an `HSCAN` cursor. Together they are exact as a JavaScript number.
 const TAG_BITS: u32 = 21;
 const POSITION_BITS: u32 = 32;
-/// The types of Redis. Clients may filter by those that the cache does not have.
 const TYPES: [&str; 6] = ["string", "list", "hash", "set", "zset", "stream"];
 
 struct Options<'a> {
@@ -30,12 +31,18 @@ struct Options<'a> {
 
 impl<'a> Options<'a> {
     fn parse(mut args: &[&'a [u8]], id: Id) -> Outcome<Self> {
-        let mut options =
-            Self { count: 10, pattern: None, type_name: None, has_values: id == Id::Hscan };
+        let mut options = Self {
+            count: 10,
+            pattern: None,
+            type_name: None,
+            has_values: matches!(id, Id::Hscan | Id::Zscan),
+        };
         while let Some(&option) = args.split_off_first() {
-            if is(option, "novalues") {
-                if id != Id::Hscan {
+            if is(option, "novalues") || is(option, "noscores") {
+                if is(option, "novalues") && id != Id::Hscan {
                     return Err("ERR NOVALUES option can only be used in HSCAN".into());
+                } else if is(option, "noscores") && id != Id::Zscan {
+                    return Err("ERR NOSCORES option can only be used in ZSCAN".into());
                 }
                 options.has_values = false;
                 continue;
@@ -62,7 +69,7 @@ impl<'a> Options<'a> {
     }
 
     fn accepts_type(&self, entry: &Entry) -> bool {
-        self.type_name.is_none_or(|name| is(name, type_name(entry.value())))
+        self.type_name.is_none_or(|name| is(name, entry.value().type_name()))
     }
 }
 
@@ -102,6 +109,14 @@ impl Run<'_> {
     ) -> Outcome {
         let parts = 1 + usize::from(has_values);
         reply.array(entries.len() * parts);
+        if has_values && self.command.id == Id::Zscan {
+            let start = reply.position();
+            return entries.iter().try_for_each(|entry| {
+                reply.bulk(entry.key());
+                reply.bulk(double_text(decode_score(entry.field_value())).as_bytes());
+                self.check_reply_length(start, reply)
+            });
+        }
         let items = entries.iter().map(|entry| [entry.key(), entry.field_value()]);
         self.write_all(items.flat_map(|pair| pair.into_iter().take(parts)), reply)
     }
@@ -152,15 +167,15 @@ impl Run<'_> {
         Ok(())
     }
 
-    pub(super) fn hscan(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+    pub(super) fn scan_fields(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
         let mut cursor = self.untagged(parse_cursor(args[2])?);
         let key = self.key(args[1]);
-        let Some(fields) = self.hash(key)? else {
+        let Some(fields) = self.collection(key)?.and_then(Value::table) else {
             write_cursor(0, reply);
             reply.array(0);
             return Ok(());
         };
-        let options = Options::parse(&args[3..], Id::Hscan)?;
+        let options = Options::parse(&args[3..], self.command.id)?;
         let (mut found, mut examined) = (Vec::new(), 0);
         loop {
             let (entries, next) = fields.scan(cursor);

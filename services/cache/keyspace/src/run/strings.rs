@@ -201,7 +201,7 @@ impl Run<'_> {
     }
 
     /// Writes `bytes` at `offset`, and returns the offset of their end.
-    fn patch(&mut self, key: Key<'_>, offset: u64, bytes: &[u8]) -> Outcome<u64> {
+    pub(super) fn patch(&mut self, key: Key<'_>, offset: u64, bytes: &[u8]) -> Outcome<u64> {
         let end = offset + bytes.len() as u64;
         if end > self.keyspace.config.max_value_bytes as u64 {
             return Err(TOO_LONG);

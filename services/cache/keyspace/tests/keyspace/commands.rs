@@ -2,9 +2,8 @@
 
 use std::collections::HashSet;
 
-use synod_cache_keyspace::{
-    COMMANDS, Command, Config, Kind, MAX_KEY_BYTES, Protocol, glob_match, key_slot,
-};
+use synod_cache_keyspace::command::{COMMANDS, Command};
+use synod_cache_keyspace::{Config, Kind, MAX_KEY_BYTES, Protocol, glob_match, key_slot};
 
 use crate::{Node, Random};
 
@@ -105,7 +104,7 @@ fn every_command_is_found_and_survives_any_arguments() {
             assert_eq!(is_refused, command.kind != Kind::Data && command.accepts(args.len()));
         }
     }
-    assert_eq!(Command::find(b"sadd"), None);
+    assert_eq!(Command::find(b"geoadd"), None);
 }
 
 #[test]
@@ -187,4 +186,28 @@ fn a_watch_fails_exactly_when_its_key_changes() {
         node.keyspace.set_primary(false);
         assert!(!node.keyspace.is_unchanged(&watch, node.now));
     }
+}
+
+#[test]
+fn the_lag_of_a_group_leaves_out_entries_that_were_removed_unread() {
+    let mut node = Node::new();
+    for line in [
+        "XGROUP CREATE s g $ MKSTREAM",
+        "XADD s 1 f v",
+        "XREADGROUP GROUP g a STREAMS s >",
+        "XADD s 2 f v",
+        "XADD s 3 f v",
+        "XDEL s 1 2",
+    ] {
+        node.run(line);
+    }
+    assert!(node.run("XINFO GROUPS s").ends_with("lag :1"));
+    node.run("XREADGROUP GROUP g a STREAMS s >");
+    assert!(node.run("XINFO GROUPS s").ends_with("lag :0"));
+}
+
+/// The file has the replies of Valkey 9.1.
+#[test]
+fn sets_sorted_sets_streams_and_bitmaps_answer_as_valkey_does() {
+    Node::new().expect(include_str!("families.txt"));
 }

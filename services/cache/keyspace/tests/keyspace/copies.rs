@@ -1,10 +1,12 @@
 //! Effects, and copies of slots.
 
-use synod_cache_keyspace::{Config, MalformedEffects, filter_effects, key_slot};
+use std::collections::BTreeSet;
+
+use synod_cache_keyspace::{Config, Dump, MalformedEffects, Now, SLOTS, filter_effects, key_slot};
 
 use crate::{Node, Random};
 
-const WRITES: [&str; 20] = [
+const WRITES: &[&str] = &[
     "SET K N",
     "SET K N PX N0",
     "SET K N KEEPTTL",
@@ -25,6 +27,20 @@ const WRITES: [&str; 20] = [
     "RPOP K 2",
     "LTRIM K 1 -2",
     "GETDEL K",
+    "SADD K N N",
+    "SPOP K",
+    "SUNIONSTORE K K K",
+    "ZADD K N N N N",
+    "ZPOPMIN K",
+    "ZUNIONSTORE K 2 K K",
+    "LINSERT K BEFORE N N",
+    "LREM K 0 N",
+    "LSET K 0 N",
+    "LMOVE K K LEFT RIGHT",
+    "SETBIT K N0 1",
+    "XADD K MAXLEN 3 * N N",
+    "XGROUP CREATE K g 0 MKSTREAM",
+    "XREADGROUP GROUP g N COUNT 1 STREAMS K >",
 ];
 
 fn write_randomly(node: &mut Node, random: &mut Random) {
@@ -42,11 +58,78 @@ fn contents(node: &mut Node, pattern: &str) -> Vec<String> {
     let mut keys = node.strings(&format!("KEYS {pattern}"));
     keys.sort();
     let describe = |key| {
-        let reads = ["GET K", "HGETALL K", "LRANGE K 0 -1"];
+        let reads = [
+            "GET K",
+            "LRANGE K 0 -1",
+            "SORT K ALPHA",
+            "ZRANGE K 0 -1 WITHSCORES",
+            "XRANGE K - +",
+            "XPENDING K g",
+        ];
         let values = reads.map(|read| node.run(&read.replace('K', key)));
-        format!("{key} {values:?} {}", node.run(&format!("TTL {key}")) == ":-1")
+        // A field that comes back may have another place.
+        let fields = BTreeSet::from_iter(
+            node.strings(&format!("HGETALL {key}")).chunks(2).map(|pair| pair.join("=")),
+        );
+        format!("{key} {values:?} {fields:?} {}", node.run(&format!("TTL {key}")) == ":-1")
     };
     keys.iter().map(String::as_str).map(describe).collect()
+}
+
+#[test]
+fn the_journal_takes_back_every_kind_of_write() {
+    let (mut node, mut random) = (Node::new(), Random(2));
+    node.keyspace.start_journal();
+    for round in 0..100 {
+        (0..20).for_each(|_| write_randomly(&mut node, &mut random));
+        let (mark, before) = (node.keyspace.mark(), contents(&mut node, "*"));
+        (0..50).for_each(|_| write_randomly(&mut node, &mut random));
+        if round % 10 == 0 {
+            node.run("FLUSHDB");
+        }
+        node.keyspace.undo(mark, &mut Vec::new());
+        assert_eq!(contents(&mut node, "*"), before, "round {round}");
+    }
+}
+
+#[test]
+fn large_keys_are_copied_in_small_pieces_while_they_change() {
+    let writes = [
+        "HSET h N N",
+        "SADD s N",
+        "ZADD z N N",
+        "RPUSH l N",
+        "XADD x * N N",
+        "APPEND t N",
+        "HDEL h N",
+        "SREM s N",
+        "ZREM z N",
+        "LPOP l",
+        "LPUSH l N",
+    ];
+    let (mut source, mut target, mut random) = (Node::new(), Node::new(), Random(3));
+    target.keyspace.set_primary(false);
+    // `N` stands for a number.
+    let mut write = |node: &mut Node, kinds: usize| {
+        node.run(&writes[random.below(kinds)].replace(" N", &format!(" {}", random.below(20_000))))
+    };
+    (0..18_000).for_each(|_| drop(write(&mut source, 6)));
+    source.effects.clear();
+
+    let (mut dump, mut is_last) = (Dump::new(0..SLOTS as u16), false);
+    while !is_last {
+        let mut piece = Vec::new();
+        is_last = dump.step(&source.keyspace, 2_000, None, &mut piece);
+        assert!(piece.len() < 20_000, "{}", piece.len());
+        target.keyspace.apply(&piece, Now::default()).unwrap();
+        (0..5).for_each(|_| drop(write(&mut source, writes.len())));
+        source.send_to(&mut target);
+    }
+    for read in
+        ["SORT s", "ZRANGE z 0 -1 WITHSCORES", "LRANGE l 0 -1", "XRANGE x - +", "GET t", "HLEN h"]
+    {
+        assert!(target.run(read) == source.run(read), "{read}");
+    }
 }
 
 #[test]

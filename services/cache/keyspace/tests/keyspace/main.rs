@@ -6,7 +6,8 @@ mod copies;
 mod memory;
 mod time;
 
-use synod_cache_keyspace::{Command, Config, Keyspace, Now, Protocol, Reply};
+use synod_cache_keyspace::command::Command;
+use synod_cache_keyspace::{Config, Keyspace, Now, Protocol, Reply};
 
 /// A keyspace with a manual clock.
 struct Node {
@@ -32,7 +33,7 @@ impl Node {
         let (command, mut out) = (Command::find(args[0]).unwrap(), Vec::new());
         let mut reply = Reply::new(&mut out, self.protocol);
         self.keyspace.execute(command, &args, self.now, &mut reply, &mut self.effects);
-        String::from_utf8(out).unwrap().trim_end().replace("\r\n", " ")
+        String::from_utf8_lossy(&out).trim_end().replace("\r\n", " ")
     }
 
     /// Runs lines of the form `COMMAND => REPLY`.

@@ -4,7 +4,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-use synod_cache_keyspace::{Command, Config, OOM_ERROR, Policy, Protocol, Reply};
+use synod_cache_keyspace::command::Command;
+use synod_cache_keyspace::{Config, OOM_ERROR, Policy, Protocol, Reply};
 
 use crate::Node;
 

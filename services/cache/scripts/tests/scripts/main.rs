@@ -7,7 +7,8 @@ mod limits;
 
 use std::time::Duration;
 
-use synod_cache_keyspace::{Command, Config, Keyspace, Kind, Now, Policy, Protocol, Reply};
+use synod_cache_keyspace::command::Command;
+use synod_cache_keyspace::{Config, Keyspace, Kind, Now, Policy, Protocol, Reply};
 use synod_cache_scripts::{Call, Limits, NON_LOCAL_KEY, ScriptCache, Scripts};
 
 struct Node {
@@ -37,7 +38,7 @@ impl Node {
         let (command, mut out, now) = (Command::find(args[0]).unwrap(), Vec::new(), Now::default());
         let mut reply = Reply::new(&mut out, self.protocol);
         let (keyspace, effects) = (&mut self.keyspace, &mut self.effects);
-        let check = |_: &Command, args: &[&[u8]]| {
+        let check = |_: &_, args: &[&[u8]]| {
             if args.contains(&&b"stall"[..]) {
                 std::thread::sleep(Duration::from_millis(150));
             }
@@ -103,7 +104,7 @@ fn errors_keep_their_code_and_name_the_line() {
         error('oops') => -ERR user_script:1: oops script:
         error({err = 'MINE oops'}) => -MINE oops script:
         return ( => -ERR Error compiling script (new function): user_script:1:
-        redis.call('sadd', 'k', 1) => -Unknown command called from script: 'sadd'
+        redis.call('nope', 'k', 1) => -Unknown command called from script: 'nope'
         redis.call('multi') => -not allowed from script
         redis.call('get', {}) => -must be strings or integers
         redis.call('get', 'remote') => -non local key",

@@ -17,6 +17,7 @@ use synod_engine::NodeId;
 use synod_tls::Connector;
 use tokio::sync::watch;
 
+use crate::front::FrontOptions;
 use crate::host::{Host, HostOptions};
 use crate::limits::Limits;
 
@@ -68,18 +69,25 @@ impl Rig {
         let options = HostOptions {
             cluster_listeners: vec![listener],
             plain_listeners: Vec::new(),
-            security: Arc::default(),
+            front: FrontOptions {
+                service: "cache",
+                security: Arc::default(),
+                passwords: <_>::default(),
+                threads: 2,
+                max_connections,
+                limits,
+            },
             connector: Connector::current(),
             picture: pictures,
             reports: watch::Sender::default(),
-            threads: 2,
-            max_memory_bytes: 0,
-            eviction: None,
-            max_connections,
+            tunables: <_>::default(),
+            splits_transactions: None,
+            durable_address: None,
+            storage: None,
             replica_timeout_ms: 1,
             script_timeout_ms: 60_000,
         };
-        let rig = Self { host: Host::start_with(options, limits).unwrap(), address, picture };
+        let rig = Self { host: Host::start(options).unwrap(), address, picture };
         let mut client = rig.connect();
         until("the shards are served", || client.ask("FLUSHALL") == "OK");
         rig

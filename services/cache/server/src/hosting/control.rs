@@ -1,6 +1,7 @@
 //! Passes maps, reports and statuses between the log, the election, the data threads and the
 //! other nodes.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -71,6 +72,14 @@ impl Control {
 
     pub(super) fn picture(&self) -> Arc<Picture> {
         self.pictures.borrow().clone()
+    }
+
+    /// Tells the data threads whether all nodes can take what this version sends.
+    pub(super) fn pass_level(&self) {
+        if let (Some(host), Some(cluster)) = (self.host.get(), &self.state().cluster) {
+            host.has_old_nodes
+                .store(cluster.require(FeatureLevel::MIGRATION).is_err(), Ordering::Relaxed);
+        }
     }
 
     /// Records why the data threads do not run, and logs each new reason.

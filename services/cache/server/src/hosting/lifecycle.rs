@@ -22,7 +22,7 @@ use crate::clock;
 pub struct CacheLifecycle(pub(super) Arc<Control>);
 
 impl Lifecycle for CacheLifecycle {
-    /// The cache has no files. [`Settings::new`](super::Settings::new) checks its settings.
+    /// The declaration checks the settings, and the saved copies are never required.
     fn check(_: &Setup<'_>) -> Result<(), String> {
         Ok(())
     }
@@ -44,7 +44,16 @@ impl Lifecycle for CacheLifecycle {
         let policy = control.host.get().map(|host| host.memory_limit().1);
         let state = control.state();
         health.problems = problems::of_node(control.me, &picture.map, &state, policy);
+        if let Some(host) = control.host.get() {
+            health.problems.extend(problems::of_forwarding(
+                control.me,
+                host.pool.failures(),
+                &state,
+            ));
+        }
         if is_leader {
+            let is_undecided = control.settings.split_transactions.is_none();
+            health.problems.extend(problems::of_splitting(&picture.map).filter(|_| is_undecided));
             health.problems.extend(problems::of_cache(&picture.map, &state, clock::now()));
         }
         add_gauges(&mut health, control.me, &picture.map, &state);
@@ -62,6 +71,7 @@ impl Lifecycle for CacheLifecycle {
     /// The leader's planner moves slots off draining nodes, and primaries off restarting ones.
     async fn follow(&self, cluster: &ClusterState) {
         self.0.state().cluster = Some(cluster.clone());
+        self.0.pass_level();
     }
 
     async fn disk_usage(&self) -> DiskUsage {

@@ -16,39 +16,26 @@ pub(super) struct Counters(pub Arc<Control>);
 impl Collector for Counters {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(host) = self.0.host.get() else { return Ok(()) };
-        let stats = &host.stats;
-        let rows = [
-            ("commands", "Requests that were received", &stats.commands),
-            ("redirects", "Requests that were answered with MOVED", &stats.redirects),
-            (
-                "unavailable",
-                "Requests that were answered with TRYAGAIN or CLUSTERDOWN",
-                &stats.unavailable,
-            ),
-            ("connections", "Connections that were accepted", &stats.connections),
-            (
-                "refused_connections",
-                "Connections beyond max_connections",
-                &stats.refused_connections,
-            ),
-            (
-                "dropped_connections",
-                "Connections that broke the protocol or a limit",
-                &stats.dropped_connections,
-            ),
-        ];
-        let rows = rows.map(|(name, help, count)| (name, help, count.load(Relaxed)));
-        for (name, help, count) in rows.into_iter().chain(host.replication.rows()) {
-            let (name, counter) = (format!("synod_cache_{name}"), ConstCounter::new(count));
-            counter.encode(encoder.encode_descriptor(
-                &name,
-                help,
-                None,
-                counter.metric_type(),
-            )?)?;
-        }
-        Ok(())
+        let redirects = (
+            "redirects",
+            "Requests that were answered with MOVED",
+            host.stats.redirects.load(Relaxed),
+        );
+        let rows = host.stats.rows().into_iter().chain([redirects]).chain(host.replication.rows());
+        encode_counters("cache", rows, &mut encoder)
     }
+}
+
+/// Writes a service's counters, each with its name and description.
+pub(crate) fn encode_counters(
+    service: &str,
+    rows: impl IntoIterator<Item = (&'static str, &'static str, u64)>,
+    encoder: &mut DescriptorEncoder<'_>,
+) -> fmt::Result {
+    rows.into_iter().try_for_each(|(name, help, count)| {
+        let (name, counter) = (format!("synod_{service}_{name}"), ConstCounter::new(count));
+        counter.encode(encoder.encode_descriptor(&name, help, None, counter.metric_type())?)
+    })
 }
 
 impl fmt::Debug for Counters {

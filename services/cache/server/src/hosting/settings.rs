@@ -1,10 +1,15 @@
 //! The table `[cache]` of a node's file, with its defaults and limits.
 
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 
 use serde::Deserialize;
 use synod_cache_core::PlannerConfig;
-use synod_cache_keyspace::Policy;
+use synod_cache_keyspace::{EventClasses, Policy};
+use synod_cluster::config::Node;
+
+use crate::client::Passwords;
+use crate::host::Tunables;
 
 const DAY_MS: u64 = 86_400_000;
 /// The smallest memory limit. Each copy of a shard gets a part of it, and an empty one takes 140 KB.
@@ -41,14 +46,24 @@ pub(crate) struct CacheSettings {
     replace_after_ms: Option<u64>,
     /// Time after which a script is stopped.
     script_timeout_ms: Option<u64>,
+    /// The keyspace notifications to publish, in Redis's letters.
+    notify_keyspace_events: Option<String>,
+    /// Whether the plain port splits a transaction on several slots instead of refusing it.
+    split_transactions: Option<bool>,
+    /// The file with the password that clients need, on a cluster without TLS.
+    password_file: Option<PathBuf>,
+    /// Whether the users of a secure cluster may log in without TLS.
+    allow_plain_passwords: Option<bool>,
 }
 
 /// The checked settings of the cache on one node.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub(super) safe: Option<bool>,
-    pub(super) max_memory_bytes: u64,
-    pub(super) eviction: Option<Policy>,
+    pub(super) tunables: Tunables,
+    pub(super) split_transactions: Option<bool>,
+    password_file: Option<PathBuf>,
+    allow_plain_passwords: Option<bool>,
     pub(super) threads: usize,
     pub(super) max_connections: u32,
     pub(super) failover_timeout_ms: u64,
@@ -67,6 +82,16 @@ impl Settings {
     pub fn new(file: &synod_cluster::config::CacheSettings) -> Result<Self, String> {
         let table = serde_json::to_value(file).and_then(serde_json::from_value);
         Self::checked(&table.expect("every released key is still accepted"))
+    }
+
+    /// Reads the password, if there is one. An error names the invalid key.
+    pub(crate) fn passwords(&self, file: &Node) -> Result<Passwords, String> {
+        Passwords::new(
+            "cache",
+            file.tls.is_some(),
+            self.allow_plain_passwords,
+            self.password_file.as_deref(),
+        )
     }
 
     /// Checks the table, and fills in the defaults. An error names the invalid key.
@@ -91,25 +116,33 @@ impl Settings {
         }
         let mut planner = PlannerConfig::default();
         planner.replace_after_ms =
-            within("replace_after_ms", file.replace_after_ms, 2_000..=DAY_MS)?
+            within("[cache] replace_after_ms", file.replace_after_ms, 2_000..=DAY_MS)?
                 .unwrap_or(planner.replace_after_ms);
         let replica_timeout_ms =
-            within("replica_timeout_ms", file.replica_timeout_ms, 1_000..=600_000)?
+            within("[cache] replica_timeout_ms", file.replica_timeout_ms, 1_000..=600_000)?
                 .unwrap_or(1_500);
         // A script blocks its thread. A longer one would cost the shard its lease and its replica.
         let longest_ms = replica_timeout_ms.min(1_500);
         let script_timeout_ms =
-            within("script_timeout_ms", file.script_timeout_ms, 1..=longest_ms)?.unwrap_or(1_000);
+            within("[cache] script_timeout_ms", file.script_timeout_ms, 1..=longest_ms)?
+                .unwrap_or(1_000);
+        let events = EventClasses::parse(
+            file.notify_keyspace_events.as_deref().unwrap_or_default().as_bytes(),
+        );
+        let events = events
+            .ok_or("[cache] notify_keyspace_events takes only the letters KEg$lshzxetdnmA")?;
         Ok(Self {
             safe: file.safe,
-            max_memory_bytes,
-            eviction,
-            threads: within("threads", file.threads, 1..=256)?.unwrap_or(0),
-            max_connections: within("max_connections", file.max_connections, 1..=1 << 20)?
+            tunables: Tunables { max_memory_bytes, eviction, events, ..Tunables::default() },
+            split_transactions: file.split_transactions,
+            password_file: file.password_file.clone(),
+            allow_plain_passwords: file.allow_plain_passwords,
+            threads: within("[cache] threads", file.threads, 1..=256)?.unwrap_or(0),
+            max_connections: within("[cache] max_connections", file.max_connections, 1..=1 << 20)?
                 .unwrap_or(10_000),
             // Leases keep their length, so nodes with different timeouts are still safe together.
             failover_timeout_ms: within(
-                "failover_timeout_ms",
+                "[cache] failover_timeout_ms",
                 file.failover_timeout_ms,
                 2_000..=600_000,
             )?
@@ -122,17 +155,15 @@ impl Settings {
 }
 
 /// Returns `value`, unless it is set and outside `range`.
-fn within<T: PartialOrd + std::fmt::Display>(
+pub(crate) fn within<T: PartialOrd + std::fmt::Display>(
     key: &str,
     value: Option<T>,
     range: RangeInclusive<T>,
 ) -> Result<Option<T>, String> {
     match value {
-        Some(value) if !range.contains(&value) => Err(format!(
-            "[cache] {key} is {value}; it must be from {} to {}",
-            range.start(),
-            range.end()
-        )),
+        Some(value) if !range.contains(&value) => {
+            Err(format!("{key} is {value}; it must be from {} to {}", range.start(), range.end()))
+        }
         value => Ok(value),
     }
 }

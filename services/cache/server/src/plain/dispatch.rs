@@ -6,11 +6,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use synod_cache_core::Picture;
 use synod_engine::NodeId;
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
 use super::link::{Answers, Batch, Link, Settings};
 use super::split::{Args, Effect, borrow};
 use super::{Proxy, gather};
+use crate::connection::has_left;
 use crate::session::Session;
 
 /// Time for which requests wait without any progress. Several failovers fit.
@@ -89,7 +91,12 @@ impl Request {
 
 impl Proxy {
     /// Runs rounds until every request has a reply, or none has got one for [`WAIT_TIMEOUT`].
-    pub(super) async fn deliver(&mut self, session: &mut Session, requests: &mut [Request]) {
+    pub(super) async fn deliver(
+        &mut self,
+        session: &mut Session,
+        requests: &mut [Request],
+        socket: &TcpStream,
+    ) {
         let (mut open, mut deadline) = (requests.len(), Instant::now() + WAIT_TIMEOUT);
         while open > 0 && Instant::now() < deadline {
             self.round(session, requests, None).await;
@@ -98,6 +105,10 @@ impl Proxy {
                 deadline = Instant::now() + WAIT_TIMEOUT;
             } else {
                 sleep(RETRY_PAUSE).await;
+            }
+            // The client may have gone on elsewhere, and a late write would undo what it does there.
+            if open > 0 && has_left(socket) {
+                return;
             }
         }
     }
@@ -110,7 +121,6 @@ impl Proxy {
         requests: &mut [Request],
         layout: Option<u64>,
     ) {
-        self.round += 1;
         let (host, picture) = (self.host.clone(), self.host.picture());
         if layout.is_some_and(|layout| layout != gather::layout(&picture)) {
             return;
@@ -126,13 +136,17 @@ impl Proxy {
             self.run_here(session, picture.me, queue);
             session.required_layout = None;
         }
-        let settings = Settings { protocol: session.protocol, restriction: session.restriction() };
-        let (host, settings, memory, serial) = (&host, &settings, &self.memory, self.round);
+        let settings = Settings::of(session);
+        let (host, settings, memory) = (&host, &settings, &self.memory);
         let mut exchanges = Vec::new();
         for (node, queue) in queues {
-            let link = self.links.remove(&node);
+            let mut link = self.links.remove(&node);
+            link.take_if(|link| link.settings != *settings || link.connection.is_closed());
             exchanges.push(async move {
-                let link = Link::prepare(link, host, node, settings, serial).await?;
+                let link = match link {
+                    Some(link) => link,
+                    None => Link::take(host, node, settings).await?,
+                };
                 let (serial, first) = (link.serial, queue[0].target);
                 let (mut batch, targets) = (Batch::new(layout), targets(&queue));
                 for request in &queue {
@@ -181,7 +195,7 @@ impl Proxy {
     fn complete(&mut self, request: &mut Request, reply: Vec<u8>, node: NodeId, link: Option<u64>) {
         (request.reply, request.path) = (Some(reply), Some(Target::Path(node, link)));
         if request.effect != Effect::Read {
-            self.written.entry(node).or_insert(link);
+            self.written.entry(node).or_insert_with(|| gather::epochs(&self.host.picture()));
         }
     }
 }

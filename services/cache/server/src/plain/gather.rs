@@ -1,4 +1,4 @@
-//! The commands that concern several hosts: `KEYS`, `DBSIZE`, the flushes, `SCAN`, `SCRIPT` and `WAIT`.
+//! The commands that concern several hosts: `KEYS`, `DBSIZE`, `RANDOMKEY`, the flushes, `SCAN`, `SCRIPT` and `WAIT`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,13 +7,17 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use synod_cache_client::reply;
 use synod_cache_core::Picture;
-use synod_cache_keyspace::{Id, Reply, SLOTS, key_slot, parse_i64};
+use synod_cache_keyspace::command::Id;
+use synod_cache_keyspace::{Reply, SLOTS, key_slot, parse_i64};
 use synod_engine::NodeId;
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Proxy;
 use super::dispatch::{RETRY_PAUSE, Request, Target, UNAVAILABLE, WAIT_TIMEOUT};
+use super::link::{Link, Settings};
 use super::split::{Args, Merge, borrow, command};
+use crate::connection::has_left;
 use crate::session::Session;
 
 /// Time in which other hosts must take a script. A host that misses it answers `NOSCRIPT` later.
@@ -43,6 +47,11 @@ pub(crate) fn layout(picture: &Picture) -> u64 {
     hash
 }
 
+/// A number that changes with each failover and handover.
+pub(super) fn epochs(picture: &Picture) -> u64 {
+    picture.assignments.values().map(|assignment| assignment.epoch).sum()
+}
+
 impl Proxy {
     /// Runs a command on the hosts that `choose` names, until all have run it under one layout.
     /// Returns the picture that has this layout, and the replies.
@@ -50,6 +59,7 @@ impl Proxy {
         &mut self,
         session: &mut Session,
         args: &Args,
+        socket: &TcpStream,
         choose: impl Fn(&Picture) -> Option<Vec<NodeId>>,
     ) -> Option<(Arc<Picture>, Vec<Request>)> {
         let deadline = Instant::now() + WAIT_TIMEOUT;
@@ -67,18 +77,28 @@ impl Proxy {
                 return Some((picture, requests));
             }
             sleep(RETRY_PAUSE).await;
+            if has_left(socket) {
+                break;
+            }
         }
         None
     }
 
     /// Runs `KEYS`, `DBSIZE` or a flush on every primary.
-    pub(super) async fn gather(&mut self, session: &mut Session, args: Args, out: &mut Vec<u8>) {
+    pub(super) async fn gather(
+        &mut self,
+        session: &mut Session,
+        args: Args,
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) {
         let all = |picture: &Picture| primaries(picture).into_iter().collect();
-        let gathered = self.on_hosts(session, &args, all).await;
+        let gathered = self.on_hosts(session, &args, socket, all).await;
         let mut out = Reply::new(out, session.protocol);
         let merge = match command(&args).id {
             Id::Keys => Merge::Concatenate,
             Id::Dbsize => Merge::Sum,
+            Id::Randomkey => Merge::Any,
             _ => Merge::First,
         };
         match gathered {
@@ -95,12 +115,19 @@ impl Proxy {
     /// Continues a scan at the primary of the cursor's slot. That host would skip the slots of
     /// other hosts, so the step is cut off at the first of them. The cursor thus names no host, and
     /// stays valid across failovers and moves.
-    pub(super) async fn scan(&mut self, session: &mut Session, args: Args, out: &mut Vec<u8>) {
+    pub(super) async fn scan(
+        &mut self,
+        session: &mut Session,
+        args: Args,
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) {
         let slot_of = |cursor: i64| cursor.rem_euclid(SLOTS as i64) as u16;
         // The primary reports an invalid cursor.
         let start = parse_i64(&args[1]).map_or(0, slot_of);
         let primary = |picture: &Picture| picture.host_of(start).map(|(node, _)| node);
-        let scanned = self.on_hosts(session, &args, |picture| Some(vec![primary(picture)?])).await;
+        let scanned =
+            self.on_hosts(session, &args, socket, |picture| Some(vec![primary(picture)?])).await;
         let mut out = Reply::new(out, session.protocol);
         let Some((picture, requests)) = scanned else { return out.raw(UNAVAILABLE) };
         let [cursor, keys] = Vec::from_iter(reply::elements(requests[0].reply()))[..] else {
@@ -121,10 +148,16 @@ impl Proxy {
 
     /// Runs `SCRIPT` on this host, whose scripts the proxy uses. `LOAD` and `FLUSH` also go to the
     /// other hosts, for clients that connect to several.
-    pub(super) async fn script(&mut self, session: &mut Session, args: Args, out: &mut Vec<u8>) {
+    pub(super) async fn script(
+        &mut self,
+        session: &mut Session,
+        args: Args,
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) {
         let picture = self.host.picture();
         let mut here = [Request::command(Target::Host(picture.me), args.clone())];
-        self.deliver(session, &mut here).await;
+        self.deliver(session, &mut here, socket).await;
         out.extend_from_slice(here[0].reply());
         let is_change =
             [&b"load"[..], b"flush"].iter().any(|name| args[1].eq_ignore_ascii_case(name));
@@ -136,8 +169,8 @@ impl Proxy {
         }
     }
 
-    /// Runs `WAIT` on each host that took writes of this client, and answers the lowest count. A
-    /// host that has lost the client's connection can confirm nothing.
+    /// Runs `WAIT` on each host that took writes of this client, and answers the lowest count. After
+    /// a failover, the host may no longer have the writes, and can confirm nothing.
     pub(super) async fn wait(&mut self, session: &mut Session, args: &Args, out: &mut Vec<u8>) {
         let mut args = args.clone();
         if parse_i64(&args[2]).is_some_and(|timeout_ms| timeout_ms == 0 || timeout_ms > MAX_WAIT_MS)
@@ -147,12 +180,20 @@ impl Proxy {
         let (me, args) = (self.host.picture().me, borrow(&args));
         let asks_here = self.written.is_empty() || self.written.contains_key(&me);
         let mut calls = Vec::new();
-        for (node, serial) in self.written.iter().filter(|(node, _)| **node != me) {
-            let (link, args) = (self.links.remove(node), &args);
+        let (host, current) = (&self.host, epochs(&self.host.picture()));
+        for (node, epochs) in self.written.iter().filter(|(node, _)| **node != me) {
+            let args = &args;
             calls.push(async move {
-                let mut link = link.filter(|link| Some(link.serial) == *serial)?;
-                let reply = timeout(WAIT_TIMEOUT, link.connection.call(args)).await.ok()?.ok()?;
-                Some((*node, link, reply))
+                (*epochs == current).then_some(())?;
+                // After `FORWARD`, the link waits for all writes that the host has taken.
+                let mut link = Link::take(host, *node, &Settings::default()).await?;
+                let call = async {
+                    link.connection.call(&[b"CLIENT", b"FORWARD"]).await?;
+                    link.connection.call(args).await
+                };
+                let reply = timeout(WAIT_TIMEOUT, call).await.ok()?.ok()?;
+                link.give_back(host, *node);
+                Some(reply)
             });
         }
         let mut replies = Vec::new();
@@ -164,15 +205,8 @@ impl Proxy {
             }
         };
         let (answers, ()) = join(join_all(calls), here).await;
-        for answer in answers {
-            let Some((node, link, reply)) = answer else {
-                replies.push(b":0\r\n".to_vec());
-                continue;
-            };
-            self.links.insert(node, link);
-            replies.push(reply);
-        }
-        self.written.retain(|node, _| *node == me || self.links.contains_key(node));
+        replies.extend(answers.into_iter().map(|answer| answer.unwrap_or(b":0\r\n".into())));
+        self.written.retain(|node, epochs| *node == me || *epochs == current);
         // An error has no count, and sorts first.
         let lowest = replies.iter().min_by_key(|count| reply::integer(count));
         out.extend_from_slice(lowest.expect("at least one host was asked"));

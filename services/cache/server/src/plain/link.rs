@@ -1,20 +1,15 @@
-//! The connection from one client's proxy to the cluster port of another host.
+//! A connection to another host, which carries the commands of one client at a time.
 
-use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use synod_cache_client::{Connection, Receiver, encode, reply};
+use synod_cache_client::{Connection, Receiver, encode};
 use synod_cache_keyspace::Protocol;
-use synod_engine::NodeId;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::split::{Args, borrow};
+use super::split::Args;
 use super::{Memory, REFUSED};
-use crate::host::Host;
-
-/// Timeout for connecting to a host and preparing the connection.
-const SETUP_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::client::Client;
 
 /// Interval between checks of a host that has not answered. Time is counted in these intervals, so
 /// that a pause of this process does not count against the other host.
@@ -27,19 +22,25 @@ const MAX_SILENT_CHECKS: u32 = 60;
 const MAX_REPLACED_CHECKS: u32 = 4;
 
 /// The state of the client that the other host must share.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Settings {
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct Settings {
     pub(super) protocol: Protocol,
     /// The command that limits the connection to the client's permissions.
     pub(super) restriction: Option<Args>,
 }
 
+impl Settings {
+    pub(super) fn of(client: &Client) -> Self {
+        Self { protocol: client.protocol, restriction: client.access.restriction() }
+    }
+}
+
 /// A connection that is ready for commands.
-pub(super) struct Link {
-    pub(super) connection: Connection,
-    /// Differs from that of the client's earlier connections to the host.
+pub(crate) struct Link {
+    pub(crate) connection: Connection,
+    /// Differs from that of this host's other links.
     pub(super) serial: u64,
-    settings: Settings,
+    pub(super) settings: Settings,
 }
 
 /// The commands for one host in one round.
@@ -84,42 +85,6 @@ pub(super) struct Answers {
 }
 
 impl Link {
-    /// Returns `link` if it is usable, or else a new one with this serial number.
-    pub(super) async fn prepare(
-        link: Option<Self>,
-        host: &Host,
-        node: NodeId,
-        settings: &Settings,
-        serial: u64,
-    ) -> Option<Self> {
-        if let Some(mut link) = link
-            && link.settings == *settings
-            && !link.connection.is_closed()
-        {
-            return Some(link);
-        }
-        let address = host.picture().map.hosts.get(&node)?.cluster.clone();
-        let opening = async {
-            let mut connection = Connection::open(&host.connector, &address).await?;
-            let mut commands = vec![vec![&b"CLIENT"[..], b"FORWARD"]];
-            commands.extend(settings.restriction.as_deref().map(borrow));
-            if settings.protocol == Protocol::Resp3 {
-                commands.push(vec![b"HELLO", b"3"]);
-            }
-            // No command is sent before these succeed: it would run with the node's permissions.
-            for args in commands {
-                if let Some(error) = reply::error(&connection.call(&args).await?) {
-                    return Err(io::Error::other(String::from_utf8_lossy(error).into_owned()));
-                }
-            }
-            Ok(connection)
-        };
-        let opened = timeout(SETUP_TIMEOUT, opening).await.ok()?;
-        let opened =
-            opened.inspect_err(|error| tracing::debug!(%address, %error, "cannot forward"));
-        Some(Self { connection: opened.ok()?, serial, settings: settings.clone() })
-    }
-
     /// Sends a batch, and waits until the host has answered, has failed, or is silent for too long.
     pub(super) async fn send(
         mut self,

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use synod_cache_client::reply;
-use synod_cache_keyspace::{Command, Id, Reply, key_slot};
+use synod_cache_keyspace::command::{Command, Id};
+use synod_cache_keyspace::{Reply, key_slot};
 
 /// A command with its arguments.
 pub(super) type Args = Vec<Vec<u8>>;
 
 /// Borrows the arguments in the form that commands take.
-pub(super) fn borrow(args: &[Vec<u8>]) -> Vec<&[u8]> {
+pub(crate) fn borrow(args: &[Vec<u8>]) -> Vec<&[u8]> {
     args.iter().map(Vec::as_slice).collect()
 }
 
@@ -29,6 +30,8 @@ pub(super) fn slots(args: &[Vec<u8>]) -> Vec<u16> {
 pub(super) enum Merge {
     /// All replies are equal.
     First,
+    /// Any reply that is not null will do.
+    Any,
     /// The replies are counts.
     Sum,
     /// The replies are arrays in no order.
@@ -44,6 +47,12 @@ impl Merge {
         }
         match self {
             Self::First => out.raw(replies[0]),
+            Self::Any => {
+                let found = Vec::from_iter(replies.iter().filter_map(|piece| reply::bulk(piece)));
+                out.optional(
+                    found.get(synod_io::random::u64() as usize % found.len().max(1)).copied(),
+                );
+            }
             Self::Sum => out.integer(replies.iter().filter_map(|sum| reply::integer(sum)).sum()),
             Self::Concatenate => {
                 let arrays = replies.iter().filter_map(|piece| reply::array(piece));

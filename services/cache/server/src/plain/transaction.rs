@@ -1,10 +1,14 @@
-//! `WATCH` and `EXEC`. A transaction becomes one transaction for each slot that it uses.
+//! `WATCH` and `EXEC`. A transaction on several slots is refused. A cache that was started by an
+//! earlier release runs it as one transaction for each slot.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_cache_client::reply;
-use synod_cache_keyspace::{Id, Reply};
+use synod_cache_keyspace::Reply;
+use synod_cache_keyspace::command::Id;
+use synod_engine::NodeId;
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::dispatch::{Request, Target};
@@ -23,6 +27,16 @@ pub(super) struct Watch {
     path: Option<Target>,
 }
 
+impl Watch {
+    /// The host whose link holds the watch.
+    pub(super) fn host(self) -> Option<NodeId> {
+        match self.path? {
+            Target::Path(node, _) => Some(node),
+            Target::Slot(_) | Target::Host(_) => None,
+        }
+    }
+}
+
 /// The commands of a transaction, by slot.
 struct Plan {
     slots: BTreeMap<u16, Vec<Args>>,
@@ -31,14 +45,20 @@ struct Plan {
 }
 
 impl Proxy {
-    pub(super) async fn watch(&mut self, session: &mut Session, args: Args, out: &mut Vec<u8>) {
+    pub(super) async fn watch(
+        &mut self,
+        session: &mut Session,
+        args: Args,
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) {
         let slots = slots(&args);
         let slot = self.watch.map_or(slots[0], |watch| watch.slot);
         if slots.iter().any(|other| *other != slot) {
-            return Reply::new(out, session.protocol).error(&cross_slot("WATCH"));
+            return Reply::new(out, session.protocol).error(&self.advise(cross_slot("WATCH")));
         }
         let mut requests = [Request::command(Target::Slot(slot), args)];
-        self.deliver(session, &mut requests).await;
+        self.deliver(session, &mut requests, socket).await;
         let path = requests[0].path;
         if self.watch.is_some_and(|watch| watch.path != path) {
             self.unwatch(session).await;
@@ -63,7 +83,7 @@ impl Proxy {
                 let Some(mut link) = self.links.remove(&node) else { return };
                 let ended = timeout(UNWATCH_TIMEOUT, link.connection.call(&[b"UNWATCH"])).await;
                 if ended.is_ok_and(|reply| reply.is_ok_and(|reply| reply == b"+OK\r\n")) {
-                    self.links.insert(node, link);
+                    link.give_back(&self.host, node);
                 }
             }
             _ => {}
@@ -75,14 +95,16 @@ impl Proxy {
         &mut self,
         session: &mut Session,
         commands: &[Args],
+        socket: &TcpStream,
         out: &mut Vec<u8>,
     ) {
         match (self.plan_transaction(commands), self.watch) {
             (Ok(plan), Some(watch)) => self.exec_watched(session, plan, watch, out).await,
-            (Ok(plan), None) => self.exec_by_slot(session, plan, out).await,
+            (Ok(plan), None) => self.exec_by_slot(session, plan, socket, out).await,
             (Err(message), _) => Reply::new(out, session.protocol).error(&message),
         }
         self.unwatch(session).await;
+        self.give_back_links();
         self.memory.reduce_to(0);
     }
 
@@ -111,7 +133,9 @@ impl Proxy {
             plan.merges.push((merge, slots));
         }
         if self.watch.is_some() && plan.slots.keys().any(|slot| *slot != home) {
-            return Err(cross_slot("WATCH and its transaction"));
+            return Err(self.advise(cross_slot("WATCH and its transaction")));
+        } else if plan.slots.len() > 1 && !self.host.splits_transactions() {
+            return Err(self.advise(cross_slot("a transaction")));
         }
         Ok(plan)
     }
@@ -131,7 +155,8 @@ impl Proxy {
         self.round(session, &mut requests, None).await;
         match requests.first().filter(|request| !request.is_refused()) {
             Some(request) => {
-                self.watch = None;
+                // A link is given back only after its watch has certainly ended.
+                self.watch.take_if(|_| reply::error(request.reply()).is_none());
                 out.extend_from_slice(request.reply());
             }
             None => Reply::new(out, session.protocol).null_array(),
@@ -139,11 +164,17 @@ impl Proxy {
     }
 
     /// Runs one transaction per slot. If one of several fails, its commands get its error.
-    async fn exec_by_slot(&mut self, session: &mut Session, plan: Plan, out: &mut Vec<u8>) {
+    async fn exec_by_slot(
+        &mut self,
+        session: &mut Session,
+        plan: Plan,
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) {
         let slots: Vec<u16> = plan.slots.keys().copied().collect();
         let transaction = |(slot, commands)| Request::transaction(Target::Slot(slot), commands);
         let mut requests: Vec<_> = plan.slots.into_iter().map(transaction).collect();
-        self.deliver(session, &mut requests).await;
+        self.deliver(session, &mut requests, socket).await;
         let mut out = Reply::new(out, session.protocol);
         if let [request] = &requests[..] {
             return out.raw(request.reply());

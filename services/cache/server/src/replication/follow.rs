@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use synod_cache_core::replication::{Batch, Replica};
+use synod_cache_keyspace::Now;
 use synod_engine::NodeId;
 use tokio::task::yield_now;
 use tokio::time::sleep;
@@ -24,6 +25,34 @@ pub(super) struct Source {
     pub(super) epoch: u64,
 }
 
+/// Measures for how long messages were on their way, as when this process was paused. Their
+/// lifetimes count from when they were sent.
+#[derive(Default)]
+struct Transit {
+    /// The two clocks at the quickest message: the primary's, and this host's.
+    quickest: Option<(u64, u64)>,
+    delay_ms: u64,
+}
+
+impl Transit {
+    fn observe(&mut self, sent_ms: u64, received_ms: u64) {
+        let (first_sent_ms, first_received_ms) =
+            *self.quickest.get_or_insert((sent_ms, received_ms));
+        // The allowance for drift and rounding keeps the estimate below the true delay.
+        let passed_ms = sent_ms.saturating_sub(first_sent_ms);
+        self.delay_ms =
+            received_ms.saturating_sub(first_received_ms + passed_ms + passed_ms / 1_000 + 2);
+        if self.delay_ms == 0 {
+            self.quickest = Some((sent_ms, received_ms));
+        }
+    }
+
+    fn now(&self) -> Now {
+        let now = crate::host::now();
+        Now { monotonic_ms: now.monotonic_ms - self.delay_ms, ..now }
+    }
+}
+
 /// Follows `source` until the task is aborted.
 pub(super) async fn run(host: Arc<Host>, shard: Arc<Shard>, source: Source) {
     loop {
@@ -38,16 +67,20 @@ async fn follow(host: &Host, shard: &Shard, source: Source) -> io::Result<()> {
     let position = replica(&mut shard.lock().replication, source)?.position();
     let purpose = Purpose::Follow { shard: shard.id, epoch: source.epoch, position };
     let mut link = Link::open(host, source.host, purpose).await?;
-    let mut turn_bytes = 0;
+    let (mut turn_bytes, mut transit) = (0, Transit::default());
     loop {
         let (message, data) = link.reader.receive().await?;
+        if let Message::Clock(sent_ms) = message {
+            transit.observe(sent_ms, crate::clock::now_ms());
+            continue;
+        }
         host.replication.received_bytes.add(data.len());
         turn_bytes += data.len();
         let changes_position = matches!(message, Message::Start(_) | Message::Copied);
         if matches!(message, Message::Copied) {
             info!(shard = %shard.id, primary = %source.host, "received a full copy of a cache shard");
         }
-        handle(&mut shard.lock(), source, message, data, &mut link.writer)?;
+        handle(&mut shard.lock(), source, (message, data), transit.now(), &mut link.writer)?;
         if changes_position {
             host.replication.report_now.notify_one();
         }
@@ -72,8 +105,8 @@ fn replica(replication: &mut ShardReplication, source: Source) -> io::Result<&mu
 fn handle(
     state: &mut ShardState,
     source: Source,
-    message: Message,
-    mut data: Vec<u8>,
+    (message, mut data): (Message, Vec<u8>),
+    now: Now,
     writer: &mut Writer,
 ) -> io::Result<()> {
     let replica = replica(&mut state.replication, source)?;
@@ -94,7 +127,7 @@ fn handle(
         Message::AckRequest => writer.push(&Message::Ack(replica.ack()), &[])?,
         other => return Err(unexpected(&other)),
     }
-    if !data.is_empty() && state.keyspace.apply(&data, crate::host::now()).is_err() {
+    if !data.is_empty() && state.keyspace.apply(&data, now).is_err() {
         replica.invalidate();
         error!(primary = %source.host, "the primary sent malformed data; asking for a full copy");
         return Err(io::ErrorKind::InvalidData.into());

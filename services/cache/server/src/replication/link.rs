@@ -53,6 +53,8 @@ pub(super) enum Message {
     Sealed,
     AckRequest,
     Ack(Ack),
+    /// The primary's clock when it sent the following messages, in milliseconds.
+    Clock(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -150,6 +152,10 @@ impl Writer {
 
     pub(super) fn pending_bytes(&self) -> usize {
         self.buffer.len()
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.buffer.clear();
     }
 
     /// Sends the collected frames, and returns their size.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use synod_cache_core::LINK_MARK;
 use synod_engine::NodeId;
 use synod_net::Arrival;
-use synod_tls::{Certificate, Stream};
+use synod_tls::Stream;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
@@ -15,26 +15,24 @@ use tracing::debug;
 use super::link::{Hello, Link, Message, Purpose, SILENCE_TIMEOUT, unexpected};
 use super::{export, feed};
 use crate::host::Host;
+use crate::peer_port::serve_nodes;
 
 /// Maximum number of connections that have not sent their hello.
 const MAX_HANDSHAKES: usize = 64;
 
-pub(super) async fn run(host: Arc<Host>, mut arrivals: mpsc::Receiver<Arrival>) {
+pub(super) async fn run(host: Arc<Host>, arrivals: mpsc::Receiver<Arrival>) {
     let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
-    while let Some(arrival) = arrivals.recv().await {
-        // The rule of the peer protocol: with TLS, the caller needs the certificate of a node.
-        if let Arrival::Accepted(stream) = arrival
-            && (!stream.is_secure() || stream.certificate().is_some_and(Certificate::is_node))
-            && let Ok(permit) = handshakes.clone().try_acquire_owned()
-        {
-            let host = host.clone();
-            synod_io::task::spawn(async move {
-                if let Err(error) = serve(&host, stream, permit).await {
-                    debug!("a link from another cache has ended: {error}");
-                }
-            });
-        }
-    }
+    let start = |stream| {
+        let (host, Ok(permit)) = (host.clone(), handshakes.clone().try_acquire_owned()) else {
+            return;
+        };
+        synod_io::task::spawn(async move {
+            if let Err(error) = serve(&host, stream, permit).await {
+                debug!("a link from another cache has ended: {error}");
+            }
+        });
+    };
+    serve_nodes(arrivals, start).await;
 }
 
 async fn serve(host: &Host, mut stream: Stream, permit: OwnedSemaphorePermit) -> io::Result<()> {
@@ -65,7 +63,7 @@ async fn serve(host: &Host, mut stream: Stream, permit: OwnedSemaphorePermit) ->
                 None => refuse(link, "the host is not the primary of that replica").await,
             }
         }
-        Purpose::Import { id, .. } => match export::begin(&shard, id) {
+        Purpose::Import { id, .. } => match export::begin(host, &shard, id) {
             Some(number) => export::run(host, &shard, number, link.writer).await,
             None => refuse(link, "the host cannot begin that move").await,
         },

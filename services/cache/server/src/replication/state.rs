@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synod_cache_core::replication::{History, Primary, Replica, Settings};
+use synod_cache_core::replication::{History, Position, Primary, Replica, Settings};
 use synod_cache_core::{Move, Phase, SLOTS};
 use synod_engine::{Instant, NodeId, Sound};
 use tokio::sync::Notify;
@@ -100,7 +100,7 @@ pub(crate) struct ShardReplication {
 
 impl ShardReplication {
     /// A copy without data or role.
-    pub(super) fn new(settings: Settings) -> Self {
+    pub(crate) fn new(settings: Settings) -> Self {
         Self {
             effects: Vec::new(),
             role: Role::Replica(Replica::new(Sound)),
@@ -124,6 +124,23 @@ impl ShardReplication {
             work: Arc::default(),
             has_idle_sender: false,
         }
+    }
+
+    /// The position of a complete copy, and the newest version of the map that its data reflects.
+    pub(crate) fn saved_position(&self) -> Option<(Position, u64)> {
+        match &self.role {
+            Role::Primary(primary) => Some((primary.position(), primary.map_version())),
+            Role::Replica(replica) => Some((replica.position()?, replica.ack().map_version)),
+        }
+    }
+
+    /// Makes a new copy continue from a [saved position](Self::saved_position).
+    pub(crate) fn restore(&mut self, position: Position, map_version: u64) {
+        self.role = Role::Replica(Replica::restored(Sound, position, map_version));
+    }
+
+    pub(crate) fn connected_replicas(&self) -> impl Iterator<Item = NodeId> {
+        self.links.keys().copied()
     }
 
     /// Decides whether a command may run on `slot`, or with `None` on all of the shard's slots.

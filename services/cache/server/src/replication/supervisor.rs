@@ -7,6 +7,7 @@ use std::time::Duration;
 use synod_cache_core::replication::Settings;
 use synod_cache_core::{MoveId, Picture, Report, ShardId};
 use synod_election::failover::hosted::Role;
+use synod_io::sync::lock;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -106,6 +107,13 @@ fn obey(
             };
             tasks.insert(job, running.remove(&job).unwrap_or_else(start));
             report.imports.extend(import::report(replication).map(|import| (moving.id, import)));
+        }
+    }
+    // The assignments cover every shard, so no other saved copy will be needed.
+    if !picture.assignments.is_empty() {
+        let unused = std::mem::take(&mut *lock(&host.saved));
+        if !unused.is_empty() {
+            synod_io::task::spawn_blocking(move || drop(unused));
         }
     }
     (report, tasks)

@@ -11,8 +11,7 @@ use synod_cache_core::Picture;
 use synod_cache_keyspace::{Keyspace, Reply, SLOTS, key_slot, parse_i64};
 use synod_engine::NodeId;
 
-use super::subcommand;
-use crate::connection::PortKind;
+use crate::client::subcommand;
 use crate::host::Host;
 
 /// Maximum number of keys in a reply to `CLUSTER GETKEYSINSLOT`.
@@ -29,7 +28,7 @@ struct Node<'a> {
 }
 
 /// The host and port of an announced address. Redis writes IPv6 addresses without brackets.
-pub(super) fn endpoint(address: &str) -> (&str, u16) {
+pub(crate) fn endpoint(address: &str) -> (&str, u16) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     (host.trim_matches(['[', ']']), port.parse().unwrap_or(0))
 }
@@ -65,10 +64,7 @@ fn nodes(picture: &Picture) -> BTreeMap<NodeId, Node<'_>> {
     nodes
 }
 
-pub(super) fn run(host: &Host, port: PortKind, args: &[&[u8]], reply: &mut Reply<'_>) {
-    if port == PortKind::Plain {
-        return reply.error("ERR This instance has cluster support disabled");
-    }
+pub(super) fn run(host: &Host, args: &[&[u8]], reply: &mut Reply<'_>) {
     let picture = host.picture();
     let slot = |text: &[u8]| parse_i64(text).filter(|slot| (0..SLOTS as i64).contains(slot));
     match (subcommand(args).as_str(), &args[2..]) {
@@ -80,6 +76,9 @@ pub(super) fn run(host: &Host, port: PortKind, args: &[&[u8]], reply: &mut Reply
         ("replicas" | "slaves", [name]) => {
             let is_known = nodes(&picture).keys().any(|id| node_name(*id).as_bytes() == *name);
             if is_known { reply.array(0) } else { reply.error("ERR Unknown node") }
+        }
+        ("help", []) => {
+            reply.help("CLUSTER", &["INFO", "MYID", "NODES", "SLOTS", "SHARDS", "KEYSLOT <key>"]);
         }
         ("keyslot", [key]) => reply.integer(key_slot(key).into()),
         ("countkeysinslot", [text]) => match slot(text) {

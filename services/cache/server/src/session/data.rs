@@ -1,15 +1,15 @@
 //! Commands on the keys of one slot: routing, execution, and the wait for replicas.
 
-use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use synod_cache_keyspace::{Command, Id, Kind, Now, Reply, key_slot, parse_i64};
-use synod_cache_scripts::{Call, NON_LOCAL_KEY};
+use synod_cache_keyspace::command::{Command, Id};
+use synod_cache_keyspace::{Flags, Kind, Now, Reply, key_slot, parse_i64};
 
-use super::{Forwarding, NOT_AN_INTEGER, Session, Step, cluster};
-use crate::connection::PortKind;
+use super::{Forwarding, Session, cluster};
+use crate::client::NOT_AN_INTEGER;
+use crate::connection::Step;
 use crate::host::View;
 use crate::replication::{self, Unavailable};
 use crate::shard::{Shard, ShardState};
@@ -73,7 +73,7 @@ pub(super) fn common_slot(
 /// Whether a command can change keys.
 #[inline]
 pub(super) fn may_write(command: &Command) -> bool {
-    command.is_write() || matches!(command.id, Id::Eval | Id::Evalsha)
+    command.is_write() || command.is_eval()
 }
 
 impl Session {
@@ -87,7 +87,25 @@ impl Session {
     }
 
     #[inline]
-    pub(super) fn run_on_data(
+    pub(crate) fn run_at_cluster_port(
+        &mut self,
+        view: &View,
+        command: &'static Command,
+        args: &[&[u8]],
+        out: &mut Vec<u8>,
+    ) -> Step {
+        let start = out.len();
+        self.blocked = None;
+        let result = self.run_on_data(view, command, args, out);
+        if self.blocked.is_some() {
+            out.truncate(start);
+            return Step::Slow;
+        }
+        self.conclude(view, result, out)
+    }
+
+    #[inline]
+    fn run_on_data(
         &mut self,
         view: &View,
         command: &'static Command,
@@ -110,7 +128,7 @@ impl Session {
         } else {
             self.execute(state, Some(slot), command, args, view.now, reply);
         }
-        self.commit(shard, state, is_write);
+        self.commit(shard, state, view.now, is_write);
         Ok(())
     }
 
@@ -125,46 +143,35 @@ impl Session {
         now: Now,
         reply: &mut Reply<'_>,
     ) {
-        let ShardState { keyspace, replication } = state;
-        if command.kind != Kind::Script {
-            return keyspace.execute(command, args, now, reply, &mut replication.effects);
+        // Reading the clock twice would be a tenth of the cost of a `GET`.
+        let is_quick = command.flags.contains(Flags::FAST) || command.id == Id::Set;
+        let began = (!is_quick || self.front.observers.times_all()).then(Instant::now);
+        if let Err(error) = self.host.check_support(command, args) {
+            reply.error(&error);
+        } else if command.kind == Kind::Script {
+            self.execute_script(state, slot, command, args, now, reply);
+        } else {
+            self.blocked =
+                state.keyspace.attempt(command, args, now, reply, &mut state.replication.effects);
         }
-        let mut effects = mem::take(&mut replication.effects);
-        // A script may use undeclared keys of other slots, if the same shard serves them.
-        let check = |called: &Command, args: &[&[u8]]| {
-            self.access.check(called, args)?;
-            // A client of the plain port would take one shard's keys for all keys.
-            if (self.port == PortKind::Plain || self.forwarding != Forwarding::No)
-                && matches!(
-                    called.id,
-                    Id::Keys | Id::Scan | Id::Dbsize | Id::Flushall | Id::Flushdb
-                )
-            {
-                return Err(format!(
-                    "ERR a script sees one shard, and cannot call {}",
-                    called.name
-                ));
-            }
-            let is_served = |other: Option<u16>| {
-                (other.is_some() && other == slot)
-                    || replication.admit(other, called.is_write()).is_ok()
-            };
-            let mut slots = called.key_positions(args).map(|position| key_slot(args[position]));
-            let is_flush = matches!(called.id, Id::Flushall | Id::Flushdb);
-            let is_local =
-                slots.all(|slot| is_served(Some(slot))) && (!is_flush || is_served(None));
-            if is_local { Ok(()) } else { Err(NON_LOCAL_KEY.into()) }
-        };
-        let call = Call { keyspace, now, effects: &mut effects, check: &check };
-        self.host.with_scripts(|scripts| scripts.execute(command, args, call, reply));
-        replication.effects = effects;
-        self.was_slow |= crate::clock::now_ms() > now.monotonic_ms + 1;
+        if let Some(duration) = began
+            .map(|began| began.elapsed())
+            .filter(|duration| self.front.observers.is_slow(*duration))
+        {
+            self.log_slow(args, duration);
+        }
     }
 
     /// Passes the effects to replication as one unit, and notes what the reply must wait for.
     #[inline]
-    pub(super) fn commit(&mut self, shard: &Arc<Shard>, state: &mut ShardState, is_write: bool) {
-        if let Some(ticket) = state.replication.commit() {
+    pub(super) fn commit(
+        &mut self,
+        shard: &Arc<Shard>,
+        state: &mut ShardState,
+        now: Now,
+        is_write: bool,
+    ) {
+        if let Some(ticket) = self.host.commit(state, now) {
             let mut held = self.held.iter_mut();
             match held.find(|(of, old)| Arc::ptr_eq(of, shard) && old.same_history(ticket)) {
                 Some((_, old)) => *old = ticket.max(*old),
@@ -231,16 +238,22 @@ impl Session {
             Err(refusal @ (Refusal::TryAgain | Refusal::Down))
                 if self.forwarding == Forwarding::No =>
             {
-                return Step::Unavailable(refusal);
+                self.refusal = refusal;
+                return Step::Unavailable;
             }
-            Err(refusal) => self.give_up(view, refusal, out),
+            Err(refusal) => self.answer_refusal(view, refusal, out),
         }
         Step::Done
     }
 
+    /// Answers the request whose shard has stayed unavailable.
+    pub(crate) fn give_up(&mut self, out: &mut Vec<u8>) {
+        self.answer_refusal(&self.host.view(), self.refusal, out);
+    }
+
     /// Answers a refused command or `EXEC`. The latter ends its transaction.
     #[cold]
-    pub(crate) fn give_up(&mut self, view: &View, refusal: Refusal, out: &mut Vec<u8>) {
+    fn answer_refusal(&mut self, view: &View, refusal: Refusal, out: &mut Vec<u8>) {
         if self.queue.is_some() {
             self.end_transaction();
         }

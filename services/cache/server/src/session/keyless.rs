@@ -3,10 +3,12 @@
 use std::sync::{Arc, MutexGuard};
 
 use synod_cache_core::ShardId;
-use synod_cache_keyspace::{Command, Id, Protocol, Reply, SLOTS, parse_i64};
-use synod_cache_scripts::{Call, NON_LOCAL_KEY};
+use synod_cache_keyspace::command::{Command, Id};
+use synod_cache_keyspace::{Protocol, Reply, SLOTS, parse_i64};
+use synod_cache_scripts::NON_LOCAL_KEY;
 
 use super::data::may_write;
+use super::script::OnShard;
 use super::{Refusal, Session};
 use crate::host::View;
 use crate::shard::{Shard, ShardState};
@@ -63,7 +65,7 @@ impl Session {
         view.admit_all(&locked, may_write(command))?;
         self.execute_keyless(view, &mut locked, command, args, reply);
         for (shard, state) in &mut locked {
-            self.commit(shard, state, may_write(command));
+            self.commit(shard, state, view.now, may_write(command));
         }
         self.was_slow = true;
         Ok(())
@@ -109,6 +111,10 @@ impl Session {
                     .collect();
                 join_arrays(&parts, reply);
             }
+            (Id::Randomkey, led) => {
+                led.sort_by_key(|(_, state)| state.keyspace.is_empty());
+                self.execute(led[0].1, None, command, args, view.now, reply);
+            }
             (Id::Scan, led) => self.scan(view, led, command, args, reply),
             (_, [(_, first), ..]) => self.execute(first, None, command, args, view.now, reply),
         }
@@ -123,15 +129,15 @@ impl Session {
         reply: &mut Reply<'_>,
     ) {
         let (keyspace, effects) = (&mut self.host.new_keyspace(), &mut Vec::new());
-        if !matches!(command.id, Id::Eval | Id::Evalsha) {
+        if !command.is_eval() {
             return keyspace.execute(command, args, view.now, reply, effects);
         }
         let check = |called: &Command, args: &[&[u8]]| match called.key_positions(args).next() {
             Some(_) => Err(NON_LOCAL_KEY.into()),
             None => self.access.check(called, args),
         };
-        let call = Call { keyspace, now: view.now, effects, check: &check };
-        self.host.with_scripts(|scripts| scripts.execute(command, args, call, reply));
+        let shard = OnShard { host: &self.host, keyspace, now: view.now, effects, check: &check };
+        shard.run_script(command, args, reply);
     }
 
     /// Runs a command on one copy, and returns its reply.

@@ -1,4 +1,4 @@
-//! `MULTI`, `EXEC` and `WATCH`.
+//! `EXEC` and `WATCH`.
 //!
 //! `EXEC` locks all copies that it needs, checks the watched keys, and runs the queued commands.
 //! The effects on each shard reach its replica as one unit.
@@ -6,46 +6,29 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synod_cache_keyspace::{Command, Flags, Id, Now, OOM_ERROR, Reply, Watch};
+use synod_cache_keyspace::command::{Command, Id};
+use synod_cache_keyspace::{Flags, Now, OOM_ERROR, Reply, Watch};
+use tokio::net::TcpStream;
 
 use super::data::{common_slot, may_write};
 use super::keyless::Locked;
-use super::{Forwarding, Refusal, Session, Step, needs_shard};
-use crate::access::is_word;
+use super::{Forwarding, Refusal, Session};
+use crate::client::{WATCH_BYTES, discarded};
 use crate::clock;
-use crate::connection::PortKind;
+use crate::connection::{PortKind, Step};
 use crate::host::View;
 use crate::plain::Proxy;
 use crate::replication::Ticket;
 use crate::shard::{Shard, ShardState};
+use crate::sharded::needs_shard;
 
-/// The memory that a queued argument or command takes beyond its bytes, with the references to it
-/// that `EXEC` makes.
-const ITEM_BYTES: usize = 64;
-/// The memory that a watched key takes beyond its bytes.
-const WATCH_BYTES: usize = 256;
-
-const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const TOO_LARGE: &str = "ERR the command has not run: its transaction has produced too much data";
 const TOO_SLOW: &str = "ERR the command has not run: its transaction has taken too long";
 
-/// The commands since `MULTI`.
-#[derive(Default)]
-pub(super) struct Queue {
-    commands: Vec<Vec<Vec<u8>>>,
-    bytes: usize,
-    /// Whether a command was refused, so that `EXEC` must fail.
-    has_failed: bool,
-}
-
 /// The keys that a connection watches on this host.
-#[derive(Default)]
-pub(super) struct Watches {
-    keys: BTreeMap<Vec<u8>, Watched>,
-    bytes: usize,
-}
+pub(super) type Watches = BTreeMap<Vec<u8>, Watched>;
 
-struct Watched {
+pub(super) struct Watched {
     shard: Arc<Shard>,
     slot: u16,
     /// Identifies the primary's term, in which it has seen every write.
@@ -101,17 +84,6 @@ fn runs_locked(command: &Command) -> bool {
 }
 
 impl Session {
-    pub(super) fn transaction_bytes(&self) -> usize {
-        self.queue.as_ref().map_or(0, |queue| queue.bytes) + self.watches.bytes
-    }
-
-    /// Makes the next `EXEC` fail, if a transaction is open, and frees its commands.
-    pub(super) fn fail_transaction(&mut self) {
-        if let Some(queue) = &mut self.queue {
-            *queue = Queue { has_failed: true, ..Queue::default() };
-        }
-    }
-
     pub(super) fn end_transaction(&mut self) {
         self.queue = None;
         self.unwatch_local();
@@ -119,7 +91,8 @@ impl Session {
 
     /// Forgets the keys that are watched on this host.
     pub(crate) fn unwatch_local(&mut self) {
-        self.watches = Watches::default();
+        self.watches.clear();
+        self.watch_bytes = 0;
     }
 
     pub(super) fn watch(
@@ -136,8 +109,8 @@ impl Session {
             return;
         }
         for key in keys {
-            self.watches.keys.entry(key.to_vec()).or_insert_with(|| {
-                self.watches.bytes += size(key);
+            self.watches.entry(key.to_vec()).or_insert_with(|| {
+                self.client.watch_bytes += size(key);
                 let (term, watch) = (state.replication.written(), state.keyspace.watch(key, now));
                 Watched { shard: shard.clone(), slot, term, watch }
             });
@@ -145,7 +118,7 @@ impl Session {
         reply.ok();
     }
 
-    pub(super) fn enqueue(
+    pub(super) fn route_and_enqueue(
         &mut self,
         view: &View,
         command: &Command,
@@ -153,19 +126,10 @@ impl Session {
         out: &mut Vec<u8>,
     ) {
         let reply = &mut Reply::new(out, self.protocol);
-        let bytes = ITEM_BYTES + args.iter().map(|arg| arg.len() + ITEM_BYTES).sum::<usize>();
-        let is_between_nodes = command.id == Id::Client
-            && (is_word(args[1], "restrict") || is_word(args[1], "forward"));
-        if is_between_nodes || matches!(command.id, Id::Auth | Id::Hello) {
-            reply.error("ERR Command not allowed inside a transaction");
-        } else if let Err(refusal) = self.check_route(view, command, args) {
-            self.refuse(view, refusal, reply);
-        } else if self.has_room(bytes, reply) {
-            if let Some(queue) = self.queue.as_mut().filter(|queue| !queue.has_failed) {
-                queue.commands.push(args.iter().map(|arg| arg.to_vec()).collect());
-                queue.bytes += bytes;
-            }
-            return reply.simple("QUEUED");
+        match (self.host.check_support(command, args), self.check_route(view, command, args)) {
+            (Ok(()), Ok(())) => return self.enqueue(command, args, out),
+            (Err(error), _) => reply.error(&error),
+            (_, Err(refusal)) => self.refuse(view, refusal, reply),
         }
         self.fail_transaction();
     }
@@ -186,19 +150,24 @@ impl Session {
         self.conclude(view, result, out)
     }
 
-    /// Runs `EXEC`, `DISCARD` or `UNWATCH` at the plain port.
-    pub(super) async fn end_proxied_transaction(
+    /// Runs `EXEC`, `DISCARD`, `UNWATCH` or `RESET` at the plain port.
+    pub(crate) async fn end_proxied_transaction(
         &mut self,
         id: Id,
         proxy: &mut Proxy,
+        socket: &TcpStream,
         out: &mut Vec<u8>,
     ) {
         let queue = self.queue.take().filter(|_| id == Id::Exec);
         let checked = queue.as_ref().map_or(Ok(()), |queue| self.check_queue(queue));
         if let (Some(queue), Ok(())) = (queue, &checked) {
-            return proxy.exec(self, &queue.commands, out).await;
+            return proxy.exec(self, &queue.commands, socket, out).await;
         }
         proxy.unwatch(self).await;
+        if id == Id::Reset {
+            self.unsubscribe_all(|_, _, _| ());
+            return self.reset(out);
+        }
         let reply = &mut Reply::new(out, self.protocol);
         match checked {
             Ok(()) => reply.ok(),
@@ -227,7 +196,7 @@ impl Session {
         let mut locked = view.lock(|shard| {
             Some(shard.id) == home
                 || (plan.covers_host && view.leads(shard.id))
-                || self.watches.keys.values().any(|watched| Arc::ptr_eq(&watched.shard, shard))
+                || self.watches.values().any(|watched| Arc::ptr_eq(&watched.shard, shard))
         });
         let home = locked.iter().position(|(shard, _)| Some(shard.id) == home);
         if let Some(home) = home {
@@ -239,12 +208,13 @@ impl Session {
             view.admit_all(&locked, plan.is_write)?;
         }
         let watches = std::mem::take(&mut self.watches);
+        self.watch_bytes = 0;
         let grows = plan.commands.iter().any(|(command, _)| command.flags.contains(Flags::DENYOOM));
         let is_full = |state: &mut ShardState| {
             !state.keyspace.admit(view.now, &mut state.replication.effects)
         };
         let mut replies = None;
-        if !watches.keys.values().all(|watched| watched.is_unchanged(&mut locked, view.now)) {
+        if !watches.values().all(|watched| watched.is_unchanged(&mut locked, view.now)) {
             Reply::new(out, self.protocol).null_array();
         } else if grows && home.is_some_and(|home| is_full(&mut locked[home].1)) {
             Reply::new(out, self.protocol).error(&discarded(OOM_ERROR));
@@ -252,7 +222,7 @@ impl Session {
             replies = Some(self.run_locked(view, &plan, home, &mut locked));
         }
         for (shard, mut state) in locked {
-            self.commit(shard, &mut state, plan.is_write);
+            self.commit(shard, &mut state, view.now, plan.is_write);
         }
         if let Some((replies, ends)) = replies {
             self.complete_replies(&plan, &replies, &ends, out);
@@ -283,7 +253,7 @@ impl Session {
         for (command, args) in &plan.commands {
             let start = replies.len();
             let reply = &mut Reply::new(&mut replies, self.protocol);
-            let is_script = matches!(command.id, Id::Eval | Id::Evalsha);
+            let is_script = command.is_eval();
             match home {
                 _ if !runs_locked(command) => {}
                 _ if size(locked) + discarded_bytes > max_size => reply.error(TOO_LARGE),
@@ -324,7 +294,7 @@ impl Session {
             out.extend_from_slice(&replies[copied..*end]);
             copied = *end;
             let start = out.len();
-            if !runs_locked(command) && !self.run_simple(args, out) {
+            if !runs_locked(command) && !self.run_simple(command, args, out) {
                 self.host.scripts.execute(command, args, &mut Reply::new(out, self.protocol));
             }
             self.limit_replies(out, start, replies.len() - copied);
@@ -359,32 +329,4 @@ impl Session {
             _ => Ok(()),
         }
     }
-
-    /// Checks that no command was refused, and that the user may still run all of them.
-    fn check_queue(&self, queue: &Queue) -> Result<(), String> {
-        if queue.has_failed {
-            return Err(ABORTED.into());
-        }
-        queue.commands.iter().try_for_each(|args| {
-            let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
-            let command = Command::find(args[0]).expect("only known commands are queued");
-            self.access.check(command, &args).map_err(|denial| discarded(&denial))
-        })
-    }
-
-    /// Whether the transaction may grow by `bytes`. Otherwise an error is written.
-    fn has_room(&self, bytes: usize, reply: &mut Reply<'_>) -> bool {
-        let limit = self.host.limits.transaction_bytes;
-        let fits = self.transaction_bytes() + bytes <= limit;
-        if !fits {
-            reply.error(&format!(
-                "ERR a transaction and its watched keys take at most {limit} bytes"
-            ));
-        }
-        fits
-    }
-}
-
-fn discarded(why: &str) -> String {
-    format!("EXECABORT Transaction discarded because of: {why}")
 }

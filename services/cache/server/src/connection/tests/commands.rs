@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use synod_cache_keyspace::COMMANDS;
+use synod_cache_keyspace::command::COMMANDS;
 use synod_election::failover::hosted::Role;
 use synod_engine::NodeId;
 
@@ -165,7 +165,7 @@ fn config_set_applies_a_setting_or_refuses_it() {
     assert_contains(&client.ask("CONFIG SET maxmemory 1 appendonly yes"), "'appendonly'");
     assert_contains(&client.ask("CONFIG SET requirepass x"), "Unknown option");
     assert_eq!(
-        client.ask("CONFIG GET maxmemory *listpack-value"),
+        client.ask("CONFIG GET maxmemory hash*listpack-value"),
         "[maxmemory 0 hash-max-listpack-value 9]"
     );
     assert_eq!(
@@ -181,7 +181,10 @@ fn config_set_applies_a_setting_or_refuses_it() {
 fn every_command_answers_any_number_of_arguments_and_others_are_refused_by_name() {
     let rig = Rig::start();
     let mut client = rig.connect();
-    for command in COMMANDS.iter().filter(|command| !["quit", "multi"].contains(&command.name)) {
+    // These change how the connection answers.
+    let is_plain =
+        |name: &str| !["quit", "multi", "monitor"].contains(&name) && !name.ends_with("subscribe");
+    for command in COMMANDS.iter().filter(|command| is_plain(command.name)) {
         for count in 0..6 {
             let line = format!("{}{}", command.name, " {a}".repeat(count));
             assert!(client.ask(&format!("{line}; ECHO next")).ends_with("; next"), "{line}");
@@ -189,9 +192,11 @@ fn every_command_answers_any_number_of_arguments_and_others_are_refused_by_name(
             assert!(queued.ends_with("; next"), "{line}: {queued}");
         }
     }
-    for (line, name) in
-        [("ZADD a 1 x", "'ZADD'"), ("CLUSTER MEET a 1", "'MEET'"), ("CLIENT PAUSE 1", "'PAUSE'")]
-    {
+    for (line, name) in [
+        ("GEOADD a 1 1 x", "'GEOADD'"),
+        ("CLUSTER MEET a 1", "'MEET'"),
+        ("CLIENT PAUSE 1", "'PAUSE'"),
+    ] {
         assert_contains(&client.ask(line), name);
     }
 }

@@ -10,6 +10,8 @@ use crate::hosting::history::{Lost, Trouble};
 
 /// The part of its memory from which a copy counts as full.
 const FULL_PERCENT: u64 = 95;
+/// The part of its memory up to which the planner gives a host a further copy.
+const ROOM_PERCENT: u64 = 90;
 
 /// The problems of the node `me`. `policy` is its eviction policy.
 pub(super) fn of_node(
@@ -57,8 +59,44 @@ pub(super) fn of_node(
             format!("node {node} is at its memory limit, where {policy} may refuse writes"),
             "raise `max_memory_bytes` in `[cache]`, add a node, or delete keys",
         ));
+    } else if policy.is_some_and(|policy| !evicts_any_key(&policy))
+        && map.hosts.len() > 2
+        && (1..largest * 3 / ROOM_PERCENT * 100).contains(&host.max_memory_bytes)
+    {
+        problems.push(Problem::warning(
+            "no_room_for_repair",
+            format!("node {node} has no room for a third copy, so a shard would stay without a replica if another node failed"),
+            "raise `max_memory_bytes` in `[cache]`, or add a node",
+        ));
     }
     problems
+}
+
+/// `failures` are the hosts that this one could not reach. Those that are down are no news.
+pub(super) fn of_forwarding(
+    me: NodeId,
+    mut failures: Vec<(NodeId, String)>,
+    state: &State,
+) -> Option<Problem> {
+    failures.retain(|(node, _)| state.survey.host(*node).is_some());
+    let problem = Problem::warning(
+        "cannot_forward",
+        format!("node {} cannot forward commands from its plain port to nodes that are up", me.0),
+        "check the way to their peer ports, and this node's limits on open files and local ports",
+    );
+    let described = failures.iter().map(|(node, why)| format!("node {}: {why}", node.0));
+    (!failures.is_empty()).then(|| problem.affecting(failures.len() as u64, described))
+}
+
+pub(super) fn of_splitting(map: &Map) -> Option<Problem> {
+    map.splits_transactions().then(|| {
+        Problem::warning(
+            "transactions_split",
+            "the plain port splits a transaction on several slots, so other clients can see half of it",
+            "move such clients to the durable mode, and set `split_transactions = false` in `[cache]`; \
+             `true` keeps the splitting without this warning",
+        )
+    })
 }
 
 /// The problems of the whole cache.
@@ -83,7 +121,7 @@ pub(super) fn of_cache(map: &Map, state: &State, now: Instant) -> Vec<Problem> {
     let unreplicated = Problem::warning(
         "no_replica",
         "shards have no replica in sync, and would lose their keys with their primary",
-        "start the missing node; otherwise another node gets a replica after `replace_after_ms`",
+        "start the missing node; otherwise another node gets a replica after `replace_after_ms`, if it has room",
     );
     let emptied = Problem::warning(
         "data_lost",

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use synod_cache_client::{Connection, encode};
 use synod_cache_core::{Addresses, Map, Picture, Report, SLOTS, ShardId, SlotRange};
-use synod_cache_keyspace::{Command, Protocol, Reply};
+use synod_cache_keyspace::command::Command;
+use synod_cache_keyspace::{Protocol, Reply};
 use synod_election::failover::hosted::{Assignment, CopyReport, Role};
 use synod_engine::{Instant, NodeId};
 use synod_http::Security;
@@ -18,6 +19,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use crate::front::FrontOptions;
 use crate::host::{Host, HostOptions};
 
 pub(super) const FIRST: ShardId = ShardId(1);
@@ -84,14 +86,21 @@ async fn start_host(
     let options = HostOptions {
         cluster_listeners: vec![clients],
         plain_listeners: Vec::new(),
-        security,
+        front: FrontOptions {
+            service: "cache",
+            security,
+            passwords: <_>::default(),
+            threads: 1,
+            max_connections: 100,
+            limits: <_>::default(),
+        },
         connector: Connector::default(),
         picture,
         reports: watch::channel(Report::default()).0,
-        threads: 1,
-        max_memory_bytes: 0,
-        eviction: None,
-        max_connections: 100,
+        tunables: <_>::default(),
+        splits_transactions: None,
+        durable_address: None,
+        storage: None,
         replica_timeout_ms,
         script_timeout_ms: 60_000,
     };

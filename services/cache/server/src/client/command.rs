@@ -1,6 +1,7 @@
 //! `COMMAND`, from which cluster clients learn where each command has its keys.
 
-use synod_cache_keyspace::{COMMANDS, Command, Reply};
+use synod_cache_keyspace::Reply;
+use synod_cache_keyspace::command::{COMMANDS, Command};
 
 use super::subcommand;
 
@@ -45,6 +46,9 @@ pub(super) fn run(args: &[&[u8]], reply: &mut Reply<'_>) {
                 }
             },
         },
+        ("help", _) => {
+            reply.help("COMMAND", &["COUNT", "INFO [<name> ...]", "LIST", "GETKEYS <command>"]);
+        }
         ("list", _) => reply.error("ERR COMMAND LIST has no filters here"),
         (name @ ("count" | "getkeys"), _) => reply.wrong_arity(&format!("command|{name}")),
         _ => reply.unknown_subcommand(args),

@@ -1,0 +1,178 @@
+//! The durable mode of the cache: one Redis server at every node, through faults.
+
+mod import;
+
+use std::time::Duration;
+
+use synod_cache_client::{Client as Finder, Connection, encode};
+use synod_io::process::Signal;
+use synod_tls::Connector;
+
+use crate::cache_clients::plain_port::Client;
+use crate::cluster::{Cluster, run, synod, until};
+
+async fn start(nodes: usize, settings: &str) -> Cluster {
+    Cluster::start_with(
+        nodes,
+        &format!("services = ['kv', 'redis']\nredis.listen = '127.0.0.1:0'\n{settings}"),
+    )
+    .await
+}
+
+/// Waits until a node serves. Returns its address, and the leader.
+async fn locate(cluster: &Cluster, node: usize) -> (String, usize) {
+    let finder =
+        Finder::new(vec![cluster.https[node - 1].clone()], Duration::from_secs(10)).durable();
+    until("the node serves Redis clients", async || {
+        let status = finder.durable_nodes().await.remove(0).ok().filter(|status| status.ready)?;
+        Some((status.address?, status.leader? as usize))
+    })
+    .await
+}
+
+async fn connect(cluster: &Cluster, node: usize) -> Client {
+    Client::open(&locate(cluster, node).await.0).await
+}
+
+#[tokio::test]
+async fn keys_waits_and_subscriptions_outlive_the_leader_and_the_cluster() {
+    let mut cluster = start(3, "").await;
+    let leader = locate(&cluster, 1).await.1;
+    let [first, second] = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let (mut writer, mut worker, mut listener) = (
+        connect(&cluster, first).await,
+        connect(&cluster, second).await,
+        connect(&cluster, second).await,
+    );
+    writer
+        .expect(&[
+            (
+                "SELECT 3; SET lock me NX EX 600; ZADD due 1 a; XADD log 1-1 f v",
+                "+OK +OK :1 $3 1-1",
+            ),
+            ("CONFIG SET maxmemory 64mb", "+OK"),
+        ])
+        .await;
+    let sha =
+        writer.send("SCRIPT LOAD return(redis.call('incr','runs'))").await.replace("$40 ", "");
+    listener.expect(&[("PSUBSCRIBE news.*", ":1")]).await;
+    let job = tokio::spawn(async move { worker.send("BLPOP jobs 0").await });
+
+    // Each increment runs once, whether the leader dies before, during or after it.
+    for count in 1..=200 {
+        if count == 100 {
+            cluster.signal(leader, Signal::KILL);
+        }
+        assert_eq!(writer.send(&format!("EVALSHA {sha} 0")).await, format!(":{count}"));
+    }
+    writer.expect(&[("SELECT 0; RPUSH jobs one; PUBLISH news.a hello", "+OK :1")]).await;
+    assert_eq!(job.await.unwrap(), "*2 $4 jobs $3 one");
+    assert_eq!(listener.receive().await, "*4 $8 pmessage $6 news.* $6 news.a $5 hello");
+
+    cluster.kill_all();
+    cluster.run_all();
+    let expected = [
+        (
+            "EXISTS lock jobs; SELECT 3; SET lock you NX; ZSCORE due a; XLEN log",
+            ":0 +OK $-1 $1 1 :1",
+        ),
+        (&format!("EVALSHA {sha} 0"), ":201"),
+        ("CONFIG GET maxmemory", "67108864"),
+    ];
+    let mut client = connect(&cluster, leader).await;
+    client.expect(&expected).await;
+
+    // A load balancer must learn that the last node cannot serve.
+    [first, second].into_iter().for_each(|node| cluster.kill(node));
+    until("PING fails", async || client.send("PING").await.starts_with("-LOADING").then_some(()))
+        .await;
+}
+
+#[tokio::test]
+async fn every_node_behaves_as_one_server() {
+    let cluster = start(3, "redis.script_timeout_ms = 50").await;
+    let (mut client, mut other) = (connect(&cluster, 1).await, connect(&cluster, 2).await);
+    client
+        .expect(&[
+            (
+                "MSET a 1 b 2; RENAME a c; MOVE b 1; DBSIZE; SWAPDB 0 1; KEYS *",
+                "+OK +OK :1 :1 +OK *1 $1 b",
+            ),
+            ("MULTI; INCR b; PING; SELECT 1; INCR c; EXEC; SELECT 0", "*4 :3 +PONG +OK :2 +OK"),
+            ("SELECT 16", "out of range"),
+            // A script that a limit stops leaves nothing behind.
+            ("EVAL redis.call('incr','b');while(1)do\tend 0; GET b", "$1 3"),
+            ("BLPOP none 0.01; GET b", "*-1 $1 3"),
+            ("GEOADD g 1 1 a", "no geo commands"),
+            ("FUNCTION LIST", "no functions"),
+            ("CONFIG SET maxmemory-policy allkeys-lru", "evicts nothing"),
+            ("WATCH b", "+OK"),
+        ])
+        .await;
+    other
+        .expect(&[(
+            "INCR b; CONFIG SET notify-keyspace-events Ex; SUBSCRIBE __keyevent@0__:expired",
+            ":4 +OK",
+        )])
+        .await;
+    client.expect(&[("MULTI; INCR b; EXEC; SET brief 1 PX 20", "*-1 +OK")]).await;
+    assert!(other.receive().await.ends_with("$5 brief"));
+
+    // A full keyspace refuses what needs memory, and evicts nothing.
+    client
+        .expect(&[
+            ("CONFIG SET maxmemory 1; SET x 1", "+OK -OOM"),
+            (
+                "EVAL redis.call('del','x');redis.call('setrange','x',9999,'v') 0; EXISTS x",
+                "'maxmemory'. :0",
+            ),
+            ("GET b; DEL b", "$1 4 :1"),
+        ])
+        .await;
+
+    let mut connection =
+        Connection::open(&Connector::default(), &locate(&cluster, 3).await.0).await.unwrap();
+    let (mut request, mut replies) = (Vec::new(), Vec::new());
+    for command in [
+        "CLIENT REPLY SKIP",
+        "DBSIZE",
+        "ECHO a",
+        "CLIENT REPLY OFF",
+        "BLPOP none 0.01",
+        "CONFIG GET save",
+        "CLIENT REPLY ON",
+    ] {
+        encode(&mut request, &Vec::from_iter(command.split(' ')));
+    }
+    connection.exchange(&request, 2, &mut replies).await.unwrap();
+    assert_eq!(replies, b"$1\r\na\r\n+OK\r\n");
+}
+
+#[tokio::test]
+async fn a_cluster_without_tls_can_require_a_password() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("password"), "\u{feff}sesame\r\n").unwrap();
+    let cluster =
+        start(1, &format!("redis.password_file = {:?}", dir.path().join("password"))).await;
+    let steps = [
+        ("GET a", "-NOAUTH"),
+        ("AUTH sesam", "-WRONGPASS"),
+        ("AUTH sesame; SET a 1; RESET; GET a", "+OK +OK +RESET -NOAUTH"),
+    ];
+    connect(&cluster, 1).await.expect(&steps).await;
+
+    let get = || cluster.command(&["cache", "get", "a", "--durable", "--timeout", "60s"]);
+    assert!(run(&mut get()).err.contains("set REDISCLI_AUTH"));
+    assert_eq!(run(get().env("REDISCLI_AUTH", "sesame")).out, "1\n");
+}
+
+#[test]
+fn a_new_cluster_with_the_cache_prints_the_durable_address_first() {
+    let dir = tempfile::tempdir().unwrap();
+    let ask = |words: &str| run(synod(dir.path()).args(words.split(' ')));
+    let printed = ask("up cache --detach --port 0 --nodes 1 --dir .").out;
+    let status = ask("cache status --durable --wait --cluster cluster.toml").out;
+    assert_eq!(ask("down --dir .").code, Some(0));
+    let first = printed.split("redis://").nth(1).unwrap().lines().next().unwrap();
+    assert!(status.contains(first) && status.contains("leader"), "{printed}{status}");
+}

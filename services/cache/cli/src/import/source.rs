@@ -1,0 +1,216 @@
+//! The server that `import` reads from.
+
+use std::time::Duration;
+
+use percent_encoding::percent_decode_str;
+use synod_cache_client::{Connection, reply};
+use synod_cli::note;
+use synod_tls::{Connector, Files, Tls};
+use tokio::time::timeout;
+
+use super::ImportArgs;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit of one round trip. The `DUMP` of a very large key takes seconds.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A parsed URL. Messages never quote the URL, which may hold a password.
+pub(super) struct Address {
+    server: String,
+    pub database: Option<u64>,
+    /// The arguments of `AUTH`.
+    login: Vec<Vec<u8>>,
+    connector: Connector,
+}
+
+impl Address {
+    pub(super) fn parse(args: &ImportArgs) -> Result<Self, String> {
+        let (scheme, rest) = args.url.trim().split_once("://").unwrap_or_default();
+        let connector = match (scheme.to_ascii_lowercase().as_str(), &args.source_ca) {
+            ("redis" | "valkey", None) => Connector::default(),
+            ("redis" | "valkey", Some(_)) => {
+                return Err("--source-ca needs a URL with rediss://".into());
+            }
+            ("rediss" | "valkeys", None) => {
+                return Err("rediss:// needs --source-ca; for a public authority, name the system's bundle of certificates".into());
+            }
+            ("rediss" | "valkeys", Some(ca)) => {
+                let files = Files {
+                    own: args.source_cert.clone().zip(args.source_key.clone()),
+                    ..Files::trusting(ca)
+                };
+                Connector::new(Tls::client(files).map_err(|why| why.to_string())?)
+            }
+            _ => return Err("the source must be a URL such as redis://127.0.0.1:6379".into()),
+        };
+        let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
+        let (server, database) = rest.split_once('/').unwrap_or((rest, ""));
+        if server.is_empty() || rest.contains('?') {
+            return Err("the source's URL needs a host, and takes no options after `?`".into());
+        }
+        let database = Some(database).filter(|text| !text.is_empty()).map(str::parse).transpose();
+
+        let decode = |text| Vec::from_iter(percent_decode_str(text));
+        let mut login = match (login.split_once(':'), &args.source_password_file) {
+            (Some((_, password)), Some(_)) if !password.is_empty() => {
+                return Err("the password is both in the URL and in --source-password-file".into());
+            }
+            (_, Some(file)) => {
+                let text = std::fs::read_to_string(file)
+                    .map_err(|why| format!("cannot read {}: {why}", file.display()))?;
+                vec![
+                    decode(login.trim_end_matches(':')),
+                    text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).into(),
+                ]
+            }
+            (Some((user, password)), None) => vec![decode(user), decode(password)],
+            // `redis-cli` takes a single word for the password.
+            (None, None) => vec![decode(login)],
+        };
+        login.retain(|word| !word.is_empty());
+        let has_port = server.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
+        Ok(Self {
+            server: if has_port { server.into() } else { format!("{server}:6379") },
+            database: database.or(Err("the database in the source's URL must be a number"))?,
+            login,
+            connector,
+        })
+    }
+}
+
+/// A single server, or a primary of a cluster.
+pub(super) struct Source {
+    server: String,
+    connection: Connection,
+    /// The databases that have keys.
+    pub databases: Vec<u64>,
+    /// The reply to `INFO` before the import.
+    info: String,
+}
+
+/// The databases that a reply to `INFO` lists.
+pub(super) fn databases(info: &str) -> Vec<u64> {
+    info.lines()
+        .filter_map(|line| line.strip_prefix("db")?.split_once(":keys=")?.0.parse().ok())
+        .collect()
+}
+
+fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+impl Source {
+    /// Connects to the server, or to all primaries if it belongs to a cluster.
+    pub(super) async fn connect_all(address: &Address) -> Result<Vec<Self>, String> {
+        let mut first = Self::connect(address, &address.server).await?;
+        if field(&first.info, "cluster_enabled") != Some("1") {
+            return Ok(vec![first]);
+        }
+        let mut primaries = Vec::new();
+        for line in first.text(&["CLUSTER", "NODES"]).await?.lines() {
+            // The slots follow eight fields, and a node without slots has no keys to copy.
+            if let [_, endpoint, flags, _, _, _, _, _, slots @ ..] =
+                &Vec::from_iter(line.split(' '))[..]
+                && !slots.is_empty()
+            {
+                if slots.iter().any(|slot| slot.starts_with('[')) {
+                    return Err("slots of the source are moving between its nodes".into());
+                }
+                let server = if flags.contains("myself") {
+                    &address.server
+                } else {
+                    endpoint.split('@').next().unwrap_or_default()
+                };
+                primaries.push(Self::connect(address, server).await?);
+            }
+        }
+        Ok(primaries)
+    }
+
+    async fn connect(address: &Address, server: &str) -> Result<Self, String> {
+        let opened = timeout(CONNECT_TIMEOUT, Connection::open(&address.connector, server)).await;
+        let connection = opened
+            .unwrap_or_else(|elapsed| Err(elapsed.into()))
+            .map_err(|why| format!("cannot reach the source {server}: {why}"))?;
+        let mut source =
+            Self { server: server.into(), connection, databases: Vec::new(), info: String::new() };
+        if !address.login.is_empty() {
+            source.pipeline(&[[&[b"AUTH".to_vec()], &address.login[..]].concat()]).await?;
+        }
+        source.info = source.text(&["INFO"]).await?;
+        source.databases = databases(&source.info);
+        if field(&source.info, "redis_mode").or(field(&source.info, "server_mode"))
+            == Some("sentinel")
+        {
+            return Err(format!("{server} is a sentinel, which has no keys: name its primary"));
+        } else if field(&source.info, "loading") == Some("1")
+            || field(&source.info, "master_link_status") == Some("down")
+        {
+            return Err(format!(
+                "the source {server} is loading, or is a replica that has lost its primary"
+            ));
+        }
+        if field(&source.info, "number_of_libraries").is_some_and(|count| count != "0") {
+            note!("warning: the source {server} has functions, which are not copied");
+        }
+        Ok(source)
+    }
+
+    /// Runs commands, none of which may fail.
+    pub(super) async fn pipeline(
+        &mut self,
+        commands: &[Vec<impl AsRef<[u8]>>],
+    ) -> Result<Vec<Vec<u8>>, String> {
+        let exchanged = timeout(TIMEOUT, self.connection.pipeline(commands)).await;
+        let failed = |why: &dyn std::fmt::Display| format!("the source {}: {why}", self.server);
+        let replies =
+            exchanged.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|why| failed(&why))?;
+        match replies.iter().find_map(|reply| reply::error(reply)) {
+            Some(error) => Err(failed(&String::from_utf8_lossy(error))),
+            None => Ok(replies),
+        }
+    }
+
+    async fn text(&mut self, args: &[&str]) -> Result<String, String> {
+        let replies = self.pipeline(&[args.to_vec()]).await?;
+        Ok(String::from_utf8_lossy(reply::bulk(&replies[0]).unwrap_or_default()).into_owned())
+    }
+
+    /// The `RESTORE` commands for those of the keys that still exist.
+    pub(super) async fn dump(&mut self, keys: &[&[u8]]) -> Result<Vec<Vec<Vec<u8>>>, String> {
+        let commands = Vec::from_iter(
+            keys.iter().flat_map(|key| [vec![&b"DUMP"[..], key], vec![b"PTTL", key]]),
+        );
+        let replies = self.pipeline(&commands).await?;
+        let restores = keys.iter().zip(replies.as_chunks().0).filter_map(|(key, [value, ttl])| {
+            // `PTTL` says -1 for a key that never expires, and `RESTORE` takes 0 for that.
+            let ttl_ms = match reply::integer(ttl)? {
+                -1 => 0,
+                ttl_ms @ 1.. => ttl_ms,
+                _ => return None,
+            };
+            // `SCAN` may return a key twice.
+            Some(
+                [b"RESTORE", *key, ttl_ms.to_string().as_bytes(), reply::bulk(value)?, b"REPLACE"]
+                    .map(Vec::from)
+                    .into(),
+            )
+        });
+        Ok(restores.collect())
+    }
+
+    /// Whether the source has taken writes since the connection was made.
+    pub(super) async fn has_changed(&mut self) -> Result<bool, String> {
+        let after = self.text(&["INFO"]).await?;
+        let [before, after] =
+            [&self.info, &after].map(|info| field(info, "rdb_changes_since_last_save"));
+        if before.is_none() {
+            note!(
+                "warning: the source {} does not tell whether it was written during the import",
+                self.server
+            );
+        }
+        // A save resets the count, and may hide writes. That counts as a change too.
+        Ok(before != after)
+    }
+}

@@ -1,0 +1,242 @@
+//! The requests of this node's clients, from their arrival until their answer.
+
+use std::collections::BTreeMap;
+
+use synod_engine::{NodeId, Without};
+
+use crate::Rules;
+use crate::message::{Channel, Down, Request, Response, Up, Work};
+use crate::server::{Answer, LinkId, Output};
+
+/// Time after which a request is given up. Several elections fit.
+const TIMEOUT_MS: u64 = 15_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The request has not run, or running it again does no harm.
+    Unsent,
+    /// The request was sent on the current link.
+    Sent,
+    /// The request was sent on a link that has broken. A fence with this number or a higher one
+    /// shows that it has not run.
+    InDoubt { fence: u64 },
+}
+
+#[derive(Debug)]
+struct Pending {
+    request: Request,
+    stage: Stage,
+    /// `None` for a blocked command, until it is cancelled.
+    deadline_ms: Option<u64>,
+    is_cancelled: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Gateway {
+    pub(crate) id: u64,
+    rules: Without,
+    /// The link to the leader, and whether that has welcomed it.
+    link: Option<(LinkId, bool)>,
+    /// The time since which there has been work, and no welcomed link.
+    stranded_ms: Option<u64>,
+    pending: BTreeMap<u64, Pending>,
+    last_request: u64,
+    /// The number of links that have broken, which is the number of the next fence.
+    breaks: u64,
+    listeners: BTreeMap<(Channel, Vec<u8>), u64>,
+}
+
+impl Gateway {
+    pub(crate) fn new(id: u64, rules: Without) -> Self {
+        let (pending, listeners) = Default::default();
+        Self {
+            id,
+            rules,
+            link: None,
+            stranded_ms: None,
+            pending,
+            last_request: 0,
+            breaks: 0,
+            listeners,
+        }
+    }
+
+    pub(crate) fn link(&self) -> Option<LinkId> {
+        self.link.map(|(link, _)| link)
+    }
+
+    fn open_link(&self) -> Option<LinkId> {
+        self.link.filter(|(_, is_welcomed)| *is_welcomed).map(|(link, _)| link)
+    }
+
+    /// Whether a link is needed. An idle node has none.
+    pub(crate) fn has_work(&self) -> bool {
+        !self.pending.is_empty() || !self.listeners.is_empty()
+    }
+
+    pub(crate) fn connect(&mut self, link: LinkId, leader: NodeId, out: &mut Vec<Output>) {
+        self.link = Some((link, false));
+        // A fence is a write to the log, which reads must do without when the disks are full.
+        let is_in_doubt =
+            self.pending.values().any(|pending| matches!(pending.stage, Stage::InDoubt { .. }));
+        let fence = if is_in_doubt { self.breaks } else { 0 };
+        out.extend([
+            Output::Open(link, leader),
+            Output::Up(link, Up::Hello { gateway: self.id, fence }),
+        ]);
+    }
+
+    pub(crate) fn disconnected(&mut self) {
+        self.link = None;
+        self.breaks += 1;
+        for pending in self.pending.values_mut().filter(|pending| pending.stage == Stage::Sent) {
+            let is_in_doubt = pending.request.may_write && self.rules.retry_waits_for_fence();
+            pending.stage =
+                if is_in_doubt { Stage::InDoubt { fence: self.breaks } } else { Stage::Unsent };
+        }
+    }
+
+    /// Sends a message that has no meaning on a later link.
+    pub(crate) fn tell(&self, message: Up, out: &mut Vec<Output>) {
+        out.extend(self.open_link().map(|link| Output::Up(link, message)));
+    }
+
+    pub(crate) fn listen(&mut self, kind: Channel, name: &[u8], count: u64, out: &mut Vec<Output>) {
+        match count {
+            0 => self.listeners.remove(&(kind, name.into())),
+            _ => self.listeners.insert((kind, name.into()), count),
+        };
+        self.tell(Up::Listen(kind, name.into(), count), out);
+    }
+
+    pub(crate) fn submit(&mut self, request: Request, now_ms: u64, out: &mut Vec<Output>) -> u64 {
+        self.last_request += 1;
+        let stage = match self.open_link() {
+            Some(link) => {
+                out.push(Output::Up(link, Up::Request(self.last_request, request.clone())));
+                Stage::Sent
+            }
+            None => Stage::Unsent,
+        };
+        let deadline_ms = (request.work != Work::Wait).then_some(now_ms + TIMEOUT_MS);
+        self.pending.insert(
+            self.last_request,
+            Pending { request, stage, deadline_ms, is_cancelled: false },
+        );
+        self.last_request
+    }
+
+    /// Ends a request's wait, and its retries. Its answer still follows, because it may have run.
+    pub(crate) fn cancel(&mut self, id: u64, now_ms: u64, out: &mut Vec<Output>) {
+        let Some(pending) = self.pending.get_mut(&id) else { return };
+        (pending.is_cancelled, pending.deadline_ms) = (true, Some(now_ms + TIMEOUT_MS));
+        match pending.stage {
+            Stage::Sent => self.tell(Up::Cancel(id), out),
+            Stage::Unsent => self.send_unsent(out),
+            Stage::InDoubt { .. } => {}
+        }
+    }
+
+    pub(crate) fn cancel_all(&mut self, now_ms: u64, out: &mut Vec<Output>) {
+        Vec::from_iter(self.pending.keys().copied())
+            .into_iter()
+            .for_each(|id| self.cancel(id, now_ms, out));
+    }
+
+    /// Forgets a request whose client has left. It is not sent again, or it could undo a later write.
+    pub(crate) fn abandon(&mut self, id: u64, out: &mut Vec<Output>) {
+        if self.pending.remove(&id).is_some_and(|pending| pending.request.work == Work::Wait) {
+            self.tell(Up::Cancel(id), out);
+        }
+    }
+
+    pub(crate) fn receive(&mut self, message: Down, out: &mut Vec<Output>) {
+        match message {
+            Down::Welcome => {
+                self.link = self.link().map(|link| (link, true));
+                for ((kind, name), count) in &self.listeners {
+                    self.tell(Up::Listen(*kind, name.clone(), *count), out);
+                }
+                self.send_unsent(out);
+            }
+            Down::Response(id, response) => self.answer(id, response, out),
+            // The next tick sends it, by when the log may have room again.
+            Down::Undone(id) => self
+                .pending
+                .get_mut(&id)
+                .into_iter()
+                .for_each(|pending| pending.stage = Stage::Unsent),
+        }
+    }
+
+    pub(crate) fn awaits(&self, id: u64) -> bool {
+        self.pending.contains_key(&id)
+    }
+
+    /// The response of a write arrives twice: on the link, and in the log.
+    pub(crate) fn answer(&mut self, id: u64, response: Response, out: &mut Vec<Output>) {
+        if let Some(Pending { request, .. }) = self.pending.remove(&id) {
+            out.push(Output::Answer(request.connection, Answer::Done(response, request.commands)));
+        }
+    }
+
+    pub(crate) fn fenced(&mut self, number: u64, out: &mut Vec<Output>) {
+        for pending in self.pending.values_mut() {
+            if matches!(pending.stage, Stage::InDoubt { fence } if fence <= number) {
+                pending.stage = Stage::Unsent;
+            }
+        }
+        self.send_unsent(out);
+    }
+
+    fn send_unsent(&mut self, out: &mut Vec<Output>) {
+        let link = self.open_link();
+        self.pending.retain(|id, pending| {
+            if pending.stage == Stage::Unsent && pending.is_cancelled {
+                out.push(Output::Answer(pending.request.connection, Answer::NotRun));
+                return false;
+            }
+            if let Some(link) = link.filter(|_| pending.stage == Stage::Unsent) {
+                out.push(Output::Up(link, Up::Request(*id, pending.request.clone())));
+                pending.stage = Stage::Sent;
+            }
+            true
+        });
+    }
+
+    /// Gives up the requests that are `chosen`.
+    fn fail(&mut self, chosen: impl Fn(&Pending) -> bool, out: &mut Vec<Output>) {
+        for (id, pending) in
+            Vec::from_iter(self.pending.extract_if(.., |_, pending| chosen(pending)))
+        {
+            let may_have_run = pending.stage != Stage::Unsent && pending.request.may_write;
+            out.push(Output::Answer(
+                pending.request.connection,
+                if may_have_run { Answer::Unknown } else { Answer::NotRun },
+            ));
+            self.tell(Up::Cancel(id), out);
+        }
+    }
+
+    /// A snapshot has replaced entries of the log, with their responses and messages.
+    pub(crate) fn missed_entries(&mut self, out: &mut Vec<Output>) {
+        // A write on the current link is in doubt too if that link breaks before its response.
+        self.fail(|pending| pending.stage != Stage::Unsent && pending.request.may_write, out);
+        out.push(Output::MessagesLost);
+    }
+
+    pub(crate) fn tick(&mut self, now_ms: u64, out: &mut Vec<Output>) {
+        // Clients that wait without a limit must learn that this node is cut off, and go to another.
+        let is_stranded = self.has_work() && self.open_link().is_none();
+        self.stranded_ms = is_stranded.then(|| self.stranded_ms.unwrap_or(now_ms));
+        if self.stranded_ms.take_if(|since_ms| now_ms > *since_ms + TIMEOUT_MS).is_some() {
+            self.fail(|pending| pending.deadline_ms.is_none(), out);
+            out.push(Output::MessagesLost);
+        }
+        self.fail(
+            |pending| pending.deadline_ms.is_some_and(|deadline_ms| now_ms > deadline_ms),
+            out,
+        );
+        self.send_unsent(out);
+    }
+}

@@ -1,0 +1,138 @@
+//! The commands that concern more than one database.
+
+use synod_cache_keyspace::command::{Command, Id};
+use synod_cache_keyspace::{Dump, Protocol, Reply, SLOTS, parse_i64};
+
+use super::run::Run;
+use crate::state::DATABASES;
+
+/// `SWAPDB` copies both databases through the log, while no other command runs.
+const MAX_SWAPPED_BYTES: u64 = 64 << 20;
+
+const SAME: &str = "ERR source and destination objects are the same";
+
+/// Reads the number of a database.
+///
+/// # Errors
+/// The reply to the client.
+pub fn parse_database(arg: &[u8]) -> Result<u8, &'static str> {
+    let index = parse_i64(arg).ok_or("ERR value is not an integer or out of range")?;
+    index.try_into().ok().filter(|index| *index < DATABASES).ok_or("ERR DB index is out of range")
+}
+
+impl Run<'_> {
+    /// Runs a command on one database, and returns its reply.
+    fn call(&mut self, database: u8, args: &[&[u8]]) -> Vec<u8> {
+        let (command, mut out) = (Command::find(args[0]).expect("the command exists"), Vec::new());
+        let reply = &mut Reply::new(&mut out, Protocol::Resp2);
+        self.on(database, |keyspace, now, effects| {
+            keyspace.execute_admitted(command, args, now, reply, effects);
+        });
+        out
+    }
+
+    pub(super) fn across_databases(
+        &mut self,
+        command: &Command,
+        args: &[&[u8]],
+        reply: &mut Reply<'_>,
+    ) -> Result<(), &'static str> {
+        match command.id {
+            Id::Select => {
+                self.database = parse_database(args[1])?;
+                reply.ok();
+            }
+            Id::Flushall => {
+                reply.raw(&self.call(self.database, args));
+                for database in Vec::from_iter(self.state.databases().map(|(index, _)| index)) {
+                    self.call(database, args);
+                }
+            }
+            Id::Move => {
+                let target = Some(parse_database(args[2])?)
+                    .filter(|target| *target != self.database)
+                    .ok_or(SAME)?;
+                let is_moved = self.copy(args[1], (target, args[1]), false, "move_to");
+                if is_moved {
+                    self.on(self.database, |keyspace, now, effects| {
+                        keyspace.take_away(args[1], now, effects);
+                    });
+                }
+                reply.integer(is_moved.into());
+            }
+            Id::Copy => {
+                let (mut options, mut target, mut replaces) = (&args[3..], self.database, false);
+                while let Some(option) = options.split_off_first() {
+                    match &option.to_ascii_lowercase()[..] {
+                        b"replace" => replaces = true,
+                        b"db" => {
+                            target = parse_database(
+                                options.split_off_first().ok_or("ERR syntax error")?,
+                            )?;
+                        }
+                        _ => return Err("ERR syntax error"),
+                    }
+                }
+                if (self.database, args[1]) == (target, args[2]) {
+                    return Err(SAME);
+                }
+                reply.integer(self.copy(args[1], (target, args[2]), replaces, "copy_to").into());
+            }
+            _ => {
+                parse_i64(args[1]).ok_or("ERR invalid first DB index")?;
+                parse_i64(args[2]).ok_or("ERR invalid second DB index")?;
+                self.swap([parse_database(args[1])?, parse_database(args[2])?])?;
+                reply.ok();
+            }
+        }
+        Ok(())
+    }
+
+    fn copy(
+        &mut self,
+        key: &[u8],
+        (database, name): (u8, &[u8]),
+        replaces: bool,
+        event: &'static str,
+    ) -> bool {
+        let mut changes = Vec::new();
+        let is_copied = (replaces || !self.state.database(database).contains(name, self.now))
+            && name.len() <= synod_cache_keyspace::MAX_KEY_BYTES
+            && self.state.database(self.database).export(key, name, self.now, &mut changes);
+        if is_copied {
+            self.on(database, |keyspace, now, effects| {
+                keyspace.adopt(&changes, now, effects);
+                keyspace.notify(b'g', event, name);
+            });
+        }
+        is_copied
+    }
+
+    fn swap(&mut self, pair: [u8; 2]) -> Result<(), &'static str> {
+        if pair[0] == pair[1] {
+            return Ok(());
+        } else if pair
+            .iter()
+            .map(|index| self.state.database(*index).stats().used_bytes)
+            .sum::<u64>()
+            > MAX_SWAPPED_BYTES
+        {
+            return Err("ERR SWAPDB copies the keys, and takes at most 64 MiB of them");
+        }
+        let [first, second] = pair.map(|index| {
+            let mut keys = Vec::new();
+            let mut dump = Dump::new(0..SLOTS as u16).with_whole_keys();
+            dump.step(self.state.database(index), usize::MAX, None, &mut keys);
+            self.call(index, &[b"FLUSHDB"]);
+            keys
+        });
+
+        // The dumps have exact deadlines, which count from the time 0.
+        let now = std::mem::take(&mut self.now);
+        for (index, keys) in [(pair[0], second), (pair[1], first)] {
+            self.on(index, |keyspace, zero, effects| keyspace.adopt(&keys, zero, effects));
+        }
+        self.now = now;
+        Ok(())
+    }
+}

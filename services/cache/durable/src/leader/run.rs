@@ -1,0 +1,253 @@
+//! One command on the leader's state, with its effects as records of the open batch.
+
+use synod_cache_keyspace::command::{Command, Id};
+use synod_cache_keyspace::{Blocked, Flags, Keyspace, Kind, Now, OOM_ERROR, Reply};
+use synod_cache_scripts::{Ending, Scripts, Target};
+
+use super::peers::Peers;
+use crate::listeners::Listeners;
+use crate::message::{Channel, Request};
+use crate::record::Record;
+use crate::server::{Check, LinkId};
+use crate::state::{Marks, State};
+
+/// Redis has this code for writes that it cannot persist.
+pub(super) const DISK_FULL: &str = "MISCONF the leader's disk is full, so writes are refused; nothing was changed. See `synod doctor`";
+
+pub(super) struct Run<'a> {
+    pub(super) state: &'a mut State,
+    pub(super) peers: &'a mut Peers,
+    pub(super) records: &'a mut Vec<u8>,
+    pub(super) scratch: &'a mut Vec<u8>,
+    pub(super) now: Now,
+    pub(super) allowance_bytes: u64,
+    pub(super) is_disk_full: bool,
+    pub(super) check: Check,
+    /// `None` for the leader's own work.
+    pub(super) client: Option<(LinkId, &'a Request)>,
+    pub(super) database: u8,
+}
+
+/// A point to which a script or a transaction is undone if it exceeds a limit.
+pub(super) struct Checkpoint {
+    marks: Marks,
+    pub(super) records: usize,
+    database: u8,
+}
+
+impl Run<'_> {
+    /// Lets `change` work on a database, and records its effects and events.
+    #[inline]
+    pub(super) fn on<T>(
+        &mut self,
+        database: u8,
+        change: impl FnOnce(&mut Keyspace, Now, &mut Vec<u8>) -> T,
+    ) -> T {
+        let keyspace = self.state.database(database);
+        let result = change(keyspace, self.now, self.scratch);
+        if !self.scratch.is_empty() {
+            Record::Effects { database, clock_ms: self.now.monotonic_ms, effects: self.scratch }
+                .write(self.records);
+            self.scratch.clear();
+        }
+        keyspace.take_events(database, |channel, message| {
+            // A read that misses its key must succeed although its event cannot be stored.
+            if !self.is_disk_full {
+                Record::Publish { kind: Channel::Plain, channel, message }.write(self.records);
+            }
+        });
+        result
+    }
+
+    pub(super) fn checkpoint(&self) -> Checkpoint {
+        Checkpoint {
+            marks: self.state.marks(),
+            records: self.records.len(),
+            database: self.database,
+        }
+    }
+
+    pub(super) fn undo(&mut self, checkpoint: &Checkpoint) {
+        // No snapshot has got the effects yet, so none needs their inverse.
+        self.state.undo(&checkpoint.marks, &mut Vec::new());
+        self.records.truncate(checkpoint.records);
+        self.database = checkpoint.database;
+    }
+
+    /// The command, unless it is refused. A gateway of a later version may know more of them.
+    fn find(&self, args: &[&[u8]], reply: &mut Reply<'_>) -> Option<&'static Command> {
+        match Command::find(args[0]) {
+            None => reply.unknown_command(args),
+            Some(command) if !command.accepts(args.len()) => reply.wrong_arity(command.name),
+            Some(command) if self.is_unstorable(command) => reply.error(DISK_FULL),
+            command => return command,
+        }
+        None
+    }
+
+    fn is_unstorable(&self, command: &Command) -> bool {
+        self.is_disk_full
+            && (command.is_write() || matches!(command.id, Id::Publish | Id::Spublish))
+    }
+
+    /// Runs a command outside a transaction.
+    #[inline]
+    pub(super) fn alone(
+        &mut self,
+        args: &[&[u8]],
+        scripts: Option<&mut Scripts>,
+        reply: &mut Reply<'_>,
+    ) -> Option<Blocked> {
+        let command = self.find(args, reply)?;
+        match scripts {
+            _ if command.flags.contains(Flags::DENYOOM) && !self.admit() => reply.error(OOM_ERROR),
+            _ if command.flags.contains(Flags::BLOCKING) => {
+                return self.on(self.database, |keyspace, now, effects| {
+                    keyspace.attempt(command, args, now, reply, effects)
+                });
+            }
+            Some(scripts) if command.kind == Kind::Script => {
+                let checkpoint = self.checkpoint();
+                if self.script(command, args, scripts, reply) == Ending::Stopped {
+                    self.undo(&checkpoint);
+                }
+            }
+            _ => self.run(command, args, reply),
+        }
+        None
+    }
+
+    /// Returns false if the command was a script that a limit has stopped halfway.
+    pub(super) fn within_transaction(
+        &mut self,
+        args: &[&[u8]],
+        scripts: &mut Scripts,
+        reply: &mut Reply<'_>,
+    ) -> bool {
+        match self.find(args, reply) {
+            Some(command) if command.kind == Kind::Script => {
+                return self.script(command, args, scripts, reply) == Ending::Finished;
+            }
+            Some(command) => self.run(command, args, reply),
+            None => {}
+        }
+        true
+    }
+
+    fn script(
+        &mut self,
+        command: &'static Command,
+        args: &[&[u8]],
+        scripts: &mut Scripts,
+        reply: &mut Reply<'_>,
+    ) -> Ending {
+        let is = |subcommand: &str| {
+            command.id == Id::Script && args[1].eq_ignore_ascii_case(subcommand.as_bytes())
+        };
+        let source = match command.id {
+            Id::Eval | Id::EvalRo => {
+                Some(args[1]).filter(|source| !self.state.scripts.contains(source))
+            }
+            _ => args.get(2).copied().filter(|_| is("load")),
+        };
+        // A script's `SELECT` ends with it.
+        let (database, had_scripts) = (self.database, !self.state.scripts.is_empty());
+        let (start, used_bytes) = (reply.position(), self.state.used_bytes());
+        let ending = scripts.execute_on(command, args, self, reply);
+        self.database = database;
+        // As in Redis, a script that has begun with a pop may go on above the limit, so that workers
+        // can empty their queues. That must not let memory grow without end.
+        if used_bytes / 9 * 8 > self.limit_bytes() && self.state.used_bytes() > used_bytes {
+            reply.rewind(start);
+            reply.error(OOM_ERROR);
+            return Ending::Stopped;
+        }
+
+        // Other nodes need the scripts for `EVALSHA` after a failover. A client that is told
+        // `NOSCRIPT` sends the text again, so a full disk need not stop a script.
+        match source.filter(|source| self.state.scripts.contains(source)) {
+            _ if self.is_disk_full => {}
+            Some(source) => Record::Script(source).write(self.records),
+            None if had_scripts && self.state.scripts.is_empty() => {
+                Record::ForgetScripts.write(self.records);
+            }
+            None => {}
+        }
+        ending
+    }
+
+    fn limit_bytes(&self) -> u64 {
+        match self.state.max_memory_bytes {
+            0 => self.allowance_bytes,
+            max_bytes => max_bytes.min(self.allowance_bytes),
+        }
+    }
+
+    fn watch(&mut self, keys: &[&[u8]], reply: &mut Reply<'_>) {
+        if let Some((link, request)) = self.client
+            && let Some(peer) = self.peers.0.get_mut(&link)
+        {
+            let keyspace = self.state.database(self.database);
+            let watches = keys.iter().map(|key| (self.database, keyspace.watch(key, self.now)));
+            peer.watches.entry(request.connection).or_default().extend(watches);
+        }
+        reply.ok();
+    }
+
+    /// Ends the client's watches. It has begun `count`, of which an earlier link may have taken some.
+    pub(super) fn take_unchanged_watches(&mut self, count: u64) -> bool {
+        let watches = self.client.and_then(|(link, request)| {
+            self.peers.0.get_mut(&link)?.watches.remove(&request.connection)
+        });
+        let watches = watches.unwrap_or_default();
+        watches.len() as u64 == count
+            && watches.iter().all(|(database, watch)| {
+                self.state.database(*database).is_unchanged(watch, self.now)
+            })
+    }
+}
+
+impl Target for Run<'_> {
+    fn has_slots(&self) -> bool {
+        false
+    }
+
+    fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), String> {
+        if self.is_unstorable(command) {
+            return Err(DISK_FULL.into());
+        }
+        let rights = self.client.and_then(|(_, request)| request.rights.as_deref());
+        rights.map_or(Ok(()), |rights| (self.check)(rights, command, args))
+    }
+
+    fn admit(&mut self) -> bool {
+        self.state.used_bytes() < self.limit_bytes()
+    }
+
+    fn sizes(&self) -> (usize, u64) {
+        (self.records.len(), self.state.used_bytes())
+    }
+
+    #[inline]
+    fn run(&mut self, command: &'static Command, args: &[&[u8]], reply: &mut Reply<'_>) {
+        match command.id {
+            Id::Select | Id::Flushall | Id::Move | Id::Copy | Id::Swapdb => {
+                if let Err(error) = self.across_databases(command, args, reply) {
+                    reply.error(error);
+                }
+            }
+            Id::Publish | Id::Spublish => {
+                let kind = if command.id == Id::Publish { Channel::Plain } else { Channel::Shard };
+                Record::Publish { kind, channel: args[1], message: args[2] }.write(self.records);
+                reply.integer(
+                    self.peers.listeners().map(|node| node.receivers(kind, args[1]) as i64).sum(),
+                );
+            }
+            Id::Pubsub => Listeners::describe(&Vec::from_iter(self.peers.listeners()), args, reply),
+            Id::Watch => self.watch(&args[1..], reply),
+            _ => self.on(self.database, |keyspace, now, effects| {
+                keyspace.execute_admitted(command, args, now, reply, effects);
+            }),
+        }
+    }
+}

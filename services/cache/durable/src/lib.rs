@@ -1,0 +1,63 @@
+//! The durable mode of the cache: one Redis server on a replicated log.
+//!
+//! ```text
+//!   client ─▶ gateway ── request ──▶ leader ── batch of effects ──▶ replicated log
+//!                ▲ ◀─── response ──────┘                                 │
+//!                └──────── responses of writes, published messages ◀── state, on every node
+//! ```
+//!
+//! A [`Server`] is one node. It has no threads, sockets or clock. Its *gateway* passes the requests
+//! of its clients to the *leader*, which runs them on its own copy at once. The log stores their
+//! effects, never the commands, so scripts and random commands need not be deterministic.
+//!
+//! # Invariants
+//!
+//! 1. **Batches form a chain.** Each names its parent, and takes effect only directly after it. A
+//!    batch of a deposed leader therefore comes before all of its successor's, or has no effect.
+//! 2. **A leader undoes what the log has not taken**, before it applies a batch of another leader.
+//! 3. **A response waits** until the effects that it has seen are committed, and a majority has
+//!    confirmed since its request that no other batch is.
+//! 4. **A write runs once.** Its response is in the batch with its effects. After a link has broken,
+//!    the gateway has a *fence* put into the log. A write whose response has not come before the
+//!    fence has not run and never will, and is sent again.
+//! 5. **No key expires early while one node keeps running.** Deadlines are times of a clock that
+//!    each leader continues from the last batch. Only a node that starts uses its wall clock.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `server.rs` | the inputs and outputs of a node |
+//! | `gateway.rs`, `message.rs` | the requests of this node's clients, and the messages on a link |
+//! | `leader.rs`, `leader/` | batches, commands, transactions and blocked clients |
+//! | `state.rs`, `record.rs`, `snapshot.rs` | the replicated state, and its formats |
+
+mod coding;
+mod gateway;
+mod leader;
+mod listeners;
+mod message;
+mod record;
+mod server;
+mod snapshot;
+mod state;
+
+pub use coding::Malformed;
+pub use leader::parse_database;
+pub use listeners::Listeners;
+pub use message::{Channel, Commands, Down, Request, Response, Up, Work};
+pub use server::{Answer, Check, Config, Fate, LinkId, Output, Server, Ticket, Time};
+pub use snapshot::SnapshotId;
+pub use state::{DATABASES, State};
+
+synod_engine::rules! {
+    /// The rules that the guarantees depend on. Simulations disable one to show that they notice.
+    pub trait Rules {
+        /// A response waits until its effects are committed.
+        fn response_waits_for_commit;
+        /// The response to a read waits until a majority has confirmed the leader's state.
+        fn read_waits_for_majority;
+        /// A deposed leader undoes the effects that the log has not committed.
+        fn deposed_leader_undoes;
+        /// A write whose link has broken is sent again only after the fence.
+        fn retry_waits_for_fence;
+    }
+}

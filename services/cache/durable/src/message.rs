@@ -1,0 +1,255 @@
+//! The messages between a gateway and the leader. Nodes of different versions exchange them, and
+//! the log stores responses, so their numbers and fields must not change.
+
+use synod_cache_keyspace::Protocol;
+
+use crate::coding::{Malformed, Reader, Writer};
+
+/// Commands in one buffer: for each, the number of its arguments, and then these.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Commands(Vec<u8>);
+
+impl Commands {
+    /// Appends a command.
+    #[inline]
+    pub fn push(&mut self, args: &[impl AsRef<[u8]>]) {
+        self.0.reserve(args.iter().map(|arg| arg.as_ref().len() + 2).sum::<usize>() + 1);
+        self.0.number(args.len() as u64);
+        args.iter().for_each(|arg| _ = self.0.string(arg.as_ref()));
+    }
+
+    /// The size of the buffer.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Whether there is no command.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Calls `visit` with each command and the number of bytes after it, until that returns false.
+    pub fn visit(&self, mut visit: impl FnMut(&[&[u8]], usize) -> bool) {
+        let (mut input, mut args) = (Reader(&self.0), Vec::new());
+        while let Ok(count) = input.number() {
+            args.clear();
+            args.extend((0..count).map_while(|_| input.string().ok()));
+            if args.is_empty() || !visit(&args, input.0.len()) {
+                return;
+            }
+        }
+    }
+
+    /// Removes the commands of a request that have run, according to its response.
+    pub fn keep_rest(&mut self, response: &Response) {
+        self.0.drain(..self.0.len().saturating_sub(response.remaining_bytes));
+    }
+}
+
+/// A kind of subscription.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Channel {
+    /// `SUBSCRIBE` and `PUBLISH`.
+    Plain = 0,
+    /// `PSUBSCRIBE`.
+    Pattern = 1,
+    /// `SSUBSCRIBE` and `SPUBLISH`.
+    Shard = 2,
+}
+
+impl Channel {
+    /// All kinds.
+    pub const ALL: [Self; 3] = [Self::Plain, Self::Pattern, Self::Shard];
+
+    pub(crate) fn read(input: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let number = input.number()?;
+        Self::ALL.into_iter().find(|kind| *kind as u64 == number).ok_or(Malformed)
+    }
+}
+
+/// The way in which a request's commands run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// One after the other, until one blocks or the replies are large.
+    Pipeline,
+    /// All or none, if the client's watches are unchanged. Holds the number of these.
+    Transaction(u64),
+    /// One blocking command, as soon as it succeeds.
+    Wait,
+    /// Each "command" is the name and the value of a setting.
+    Configure,
+}
+
+/// Commands of one connection. A connection has one request at a time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    /// The client's connection, by its number on its node.
+    pub connection: u64,
+    /// The protocol of the replies.
+    pub protocol: Protocol,
+    /// The selected database.
+    pub database: u8,
+    /// The client's permissions if they are limited, for [`Check`](crate::Check).
+    pub rights: Option<Vec<u8>>,
+    /// False if running the commands twice does no harm.
+    pub may_write: bool,
+    /// The way in which the commands run.
+    pub work: Work,
+    /// The commands.
+    pub commands: Commands,
+}
+
+/// The result of a [`Request`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Response {
+    /// The replies of the commands that have run.
+    pub replies: Vec<u8>,
+    /// The database that is selected afterwards.
+    pub database: u8,
+    /// The command that has blocked, with its timeout in milliseconds.
+    pub blocked: Option<(u64, Commands)>,
+    /// The size of the commands at the end that have not run.
+    pub(crate) remaining_bytes: usize,
+}
+
+impl Response {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        out.string(&self.replies).number(self.database.into()).number(self.remaining_bytes as u64);
+        out.number(self.blocked.is_some().into());
+        if let Some((timeout_ms, command)) = &self.blocked {
+            out.number(*timeout_ms).string(&command.0);
+        }
+    }
+
+    pub(crate) fn read(input: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let (replies, database) = (input.string()?.into(), input.database()?);
+        let remaining_bytes = input.number()? as usize;
+        let blocked = match input.flag()? {
+            true => Some((input.number()?, Commands(input.string()?.into()))),
+            false => None,
+        };
+        Ok(Self { replies, database, blocked, remaining_bytes })
+    }
+}
+
+/// A message from a gateway to the leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Up {
+    /// Opens a link, and ends the gateway's earlier one.
+    Hello {
+        /// Identifies the gateway until its node restarts.
+        gateway: u64,
+        /// The number of a fence to put into the log, or 0.
+        fence: u64,
+    },
+    /// A request with its number.
+    Request(u64, Request),
+    /// Ends the wait of the request with this number. Its response has no reply then.
+    Cancel(u64),
+    /// Ends the watches of the connection with this number.
+    Unwatch(u64),
+    /// The number of the gateway's clients that subscribe to a name.
+    Listen(Channel, Vec<u8>, u64),
+}
+
+/// A message from the leader to a gateway.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Down {
+    /// The link is open. Requests that were sent before could reach a later leader on that node.
+    Welcome,
+    /// The response to the request with this number.
+    Response(u64, Response),
+    /// The request with this number was undone, and may be sent again.
+    Undone(u64),
+}
+
+impl Up {
+    /// Appends the message.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Hello { gateway, fence } => out.number(0).number(*gateway).number(*fence),
+            Self::Request(id, request) => {
+                out.number(1)
+                    .number(*id)
+                    .number(request.connection)
+                    .number(request.database.into());
+                out.number((request.protocol == Protocol::Resp3).into())
+                    .number(request.may_write.into());
+                out.number(request.rights.is_some().into())
+                    .string(request.rights.as_deref().unwrap_or_default());
+                let (work, watches) = match request.work {
+                    Work::Pipeline => (0, 0),
+                    Work::Transaction(watches) => (1, watches),
+                    Work::Wait => (2, 0),
+                    Work::Configure => (3, 0),
+                };
+                out.number(work).number(watches).string(&request.commands.0)
+            }
+            Self::Cancel(id) => out.number(2).number(*id),
+            Self::Unwatch(connection) => out.number(3).number(*connection),
+            Self::Listen(kind, name, count) => {
+                out.number(4).number(*kind as u64).string(name).number(*count)
+            }
+        };
+    }
+
+    /// Reads a message.
+    ///
+    /// # Errors
+    /// [`Malformed`].
+    pub fn read(bytes: &[u8]) -> Result<Self, Malformed> {
+        let input = &mut Reader(bytes);
+        Ok(match input.number()? {
+            0 => Self::Hello { gateway: input.number()?, fence: input.number()? },
+            1 => Self::Request(
+                input.number()?,
+                Request {
+                    connection: input.number()?,
+                    database: input.database()?,
+                    protocol: if input.flag()? { Protocol::Resp3 } else { Protocol::Resp2 },
+                    may_write: input.flag()?,
+                    rights: input.flag()?.then_some(input.string()?).map(Vec::from),
+                    work: match (input.number()?, input.number()?) {
+                        (0, _) => Work::Pipeline,
+                        (1, watches) => Work::Transaction(watches),
+                        (2, _) => Work::Wait,
+                        (3, _) => Work::Configure,
+                        _ => return Err(Malformed),
+                    },
+                    commands: Commands(input.string()?.into()),
+                },
+            ),
+            2 => Self::Cancel(input.number()?),
+            3 => Self::Unwatch(input.number()?),
+            4 => Self::Listen(Channel::read(input)?, input.string()?.into(), input.number()?),
+            _ => return Err(Malformed),
+        })
+    }
+}
+
+impl Down {
+    /// Appends the message.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Welcome => _ = out.number(0),
+            Self::Response(id, response) => response.write(out.number(1).number(*id)),
+            Self::Undone(id) => _ = out.number(2).number(*id),
+        }
+    }
+
+    /// Reads a message.
+    ///
+    /// # Errors
+    /// [`Malformed`].
+    pub fn read(bytes: &[u8]) -> Result<Self, Malformed> {
+        let input = &mut Reader(bytes);
+        match input.number()? {
+            0 => Ok(Self::Welcome),
+            1 => Ok(Self::Response(input.number()?, Response::read(input)?)),
+            2 => Ok(Self::Undone(input.number()?)),
+            _ => Err(Malformed),
+        }
+    }
+}

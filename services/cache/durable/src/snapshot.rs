@@ -1,0 +1,155 @@
+//! Snapshots, which are written in steps while commands go on.
+//!
+//! A snapshot has pieces of the keys, mixed with all effects of that time. It ends with the undo of
+//! what is not committed yet. It thus restores the committed state at its *end*, which can be later
+//! than the index at which the log asked for it. The state ignores the entries in between.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use synod_cache_keyspace::{Dump, SLOTS};
+
+use crate::coding::{Malformed, Reader};
+use crate::record::{FORMAT, Record};
+use crate::state::State;
+
+/// The size of a chunk, and of one step, for which no command runs.
+const CHUNK_BYTES: usize = 64 << 10;
+/// A snapshot whose reader lags by this much is completed in memory, so that it stops growing.
+const MAX_LAG_BYTES: usize = 16 << 20;
+
+/// Identifies a snapshot that is being written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SnapshotId(pub(crate) u64);
+
+#[derive(Debug)]
+struct Writer {
+    /// Records that the reader has not taken.
+    ready: VecDeque<u8>,
+    /// The database that is being copied. `None` after the last record.
+    progress: Option<(u8, Dump)>,
+}
+
+impl Writer {
+    fn begin(&mut self) {
+        let mut records = Vec::new();
+        Record::Begin(FORMAT).write(&mut records);
+        self.ready.extend(records);
+        self.progress = Some((0, Dump::new(0..SLOTS as u16)));
+    }
+
+    fn step(&mut self, state: &State, max_bytes: usize) {
+        let Some((first, dump)) = &mut self.progress else { return };
+        let (mut effects, mut records) = (Vec::new(), Vec::new());
+        if let Some((database, keyspace)) = state.databases().find(|(index, _)| index >= first) {
+            *first = database;
+            if dump.step(keyspace, max_bytes, None, &mut effects) {
+                self.progress = Some((database + 1, Dump::new(0..SLOTS as u16)));
+            }
+            Record::Effects { database, clock_ms: 0, effects: &effects }.write(&mut records);
+        } else {
+            write_end(state, &mut records);
+            self.progress = None;
+        }
+        self.ready.extend(&records);
+    }
+}
+
+fn write_end(state: &State, records: &mut Vec<u8>) {
+    for (database, keyspace) in state.databases() {
+        let mut effects = Vec::new();
+        keyspace.write_undo(0, &mut effects);
+        Record::Effects { database, clock_ms: 0, effects: &effects }.write(records);
+    }
+    state.scripts.sources().iter().for_each(|source| Record::Script(source).write(records));
+    state.settings.iter().for_each(|(name, value)| Record::Setting { name, value }.write(records));
+    let (partial, received) = (state.partial.0, &state.partial.1);
+    Record::End { last: state.last, index: state.index, partial, received }.write(records);
+}
+
+/// The snapshots that are being written.
+#[derive(Debug, Default)]
+pub(crate) struct Snapshots(BTreeMap<SnapshotId, Writer>);
+
+impl Snapshots {
+    pub(crate) fn begin(&mut self, id: SnapshotId) {
+        self.0.entry(id).or_insert(Writer { ready: VecDeque::new(), progress: None }).begin();
+    }
+
+    pub(crate) fn end(&mut self, id: SnapshotId) {
+        self.0.remove(&id);
+    }
+
+    /// Makes the unfinished snapshots start again, because another state was installed.
+    pub(crate) fn restart(&mut self) {
+        self.0.values_mut().filter(|writer| writer.progress.is_some()).for_each(Writer::begin);
+    }
+
+    /// Adds whole records, whose effects the keys have just got.
+    #[inline]
+    pub(crate) fn add(&mut self, records: &[u8]) {
+        for writer in self.0.values_mut().filter(|writer| writer.progress.is_some()) {
+            writer.ready.extend(records);
+        }
+    }
+
+    /// Advances the snapshots whose readers lag. Returns whether another call should follow soon.
+    pub(crate) fn hurry(&mut self, state: &State) -> bool {
+        let lagging = self
+            .0
+            .values_mut()
+            .filter(|writer| writer.progress.is_some() && writer.ready.len() > MAX_LAG_BYTES);
+        lagging.map(|writer| writer.step(state, CHUNK_BYTES)).count() > 0
+    }
+
+    pub(crate) fn next_chunk(
+        &mut self,
+        id: SnapshotId,
+        state: &State,
+        step_bytes: usize,
+    ) -> Option<Bytes> {
+        let writer = self.0.get_mut(&id)?;
+        writer.step(state, step_bytes.min(CHUNK_BYTES));
+        // Taking more than a step adds lets the reader catch up with the effects.
+        let length = writer.ready.as_slices().0.len().min(4 * CHUNK_BYTES);
+        let chunk = Bytes::copy_from_slice(&writer.ready.as_slices().0[..length]);
+        writer.ready.drain(..length);
+        (length > 0).then_some(chunk)
+    }
+}
+
+impl State {
+    /// Reads a snapshot. `seed` is the secret key of the hash tables.
+    ///
+    /// # Errors
+    /// [`Malformed`].
+    pub fn restore(
+        seed: [u64; 4],
+        mut chunks: impl Iterator<Item = Bytes>,
+    ) -> Result<Self, Malformed> {
+        let (mut state, mut buffer) = (None, Vec::new());
+        while let Some(chunk) = chunks.next() {
+            buffer.extend_from_slice(&chunk);
+            let mut input = Reader(&buffer);
+            // A record that cannot be read is taken for incomplete. A damaged one stays so.
+            while let Ok(record) = Record::read(&mut input) {
+                match (record, &mut state) {
+                    (Record::Begin(FORMAT), _) => state = Some(Self::new(seed)),
+                    (Record::End { last, index, partial, received }, Some(state))
+                        if input.0.is_empty() =>
+                    {
+                        (state.last, state.index, state.partial) =
+                            (last, index, (partial, received.into()));
+                        let state = std::mem::replace(state, Self::new(seed));
+                        return chunks.next().map_or(Ok(state), |_| Err(Malformed));
+                    }
+                    (record, Some(state)) => state.apply(record)?,
+                    (_, None) => return Err(Malformed),
+                }
+            }
+            let used = buffer.len() - input.0.len();
+            buffer.drain(..used);
+        }
+        Err(Malformed)
+    }
+}

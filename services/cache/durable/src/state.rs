@@ -1,0 +1,193 @@
+//! The replicated state. On the leader, the keys also have the effects that are not committed yet.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use synod_cache_keyspace::{Config, EventClasses, Keyspace, Now, Stats};
+use synod_cache_scripts::ScriptCache;
+
+use crate::coding::Malformed;
+use crate::record::{Header, Record};
+
+/// The number of databases.
+pub const DATABASES: u8 = 16;
+
+/// The position of each database's journal.
+pub(crate) type Marks = [u64; DATABASES as usize];
+
+/// The keys, the scripts and the settings.
+#[derive(Debug)]
+pub struct State {
+    /// A database is created at its first use.
+    databases: [Option<Box<Keyspace>>; DATABASES as usize],
+    seed: [u64; 4],
+    /// Whether the databases keep journals, and whether they remove expired keys.
+    is_led: bool,
+    is_writable: bool,
+    pub(crate) scripts: ScriptCache,
+    pub(crate) settings: BTreeMap<String, String>,
+    /// The value of the setting `maxmemory`, or 0.
+    pub(crate) max_memory_bytes: u64,
+    /// The last batch that has taken effect.
+    pub(crate) last: Header,
+    /// The index of the last entry that was not ignored.
+    pub(crate) index: u64,
+    /// A batch of which only the first pieces are in the log.
+    pub(crate) partial: (Header, Vec<u8>),
+}
+
+impl State {
+    pub(crate) fn new(seed: [u64; 4]) -> Self {
+        Self {
+            databases: Default::default(),
+            seed,
+            is_led: false,
+            is_writable: false,
+            scripts: ScriptCache::default(),
+            settings: BTreeMap::new(),
+            max_memory_bytes: 0,
+            last: Header::default(),
+            index: 0,
+            partial: Default::default(),
+        }
+    }
+
+    /// The totals of each database that was used.
+    pub fn stats(&self) -> impl Iterator<Item = (u8, Stats)> {
+        self.databases().map(|(index, keyspace)| (index, keyspace.stats()))
+    }
+
+    /// The memory of all keys.
+    #[must_use]
+    pub fn used_bytes(&self) -> u64 {
+        self.stats().map(|(_, stats)| stats.used_bytes).sum()
+    }
+
+    /// The setting `maxmemory`. 0 is no limit.
+    #[must_use]
+    pub fn max_memory_bytes(&self) -> u64 {
+        self.max_memory_bytes
+    }
+
+    /// The settings that `CONFIG SET` has changed.
+    #[must_use]
+    pub fn settings(&self) -> &BTreeMap<String, String> {
+        &self.settings
+    }
+
+    /// The scripts that `EVALSHA` finds.
+    #[must_use]
+    pub fn scripts(&self) -> &ScriptCache {
+        &self.scripts
+    }
+
+    pub(crate) fn databases(&self) -> impl Iterator<Item = (u8, &Keyspace)> {
+        (0..)
+            .zip(&self.databases)
+            .filter_map(|(index, keyspace)| Some((index, keyspace.as_deref()?)))
+    }
+
+    pub(crate) fn databases_mut(&mut self) -> impl Iterator<Item = (u8, &mut Keyspace)> {
+        (0..)
+            .zip(&mut self.databases)
+            .filter_map(|(index, keyspace)| Some((index, keyspace.as_deref_mut()?)))
+    }
+
+    #[inline]
+    pub(crate) fn database(&mut self, index: u8) -> &mut Keyspace {
+        if self.databases[usize::from(index)].is_none() {
+            let config = Config { seed: self.seed, ..Config::default() };
+            self.databases[usize::from(index)] = Some(Box::new(Keyspace::new(config)));
+            self.configure();
+        }
+        self.databases[usize::from(index)].as_mut().expect("the database was just created")
+    }
+
+    pub(crate) fn set_role(&mut self, is_led: bool, is_writable: bool) {
+        if (self.is_led, self.is_writable) != (is_led, is_writable) {
+            (self.is_led, self.is_writable) = (is_led, is_writable);
+            self.configure();
+        }
+    }
+
+    fn configure(&mut self) {
+        let setting = |name| self.settings.get(name).map_or("", String::as_str);
+        let classes = EventClasses::parse(setting("notify-keyspace-events").as_bytes());
+        let block = setting("stream-node-max-entries").parse().unwrap_or(100);
+        self.max_memory_bytes = setting("maxmemory").parse().unwrap_or(0);
+        for keyspace in self.databases.iter_mut().flatten() {
+            keyspace.set_event_classes(classes.unwrap_or_default());
+            keyspace.set_stream_block(block);
+            keyspace.set_primary(self.is_writable);
+            if self.is_led { keyspace.start_journal() } else { keyspace.end_journal() }
+        }
+    }
+
+    pub(crate) fn marks(&self) -> Marks {
+        self.databases
+            .each_ref()
+            .map(|keyspace| keyspace.as_ref().map_or(0, |keyspace| keyspace.mark()))
+    }
+
+    /// Takes back the changes since `marks`, and appends records that do the same to a copy.
+    pub(crate) fn undo(&mut self, marks: &Marks, records: &mut Vec<u8>) {
+        for (database, keyspace) in self.databases_mut() {
+            let mut effects = Vec::new();
+            keyspace.undo(marks[usize::from(database)], &mut effects);
+            Record::Effects { database, clock_ms: 0, effects: &effects }.write(records);
+        }
+    }
+
+    /// Takes a piece from the log. Returns the records of its batch once all have arrived.
+    pub(crate) fn receive<'a>(
+        &mut self,
+        index: u64,
+        header: Header,
+        piece: &'a [u8],
+    ) -> Option<Cow<'a, [u8]>> {
+        // A snapshot can be ahead of its index, so some entries after that are in the state already.
+        // A new cluster may have fewer entries than the one that wrote the snapshot.
+        let is_known = index <= self.index && header.cluster == self.last.cluster;
+        if is_known || header.parent != self.last.id {
+            return None;
+        }
+        let (first, received) = &mut self.partial;
+        if header.offset == 0 {
+            (*first, *received) = (header, Vec::new());
+        } else if header.id != first.id || header.offset != received.len() as u64 {
+            return None;
+        }
+        self.index = index;
+
+        if header.offset + (piece.len() as u64) < header.length {
+            received.extend(piece);
+            return None;
+        }
+        self.last = header;
+        let (_, mut records) = std::mem::take(&mut self.partial);
+        if records.is_empty() {
+            return Some(piece.into());
+        }
+        records.extend(piece);
+        Some(records.into())
+    }
+
+    /// Applies a record, if it is one that changes the state.
+    pub(crate) fn apply(&mut self, record: Record<'_>) -> Result<(), Malformed> {
+        match record {
+            Record::Effects { database, clock_ms, effects } => {
+                let now = Now { monotonic_ms: clock_ms, unix_ms: 0 };
+                self.database(database).apply(effects, now).or(Err(Malformed))?;
+            }
+            Record::Script(source) => self.scripts.adopt(source),
+            Record::ForgetScripts => self.scripts.clear(),
+            Record::Setting { name, value } => {
+                self.settings.insert(name.into(), value.into());
+                self.configure();
+            }
+            Record::Publish { .. } | Record::Response { .. } | Record::Fence { .. } => {}
+            Record::Begin(_) | Record::End { .. } => return Err(Malformed),
+        }
+        Ok(())
+    }
+}

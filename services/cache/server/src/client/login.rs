@@ -1,0 +1,219 @@
+//! `AUTH` and `HELLO`. The node's users are checked on a blocking thread, one password at a time.
+
+use std::path::Path;
+
+use synod_cache_keyspace::{Protocol, Reply, parse_i64};
+use synod_http::{Caller, Origin, Unidentified};
+use synod_tls::Credential;
+
+use super::list::check_name;
+use super::{Client, REDIS_VERSION, shown};
+use crate::access::{Access, is_word};
+use crate::connection::PortKind;
+
+/// Maximum length of a user's name or secret.
+const MAX_CREDENTIAL_BYTES: usize = 4 << 10;
+
+/// The start of every token.
+const TOKEN_PREFIX: &str = "synod_";
+
+const WRONG: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+
+/// The ways to log in without TLS.
+#[derive(Clone, Default)]
+pub(crate) enum Passwords {
+    /// None: a secure cluster needs TLS, and any other lets every client in.
+    #[default]
+    NeedTls,
+    /// The users of a secure cluster may send theirs.
+    OfUsers,
+    /// A cluster without TLS has no users, but requires this password.
+    Shared(Vec<u8>),
+}
+
+impl Passwords {
+    /// Checks the two settings in a service's table.
+    pub(crate) fn new(
+        table: &str,
+        is_secure: bool,
+        allows_plain: Option<bool>,
+        file: Option<&Path>,
+    ) -> Result<Self, String> {
+        match (is_secure, allows_plain, file) {
+            (true, _, Some(_)) => Err(format!(
+                "[{table}] password_file is for clusters without TLS. A secure cluster has users: add one called `default`"
+            )),
+            (false, Some(true), _) => Err(format!(
+                "[{table}] allow_plain_passwords is for the users of a secure cluster. Without TLS, set password_file"
+            )),
+            (true, Some(true), None) => Ok(Self::OfUsers),
+            (_, _, None) => Ok(Self::NeedTls),
+            (false, _, Some(file)) => {
+                let named = |why: &dyn std::fmt::Display| {
+                    format!("[{table}] password_file {}: {why}", file.display())
+                };
+                if file.is_relative() {
+                    return Err(named(&"write the full path"));
+                }
+                let text = std::fs::read_to_string(file).map_err(|why| named(&why))?;
+                let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+                match password.is_empty()
+                    || password.len() > MAX_CREDENTIAL_BYTES
+                    || password.contains('\n')
+                {
+                    true => Err(named(&"the file must have one line, of at most 4 KiB")),
+                    false => Ok(Self::Shared(password.into())),
+                }
+            }
+        }
+    }
+}
+
+/// Takes the same time wherever two secrets of one length differ.
+fn is_same_secret(left: &[u8], right: &[u8]) -> bool {
+    let difference = left
+        .iter()
+        .zip(right)
+        .fold(0, |bits, (left, right)| std::hint::black_box(bits | (left ^ right)));
+    left.len() == right.len() && difference == 0
+}
+
+impl Client {
+    pub(crate) async fn auth(&mut self, args: &[&[u8]], out: &mut Vec<u8>) {
+        let result = match args {
+            [_, secret] => self.log_in(b"default", secret).await,
+            [_, user, secret] => self.log_in(user, secret).await,
+            _ => Err("ERR syntax error".into()),
+        };
+        let reply = &mut Reply::new(out, self.protocol);
+        match result {
+            Ok(()) => reply.ok(),
+            Err(error) => reply.error(&error),
+        }
+    }
+
+    pub(crate) async fn hello(&mut self, args: &[&[u8]], out: &mut Vec<u8>) {
+        let result = self.apply_hello(&args[1..]).await;
+        let reply = &mut Reply::new(out, self.protocol);
+        if let Err(error) = result {
+            return reply.error(&error);
+        }
+        let mode = if self.port == PortKind::Cluster { "cluster" } else { "standalone" };
+        reply.map(7);
+        for text in ["server", "redis", "version", REDIS_VERSION, "proto"] {
+            reply.bulk(text.as_bytes());
+        }
+        reply.integer(if self.protocol == Protocol::Resp3 { 3 } else { 2 });
+        reply.bulk(b"id");
+        reply.integer(self.id as i64);
+        for text in ["mode", mode, "role", "master", "modules"] {
+            reply.bulk(text.as_bytes());
+        }
+        reply.array(0);
+    }
+
+    /// Applies all arguments of `HELLO`, or none.
+    async fn apply_hello(&mut self, args: &[&[u8]]) -> Result<(), String> {
+        let protocol = match args.first().map(|version| parse_i64(version)) {
+            None => self.protocol,
+            Some(Some(2)) => Protocol::Resp2,
+            Some(Some(3)) => Protocol::Resp3,
+            Some(Some(_)) => return Err("NOPROTO unsupported protocol version".into()),
+            Some(None) => {
+                return Err("ERR Protocol version is not an integer or out of range".into());
+            }
+        };
+        let (mut options, mut login, mut name) = (args.get(1..).unwrap_or_default(), None, None);
+        loop {
+            match options {
+                [] => break,
+                [option, user, secret, rest @ ..] if is_word(option, "auth") => {
+                    (login, options) = (Some((*user, *secret)), rest);
+                }
+                [option, value, rest @ ..] if is_word(option, "setname") => {
+                    (name, options) = (Some(check_name(value)?), rest);
+                }
+                [option, ..] => {
+                    return Err(format!("ERR Syntax error in HELLO option '{}'", shown(option)));
+                }
+            }
+        }
+        if let Some((user, secret)) = login {
+            self.log_in(user, secret).await?;
+        }
+        if !self.access.is_authenticated() {
+            return Err("NOAUTH HELLO needs the option AUTH, or an earlier AUTH command".into());
+        }
+        self.set_protocol(protocol);
+        if let Some(name) = name {
+            self.update_info(|info| info.name = name);
+        }
+        Ok(())
+    }
+
+    /// Changes the connection's user. Clients that are given no user name send `default`, with
+    /// a token or with the password of the user of that name.
+    async fn log_in(&mut self, user: &[u8], secret: &[u8]) -> Result<(), String> {
+        let origin = match &self.front.passwords {
+            _ if self.origin.is_secure() => self.origin.clone(),
+            Passwords::OfUsers => Origin::new(self.origin.address(), true, None),
+            Passwords::Shared(password)
+                if user == b"default" && is_same_secret(secret, password) =>
+            {
+                return self.identify(&self.origin.clone(), None).await;
+            }
+            Passwords::Shared(_) => {
+                self.front.security.audit(
+                    "default",
+                    self.origin.address(),
+                    "wrong user or password",
+                );
+                return Err(WRONG.into());
+            }
+            Passwords::NeedTls => {
+                let service = self.front.service;
+                return Err(format!(
+                    "ERR AUTH needs TLS, because no password is set: connect without one, use rediss:// on a \
+                     secure cluster, or set password_file in [{service}]"
+                ));
+            }
+        };
+        let text = |bytes| {
+            str::from_utf8(bytes)
+                .ok()
+                .filter(|text| text.len() <= MAX_CREDENTIAL_BYTES)
+                .ok_or(WRONG)
+        };
+        let credential = match (text(user)?, text(secret)?) {
+            ("default", token) if token.starts_with(TOKEN_PREFIX) => {
+                Credential::Token(token.into())
+            }
+            (user, password) => Credential::password(user, password),
+        };
+        self.identify(&origin, Some(credential.to_header().as_bytes())).await
+    }
+
+    async fn identify(&mut self, origin: &Origin, header: Option<&[u8]>) -> Result<(), String> {
+        match self.front.security.identify(origin, header).await {
+            Ok(caller) => self.set_caller(Some(caller)),
+            Err(Unidentified::Denied(_)) => return Err(WRONG.into()),
+            Err(error @ Unidentified::NotYet) => return Err(format!("LOADING {error}")),
+        }
+        self.has_sent_password = true;
+        Ok(())
+    }
+
+    fn set_caller(&mut self, caller: Option<Caller>) {
+        self.access = Access::new(self.front.service, caller);
+        self.update_info(|info| info.user = self.access.user().into());
+        // The subscriptions were allowed to the previous user.
+        self.is_closing |= !self.may_keep_listening();
+    }
+
+    /// Ends a login by password. A client that is known without one stays so.
+    pub(super) fn log_out(&mut self) {
+        if std::mem::take(&mut self.has_sent_password) {
+            self.set_caller(None);
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! The connections from gateways to the leader, over the peer port.
+//!
+//! The caller sends [`MARK`], and the ids of itself and of the cluster as little-endian `u64`. Each
+//! frame is a little-endian `u32` length and a message. An empty frame shows that its sender runs.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_cache_durable::{Down, LinkId, Up};
+use synod_engine::NodeId;
+use synod_net::{Claim, Port};
+use synod_tls::Stream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::node::Node;
+use crate::peer_port::serve_nodes;
+
+const MARK: &str = "SYNREDIS";
+const PORT: Port = Port::Claimed(&Claim { ports: &[Port::Peer], starts: &[MARK], except: &[] });
+
+const HEARTBEAT: Duration = Duration::from_millis(250);
+/// Heartbeats that may be missing before a link is closed. They are counted, so that a pause of
+/// this process does not count against the other.
+const MAX_SILENT_BEATS: u32 = 20;
+/// The leader gives up much sooner, because the blocked clients of a dead gateway would take jobs.
+const MAX_SILENT_GATEWAY_BEATS: u32 = 3;
+const SETUP_TIMEOUT: Duration = Duration::from_secs(2);
+const BUFFER_BYTES: usize = 64 << 10;
+/// The largest message: a transaction's replies, with one more reply of the largest size.
+const MAX_FRAME_BYTES: usize = 1 << 30;
+
+/// The frames that wait for a link's task. Dropping it ends the task.
+pub(super) struct Outbox {
+    frames: Vec<u8>,
+    has_frames: Arc<Notify>,
+}
+
+impl Outbox {
+    fn new() -> (Self, Arc<Notify>) {
+        let has_frames = Arc::new(Notify::new());
+        (Self { frames: Vec::new(), has_frames: has_frames.clone() }, has_frames)
+    }
+
+    pub(super) fn push(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.frames.len();
+        self.frames.extend([0; 4]);
+        write(&mut self.frames);
+        let length = (self.frames.len() - start - 4) as u32;
+        self.frames[start..][..4].copy_from_slice(&length.to_le_bytes());
+        self.has_frames.notify_one();
+    }
+}
+
+impl Drop for Outbox {
+    fn drop(&mut self) {
+        self.has_frames.notify_one();
+    }
+}
+
+/// One end of a link.
+struct End {
+    node: Arc<Node>,
+    link: LinkId,
+    has_frames: Arc<Notify>,
+    /// The node at the other end, and whether that is the gateway.
+    peer: NodeId,
+    is_gateway: bool,
+}
+
+/// Starts to connect to the leader.
+pub(super) fn open(node: &Arc<Node>, link: LinkId, leader: NodeId) -> Outbox {
+    let (outbox, has_frames) = Outbox::new();
+    let end = End { node: node.clone(), link, has_frames, peer: leader, is_gateway: false };
+    node.serving().front.spawn(async move {
+        let node = &end.node;
+        let connect = async {
+            let address = node.log().peer_address(leader).ok_or(io::ErrorKind::NotFound)?;
+            let mut stream = node.serving().connector.connect(&address).await?;
+            stream
+                .write_all(
+                    &[MARK.as_bytes(), &node.id.0.to_le_bytes(), &node.cluster.to_le_bytes()]
+                        .concat(),
+                )
+                .await?;
+            Ok(stream)
+        };
+        end.run(
+            timeout(SETUP_TIMEOUT, connect).await.unwrap_or_else(|elapsed| Err(elapsed.into())),
+        )
+        .await;
+    });
+    outbox
+}
+
+/// Serves the links of other nodes, until the data thread ends.
+pub(super) fn serve_gateways(node: &Arc<Node>) {
+    let (front, node) = (&node.serving().front, node.clone());
+    let arrivals = front.security.ports().register(PORT, Ipv4Addr::UNSPECIFIED.into());
+    front.spawn(serve_nodes(arrivals, move |stream| {
+        let node = node.clone();
+        // The other node notices a link that failed, and opens the next.
+        synod_io::task::spawn(async move { drop(accept(node, stream).await) });
+    }));
+}
+
+async fn accept(node: Arc<Node>, mut stream: Stream) -> io::Result<()> {
+    stream.move_to_current_runtime()?;
+    stream.socket().set_nodelay(true)?;
+    let preamble = async {
+        stream.read_exact(&mut [0; MARK.len()]).await?;
+        io::Result::Ok((NodeId(stream.read_u64_le().await?), stream.read_u64_le().await?))
+    };
+    let (peer, cluster) = timeout(SETUP_TIMEOUT, preamble).await??;
+    if cluster == node.cluster && node.log().status().log.members.contains(peer) {
+        let (outbox, has_frames) = Outbox::new();
+        let link = node.drive(|inner, _| {
+            let link = inner.server.accept();
+            inner.links.insert(link, outbox);
+            link
+        });
+        node.note_client();
+        End { node, link, has_frames, peer, is_gateway: true }.run(Ok(stream)).await;
+    }
+    Ok(())
+}
+
+impl End {
+    async fn run(&self, stream: io::Result<Stream>) {
+        let ended = match stream.map(tokio::io::split) {
+            Ok((reader, writer)) => tokio::select! {
+                ended = self.receive(reader) => ended,
+                ended = self.send(writer) => ended,
+            },
+            Err(error) => Err(error),
+        };
+        if let Err(error) = ended {
+            tracing::debug!(peer = %self.peer, "redis: a link has ended: {error}");
+        }
+        self.node.drive(|inner, _| {
+            inner.links.remove(&self.link);
+            inner.server.closed(self.link);
+        });
+    }
+
+    async fn send(&self, mut writer: impl AsyncWrite + Unpin) -> io::Result<()> {
+        let mut checked = tokio::time::Instant::now();
+        loop {
+            timeout(HEARTBEAT, self.has_frames.notified()).await.ok();
+            // A removed node learns of no revoked user, so it must not serve on through the leader.
+            if checked.elapsed() > HEARTBEAT {
+                checked = tokio::time::Instant::now();
+                if !self.node.log().status().log.members.contains(self.peer) {
+                    return Err(io::Error::other("the node is no member"));
+                }
+            }
+            let frames = self
+                .node
+                .lock()
+                .links
+                .get_mut(&self.link)
+                .map(|outbox| std::mem::take(&mut outbox.frames));
+            let Some(frames) = frames else { return Ok(()) };
+            writer.write_all(if frames.is_empty() { &[0; 4] } else { &frames }).await?;
+            writer.flush().await?;
+        }
+    }
+
+    async fn receive(&self, mut reader: impl AsyncRead + Unpin) -> io::Result<()> {
+        let (mut buffer, mut silent_beats) = (Vec::new(), 0);
+        while silent_beats
+            <= if self.is_gateway { MAX_SILENT_GATEWAY_BEATS } else { MAX_SILENT_BEATS }
+        {
+            buffer.reserve(BUFFER_BYTES / 2);
+            match timeout(HEARTBEAT, reader.read_buf(&mut buffer)).await {
+                Ok(Ok(0)) => return Ok(()),
+                Ok(read) => silent_beats = read.map(|_| 0)?,
+                Err(_) => silent_beats += 1,
+            }
+            let used = self.take_frames(&buffer)?;
+            if used > 0 {
+                buffer.drain(..used);
+                buffer.shrink_to(BUFFER_BYTES.max(2 * buffer.len()));
+            }
+        }
+        Err(io::ErrorKind::TimedOut.into())
+    }
+
+    /// Passes the complete frames to the server, and returns their size.
+    fn take_frames(&self, buffer: &[u8]) -> io::Result<usize> {
+        self.node.drive(|inner, scripts| {
+            let mut rest = buffer;
+            while let Some((length, after)) = rest.split_first_chunk() {
+                let length = u32::from_le_bytes(*length) as usize;
+                if length > MAX_FRAME_BYTES {
+                    return Err(io::Error::other("a frame is too long"));
+                }
+                let Some((frame, after)) = after.split_at_checked(length) else { break };
+                rest = after;
+                match self.is_gateway {
+                    _ if frame.is_empty() => {}
+                    true => inner.server.receive_up(
+                        self.link,
+                        Up::read(frame).map_err(io::Error::other)?,
+                        scripts,
+                    ),
+                    false => inner
+                        .server
+                        .receive_down(self.link, Down::read(frame).map_err(io::Error::other)?),
+                }
+            }
+            Ok(buffer.len() - rest.len())
+        })
+    }
+}

@@ -1,0 +1,354 @@
+//! Shares the server between the data thread and the log's threads, and carries out its outputs.
+//!
+//! Only the data thread takes outputs. Proposals therefore keep their order, and a batch's clients
+//! are woken with one signal between threads.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::{Duration, Instant};
+
+use synod_cache_durable::{
+    Answer, Config, Fate, LinkId, Output, Request, Server, State, Ticket, Time,
+};
+use synod_cache_scripts::{Limits, Scripts};
+use synod_engine::NodeId;
+use synod_io::random;
+use synod_io::sync::lock;
+use synod_runtime::{Call, Handle};
+use synod_tls::Connector;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{sleep, timeout};
+
+use super::links::{self, Outbox};
+use super::replica::{Replica, Waiter};
+use super::settings::Settings;
+use crate::front::Front;
+
+/// Interval of the server's ticks while it has clients or keys that expire.
+const TICK: Duration = Duration::from_millis(50);
+const IDLE_TICK: Duration = Duration::from_secs(1);
+/// Time that a stopping node gives the requests in flight.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time without a leader after which `PING` fails. An election takes less.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
+/// Memory that the keys may gain between two looks at the node's quota, while that has room.
+const MIN_HEADROOM_BYTES: usize = 1 << 20;
+
+pub(super) type Log = Handle<Replica, Waiter>;
+
+/// The log's word on an output.
+pub(super) enum Report {
+    Proposed(Ticket, Fate),
+    Confirmed(Ticket, bool),
+}
+
+/// The state's totals after the last entry, for threads that must not wait for a script.
+#[derive(Default)]
+pub(super) struct Figures([AtomicU64; 3]);
+
+impl Figures {
+    pub(super) fn update(&self, state: &State) {
+        let keys = state.stats().map(|(_, stats)| stats.keys).sum();
+        for (figure, value) in
+            self.0.iter().zip([keys, state.used_bytes(), state.max_memory_bytes()])
+        {
+            figure.store(value, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn keys(&self) -> u64 {
+        self.0[0].load(Ordering::Relaxed)
+    }
+
+    /// The memory of the keys, and the setting `maxmemory`.
+    pub(super) fn memory(&self) -> (u64, u64) {
+        (self.0[1].load(Ordering::Relaxed), self.0[2].load(Ordering::Relaxed))
+    }
+}
+
+/// The parts that exist once the port is open.
+pub(super) struct Serving {
+    pub front: Arc<Front>,
+    pub connector: Connector,
+    pub address: String,
+}
+
+pub(super) struct Inner {
+    pub server: Server,
+    /// The clients that wait for an answer, by their connections.
+    waiting: HashMap<u64, oneshot::Sender<Answer>>,
+    pub links: BTreeMap<LinkId, Outbox>,
+    outputs: Vec<Output>,
+    /// Whether the node is stopping, and takes no further requests.
+    is_closed: bool,
+}
+
+pub(crate) struct Node {
+    pub(super) id: NodeId,
+    pub(super) cluster: u64,
+    pub(super) settings: Settings,
+    /// Set once the node runs.
+    pub(super) log: OnceLock<Log>,
+    pub(super) serving: OnceLock<Serving>,
+    /// The reason why the port is not open.
+    pub(super) failure: Mutex<Option<String>>,
+    pub(super) figures: Figures,
+    inner: Mutex<Inner>,
+    reports: Mutex<Vec<Report>>,
+    /// The time since which the node has known no leader.
+    leaderless_since: Mutex<Option<Instant>>,
+    /// Makes the data thread take reports and outputs.
+    pub(super) has_work: Notify,
+    has_client: Notify,
+    started: Instant,
+}
+
+impl Node {
+    pub(super) fn new(id: NodeId, cluster: u64, settings: Settings) -> Arc<Self> {
+        let mut config = Config::new(id, random::u64());
+        config.cluster = cluster;
+        config.hash_seed = [(); 4].map(|()| random::u64());
+        config.check = crate::access::check_in_script;
+        let server = Server::new(config);
+        let inner = Inner {
+            server,
+            waiting: HashMap::new(),
+            links: BTreeMap::new(),
+            outputs: Vec::new(),
+            is_closed: false,
+        };
+        Arc::new(Self {
+            id,
+            cluster,
+            settings,
+            log: OnceLock::new(),
+            serving: OnceLock::new(),
+            failure: Mutex::default(),
+            figures: Figures::default(),
+            inner: Mutex::new(inner),
+            reports: Mutex::default(),
+            leaderless_since: Mutex::default(),
+            has_work: Notify::new(),
+            has_client: Notify::new(),
+            started: Instant::now(),
+        })
+    }
+
+    pub(super) fn log(&self) -> &Log {
+        self.log.get().expect("the node runs")
+    }
+
+    pub(super) fn serving(&self) -> &Serving {
+        self.serving.get().expect("the data thread runs")
+    }
+
+    /// Locks the server, and sets its time. A change that has outputs needs [`drive`](Self::drive).
+    pub(super) fn lock(&self) -> MutexGuard<'_, Inner> {
+        let mut inner = lock(&self.inner);
+        let elapsed_ms = self.started.elapsed().as_millis() as u64;
+        inner.server.set_time(Time { elapsed_ms, wall_ms: synod_io::clock::now_ms() });
+        inner
+    }
+
+    pub(super) fn report(&self, report: Report) {
+        lock(&self.reports).push(report);
+        self.has_work.notify_one();
+    }
+
+    /// Runs `step` and carries out the outputs. Must be called on the data thread.
+    pub(super) fn drive<T>(
+        self: &Arc<Self>,
+        step: impl FnOnce(&mut Inner, &mut Scripts) -> T,
+    ) -> T {
+        thread_local!(static SCRIPTS: RefCell<Option<Scripts>> = const { RefCell::new(None) });
+        let mut inner = self.lock();
+        let mut outputs = std::mem::take(&mut inner.outputs);
+        let result = SCRIPTS.with_borrow_mut(|scripts| {
+            let limits = Limits { time: self.settings.script_timeout(), ..Limits::default() };
+            let scripts = scripts.get_or_insert_with(|| {
+                Scripts::new(inner.server.state().scripts().clone(), limits)
+            });
+            let result = step(&mut inner, scripts);
+            inner.server.take_outputs(scripts, &mut outputs);
+            result
+        });
+
+        let (mut calls, mut messages) = (Vec::new(), Vec::new());
+        for output in outputs.drain(..) {
+            match output {
+                Output::Propose(ticket, command) => calls
+                    .push(Call::Propose { command, reply: Waiter::Server(self.clone(), ticket) }),
+                Output::Confirm(ticket) => calls
+                    .push(Call::Read { query: (), reply: Waiter::Server(self.clone(), ticket) }),
+                Output::Open(link, leader) => {
+                    drop(inner.links.insert(link, links::open(self, link, leader)));
+                }
+                Output::Up(link, message) => inner.send(link, |out| message.write(out)),
+                Output::Down(link, message) => inner.send(link, |out| message.write(out)),
+                Output::Close(link) => drop(inner.links.remove(&link)),
+                // The client may have left.
+                Output::Answer(connection, answer) => {
+                    drop(inner.waiting.remove(&connection).map(|client| client.send(answer)));
+                }
+                Output::Publish(kind, channel, message) => {
+                    messages.push(Some((kind, channel, message)));
+                }
+                Output::MessagesLost => messages.push(None),
+            }
+        }
+        inner.outputs = outputs;
+        // The task runs after the connections that are ready now, so their requests share a batch.
+        if inner.server.needs_flush() {
+            self.has_work.notify_one();
+        }
+        drop(inner);
+
+        if !calls.is_empty() {
+            self.log().call_all(calls);
+        }
+        for message in messages {
+            let subscribers = lock(&self.serving().front.subscribers);
+            match message {
+                Some((kind, channel, message)) => _ = subscribers.publish(kind, &channel, &message),
+                None => subscribers.close_all(),
+            }
+        }
+        result
+    }
+
+    /// Starts a request. Returns its number, and the way to its answer. A stopping node returns `None`.
+    pub(super) fn submit(
+        self: &Arc<Self>,
+        request: Request,
+    ) -> Option<(u64, oneshot::Receiver<Answer>)> {
+        self.drive(|inner, _| {
+            (!inner.is_closed).then_some(())?;
+            let (sender, receiver) = oneshot::channel();
+            inner.waiting.insert(request.connection, sender);
+            Some((inner.server.submit(request), receiver))
+        })
+    }
+
+    /// Forgets the request of a connection that has ended.
+    pub(super) fn abandon(self: &Arc<Self>, connection: u64, request: u64) {
+        self.drive(|inner, _| {
+            inner.waiting.remove(&connection);
+            inner.server.abandon(request);
+        });
+    }
+
+    /// Ends the pause between idle ticks.
+    pub(super) fn note_client(&self) {
+        self.has_client.notify_one();
+    }
+
+    /// Whether a majority confirms that this node has applied every committed write.
+    pub(super) async fn is_current(&self) -> bool {
+        let (sender, receiver) = oneshot::channel();
+        self.log().read((), Waiter::Task(sender));
+        receiver.await == Ok(true)
+    }
+
+    /// Whether health checks should send clients to another node.
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.log().is_removed()
+            || lock(&self.leaderless_since).is_some_and(|since| since.elapsed() > CUT_OFF_AFTER)
+    }
+
+    /// Runs on the data thread for as long as that does.
+    pub(super) async fn run(self: Arc<Self>) {
+        let front = &self.serving().front;
+        front.spawn(self.clone().tick());
+        front.spawn(self.clone().follow_leader());
+        loop {
+            self.has_work.notified().await;
+            let reports = std::mem::take(&mut *lock(&self.reports));
+            self.drive(|Inner { server, .. }, _| {
+                for report in reports {
+                    match report {
+                        Report::Proposed(ticket, fate) => server.proposed(ticket, fate),
+                        Report::Confirmed(ticket, has_succeeded) => {
+                            server.confirmed(ticket, has_succeeded);
+                        }
+                    }
+                }
+                server.set_allowance(self.allowance_bytes());
+                server.flush();
+            });
+        }
+    }
+
+    /// The memory that the node's quota leaves to the keys.
+    fn allowance_bytes(&self) -> u64 {
+        let quota = self.log().memory();
+        let (limit_bytes, own_bytes) = (quota.limit_bytes(), quota.group_bytes());
+        let left_bytes = limit_bytes.saturating_sub(quota.node_bytes().saturating_sub(own_bytes));
+        match quota.reserve(1) {
+            Ok(_) => left_bytes.max(own_bytes.saturating_add(MIN_HEADROOM_BYTES)) as u64,
+            Err(_) => left_bytes.min(own_bytes) as u64,
+        }
+    }
+
+    async fn follow_leader(self: Arc<Self>) {
+        let mut changes = self.log().leader_changes();
+        loop {
+            let leader = changes.borrow_and_update().leader;
+            self.drive(|inner, _| inner.server.set_leader(leader));
+            {
+                let mut since = lock(&self.leaderless_since);
+                *since = leader.is_none().then(|| since.unwrap_or_else(Instant::now));
+            }
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn tick(self: Arc<Self>) {
+        loop {
+            let (is_busy, is_idle) = self.drive(|Inner { server, links, .. }, _| {
+                let is_busy = server.tick();
+                (is_busy, links.is_empty() && server.is_idle())
+            });
+            if is_busy {
+                tokio::task::yield_now().await;
+                continue;
+            } else if is_idle && lock(&self.serving().front.clients).is_empty() {
+                timeout(IDLE_TICK, self.has_client.notified()).await.ok();
+            }
+            sleep(TICK).await;
+        }
+    }
+
+    /// Closes the port and all connections. A client whose write is in flight gets its reply first,
+    /// so that a planned restart leaves no pop without a receiver.
+    pub(super) async fn stop(self: Arc<Self>) {
+        let Some(serving) = self.serving.get() else { return };
+        {
+            let mut inner = self.lock();
+            inner.is_closed = true;
+            inner.server.cancel_all();
+        }
+        self.has_work.notify_one();
+        let drained = async {
+            while !self.lock().waiting.is_empty() {
+                sleep(TICK / 10).await;
+            }
+            // The last replies are written now.
+            sleep(TICK / 2).await;
+        };
+        timeout(DRAIN_TIMEOUT, drained).await.ok();
+        let front = serving.front.clone();
+        synod_io::task::spawn_blocking(move || front.stop()).await.ok();
+    }
+}
+
+impl Inner {
+    fn send(&mut self, link: LinkId, write: impl FnOnce(&mut Vec<u8>)) {
+        if let Some(outbox) = self.links.get_mut(&link) {
+            outbox.push(write);
+        }
+    }
+}

@@ -1,0 +1,28 @@
+// The console's page for the durable mode: its address, keys and memory.
+
+import { card, command, formatBytes, formatCount, header, hint, notice, stats } from "/console/kit.js";
+
+/**
+ * @typedef {{id: number, address: string | null, leader: number | null, keys: number, used_bytes: number,
+ *   max_memory_bytes: number, connections: number}} Status
+ */
+
+/** @param {import("/console/kit.js").Page} page */
+export default async function (page) {
+  await page.poll(1000, async () => {
+    /** @type {Status} */
+    const status = await page.json("/redis/status");
+    page.show(
+      header("Redis"),
+      status.leader === null ? notice("bad", `Node ${status.id} knows no leader, so its clients wait.`) : null,
+      stats([
+        ["Keys", formatCount(status.keys), "in all databases"],
+        ["Memory", formatBytes(status.used_bytes), `of ${formatBytes(status.max_memory_bytes)}`],
+        ["Clients", formatCount(status.connections), "at this node"],
+        ["Leader", status.leader === null ? "none" : `node ${status.leader}`, "runs all commands"],
+      ]),
+      card("Address of this node", command(status.address ?? "The port is not open.")),
+      hint("synod cache keys --durable"),
+    );
+  });
+}

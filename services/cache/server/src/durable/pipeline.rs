@@ -1,0 +1,180 @@
+//! The way of a client's commands to the leader and back.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use synod_cache_durable::{Answer, Commands, Request, Response, Work};
+use synod_cache_keyspace::command::{Command, Id};
+use tokio::net::TcpStream;
+use tokio::sync::oneshot::Receiver;
+use tokio::time::{sleep, timeout};
+
+use super::session::Session;
+use crate::client::{Interruption, deadline};
+use crate::connection::departure;
+use crate::plain::borrow;
+use crate::wire::End;
+
+/// Time after which a request is not sent again if its client has stopped sending. A client may do
+/// so and still read its replies, so the first attempt always has this long.
+const DEPARTURE_DELAY: Duration = Duration::from_millis(250);
+
+/// Time for which a request waits for this node to catch up. Several elections fit.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// Libraries take this code for a reason to connect again.
+pub(super) const NO_LEADER: &str =
+    "LOADING this node has reached no leader, and the command has not run; see `synod status`";
+
+/// Whether running a command twice could do harm.
+pub(super) fn may_write(command: &Command) -> bool {
+    command.is_write() || command.is_eval() || matches!(command.id, Id::Publish | Id::Spublish)
+}
+
+impl Session {
+    fn submit(
+        &mut self,
+        work: Work,
+        commands: Commands,
+        may_write: bool,
+    ) -> Result<(u64, Receiver<Answer>), End> {
+        let client = &self.client;
+        let request = Request {
+            connection: client.id,
+            protocol: client.protocol,
+            database: client.database,
+            rights: client.access.rights(),
+            may_write,
+            work,
+            commands,
+        };
+        let (number, answer) = self.node.submit(request).ok_or(End::Closed)?;
+        self.in_flight = Some(number);
+        Ok((number, answer))
+    }
+
+    /// Returns the response, and the commands. Without one, the connection ends,
+    /// as it does when a Redis server fails.
+    pub(super) async fn call(
+        &mut self,
+        work: Work,
+        commands: Commands,
+        may_write: bool,
+        socket: &TcpStream,
+    ) -> Result<(Response, Commands), End> {
+        let (number, mut answer) = self.submit(work, commands, may_write)?;
+        let answer = tokio::select! {
+            biased;
+            answer = &mut answer => answer,
+            // The client may go on elsewhere, and a late write would undo what it does there.
+            () = departure(socket, DEPARTURE_DELAY) => {
+                self.node.drive(|inner, _| inner.server.cancel(number));
+                answer.await
+            }
+        };
+        self.in_flight = None;
+        match answer {
+            Ok(Answer::Done(response, rest)) => Ok((response, rest)),
+            other => {
+                self.client.front.stats.unavailable.fetch_add(1, Ordering::Relaxed);
+                Err(if other == Ok(Answer::NotRun) {
+                    End::Unavailable(NO_LEADER)
+                } else {
+                    End::Closed
+                })
+            }
+        }
+    }
+
+    /// Sends the pending commands, and appends the replies of those that have run.
+    pub(super) async fn run_pending(
+        &mut self,
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) -> Result<(), End> {
+        // The rest of a pipeline may have waited behind a blocked command.
+        if self.client.refresh_rights() && !self.may_run_pending() {
+            return Err(End::Closed);
+        }
+        let (commands, began) = (std::mem::take(&mut self.pending), Instant::now());
+        let (response, mut rest) =
+            self.call(Work::Pipeline, commands, self.may_write, socket).await?;
+        if self.client.front.observers.is_slow(began.elapsed()) {
+            rest.visit(|args, _| {
+                self.client.log_slow(args, began.elapsed());
+                false
+            });
+        }
+
+        out.extend_from_slice(&response.replies);
+        rest.keep_rest(&response);
+        self.may_write &= !rest.is_empty() || response.blocked.is_some();
+        self.pending = rest;
+        self.client.mailbox.set_blocked(response.blocked.is_some());
+        self.blocked = response.blocked;
+        Ok(())
+    }
+
+    fn may_run_pending(&self) -> bool {
+        let mut is_allowed = true;
+        self.pending.visit(|args, _| {
+            is_allowed = self.client.accept(args).is_some();
+            is_allowed
+        });
+        is_allowed
+    }
+
+    /// Waits at the leader until a blocking command succeeds, or must end.
+    pub(super) async fn wait(
+        &mut self,
+        timeout_ms: u64,
+        command: Commands,
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) -> Result<(), End> {
+        let mut args = Vec::new();
+        command.visit(|words, _| {
+            args.extend(words.iter().map(|word| word.to_vec()));
+            false
+        });
+        let args = borrow(&args);
+        let may_write = args.first().and_then(|name| Command::find(name)).is_some_and(may_write);
+        let (number, mut answer) = self.submit(Work::Wait, command, may_write)?;
+        let (answer, why) = tokio::select! {
+            biased;
+            answer = &mut answer => (answer, None),
+            why = self.client.interruption(&args, deadline(timeout_ms), socket) => {
+                self.node.drive(|inner, _| inner.server.cancel(number));
+                (answer.await, Some(why))
+            }
+        };
+        self.in_flight = None;
+        self.client.mailbox.set_blocked(false);
+
+        match (answer, why) {
+            (Ok(Answer::Done(response, _)), _) if !response.replies.is_empty() => {
+                out.extend(response.replies);
+            }
+            (
+                Ok(Answer::Done(..) | Answer::NotRun),
+                Some(why @ (Interruption::Timeout | Interruption::Error(_))),
+            ) => {
+                self.client.interrupted(&why, out);
+            }
+            (Ok(Answer::NotRun), None) => return Err(End::Unavailable(NO_LEADER)),
+            _ => return Err(End::Closed),
+        }
+        Ok(())
+    }
+
+    /// Waits until this node's copy has every write that was acknowledged before.
+    pub(super) async fn catch_up(&mut self) -> Result<(), End> {
+        let attempts = async {
+            while !self.node.is_current().await {
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        timeout(CATCH_UP_TIMEOUT, attempts).await.or(Err(End::Unavailable(NO_LEADER)))
+    }
+}

@@ -1,0 +1,146 @@
+//! The server as the log's state machine.
+
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use synod_cache_durable::{Fate, Server, SnapshotId, State, Ticket};
+use synod_consensus::{Index, Outcome, Refusal, RestoreError, StateMachine};
+use synod_engine::NodeId;
+use synod_io::sync::lock;
+use synod_runtime::Reply;
+use tokio::sync::oneshot;
+
+use super::node::{Node, Report};
+use super::settings::Settings;
+
+/// The receiver of an outcome.
+pub(super) enum Waiter {
+    Server(Arc<Node>, Ticket),
+    /// Learns whether a read has succeeded.
+    Task(oneshot::Sender<bool>),
+}
+
+impl Reply<Replica> for Waiter {
+    fn written(self, outcome: Outcome<()>) {
+        let fate = match outcome {
+            Outcome::Done(()) => Fate::Applied,
+            Outcome::Unknown => Fate::Unknown,
+            Outcome::Refused(Refusal::DiskFull { .. }) => Fate::DiskFull,
+            Outcome::Refused(_) => Fate::Refused,
+        };
+        if let Self::Server(node, ticket) = self {
+            node.report(Report::Proposed(ticket, fate));
+        }
+    }
+
+    fn read(self, outcome: Outcome<()>) {
+        let has_succeeded = matches!(outcome, Outcome::Done(()));
+        match self {
+            Self::Server(node, ticket) => node.report(Report::Confirmed(ticket, has_succeeded)),
+            // The task may have given up.
+            Self::Task(sender) => drop(sender.send(has_succeeded)),
+        }
+    }
+
+    fn operated(self, _: Outcome<()>) {}
+}
+
+pub(super) struct Replica {
+    node: Arc<Node>,
+    /// The state of a snapshot. It takes effect at the first use, because the runtime drops a
+    /// restored machine whose file turns out to be damaged.
+    restored: Mutex<Option<State>>,
+}
+
+impl Replica {
+    pub(super) fn new(node: Arc<Node>) -> Self {
+        Self { node, restored: Mutex::default() }
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Server) -> T) -> T {
+        let server = &mut self.node.lock().server;
+        let result = change(server);
+        self.node.figures.update(server.state());
+        result
+    }
+
+    fn install(&self) {
+        let restored = lock(&self.restored).take();
+        // The old state is freed outside the lock.
+        drop(restored.map(|state| self.change(|server| server.install(state))));
+    }
+}
+
+/// A replica without clients, for backups.
+impl Default for Replica {
+    fn default() -> Self {
+        Self::new(Node::new(NodeId(0), 0, Settings::default()))
+    }
+}
+
+/// Reads a snapshot from the running server.
+struct Chunks(Arc<Node>, SnapshotId);
+
+impl Iterator for Chunks {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        self.0.lock().server.next_chunk(self.1, usize::MAX)
+    }
+}
+
+impl Drop for Chunks {
+    fn drop(&mut self) {
+        self.0.lock().server.end_snapshot(self.1);
+    }
+}
+
+impl StateMachine for Replica {
+    type Response = ();
+    type Query = ();
+    type Answer = ();
+    /// The keys are not copied. A snapshot is taken while it is read, and so has later batches than
+    /// its index says. The state ignores their entries.
+    type Frozen = Arc<Node>;
+
+    fn apply(&mut self, index: Index, entry: &[u8]) {
+        self.install();
+        let applied = self.change(|server| server.apply(index.0, entry));
+        applied.expect("this version can read the log of the service `redis`");
+    }
+
+    fn is_brief_query(&self, (): &()) -> bool {
+        lock(&self.restored).is_none()
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.install();
+        self.node.figures.memory().0 as usize
+    }
+
+    fn settle(&mut self) {
+        self.install();
+        self.node.has_work.notify_one();
+    }
+
+    fn read(&self, (): &()) {
+        self.install();
+    }
+
+    fn freeze(&self) -> Arc<Node> {
+        self.install();
+        self.node.clone()
+    }
+
+    fn chunks(node: &Arc<Node>) -> impl Iterator<Item = Bytes> {
+        let id = node.lock().server.begin_snapshot();
+        Chunks(node.clone(), id)
+    }
+
+    fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
+        let seed = self.node.lock().server.config().hash_seed;
+        let state =
+            State::restore(seed, chunks).map_err(|error| RestoreError(error.to_string()))?;
+        Ok(Self { node: self.node.clone(), restored: Mutex::new(Some(state)) })
+    }
+}

@@ -1,0 +1,344 @@
+//! A connection of the durable mode. Commands on data go to the leader, and the others run here.
+
+use std::sync::Arc;
+
+use synod_cache_client::reply;
+use synod_cache_durable::{Channel, Commands, Work, parse_database};
+use synod_cache_keyspace::command::{Command, Id};
+use synod_cache_keyspace::{Kind, Policy, Reply, parse_i64};
+use tokio::net::TcpStream;
+
+use super::node::Node;
+use super::pipeline::{NO_LEADER, may_write};
+use crate::client::config::{self, Setting};
+use crate::client::info::Facts;
+use crate::client::{Client, NOT_AN_INTEGER, WATCH_BYTES};
+use crate::connection::{Backend, Step, unless_gone};
+use crate::plain::borrow;
+use crate::session::endpoint;
+use crate::wire::End;
+
+/// A request takes no further command once it has this size.
+const REQUEST_BYTES: usize = 64 << 10;
+
+pub(crate) struct Session {
+    pub(super) node: Arc<Node>,
+    pub(super) client: Client,
+    /// The commands for the leader that have not run.
+    pub(super) pending: Commands,
+    /// Whether one of these may write.
+    pub(super) may_write: bool,
+    /// The command before these that waits for a key, with its timeout.
+    pub(super) blocked: Option<(u64, Commands)>,
+    /// The number of the request that has no answer yet.
+    pub(super) in_flight: Option<u64>,
+    /// The number of keys that the client has asked the leader to watch.
+    watches: u64,
+}
+
+/// Whether the leader runs the command.
+fn is_for_leader(command: &Command) -> bool {
+    match command.id {
+        Id::Ping | Id::Echo | Id::Time => false,
+        Id::Watch | Id::Publish | Id::Spublish | Id::Pubsub | Id::Swapdb => true,
+        _ => command.kind != Kind::Server,
+    }
+}
+
+impl Session {
+    pub(super) fn new(node: &Arc<Node>, client: Client) -> Self {
+        node.note_client();
+        let pending = Commands::default();
+        Self {
+            node: node.clone(),
+            client,
+            pending,
+            may_write: false,
+            blocked: None,
+            in_flight: None,
+            watches: 0,
+        }
+    }
+
+    fn unwatch(&mut self) {
+        if self.take_watches() > 0 {
+            self.node.drive(|inner, _| inner.server.unwatch(self.client.id));
+        }
+    }
+
+    fn take_watches(&mut self) -> u64 {
+        if std::mem::take(&mut self.client.watch_bytes) > 0 {
+            self.client.publish_info();
+        }
+        std::mem::take(&mut self.watches)
+    }
+
+    /// Passes changes of the node's subscribers to the leader, which counts them.
+    fn listen(&self) -> impl FnMut(Channel, &[u8], u64) + use<> {
+        let node = self.node.clone();
+        move |kind, name, count| node.drive(|inner, _| inner.server.listen(kind, name, count))
+    }
+
+    /// Runs or queues a command that does not join the pending ones.
+    #[inline(never)]
+    fn run_other(&mut self, command: &'static Command, args: &[&[u8]], out: &mut Vec<u8>) -> Step {
+        match command.id {
+            _ if self.client.frame_transaction(command, out) => {}
+            Id::Exec => return Step::Slow,
+            Id::Discard => {
+                self.client.queue = None;
+                self.unwatch();
+                Reply::new(out, self.client.protocol).ok();
+            }
+            Id::Reset => {
+                self.unwatch();
+                self.client.unsubscribe_all(self.listen());
+                self.client.reset(out);
+            }
+            _ if self.client.queue.is_some() && command.id != Id::Quit => {
+                self.client.enqueue(command, args, out);
+            }
+            Id::Watch => {
+                let bytes = args[1..].iter().map(|key| 2 * key.len() + WATCH_BYTES).sum();
+                if self.client.has_room(bytes, &mut Reply::new(out, self.client.protocol)) {
+                    self.client.watch_bytes += bytes;
+                    self.watches += args.len() as u64 - 1;
+                    self.client.publish_info();
+                    self.pending.push(args);
+                }
+            }
+            Id::Auth | Id::Hello | Id::Config => return Step::Slow,
+            _ if command.name.ends_with("subscribe") => return Step::Slow,
+            _ => self.run_simple(command, args, out),
+        }
+        Step::Done
+    }
+
+    fn run_simple(&mut self, command: &Command, args: &[&[u8]], out: &mut Vec<u8>) {
+        let reply = &mut Reply::new(out, self.client.protocol);
+        match command.id {
+            Id::Select => match parse_database(args[1]) {
+                Ok(database) => {
+                    self.select(database);
+                    reply.ok();
+                }
+                Err(error) => reply.error(error),
+            },
+            Id::Unwatch => {
+                self.unwatch();
+                reply.ok();
+            }
+            // Every write that the client has seen is on a majority, so there is nothing to wait for.
+            Id::Wait => match parse_i64(args[1]).and(parse_i64(args[2])) {
+                Some(0..) => reply.integer(self.node.replicas() as i64),
+                Some(_) => reply.error("ERR timeout is negative"),
+                None => reply.error(NOT_AN_INTEGER),
+            },
+            // Load balancers and probes judge a server by these.
+            Id::Ping | Id::Role if self.node.is_cut_off() => reply.error(NO_LEADER),
+            Id::Info => self.info(args, reply),
+            _ => assert!(
+                self.client.run_simple(command, args, out),
+                "{} has no handler",
+                command.name
+            ),
+        }
+    }
+
+    fn select(&mut self, database: u8) {
+        if std::mem::replace(&mut self.client.database, database) != database {
+            self.client.publish_info();
+        }
+    }
+
+    async fn exec(&mut self, socket: &TcpStream, out: &mut Vec<u8>) -> Result<(), End> {
+        let queue = self.client.queue.take().expect("a transaction is open");
+        if let Err(error) = self.client.check_queue(&queue) {
+            self.unwatch();
+            Reply::new(out, self.client.protocol).error(&error);
+            return Ok(());
+        }
+        let find =
+            |args: &[Vec<u8>]| Command::find(&args[0]).expect("only known commands are queued");
+        let is_sent = |command: &Command| is_for_leader(command) || command.id == Id::Select;
+        let (mut commands, mut writes) = (Commands::default(), false);
+        for args in queue.commands.iter().filter(|args| is_sent(find(args))) {
+            commands.push(args);
+            writes |= may_write(find(args));
+        }
+        let work = Work::Transaction(self.take_watches());
+        let (response, _) = self.call(work, commands, writes, socket).await?;
+        self.select(response.database);
+        if reply::array(&response.replies).is_none_or(|(count, _)| count == queue.commands.len()) {
+            out.extend(response.replies);
+            return Ok(());
+        }
+
+        // The commands on this node run afterwards. Their replies take their places.
+        Reply::new(out, self.client.protocol).array(queue.commands.len());
+        let mut replies = reply::elements(&response.replies);
+        for args in &queue.commands {
+            match find(args) {
+                command if is_sent(command) => out.extend(replies.next().ok_or(End::Closed)?),
+                _ if out.len()
+                    > response.replies.len()
+                        + self.client.front.limits.transaction_output_bytes =>
+                {
+                    Reply::new(out, self.client.protocol)
+                        .error("ERR the command has not run: the replies are too large");
+                }
+                command if command.id == Id::Config => {
+                    self.config(&borrow(args), socket, out).await?;
+                }
+                command => self.run_simple(command, &borrow(args), out),
+            }
+        }
+        Ok(())
+    }
+
+    /// The settings on data are in the log, so they hold for all nodes and after a restart.
+    async fn config(
+        &mut self,
+        args: &[&[u8]],
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) -> Result<(), End> {
+        self.catch_up().await?;
+        let chosen = self.node.lock().server.state().settings().clone();
+        let defaults = [
+            ("maxmemory", "0"),
+            ("maxmemory-policy", Policy::NoEviction.name()),
+            ("notify-keyspace-events", ""),
+            ("stream-node-max-entries", "100"),
+            ("cluster-enabled", "no"),
+            ("databases", "16"),
+            ("appendonly", "yes"),
+            ("appendfsync", "always"),
+        ];
+        let own = defaults
+            .map(|(name, default)| (name, chosen.get(name).map_or(default, String::as_str).into()));
+        let quota_bytes = self.node.limit_bytes(0);
+        let refusal = |(name, value): &Setting| match *name {
+            "maxmemory-policy" => Some("the durable mode evicts nothing; the sharded cache does"),
+            "maxmemory" if value.parse().is_ok_and(|bytes: u64| bytes > quota_bytes) => {
+                Some("that exceeds the node's memory_quota_bytes")
+            }
+            _ => None,
+        };
+        let reply = &mut Reply::new(out, self.client.protocol);
+        let Some(changes) = config::run(&self.client.front, own.into(), refusal, args, reply)
+        else {
+            return Ok(());
+        };
+        if changes.is_empty() {
+            reply.ok();
+            return Ok(());
+        }
+        let mut commands = Commands::default();
+        changes.iter().for_each(|(name, value)| commands.push(&[name, value.as_str()]));
+        out.extend(self.call(Work::Configure, commands, true, socket).await?.0.replies);
+        Ok(())
+    }
+
+    fn info(&self, args: &[&[u8]], reply: &mut Reply<'_>) {
+        let node = &self.node;
+        let (databases, scripts, max_bytes, lua_bytes) = node.drive(|inner, lua| {
+            let state = inner.server.state();
+            (
+                Vec::from_iter(state.stats()),
+                state.scripts().clone(),
+                state.max_memory_bytes(),
+                lua.memory_bytes(),
+            )
+        });
+        let leader = node.log().status().log.leader;
+        let facts = Facts {
+            tcp_port: endpoint(&node.serving().address).1,
+            copies: databases.iter().map(|(_, stats)| *stats).collect(),
+            databases: databases
+                .iter()
+                .map(|(index, stats)| (*index, stats.keys, stats.expiring_keys))
+                .collect(),
+            memory_limit: (node.limit_bytes(max_bytes), Policy::NoEviction),
+            scripts: &scripts,
+            lua_bytes,
+            replicas: if node.is_cut_off() { 0 } else { node.replicas() },
+            server: vec![("synod_node", node.id.0.to_string())],
+            stats: Vec::new(),
+            replication: vec![("synod_leader", leader.map_or(0, |leader| leader.0).to_string())],
+        };
+        self.client.info(&facts, args, reply);
+    }
+}
+
+impl Backend for Session {
+    fn client(&mut self) -> &mut Client {
+        &mut self.client
+    }
+
+    #[inline]
+    fn dispatch(&mut self, args: &[&[u8]], out: &mut Vec<u8>) -> Step {
+        match self.client.accept(args) {
+            Some(command)
+                if self.client.queue.is_none()
+                    && command.id != Id::Watch
+                    && is_for_leader(command)
+                    && self.pending.bytes() < REQUEST_BYTES =>
+            {
+                self.pending.push(args);
+                self.may_write |= may_write(command);
+            }
+            _ if self.is_pending() => return Step::AfterPending,
+            Some(command) => return self.run_other(command, args, out),
+            None => self.client.reject(args, out),
+        }
+        Step::Done
+    }
+
+    fn is_pending(&self) -> bool {
+        !self.pending.is_empty() || self.blocked.is_some()
+    }
+
+    async fn finish(&mut self, socket: &TcpStream, out: &mut Vec<u8>) -> Result<(), End> {
+        match self.blocked.take() {
+            Some((timeout_ms, command)) => self.wait(timeout_ms, command, socket, out).await,
+            None => self.run_pending(socket, out).await,
+        }
+    }
+
+    async fn run_slow(
+        &mut self,
+        args: &[&[u8]],
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) -> Result<(), End> {
+        let command = Command::find(args[0]).expect("only known commands are slow");
+        match command.id {
+            Id::Auth => unless_gone(socket, self.client.auth(args, out)).await,
+            Id::Hello => unless_gone(socket, self.client.hello(args, out)).await,
+            Id::Exec => self.exec(socket, out).await,
+            Id::Config => self.config(args, socket, out).await,
+            _ => {
+                // The subscriptions start and end after the messages that were published before.
+                self.catch_up().await?;
+                self.node.drive(|_, _| ());
+                let mut replies = Vec::new();
+                self.client.subscribe(command, args, self.listen(), &mut replies);
+                // The leader counts them by the time of its next response.
+                self.call(Work::Pipeline, Commands::default(), false, socket).await?;
+                out.extend(replies);
+                Ok(())
+            }
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        if let Some(request) = self.in_flight {
+            self.node.abandon(self.client.id, request);
+        }
+        self.unwatch();
+        self.client.unsubscribe_all(self.listen());
+    }
+}

@@ -1,0 +1,121 @@
+//! A connection of the sharded mode: its session, and at the plain port its proxy.
+
+use std::sync::Arc;
+
+use synod_cache_keyspace::command::{Command, Id};
+use synod_cache_keyspace::{Flags, Kind};
+use tokio::net::TcpStream;
+
+use crate::client::Client;
+use crate::connection::{Backend, PortKind, Step, unless_gone};
+use crate::host::{Host, View};
+use crate::plain::Proxy;
+use crate::session::Session;
+use crate::wire::End;
+
+pub(crate) struct Sharded {
+    session: Session,
+    /// Runs the commands on data at the plain port.
+    proxy: Option<Proxy>,
+    /// The view for the requests that have arrived together.
+    view: View,
+}
+
+impl Sharded {
+    pub(crate) fn new(host: &Arc<Host>, client: Client) -> Self {
+        let proxy = (client.port == PortKind::Plain).then(|| Proxy::new(host));
+        Self { session: Session::new(host, client), proxy, view: host.view() }
+    }
+}
+
+impl Backend for Sharded {
+    fn client(&mut self) -> &mut Client {
+        &mut self.session
+    }
+
+    fn begin_batch(&mut self) {
+        self.view = self.session.host.view();
+    }
+
+    #[inline]
+    fn dispatch(&mut self, args: &[&[u8]], out: &mut Vec<u8>) -> Step {
+        let Self { session, proxy, view } = self;
+        let accepted = session.accept(args);
+        let on_shard = accepted.filter(|command| session.queue.is_none() && needs_shard(command));
+        match (on_shard, proxy) {
+            (Some(command), Some(proxy)) if !command.flags.contains(Flags::BLOCKING) => {
+                proxy.push(session, args, out);
+            }
+            (_, Some(proxy)) if proxy.is_pending() => return Step::AfterPending,
+            (Some(_), Some(_)) => return Step::Slow,
+            (Some(command), None) if command.id != Id::Wait => {
+                return session.run_at_cluster_port(view, command, args, out);
+            }
+            _ => match accepted {
+                Some(command) => return session.run_other(view, command, args, out),
+                None => session.reject(args, out),
+            },
+        }
+        Step::Done
+    }
+
+    fn is_pending(&self) -> bool {
+        self.proxy.as_ref().is_some_and(Proxy::is_pending)
+    }
+
+    async fn finish(&mut self, socket: &TcpStream, out: &mut Vec<u8>) -> Result<(), End> {
+        let Some(proxy) = &mut self.proxy else { return Ok(()) };
+        unless_gone(socket, proxy.finish(&mut self.session, socket, out)).await
+    }
+
+    async fn run_slow(
+        &mut self,
+        args: &[&[u8]],
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) -> Result<(), End> {
+        let Self { session, proxy, .. } = self;
+        let command = Command::find(args[0]).expect("only known commands are slow");
+        if command.flags.contains(Flags::BLOCKING) {
+            match proxy {
+                Some(proxy) => proxy.block(session, args, socket, out).await,
+                None => session.wait_for_keys(socket, out).await,
+            }
+            return Ok(());
+        }
+        let run = async {
+            match (command.id, proxy) {
+                (Id::Auth, _) => session.auth(args, out).await,
+                (Id::Hello, _) => session.hello(args, out).await,
+                (Id::Wait, _) => session.wait_local(args, out).await,
+                (Id::Exec | Id::Discard | Id::Unwatch | Id::Reset, Some(proxy)) => {
+                    session.end_proxied_transaction(command.id, proxy, socket, out).await;
+                }
+                _ => session.run_on_all_hosts(command, args, out).await,
+            }
+        };
+        unless_gone(socket, run).await
+    }
+
+    fn has_held_replies(&self) -> bool {
+        self.session.has_held_replies()
+    }
+
+    async fn release_replies(&mut self) -> bool {
+        self.session.release_replies().await
+    }
+
+    fn give_up(&mut self, out: &mut Vec<u8>) {
+        self.session.give_up(out);
+    }
+}
+
+/// Whether a command runs on shards, or on the script cache that their hosts have.
+#[inline]
+pub(crate) fn needs_shard(command: &Command) -> bool {
+    match command.id {
+        Id::Ping | Id::Echo | Id::Time => false,
+        Id::Watch | Id::Wait => true,
+        _ => command.kind != Kind::Server,
+    }
+}

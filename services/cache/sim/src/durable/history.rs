@@ -1,0 +1,206 @@
+//! A job queue as a workload, and its specification.
+//!
+//! Jobs enter the list `waiting`, a script moves them to `running`, and a blocking pop takes them
+//! from there. Each job has a unique number, so a write that is lost or runs twice shows.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::Serialize;
+use synod_check::{Model, Operation};
+use synod_sim::Rng;
+
+/// The lifetime of a lock. Longer than a failover, so that a lost lock is granted too early.
+const LOCK_MS: u64 = 3_000;
+/// The server counts time in whole milliseconds, so a lock may end this much early.
+const ROUNDING_MS: u64 = 2;
+
+const MOVE: &str = "local job = redis.call('lpop', KEYS[1]) \
+    if job then redis.call('rpush', KEYS[2], job) end return job";
+
+/// An operation on one queue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Step {
+    /// Appends a job to `waiting`.
+    Push(u64),
+    /// Appends a job to both lists, in a transaction.
+    PushBoth(u64),
+    /// Moves a job to `running`, in a script.
+    Move,
+    /// Takes a job from `running`, and waits briefly for one.
+    Pop,
+    /// Reads both lists, in a transaction.
+    Read,
+    /// Reads the length of `waiting`.
+    Count,
+    /// Takes the queue's lock, which only expiry releases.
+    Lock,
+}
+
+/// A client's request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub struct Call {
+    /// The queue's number.
+    pub queue: u64,
+    /// The operation.
+    pub step: Step,
+}
+
+/// The numbers in a reply. `OK` counts as 1.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Answer(Vec<u64>);
+
+impl Call {
+    /// Chooses a call. `job` must be unique. Pops outnumber pushes, which keeps the lists short.
+    pub fn draw(random: &mut Rng, queues: u64, job: u64) -> Self {
+        let step = match random.below(24) {
+            0..3 => Step::Push(job),
+            3 => Step::PushBoth(job),
+            4..9 => Step::Move,
+            9..16 => Step::Pop,
+            16..19 => Step::Read,
+            19..23 => Step::Count,
+            _ => Step::Lock,
+        };
+        Self { queue: random.below(queues), step }
+    }
+
+    /// Whether the call changes nothing.
+    #[must_use]
+    pub fn is_read(&self) -> bool {
+        matches!(self.step, Step::Read | Step::Count)
+    }
+
+    /// The call's commands. Several form a transaction.
+    #[must_use]
+    pub fn commands(&self, prefix: &str) -> Vec<Vec<String>> {
+        let [waiting, running, lock] =
+            &["waiting", "running", "lock"].map(|name| format!("{prefix}{}/{name}", self.queue));
+        let command = |words: &[&str]| Vec::from_iter(words.iter().map(ToString::to_string));
+        let push = |list, job: u64| command(&["RPUSH", list, &job.to_string()]);
+        let read = |list| command(&["LRANGE", list, "0", "-1"]);
+        match self.step {
+            Step::Push(job) => vec![push(waiting, job)],
+            Step::PushBoth(job) => vec![push(waiting, job), push(running, job)],
+            Step::Move => vec![command(&["EVAL", MOVE, "2", waiting, running])],
+            Step::Pop => vec![command(&["BLPOP", running, "0.1"])],
+            Step::Read => vec![command(&["LLEN", waiting]), read(waiting), read(running)],
+            Step::Count => vec![command(&["LLEN", waiting])],
+            Step::Lock => vec![command(&["SET", lock, "held", "NX", "PX", &LOCK_MS.to_string()])],
+        }
+    }
+}
+
+impl Answer {
+    /// Decodes a reply in RESP2.
+    #[must_use]
+    pub fn of(reply: &[u8]) -> Self {
+        let number = |line: &str| match line {
+            "+OK" => Some(1),
+            // No correct answer has this number.
+            _ if line.starts_with('-') => Some(u64::MAX),
+            _ => line.trim_start_matches(':').parse().ok(),
+        };
+        Self(String::from_utf8_lossy(reply).lines().filter_map(number).collect())
+    }
+}
+
+/// The sequential specification of the queues. [`check_locks`] covers the locks.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Queues;
+
+impl Model for Queues {
+    type Input = Call;
+    type Output = Answer;
+    type State = [Vec<u64>; 2];
+    type Key = u64;
+
+    fn key(&self, call: &Call) -> u64 {
+        call.queue
+    }
+
+    fn initial(&self) -> Self::State {
+        Default::default()
+    }
+
+    fn step(
+        &self,
+        state: &Self::State,
+        call: &Call,
+        answer: Option<&Answer>,
+    ) -> Option<Self::State> {
+        let [mut waiting, mut running] = state.clone();
+        let push = |list: &mut Vec<u64>, job| {
+            list.push(job);
+            list.len() as u64
+        };
+        let pop = |list: &mut Vec<u64>| Vec::from_iter(list.drain(..list.len().min(1)));
+        let expected = match call.step {
+            Step::Push(job) => vec![push(&mut waiting, job)],
+            Step::PushBoth(job) => vec![push(&mut waiting, job), push(&mut running, job)],
+            Step::Move => {
+                let moved = pop(&mut waiting);
+                running.extend(&moved);
+                moved
+            }
+            Step::Pop => pop(&mut running),
+            Step::Read => [&[waiting.len() as u64], &waiting[..], &running].concat(),
+            Step::Count => vec![waiting.len() as u64],
+            Step::Lock => return Some([waiting, running]),
+        };
+        answer.is_none_or(|answer| answer.0 == expected).then_some([waiting, running])
+    }
+
+    fn changes(&self, call: &Call, answer: Option<&Answer>) -> bool {
+        !call.is_read()
+            && call.step != Step::Lock
+            && answer.is_none_or(|answer| !answer.0.is_empty())
+    }
+
+    fn shows(&self, call: &Call, _: &Call, answer: &Answer) -> bool {
+        matches!(call.step, Step::Push(job) | Step::PushBoth(job) if answer.0.contains(&job))
+    }
+
+    fn leaves_signs(&self, call: &Call) -> bool {
+        matches!(call.step, Step::Push(_) | Step::PushBoth(_))
+    }
+}
+
+/// Checks that no lock was granted twice within its lifetime. Times are in nanoseconds.
+///
+/// # Errors
+/// A description of the two grants.
+pub fn check_locks(history: &[Operation<Call, Answer>]) -> Result<(), String> {
+    let mut grants = BTreeMap::<_, Vec<_>>::new();
+    for call in history.iter().filter(|call| call.input.step == Step::Lock) {
+        if let Some(returned) = call.returned.as_ref().filter(|returned| returned.output.0 == [1]) {
+            grants.entry(call.input.queue).or_default().push((call.invoked, returned.at));
+        }
+    }
+    for (queue, mut grants) in grants {
+        grants.sort_unstable();
+        for (first, second) in grants.iter().zip(&grants[1..]) {
+            let span_ms = (first.1.max(second.1) - first.0) / 1_000_000;
+            if span_ms + ROUNDING_MS < LOCK_MS {
+                return Err(format!(
+                    "lock {queue} was granted twice within {span_ms} ms, from {} on",
+                    first.0
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+impl fmt::Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "queue {}: {:?}", self.queue, self.step)
+    }
+}
+
+impl fmt::Display for Answer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.0)
+    }
+}

@@ -1,0 +1,400 @@
+//! A simulated node's driver, and its clients. These run on the node, so that the history has the
+//! tightest times that any client could observe.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_cache_durable::{
+    Answer as Ending, Commands, Config, Down, Fate, LinkId, Output, Request, Server, SnapshotId,
+    State, Ticket, Time, Up, Work,
+};
+use synod_cache_keyspace::Protocol;
+use synod_cache_scripts::{Limits, Scripts};
+use synod_check::{Operation, Return};
+use synod_consensus::{
+    Event, Index, Outcome, Output as TaskOutput, RestoreError, Role, StateMachine, Task,
+};
+use synod_engine::{Blob, Input, TaskId, Violation, Without};
+use synod_raft::Raft;
+use synod_replica::{Action, Answer as Logged, Asked, Callers, Replica, Work as LogWork};
+use synod_sim::{App, AppContext, Caller};
+
+use super::history::{Answer, Call, Step};
+use super::links::{Links, Packet};
+
+const TICK: Duration = Duration::from_millis(50);
+/// Writes move on to a new queue after this many calls. Few of unknown outcome then share one, which
+/// keeps the checker's search short.
+const CALLS_PER_QUEUE: u64 = 25;
+/// The number of a node's clients.
+const CLIENTS: usize = 2;
+/// Small, so that commands run while a snapshot is written.
+const SNAPSHOT_STEP_BYTES: usize = 40;
+
+pub(super) type Context<'a> = AppContext<'a, Raft, Node>;
+
+/// The settings of a run, and what its clients have seen.
+pub(super) struct Shared {
+    pub rules: Without,
+    pub piece_bytes: usize,
+    /// The mean number of ticks between the calls of a node.
+    pub pause_ticks: u64,
+    /// `None` for a call that has certainly not run.
+    pub calls: RefCell<Vec<Option<Operation<Call, Answer>>>>,
+    /// Whether the faults have ended.
+    pub is_calm: Cell<bool>,
+}
+
+/// The server, which the replica and the driver both use.
+#[derive(Clone)]
+struct Machine(Rc<RefCell<Server>>);
+
+impl StateMachine for Machine {
+    type Response = ();
+    type Query = ();
+    type Answer = ();
+    type Frozen = ();
+
+    fn apply(&mut self, index: Index, entry: &[u8]) {
+        self.0.borrow_mut().apply(index.0, entry).expect("an entry is intact");
+    }
+
+    fn read(&self, (): &()) {}
+
+    fn freeze(&self) {}
+
+    /// The driver takes the chunks, one at a time.
+    fn chunks((): &()) -> impl Iterator<Item = Bytes> {
+        std::iter::empty()
+    }
+
+    fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
+        let state =
+            State::restore([0; 4], chunks).map_err(|error| RestoreError(error.to_string()))?;
+        self.0.borrow_mut().install(state);
+        Ok(self.clone())
+    }
+}
+
+/// A snapshot that is being written.
+struct Writing {
+    task: TaskId,
+    index: Index,
+    snapshot: SnapshotId,
+    chunks: Vec<Bytes>,
+    /// Set once the chunks are complete.
+    blob: Option<Blob>,
+}
+
+pub(super) struct Node {
+    shared: Rc<Shared>,
+    server: Rc<RefCell<Server>>,
+    scripts: Scripts,
+    replica: Replica<Machine, ()>,
+    callers: Callers<Machine, Ticket>,
+    links: Links,
+    role: Role,
+    writing: Option<Writing>,
+    /// The calls in flight by their position in the history. A blocked one has its request and deadline.
+    in_flight: BTreeMap<u64, Option<(u64, Duration)>>,
+    /// Whether a client has written since the faults have ended.
+    pub has_recovered: bool,
+}
+
+impl Node {
+    fn set_time(&self, context: &Context<'_>) {
+        let wall_ms = context.now().as_millis() as u64;
+        // Each process has its own origin.
+        let elapsed_ms = wall_ms + 100_000 * (context.node().0 + u64::from(context.start_count()));
+        self.server.borrow_mut().set_time(Time { elapsed_ms, wall_ms });
+    }
+
+    fn handle(&mut self, context: &mut Context<'_>, event: Event) -> Result<(), Violation> {
+        let mut answers = Vec::new();
+        match self.callers.handle_event(event)? {
+            Action::Work(LogWork::Commit { batch, own }) => {
+                self.replica
+                    .commit(&batch, own, |ticket, answer| answers.push((ticket, answer)))?;
+                context.submit(Input::Applied(self.replica.applied().0));
+            }
+            Action::Work(LogWork::Read { index, reads }) => {
+                self.replica.reaches(index)?;
+                answers.extend(
+                    reads.into_iter().map(|((), ticket)| (ticket, Logged::Read(Outcome::Done(())))),
+                );
+            }
+            Action::Work(LogWork::Install(snapshot)) => {
+                let pieces = context.blob(snapshot.blob).expect("a snapshot is durable").clone();
+                let restored = self.replica.state().restore(pieces.iter().cloned());
+                self.replica.install(snapshot, restored.expect("a snapshot is intact"))?;
+                context.reached("snapshot installed");
+                context.submit(Input::Applied(self.replica.applied().0));
+            }
+            Action::Answer(ticket, answer) => answers.push((ticket, answer)),
+            Action::Leadership(leadership) => {
+                self.role = leadership.role;
+                self.server.borrow_mut().set_leader(leadership.leader);
+            }
+            Action::Work(LogWork::Lead(_)) | Action::Members(_) | Action::Nothing => {}
+        }
+
+        let server = &mut self.server.borrow_mut();
+        for (ticket, answer) in answers {
+            match answer {
+                Logged::Written(Outcome::Done(())) => server.proposed(ticket, Fate::Applied),
+                Logged::Written(Outcome::Refused(_)) => server.proposed(ticket, Fate::Refused),
+                Logged::Written(Outcome::Unknown) => {
+                    context.reached("proposal of unknown fate");
+                    server.proposed(ticket, Fate::Unknown);
+                }
+                Logged::Read(outcome) => {
+                    server.confirmed(ticket, matches!(outcome, Outcome::Done(())));
+                }
+                Logged::Operated(_) => unreachable!("the server only proposes and reads"),
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries out the server's outputs until it has no more.
+    fn drive(&mut self, context: &mut Context<'_>) {
+        loop {
+            let mut outputs = Vec::new();
+            let mut server = self.server.borrow_mut();
+            server.take_outputs(&mut self.scripts, &mut outputs);
+            server.flush();
+            server.take_outputs(&mut self.scripts, &mut outputs);
+            drop(server);
+            if outputs.is_empty() {
+                return;
+            }
+            outputs.into_iter().for_each(|output| self.perform(context, output));
+        }
+    }
+
+    fn perform(&mut self, context: &mut Context<'_>, output: Output) {
+        let mut bytes = Vec::new();
+        let (asked, ticket) = match output {
+            Output::Propose(ticket, _) if context.disk_is_full() => {
+                context.reached("disk full");
+                return self.server.borrow_mut().proposed(ticket, Fate::DiskFull);
+            }
+            Output::Propose(ticket, entry) => (Asked::Write(entry), ticket),
+            Output::Confirm(ticket) => (Asked::Read(()), ticket),
+            Output::Open(link, leader) => return self.links.open(context, link, leader),
+            Output::Up(link, message) => {
+                if matches!(message, Up::Hello { fence: 1.., .. }) {
+                    context.reached("fence after a broken link");
+                }
+                message.write(&mut bytes);
+                return self.links.send(context, link, Some(bytes));
+            }
+            Output::Down(link, message) => {
+                message.write(&mut bytes);
+                return self.links.send(context, link, Some(bytes));
+            }
+            Output::Close(link) => return self.links.send(context, link, None),
+            Output::Answer(position, ending) => return self.end_call(context, position, ending),
+            Output::Publish(..) | Output::MessagesLost => return,
+        };
+        let (token, request) = self.callers.ask(asked, ticket);
+        context.request(token, request);
+    }
+
+    fn close(&mut self, context: &mut Context<'_>, link: LinkId) {
+        self.links.send(context, link, None);
+        self.server.borrow_mut().closed(link);
+    }
+
+    fn submit(&self, position: u64, may_write: bool, work: Work, commands: Commands) -> u64 {
+        let request = Request {
+            connection: position,
+            protocol: Protocol::Resp2,
+            database: 0,
+            rights: None,
+            may_write,
+            work,
+            commands,
+        };
+        self.server.borrow_mut().submit(request)
+    }
+
+    fn begin_call(&mut self, context: &mut Context<'_>) {
+        let position = self.shared.calls.borrow().len() as u64;
+        // Lengths of lists stay below this, so a job is not mistaken for one.
+        let (newest, mut call) =
+            (position / CALLS_PER_QUEUE, Call::draw(context.rng(), 2, 1_000 + position));
+        call.queue = match call.step {
+            Step::Lock => 0,
+            Step::Read => context.rng().below(newest + 1).max(newest.saturating_sub(4)),
+            _ => newest.saturating_sub(call.queue),
+        };
+        let operation = Operation::unknown(position, context.now().as_nanos() as u64, call);
+        self.shared.calls.borrow_mut().push(Some(operation));
+
+        let (words, mut commands) = (call.commands(""), Commands::default());
+        words.iter().for_each(|args| commands.push(args));
+        let work = if words.len() > 1 { Work::Transaction(0) } else { Work::Pipeline };
+        self.in_flight.insert(position, None);
+        self.submit(position, !call.is_read(), work, commands);
+    }
+
+    fn end_call(&mut self, context: &mut Context<'_>, position: u64, ending: Ending) {
+        let has_waited = self.in_flight.remove(&position).flatten().is_some();
+        let recorded = &mut self.shared.calls.borrow_mut()[position as usize];
+        let is_refusal = |reply: &[u8]| {
+            reply.starts_with(b"-") && String::from_utf8_lossy(reply).contains("MISCONF")
+        };
+        match (ending, recorded.as_mut()) {
+            (Ending::Done(response, _), Some(call)) if !is_refusal(&response.replies) => {
+                if let Some((timeout_ms, command)) = response.blocked {
+                    let request = self.submit(position, true, Work::Wait, command);
+                    self.in_flight.insert(
+                        position,
+                        Some((request, context.now() + Duration::from_millis(timeout_ms))),
+                    );
+                    return;
+                }
+                if has_waited && !response.replies.is_empty() {
+                    context.reached("blocked client served");
+                }
+                self.has_recovered |=
+                    self.shared.is_calm.get() && matches!(call.input.step, Step::Push(_));
+                call.returned = Some(Return {
+                    at: context.now().as_nanos() as u64,
+                    output: Answer::of(&response.replies),
+                });
+            }
+            (Ending::Unknown, _) => {}
+            _ => *recorded = None,
+        }
+    }
+
+    fn write_snapshot(&mut self, context: &mut Context<'_>) {
+        let Some(writing) = self.writing.as_mut().filter(|writing| writing.blob.is_none()) else {
+            return;
+        };
+        match self.server.borrow_mut().next_chunk(writing.snapshot, SNAPSHOT_STEP_BYTES) {
+            Some(chunk) => writing.chunks.push(chunk),
+            None => writing.blob = Some(context.write_blob(writing.chunks.drain(..))),
+        }
+    }
+
+    fn end_snapshot(&mut self, is_meant: impl FnOnce(&mut Writing) -> bool) -> Option<Writing> {
+        self.writing
+            .take_if(is_meant)
+            .inspect(|writing| self.server.borrow_mut().end_snapshot(writing.snapshot))
+    }
+}
+
+impl App<Raft> for Node {
+    type Config = Rc<Shared>;
+    type Call = Packet;
+    type Answer = Packet;
+
+    fn start(shared: &Rc<Shared>, context: &mut Context<'_>) -> Self {
+        let mut config = Config::new(context.node(), context.rng().bits());
+        (config.rules, config.piece_bytes) = (shared.rules, shared.piece_bytes);
+        let server = Server::new(config);
+        let scripts = Scripts::new(server.state().scripts().clone(), Limits::default());
+        let server = Rc::new(RefCell::new(server));
+        context.alarm(TICK, 0);
+        Self {
+            shared: shared.clone(),
+            replica: Replica::new(Machine(server.clone()), Index::ZERO),
+            server,
+            scripts,
+            callers: Callers::default(),
+            links: Links::default(),
+            role: Role::Follower,
+            writing: None,
+            in_flight: BTreeMap::new(),
+            has_recovered: false,
+        }
+    }
+
+    fn event(&mut self, context: &mut Context<'_>, event: Event) {
+        self.set_time(context);
+        if let Err(Violation { invariant, detail }) = self.handle(context, event) {
+            context.violated(invariant, detail);
+        }
+        self.drive(context);
+    }
+
+    fn task(&mut self, context: &mut Context<'_>, id: TaskId, task: Task) {
+        let output = match (task, self.replica.applied()) {
+            (Task::Snapshot, Index::ZERO) => TaskOutput::SnapshotFailed,
+            (Task::Snapshot, index) => {
+                let snapshot = self.server.borrow_mut().begin_snapshot();
+                self.writing =
+                    Some(Writing { task: id, index, snapshot, chunks: Vec::new(), blob: None });
+                return;
+            }
+            // The leader sends a snapshot instead.
+            (Task::ReadLog { .. }, _) => TaskOutput::LogFailed,
+        };
+        context.submit(Input::TaskDone { id, output });
+    }
+
+    fn abort(&mut self, _: &mut Context<'_>, id: TaskId) {
+        self.end_snapshot(|writing| writing.task == id);
+    }
+
+    fn written(&mut self, context: &mut Context<'_>, blob: Blob) {
+        if let Some(Writing { task, index, .. }) =
+            self.end_snapshot(|writing| writing.blob == Some(blob))
+        {
+            context
+                .submit(Input::TaskDone { id: task, output: TaskOutput::Snapshot { index, blob } });
+        }
+    }
+
+    fn call(&mut self, context: &mut Context<'_>, _: Caller, packet: Packet) {
+        self.set_time(context);
+        let received = self.links.receive(context, packet, || self.server.borrow_mut().accept());
+        let Some((link, is_accepted, messages)) = received else { return };
+        for message in messages {
+            match message {
+                Some(bytes) if is_accepted => {
+                    let message = Up::read(&bytes).expect("a message is intact");
+                    self.server.borrow_mut().receive_up(link, message, &mut self.scripts);
+                }
+                Some(bytes) => self
+                    .server
+                    .borrow_mut()
+                    .receive_down(link, Down::read(&bytes).expect("a message is intact")),
+                None => self.close(context, link),
+            }
+        }
+        self.drive(context);
+    }
+
+    fn alarm(&mut self, context: &mut Context<'_>, _: u64) {
+        self.set_time(context);
+        let pause = context.rng().duration(TICK / 2, TICK * 3 / 2);
+        context.alarm(pause, 0);
+        self.links.stalled(context.now()).into_iter().for_each(|link| self.close(context, link));
+        self.server.borrow_mut().tick();
+        for (request, deadline) in
+            self.in_flight.values_mut().flatten().filter(|(_, deadline)| context.now() > *deadline)
+        {
+            *deadline = Duration::MAX;
+            self.server.borrow_mut().cancel(*request);
+        }
+        for _ in self.in_flight.len()..CLIENTS {
+            if context.rng().below(self.shared.pause_ticks) == 0 {
+                self.begin_call(context);
+            }
+        }
+        self.drive(context);
+        // The leader now has effects that are not committed, which the snapshot must leave out.
+        self.write_snapshot(context);
+    }
+
+    fn leads(&self) -> bool {
+        self.role == Role::Leader
+    }
+}
