@@ -167,6 +167,29 @@ impl Model for Queues {
     }
 }
 
+/// Removes moves and pops of unknown outcome that cannot matter, because each doubles the search.
+/// No more of them have an effect than there are jobs, and the earliest can stand for any others.
+pub(super) fn drop_spare_calls(history: &mut Vec<Operation<Call, Answer>>) {
+    let mut jobs = BTreeMap::<u64, [u64; 2]>::new();
+    for Operation { input, .. } in history.iter() {
+        let [movable, poppable] = jobs.entry(input.queue).or_default();
+        match input.step {
+            Step::Push(_) => (*movable, *poppable) = (*movable + 1, *poppable + 1),
+            Step::PushBoth(_) => (*movable, *poppable) = (*movable + 1, *poppable + 2),
+            _ => {}
+        }
+    }
+    history.retain(|call| {
+        let [movable, poppable] = jobs.entry(call.input.queue).or_default();
+        let left = match call.input.step {
+            Step::Move if call.returned.is_none() => movable,
+            Step::Pop if call.returned.is_none() => poppable,
+            _ => return true,
+        };
+        left.checked_sub(1).map(|rest| *left = rest).is_some()
+    });
+}
+
 /// Checks that no lock was granted twice within its lifetime. Times are in nanoseconds.
 ///
 /// # Errors

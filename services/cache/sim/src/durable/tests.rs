@@ -29,6 +29,12 @@ fn runs_are_sound_and_reach_every_point() {
 }
 
 #[test]
+fn a_queue_with_many_calls_of_unknown_outcome_is_decided() {
+    let report = report(7470, &[]);
+    assert!(report.verdict.is_sound(), "{report}");
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     assert_eq!(report(1, &[]), report(1, &[]));
 }

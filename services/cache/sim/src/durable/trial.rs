@@ -8,7 +8,7 @@ use synod_engine::{NodeId, Unchecked, Violation, Without};
 use synod_raft::{Config, Raft};
 use synod_sim::{Chance, Mix, Plan, Rng, Run, Sim, Transport, Verdict};
 
-use super::history::{Queues, Step, check_locks};
+use super::history::{Queues, Step, check_locks, drop_spare_calls};
 use super::links::Relay;
 use super::node::{Node, Shared};
 
@@ -71,6 +71,7 @@ pub(super) fn verdict(shared: &Shared) -> Verdict {
     history.retain(|call| {
         call.input.step != Step::Lock && (call.returned.is_some() || !call.input.is_read())
     });
+    drop_spare_calls(&mut history);
     match check(&Queues, &history, DEFAULT_MAX_STEPS) {
         synod_check::Verdict::Ok => Verdict::Sound,
         synod_check::Verdict::Illegal(counterexample) => Verdict::Violated(Violation {
