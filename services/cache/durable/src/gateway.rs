@@ -97,7 +97,7 @@ impl Gateway {
     }
 
     /// Sends a message that has no meaning on a later link.
-    pub(crate) fn tell(&self, message: Up, out: &mut Vec<Output>) {
+    pub(crate) fn send(&self, message: Up, out: &mut Vec<Output>) {
         out.extend(self.open_link().map(|link| Output::Up(link, message)));
     }
 
@@ -106,7 +106,7 @@ impl Gateway {
             0 => self.listeners.remove(&(kind, name.into())),
             _ => self.listeners.insert((kind, name.into()), count),
         };
-        self.tell(Up::Listen(kind, name.into(), count), out);
+        self.send(Up::Listen(kind, name.into(), count), out);
     }
 
     pub(crate) fn submit(&mut self, request: Request, now_ms: u64, out: &mut Vec<Output>) -> u64 {
@@ -131,7 +131,7 @@ impl Gateway {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         (pending.is_cancelled, pending.deadline_ms) = (true, Some(now_ms + TIMEOUT_MS));
         match pending.stage {
-            Stage::Sent => self.tell(Up::Cancel(id), out),
+            Stage::Sent => self.send(Up::Cancel(id), out),
             Stage::Unsent => self.send_unsent(out),
             Stage::InDoubt { .. } => {}
         }
@@ -146,7 +146,7 @@ impl Gateway {
     /// Forgets a request whose client has left. It is not sent again, or it could undo a later write.
     pub(crate) fn abandon(&mut self, id: u64, out: &mut Vec<Output>) {
         if self.pending.remove(&id).is_some_and(|pending| pending.request.work == Work::Wait) {
-            self.tell(Up::Cancel(id), out);
+            self.send(Up::Cancel(id), out);
         }
     }
 
@@ -155,7 +155,7 @@ impl Gateway {
             Down::Welcome => {
                 self.link = self.link().map(|link| (link, true));
                 for ((kind, name), count) in &self.listeners {
-                    self.tell(Up::Listen(*kind, name.clone(), *count), out);
+                    self.send(Up::Listen(*kind, name.clone(), *count), out);
                 }
                 self.send_unsent(out);
             }
@@ -214,7 +214,7 @@ impl Gateway {
                 pending.request.connection,
                 if may_have_run { Answer::Unknown } else { Answer::NotRun },
             ));
-            self.tell(Up::Cancel(id), out);
+            self.send(Up::Cancel(id), out);
         }
     }
 

@@ -238,7 +238,7 @@ impl Server {
 
     /// Ends the watches of a connection.
     pub fn unwatch(&mut self, connection: u64) {
-        self.gateway.tell(Up::Unwatch(connection), &mut self.unrouted);
+        self.gateway.send(Up::Unwatch(connection), &mut self.unrouted);
     }
 
     /// Reports the number of this node's subscribers to a name.

@@ -261,7 +261,7 @@ impl Run<'_> {
             (Op::DeleteFields, Id::Smove) => "srem",
             (_, Id::Smove) => "sadd",
             (_, Id::Zincrby) => "zincr",
-            // A deletion has no use for its number, so pops tell their end with it.
+            // A deletion has no use for its number, so pops store their end in it.
             (
                 _,
                 Id::Zpopmin | Id::Zpopmax | Id::Bzpopmin | Id::Bzpopmax | Id::Zmpop | Id::Bzmpop,

@@ -83,7 +83,7 @@ impl Keyspace {
             let Waiters { by_key, by_number, ready } = &mut self.waiters;
             let mut numbers = by_key.get(&key).into_iter().flat_map(|all| all.range(from..));
 
-            // A value of another type leaves a client blocked. A group's reader is told of its end.
+            // A value of another type leaves a client blocked. A group's reader gets an error.
             let is_woken = |number: &&u64| {
                 let waiter = &by_number[number];
                 Some(waiter.group) == group || waiter.command == Id::Xreadgroup

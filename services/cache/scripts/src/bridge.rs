@@ -45,7 +45,7 @@ pub trait Target {
     /// The length of all effects so far, and the memory of the data.
     fn sizes(&self) -> (usize, u64);
 
-    /// Runs a command that has passed the check, whatever the memory limit says.
+    /// Runs a command that has passed the check, regardless of the memory limit.
     fn run(&mut self, command: &'static Command, args: &[&[u8]], reply: &mut Reply<'_>);
 }
 

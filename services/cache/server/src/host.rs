@@ -203,7 +203,7 @@ impl Host {
         }
     }
 
-    /// Passes a copy's new effects to replication as one unit, and tells those who wait for them.
+    /// Passes a copy's new effects to replication as one unit, and wakes those who wait for them.
     #[inline]
     pub(crate) fn commit(&self, state: &mut ShardState, now: Now) -> Option<replication::Ticket> {
         let ticket = state.replication.commit();

@@ -183,7 +183,7 @@ impl Source {
         );
         let replies = self.pipeline(&commands).await?;
         let restores = keys.iter().zip(replies.as_chunks().0).filter_map(|(key, [value, ttl])| {
-            // `PTTL` says -1 for a key that never expires, and `RESTORE` takes 0 for that.
+            // `PTTL` returns -1 for a key that never expires, and `RESTORE` takes 0 for that.
             let ttl_ms = match reply::integer(ttl)? {
                 -1 => 0,
                 ttl_ms @ 1.. => ttl_ms,
@@ -206,7 +206,7 @@ impl Source {
             [&self.info, &after].map(|info| field(info, "rdb_changes_since_last_save"));
         if before.is_none() {
             note!(
-                "warning: the source {} does not tell whether it was written during the import",
+                "warning: the source {} does not report whether it was written during the import",
                 self.server
             );
         }

@@ -163,7 +163,7 @@ impl Run<'_> {
             return Ending::Stopped;
         }
 
-        // Other nodes need the scripts for `EVALSHA` after a failover. A client that is told
+        // Other nodes need the scripts for `EVALSHA` after a failover. A client that gets
         // `NOSCRIPT` sends the text again, so a full disk need not stop a script.
         match source.filter(|source| self.state.scripts.contains(source)) {
             _ if self.is_disk_full => {}

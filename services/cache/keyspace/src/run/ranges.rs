@@ -18,7 +18,7 @@ enum By {
     Member,
 }
 
-/// A place between two items. The flag says whether it is after the items that equal its value.
+/// A place between two items. The flag is set if it is after the items that equal its value.
 #[derive(Clone, Copy)]
 enum Cut<'a> {
     Start,
@@ -85,7 +85,7 @@ struct Options {
 }
 
 impl Run<'_> {
-    /// The kind of range that the command's name says.
+    /// The kind of range that the command's name implies.
     fn named_range(&self) -> By {
         match self.command.name {
             name if name.contains("lex") => By::Member,

@@ -43,7 +43,7 @@ const MAX_SLOW_COMMANDS: i64 = 10_000;
 /// A name and its value.
 pub(crate) type Setting = (&'static str, String);
 
-/// Runs `CONFIG`. `own` are the settings of the mode, and `refusal` says why one of these cannot
+/// Runs `CONFIG`. `own` are the settings of the mode, and `refusal` returns why one of these cannot
 /// have a value. If the result is `Some`, the caller must make these changes and then answer.
 pub(crate) fn run(
     front: &Front,

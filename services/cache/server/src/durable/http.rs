@@ -27,7 +27,7 @@ use super::node::Node;
 
 /// The part of `maxmemory` from which `doctor` warns.
 const FULL_PERCENT: u64 = 90;
-/// Time after which the status says that the node is not ready.
+/// Time after which the status reports that the node is not ready.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {

@@ -100,7 +100,7 @@ impl StateMachine for Replica {
     type Query = ();
     type Answer = ();
     /// The keys are not copied. A snapshot is taken while it is read, and so has later batches than
-    /// its index says. The state ignores their entries.
+    /// its index names. The state ignores their entries.
     type Frozen = Arc<Node>;
 
     fn apply(&mut self, index: Index, entry: &[u8]) {

@@ -74,7 +74,7 @@ impl Control {
         self.pictures.borrow().clone()
     }
 
-    /// Tells the data threads whether all nodes can take what this version sends.
+    /// Passes to the data threads whether all nodes can take what this version sends.
     pub(super) fn pass_level(&self) {
         if let (Some(host), Some(cluster)) = (self.host.get(), &self.state().cluster) {
             host.has_old_nodes

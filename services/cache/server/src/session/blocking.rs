@@ -106,7 +106,7 @@ impl Session {
                 Waiter { command, args: args.clone(), slot, protocol: self.protocol, sender };
             let registration = match self.register(waiter) {
                 Ok(registration) => Some(registration),
-                // A client of the cluster port is told as soon as there is a new primary.
+                // A client of the cluster port gets its reply as soon as there is a new primary.
                 Err(Refusal::TryAgain | Refusal::Down) if self.forwarding == Forwarding::No => None,
                 Err(refusal) => break Err(refusal),
             };
