@@ -5,7 +5,7 @@ use std::time::Duration;
 use percent_encoding::percent_decode_str;
 use synod_cache_client::{Connection, reply};
 use synod_cli::note;
-use synod_tls::{Connector, Files, Tls};
+use synod_tls::{Connector, Credential, Files, Tls};
 use tokio::time::timeout;
 
 use super::ImportArgs;
@@ -58,10 +58,7 @@ impl Address {
             (_, Some(file)) => {
                 let text = std::fs::read_to_string(file)
                     .map_err(|why| format!("cannot read {}: {why}", file.display()))?;
-                vec![
-                    decode(login.trim_end_matches(':')),
-                    text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).into(),
-                ]
+                vec![decode(login.trim_end_matches(':')), Credential::trimmed(&text).into()]
             }
             (Some((user, password)), None) => vec![decode(user), decode(password)],
             // `redis-cli` takes a single word for the password.

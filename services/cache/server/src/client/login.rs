@@ -56,7 +56,7 @@ impl Passwords {
                     return Err(named(&"write the full path"));
                 }
                 let text = std::fs::read_to_string(file).map_err(|why| named(&why))?;
-                let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+                let password = Credential::trimmed(&text);
                 match password.is_empty()
                     || password.len() > MAX_CREDENTIAL_BYTES
                     || password.contains('\n')
