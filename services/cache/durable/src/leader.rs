@@ -48,7 +48,7 @@ struct Batch {
     responses: Vec<(LinkId, u64, Response)>,
     /// The links whose fences are among the records.
     fences: Vec<LinkId>,
-    /// Its `offset` is that of the next piece to propose.
+    /// The header of the next piece to propose.
     header: Header,
     is_done: bool,
 }

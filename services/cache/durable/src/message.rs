@@ -72,11 +72,11 @@ impl Channel {
 /// The way in which a request's commands run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
-    /// One after the other, until one blocks or the replies are large.
+    /// The commands run in order, until one blocks or the replies are large.
     Pipeline,
     /// All or none, if the client's watches are unchanged. Holds the number of these.
     Transaction(u64),
-    /// One blocking command, as soon as it succeeds.
+    /// A blocking command runs as soon as it can succeed.
     Wait,
     /// Each "command" is the name and the value of a setting.
     Configure,

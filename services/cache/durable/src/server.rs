@@ -1,4 +1,4 @@
-//! One node: its state, its gateway, and the leader while this node is it.
+//! A node: its state, its gateway, and the leader while this node is it.
 
 use bytes::Bytes;
 use synod_cache_keyspace::Now;
@@ -124,7 +124,7 @@ pub enum Output {
     MessagesLost,
 }
 
-/// One node of the durable mode.
+/// A node of the durable mode.
 #[derive(Debug)]
 pub struct Server {
     config: Config,

@@ -256,7 +256,7 @@ impl Keyspace {
 
 /// The number for an effect that sets the entry's deadline.
 fn lifetime(entry: &Entry, now_ms: Option<u64>) -> u64 {
-    // One more millisecond makes up for the rounding of two clocks.
+    // An extra millisecond makes up for the rounding of two clocks.
     let number = |ms: u64| match now_ms {
         Some(now_ms) => ms.saturating_add(2).saturating_sub(now_ms).max(1),
         None => ms.saturating_add(1),

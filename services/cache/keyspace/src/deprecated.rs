@@ -6,7 +6,7 @@ use std::ops::{Deref, Range};
 
 use crate::command::{self, Flags, Kind};
 
-/// One of the first 88 commands. It converts to its row of the current table wherever that is needed.
+/// A command of the released table. It dereferences to its row of the current table.
 #[deprecated(note = "use `command::Command`, which has all commands")]
 #[derive(Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are those of the current type")]

@@ -109,7 +109,7 @@ impl Table {
         self.update(hasher, place, ORDERED_FIELDS, |entry| std::mem::replace(entry, new))
     }
 
-    /// One of the entries, each about equally often. `below` draws a number below its argument.
+    /// A random entry, each about equally often. `below` draws a number below its argument.
     pub(crate) fn random(&self, below: impl Fn(usize) -> usize) -> &Entry {
         assert!(self.len > 0, "no table is empty");
         loop {

@@ -41,7 +41,7 @@ impl Budget {
     }
 }
 
-/// One call of a library function. Positions of arguments start at 1.
+/// A call of a library function. Positions of arguments start at 1.
 pub(crate) struct Invocation<'a> {
     pub(crate) lua: &'a Lua,
     pub(crate) arguments: MultiValue,

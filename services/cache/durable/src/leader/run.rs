@@ -1,4 +1,4 @@
-//! One command on the leader's state, with its effects as records of the open batch.
+//! Runs a command on the leader's state, and records its effects in the open batch.
 
 use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Blocked, Flags, Keyspace, Kind, Now, OOM_ERROR, Reply};

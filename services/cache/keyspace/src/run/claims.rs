@@ -58,7 +58,7 @@ impl Claim<'_> {
                     let invalid = || format!("ERR Invalid {name} option argument for XCLAIM");
                     let number =
                         u64::try_from(parse_i64(next(&mut rest)?).ok_or_else(invalid)?).ok();
-                    // A date that is impossible stands for now.
+                    // A negative or future date counts as the current time.
                     let past = number.filter(|ms| *ms <= self.now_ms);
                     match name.as_str() {
                         "IDLE" => self.delivered_ms = self.now_ms - past.unwrap_or(0),

@@ -153,7 +153,7 @@ impl Run<'_> {
             starts.push((key, self.parse_start(key, id, options.reader.map(|[group, _]| group))?));
         }
 
-        // Nothing changes until the whole reply has fitted into its limit.
+        // The stream changes only after the whole reply has fitted into its limit.
         let (mut body, mut count, mut planned) = (Vec::new(), 0, Vec::new());
         let parts = &mut Reply::new(&mut body, reply.protocol());
         for &(key, start) in &starts {

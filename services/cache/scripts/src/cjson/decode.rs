@@ -21,7 +21,7 @@ pub(super) fn decode(call: &Invocation<'_>, settings: Settings) -> Result<Value>
 }
 
 enum Token {
-    /// One of `{}[]:,`.
+    /// A brace, bracket, colon or comma.
     Mark(u8),
     Scalar(Value),
     End,

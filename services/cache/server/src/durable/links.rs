@@ -61,7 +61,7 @@ impl Drop for Outbox {
     }
 }
 
-/// One end of a link.
+/// This node's end of a link.
 struct End {
     node: Arc<Node>,
     link: LinkId,

@@ -181,7 +181,7 @@ fn config_set_applies_a_setting_or_refuses_it() {
 fn every_command_answers_any_number_of_arguments_and_others_are_refused_by_name() {
     let rig = Rig::start();
     let mut client = rig.connect();
-    // These change how the connection answers.
+    // The excluded commands change how the connection answers.
     let is_plain =
         |name: &str| !["quit", "multi", "monitor"].contains(&name) && !name.ends_with("subscribe");
     for command in COMMANDS.iter().filter(|command| is_plain(command.name)) {
