@@ -1,0 +1,45 @@
+//! One shared key closes a group: its datagrams are encrypted and authenticated, and a recording
+//! cannot be replayed.
+//!
+//! A [`KeyFile`] holds the key, and follows changes of its file. A [`Guard`] sits between a protocol
+//! and its sockets, and does no network I/O:
+//!
+//! ```text
+//!   protocol ──▶ Guard::seal ──▶ socket ═══▶ socket ──▶ Guard::open ──▶ protocol
+//!                                   ▲                        │
+//!                                   └── Guard::take_reply ◀──┘
+//! ```
+//!
+//! # Construction
+//!
+//! A sender has one *session* for each destination, with a random id and a counter.
+//!
+//! 1. **Encryption** follows SFrame (RFC 9605, section 4.4). HKDF-SHA-256 derives an AES-256-GCM key
+//!    from the group key and the session's id. The counter is the nonce, and the header is
+//!    authenticated.
+//! 2. **Duplicates** within a session are dropped by IPsec's sliding window (RFC 4303, section 3.4.3).
+//! 3. **An unknown session** is challenged with a random number, as in Babel (RFC 8967). Only a live
+//!    sender can answer. Recordings are therefore useless after a restart too, without synchronised
+//!    clocks and without state on disk.
+//! 4. Babel drops the datagram that caused the challenge. Here it waits, and the answer names the
+//!    first counter that was used after the receiver started.
+//!
+//! A receiver that cannot send accepts a session by a [beacon](Guard::beacon), which needs clocks.
+//!
+//! Everybody who has the key is trusted, and can read recordings that were made with it.
+
+mod file;
+mod guard;
+mod keys;
+mod mismatch;
+mod session;
+#[cfg(test)]
+mod tests;
+mod window;
+mod wire;
+
+pub use file::{Error, KeyFile};
+pub use guard::Guard;
+pub use keys::Role;
+pub use mismatch::Mismatch;
+pub use wire::OVERHEAD_BYTES;
