@@ -18,7 +18,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("protocols/zab", &["protocols/election"]),
     ("examples/*", &["core/*"]),
     ("drivers/*", &["core/*"]),
-    ("drivers/runtime", &["drivers/tls", "drivers/wal"]),
+    ("drivers/runtime", &["drivers/tls", "drivers/wal", "platform/key"]),
     ("platform/*", &["core/*", "drivers/runtime", "drivers/tls", "platform/*"]),
     ("platform/engines", &["protocols/*"]),
     ("platform/hosted-logs", &["protocols/paxos", "protocols/raft", "protocols/zab"]),

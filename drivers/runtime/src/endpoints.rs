@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use socket2::{Domain, Protocol, Socket, Type};
 use synod_engine::NodeId;
-use synod_tls::Connector;
+use synod_key::KeyFile;
+use synod_tls::{Connector, Tls};
 
 use crate::OwnAddresses;
 
@@ -33,6 +34,7 @@ pub struct Endpoints {
     /// Whether `peers` names all members of a group that never changes.
     pub(crate) is_fixed: bool,
     pub(crate) maximum: Option<Arc<AtomicU64>>,
+    pub(crate) key: Option<KeyFile>,
 }
 
 /// A callback that receives the round-trip time to a peer.
@@ -72,6 +74,16 @@ impl Endpoints {
     pub fn share_maximum(mut self, maximum: Arc<AtomicU64>) -> Self {
         self.maximum = Some(maximum);
         self
+    }
+
+    /// Closes a [fixed group](Self::fixed_group) with a key. Connections then use TLS with
+    /// certificates that are derived from it, and datagrams are sealed.
+    ///
+    /// # Errors
+    /// If `synod-tls` was built without its feature `rustls`.
+    pub fn key(mut self, key: KeyFile) -> io::Result<Self> {
+        self.key = Some(key.clone());
+        Ok(self.connector(Connector::new(Tls::group(move || key.derive("runtime tls"))?)))
     }
 
     /// The addresses on which `me` listens: those of its name in a fixed group, or else `default`.

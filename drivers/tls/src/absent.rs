@@ -45,6 +45,10 @@ impl Tls {
         Self::client(files)
     }
 
+    pub fn group(_: impl Fn() -> Vec<[u8; 32]> + Send + Sync + 'static) -> io::Result<Self> {
+        Self::client(Files::trusting(""))
+    }
+
     pub fn is_node(&self) -> bool {
         match self.0 {}
     }

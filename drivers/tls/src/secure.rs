@@ -1,12 +1,13 @@
 //! TLS through rustls, from files that may change while in use.
 //!
 //! Next: `config` (builds configurations from files), `session` (one connection), `explain` (error
-//! messages), `der` (certificate fields), [`authority`].
+//! messages), `der` (certificate fields), `group` (certificates from a shared secret), [`authority`].
 
 pub mod authority;
 mod config;
 mod der;
 mod explain;
+mod group;
 mod read_ahead;
 mod session;
 #[cfg(test)]
@@ -49,6 +50,8 @@ enum Usage {
 
 struct Shared {
     files: Files,
+    /// The source of the certificates, if it is not `files`.
+    secrets: Option<group::Secrets>,
     usage: Usage,
     policy: Policy,
     /// The node's mode; `None` for a client.
@@ -128,13 +131,23 @@ impl Tls {
     }
 
     fn open(files: Files, usage: Usage, mode: Option<Mode>, policy: Policy) -> io::Result<Self> {
-        let texts = Texts::read(&files, &policy).map_err(io::Error::other)?;
+        Self::open_with(files, None, usage, mode, policy)
+    }
+
+    fn open_with(
+        files: Files,
+        secrets: Option<group::Secrets>,
+        usage: Usage,
+        mode: Option<Mode>,
+        policy: Policy,
+    ) -> io::Result<Self> {
+        let texts = load(&files, secrets.as_ref(), &policy).map_err(io::Error::other)?;
         let configs = Configs::of(&files, &texts, usage, &policy).map_err(io::Error::other)?;
         let now = Instant::now();
         let current =
             Current { configs: Arc::new(configs), texts: Ok(texts), read_at: now, checked_at: now };
         let (current, generation) = (Mutex::new(current), AtomicU64::new(0));
-        Ok(Self(Arc::new(Shared { files, usage, policy, mode, current, generation })))
+        Ok(Self(Arc::new(Shared { files, secrets, usage, policy, mode, current, generation })))
     }
 
     /// The policy for plain connections.
@@ -151,8 +164,8 @@ impl Tls {
     /// use. A node calls this every second, which ends connections whose certificates are no longer
     /// valid.
     pub fn refresh(&self) -> Option<io::Result<()>> {
-        let Shared { files, usage, policy, generation, .. } = &*self.0;
-        let texts = Texts::read(files, policy);
+        let Shared { files, secrets, usage, policy, generation, .. } = &*self.0;
+        let texts = load(files, secrets.as_ref(), policy);
         let mut current = self.current();
         current.read_at = Instant::now();
         let news = (texts != current.texts).then(|| {
@@ -201,6 +214,10 @@ impl Tls {
     fn generation(&self) -> u64 {
         self.0.generation.load(Ordering::Acquire)
     }
+}
+
+fn load(files: &Files, secrets: Option<&group::Secrets>, policy: &Policy) -> Result<Texts, String> {
+    secrets.map_or_else(|| Texts::read(files, policy), |secrets| group::texts(&secrets()))
 }
 
 impl fmt::Debug for Tls {

@@ -14,13 +14,16 @@ mod blocking;
 #[cfg(feature = "tokio")]
 mod child;
 
+use std::ffi::OsStr;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
 use std::process::ExitStatus;
 
 pub use blocking::BlockingGroup;
 #[cfg(feature = "tokio")]
 pub use child::{Child, Monitor};
+use rustix::fs::{Access, access};
 pub use rustix::process::Signal;
 use rustix::process::{Pid, getppid, kill_process, kill_process_group};
 
@@ -59,6 +62,16 @@ pub fn die_with_parent(parent: u32) -> io::Result<()> {
         (Some(actual), Ok(expected)) if actual == expected => Ok(()),
         _ => Err(io::Error::other("the parent process has exited")),
     }
+}
+
+/// Whether `program` can be started: as a path if it has a slash, and from `PATH` otherwise.
+#[must_use]
+pub fn is_executable(program: &OsStr) -> bool {
+    let is_path = Path::new(program).components().count() > 1;
+    let path = std::env::var_os("PATH").filter(|_| !is_path).unwrap_or_default();
+    let candidates = std::env::split_paths(&path).map(|dir| dir.join(program));
+    let mut candidates = candidates.chain(is_path.then(|| program.into()));
+    candidates.any(|file| file.is_file() && access(&file, Access::EXEC_OK).is_ok())
 }
 
 /// Describes how a process ended: `exit code 3` or `killed by signal 9`.

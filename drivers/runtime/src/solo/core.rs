@@ -112,7 +112,7 @@ impl Peer {
     }
 
     /// Sends a datagram to the confirmed address, or else to all. Returns whether any was sent.
-    fn send(&self, sockets: &Sockets, bytes: &[u8]) -> bool {
+    fn send(&self, sockets: &mut Sockets, bytes: &[u8]) -> bool {
         let targets = self.confirmed.as_ref().map_or(&*self.addresses, std::slice::from_ref);
         targets.iter().filter(|target| sockets.send(bytes, **target)).count() > 0
     }
@@ -228,7 +228,10 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
                     self.out.share_maximum(from);
                     self.meet(from, incarnation, message);
                 }
-                Datagram::Garbage => self.out.counters.garbage.add(),
+                Datagram::Garbage => {
+                    self.out.counters.garbage.add();
+                    self.out.sockets.explain(source, &self.buffer[..length]);
+                }
                 Datagram::Maximum(received) => {
                     if let Some(maximum) = &self.out.maximum {
                         maximum.fetch_max(received, Ordering::Relaxed);
@@ -365,7 +368,7 @@ impl<E: HostedEngine, U> Out<E, U> {
         let Me { cluster, node, incarnation } = self.me;
         let envelope = Envelope { cluster, from: node, incarnation, to, met: peer.met };
         datagram::write_maximum(&envelope, maximum, &mut self.bytes);
-        if peer.send(&self.sockets, &self.bytes) {
+        if peer.send(&mut self.sockets, &self.bytes) {
             peer.shared_at = Some(std::time::Instant::now());
         }
     }
@@ -402,7 +405,7 @@ impl<E: HostedEngine, U: User<E>> Outlets<E> for Out<E, U> {
             return self.counters.unsent.add();
         }
         // Delivery is not guaranteed anyway.
-        if peer.send(&self.sockets, &self.bytes) {
+        if peer.send(&mut self.sockets, &self.bytes) {
             self.counters.sent.add();
             self.user.saw(Sight::Said { to, message: &message });
         } else {

@@ -85,7 +85,7 @@ pub fn start_at<E: HostedEngine, U: User<E>>(
     let sockets = {
         let _guard = runtime.enter();
         lookups::start(config.node, endpoints, &mail);
-        Sockets::new(sockets).map_err(io)?
+        Sockets::new(sockets, endpoints.key.clone()).map_err(io)?
     };
     let counters = Arc::new(Counters::default());
     let known_peers = Arc::new(KnownPeers::new(config.dir.clone(), identity.clone()));

@@ -146,6 +146,8 @@ pub(crate) enum Failure {
     Garbage(String),
     /// One side does not accept the other's certificate, or only one speaks TLS.
     Tls(String),
+    /// In a fixed group, the two sides do not have the same key.
+    Key { is_set_here: bool },
 }
 
 /// The explanation and advice for a node that a peer of a fixed group refuses.
@@ -153,10 +155,17 @@ pub(crate) const EXCLUDED: &str = "it knew this node with another directory, so 
     excluded; put the old directory back, or start over with empty directories on all nodes";
 
 impl Failure {
-    /// Replaces a refusal whose advice, to change the members, cannot be followed in a fixed group.
+    /// Replaces a refusal whose advice, about members or certificates, cannot be followed in a fixed group.
     pub(crate) fn explained(self, net: &Net) -> Self {
         match self {
             Self::Refused(Refusal::Replaced { .. }) if net.is_fixed => Self::Excluded,
+            Self::Tls(_)
+            | Self::Refused(Refusal::Unproven)
+            | Self::Refuses(_, Refusal::Unproven)
+                if net.is_fixed =>
+            {
+                Self::Key { is_set_here: net.connector.tls().is_some() }
+            }
             failure => failure,
         }
     }
@@ -214,6 +223,16 @@ impl fmt::Display for Failure {
             ),
             Self::Refuses(_, Refusal::Unproven) => {
                 write!(f, "refused a peer: it speaks no TLS, or shows no certificate of a node")
+            }
+            Self::Key { is_set_here: true } => write!(
+                f,
+                "the peer uses another key or none: compare `synod key show FILE` on both machines"
+            ),
+            Self::Key { is_set_here: false } => {
+                write!(
+                    f,
+                    "the peer uses a key, and this process has none: give the group's --key-file"
+                )
             }
             Self::Tls(why) => write!(f, "no TLS with a peer: {why}"),
             Self::Broken(why) => write!(f, "no connection: {why}"),

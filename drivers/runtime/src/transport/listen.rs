@@ -65,6 +65,7 @@ pub(crate) async fn run(net: Arc<Net>, listener: TcpListener) {
                         | Failure::Excluded
                         | Failure::Broken(_)
                         | Failure::Garbage(_)
+                        | Failure::Key { .. }
                         | Failure::Tls(_) => None,
                     };
                     warnings.log((Some(address.ip()), node), &failure.to_string());

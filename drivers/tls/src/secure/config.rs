@@ -44,6 +44,11 @@ pub(super) struct Texts {
 }
 
 impl Texts {
+    pub(super) fn in_memory(ca: String, certificate: String, key: String) -> Self {
+        let own = [certificate.into(), key.into()];
+        Self { ca: ca.into(), own, outgoing: Default::default(), revoked: Vec::new() }
+    }
+
     pub(super) fn read(files: &Files, policy: &Policy) -> Result<Self, String> {
         let pair = |paths: &Option<(PathBuf, PathBuf)>| match paths {
             Some((certificate, key)) => Ok::<_, String>([read(certificate)?, read(key)?]),
