@@ -50,6 +50,8 @@ pub(crate) enum Command {
     Repair(RepairArgs),
     /// Start a new cluster from the survivors after a majority is permanently lost; may lose data
     Recover(RecoverArgs),
+    /// Make or rotate the key that closes a group of elect, gossip, cast or chat
+    Key(crate::commands::key::KeyArgs),
     #[cfg(feature = "ops")]
     #[command(flatten)]
     Ops(synod_ops::Command),

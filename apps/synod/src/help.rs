@@ -35,7 +35,7 @@ const GROUPS: [(Heading, &str, &[&str]); 5] = [
             "completions",
         ],
     ),
-    (Heading::Standalone, "Tools that need no cluster", &["elect"]),
+    (Heading::Standalone, "Tools that need no cluster", &["elect", "key"]),
     (
         Heading::Test,
         TEST_TOOLS,

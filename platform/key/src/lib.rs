@@ -14,10 +14,10 @@
 //!
 //! A sender has one *session* for each destination, with a random id and a counter.
 //!
-//! 1. **Encryption** follows SFrame (RFC 9605, section 4.4). HKDF-SHA-256 derives an AES-256-GCM key
+//! 1. **Encryption** follows SFrame (RFC 9605). HKDF-SHA-256 derives an AES-256-GCM key
 //!    from the group key and the session's id. The counter is the nonce, and the header is
 //!    authenticated.
-//! 2. **Duplicates** within a session are dropped by IPsec's sliding window (RFC 4303, section 3.4.3).
+//! 2. **Duplicates** within a session are dropped by a sliding window, as in IPsec.
 //! 3. **An unknown session** is challenged with a random number, as in Babel (RFC 8967). Only a live
 //!    sender can answer. Recordings are therefore useless after a restart too, without synchronised
 //!    clocks and without state on disk.

@@ -8,7 +8,7 @@ use crate::window::Window;
 use crate::wire::{Cipher, Header, Kind, SessionId, Token};
 
 /// A session is replaced after this many datagrams, which keeps AES-GCM within its limit for
-/// datagrams of up to 2 KiB (RFC 9001, appendix B.1.1).
+/// datagrams of up to 2 KiB (the limit that QUIC uses).
 const MAX_DATAGRAMS: u32 = 1 << 28;
 
 /// Datagrams that waited longer than this for a challenge to be answered are dropped.

@@ -3,7 +3,7 @@
 const WORDS: u32 = 16;
 
 /// A counter that is this far behind the highest one is refused. One word of the ring is in use
-/// only in part (RFC 6479).
+/// only in part.
 const SPAN: u32 = (WORDS - 1) * u64::BITS;
 
 pub(crate) struct Window {

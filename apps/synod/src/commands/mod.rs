@@ -3,6 +3,7 @@
 pub(crate) mod declared;
 #[cfg(feature = "etcd")]
 mod etcd;
+pub(crate) mod key;
 mod kinds;
 mod kv;
 pub(crate) mod log;
@@ -36,6 +37,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         Command::Service(command) => command.run(cli.log_format),
         Command::Members(args) => block_on(members::run(args)),
         Command::Status(args) => block_on(status::run(args)),
+        Command::Key(args) => key::run(args),
         Command::Log(args) => log::run(&args),
         Command::Recover(args) => recover::run(&args),
         Command::Repair(args) => repair::run(&args),
