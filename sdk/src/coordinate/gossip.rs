@@ -16,4 +16,4 @@
 //! # }
 //! ```
 
-pub use synod_gossip_server::{Config, Error, Health, Member, Mesh, Watch};
+pub use synod_gossip_server::{Config, Error, Health, KeyFile, Member, Mesh, Options, Watch};

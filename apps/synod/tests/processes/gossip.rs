@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, UdpSocket};
+use std::os::unix::fs::PermissionsExt;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
@@ -202,4 +203,81 @@ fn a_member_that_advertises_a_wrong_address_warns() {
     let a = Running::first();
     let b = a.invite(&format!("b --advertise {}", elsewhere.local_addr().unwrap()));
     b.warns("Check --advertise");
+}
+
+#[test]
+fn a_handler_gets_every_change_as_data_and_a_dead_member_can_be_forgotten() {
+    let dir = tempfile::tempdir().unwrap();
+    let handler = dir.path().join("handler");
+    let script = "#!/bin/sh\n{ printf '%s %s ' \"$SYNOD_GOSSIP_EVENT\" \"$SYNOD_GOSSIP_NAME\"; cat; } >>events\n";
+    fs::write(&handler, script).unwrap();
+    fs::set_permissions(&handler, fs::Permissions::from_mode(0o755)).unwrap();
+    let a = Running::start(&format!("join --port 0 --name a --handler {}", handler.display()));
+    File::options().create(true).append(true).open(a.dir.path().join("events")).unwrap();
+    let has_event = |words: &str| a.wait_for("events", |text| text.find(words));
+
+    let name = "$(>x);`>x`";
+    let b = a.invite(name);
+    has_event(&format!(r#"joined {name} {{"event":"joined","name":"{name}""#));
+    assert_eq!(b.ask("set role ';>x;'").code, Some(0));
+    has_event(r#""facts":{"role":"';>x;'"}"#);
+    assert_eq!(a.ask("forget a").code, Some(3));
+
+    drop(b);
+    has_event(&format!("died {name}"));
+    assert_eq!(a.ask(&format!("forget {name}")).code, Some(0));
+    has_event(&format!("left {name}"));
+    assert_eq!(a.ask("members --json").out.lines().count(), 1);
+    assert!(!a.dir.path().join("x").exists());
+}
+
+#[test]
+fn a_hung_handler_is_killed_and_a_missing_one_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let handler = dir.path().join("handler");
+    let words = format!("join --port 0 --handler {} --handler-timeout 50ms", handler.display());
+    assert_eq!(Running::start(&words).child.wait().unwrap().code(), Some(2));
+
+    fs::write(&handler, "#!/bin/sh\nsleep 100\n").unwrap();
+    fs::set_permissions(&handler, fs::Permissions::from_mode(0o755)).unwrap();
+    Running::start(&words).warns("it was killed after 50ms");
+}
+
+#[test]
+fn a_restarted_member_finds_its_remembered_peers_without_a_seed() {
+    let dir = tempfile::tempdir().unwrap();
+    let peers = dir.path().join("peers");
+    let words = format!("join --port 0 --name a --peers-file {}", peers.display());
+    let a = Running::start(&words);
+    let b = a.invite("b");
+    a.wait_for(peers.to_str().unwrap(), |text| text.find(&b.address().to_string()));
+
+    drop(a);
+    Running::start(&words).sees("b", "alive");
+}
+
+#[test]
+fn a_key_closes_the_group_and_its_control_port_and_rotates_while_it_runs() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = |words: &str| run(synod(dir.path()).arg("key").args(words.split(' ')));
+    let flag = |name: &str| format!("--key-file {}", dir.path().join(name).display());
+    assert_eq!(
+        ["create key", "create key", "create other"].map(|words| key(words).code),
+        [0, 2, 0].map(Some)
+    );
+    let a = Running::start(&format!("join --port 0 --name a {}", flag("key")));
+    let b = a.invite(&format!("b {}", flag("key")));
+    a.invite(&format!("x {}", flag("other"))).warns("uses another key");
+    a.invite("y").warns("uses a key, and this process has none");
+
+    assert!(a.ask("set role db").err.contains("give the same --key-file"));
+    assert!(a.ask(&format!("members {}", flag("other"))).err.contains("uses another key"));
+    for step in 1..=3 {
+        assert!(key("rotate key").out.contains(&format!("Step {step} of 3")));
+        let shown = key("show key").out.trim().replace('\n', ", ");
+        [&a, &b].iter().for_each(|member| member.warns(&format!("changed: {shown}\n")));
+        assert_eq!(a.ask(&format!("set step {step} {}", flag("key"))).code, Some(0));
+        b.sees("a", &format!("alive step={step}"));
+    }
+    assert_eq!(a.ask(&format!("members --json {}", flag("key"))).out.lines().count(), 2);
 }

@@ -1,9 +1,12 @@
 //! The arguments of `synod gossip`.
 
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use synod_cli::absent::AbsentArgs;
+use synod_io::duration;
 
 const PORT: u16 = 7460;
 
@@ -15,12 +18,16 @@ pub struct Gossip {
     /// Print JSON, for programs
     #[arg(long, global = true)]
     pub(crate) json: bool,
+    /// The group's key, from `synod key create`. A member that has one encrypts its traffic, and
+    /// serves only peers and commands that have it too
+    #[arg(long, global = true, value_name = "FILE", env = "SYNOD_GOSSIP_KEY_FILE")]
+    pub(crate) key_file: Option<PathBuf>,
 }
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
     /// Run a member until Ctrl-C, and print what it learns. Without seeds it starts a group
-    Join(JoinArgs),
+    Join(Box<JoinArgs>),
     /// List all members with their health and facts
     #[command(visible_aliases = ["list", "ls", "status"])]
     Members {
@@ -58,6 +65,14 @@ pub(crate) enum Command {
         #[command(flatten)]
         at: Local,
     },
+    /// Remove a member that died or left from the lists of the whole group
+    #[command(visible_alias = "force-leave")]
+    Forget {
+        /// The member's name
+        name: String,
+        #[command(flatten)]
+        at: Local,
+    },
     /// Print every member, and again whenever it changes
     Watch {
         #[command(flatten)]
@@ -82,7 +97,7 @@ pub(crate) struct JoinArgs {
     /// For gossip (UDP) and for the other commands (TCP, loopback only); 0 takes a free one
     #[arg(long, env = "SYNOD_GOSSIP_PORT", default_value_t = PORT)]
     pub(crate) port: u16,
-    /// The address to gossip on. Any process that can reach it can join: use a network that you trust
+    /// The address to gossip on. Without --key-file, any process that can reach it can join
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     pub(crate) bind: IpAddr,
     /// The address at which other members reach this one, if not --bind and --port
@@ -97,6 +112,16 @@ pub(crate) struct JoinArgs {
     /// Time between probes: at least three round trips, and the same in the whole group
     #[arg(long, value_name = "MS", default_value_t = 200)]
     pub(crate) period_ms: u64,
+    /// A file in which to remember other members, so that a restart needs no seed
+    #[arg(long, value_name = "FILE")]
+    pub(crate) peers_file: Option<PathBuf>,
+    /// A program to run when a member has joined, changed, died or left. It gets the event as JSON on
+    /// its standard input
+    #[arg(long, value_name = "PROGRAM")]
+    pub(crate) handler: Option<PathBuf>,
+    /// Kill the handler after this long
+    #[arg(long, value_name = "DURATION", default_value = "30s", requires = "handler", value_parser = duration::parse_nonzero)]
+    pub(crate) handler_timeout: Duration,
 }
 
 fn fact(typed: &str) -> Result<(String, String), &'static str> {

@@ -1,42 +1,65 @@
 //! `synod gossip join`: a member in the foreground.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use synod_cli::LogFormat;
 use synod_cli::exit::Result;
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{make_nonblocking, start_logging};
-use synod_gossip_server::{Config, Error, Mesh};
+use synod_gossip_server::{Config, Error, KeyFile, Mesh, Options};
 use tokio::net::TcpListener;
 
 use crate::args::JoinArgs;
-use crate::seeds::{Seeds, add_when_resolved, resolve};
-use crate::{control, failure, show};
+use crate::handler::{self, Handler};
+use crate::peers::PeersFile;
+use crate::seeds::Seeds;
+use crate::{control, failure, footprint, show};
 
-pub(crate) async fn run(args: JoinArgs, json: bool, log_format: LogFormat) -> Result<()> {
-    let Seeds { addresses: seeds, unresolved } = resolve(&args.seeds, args.bind).await?;
+pub(crate) async fn run(
+    args: JoinArgs,
+    key: Option<(PathBuf, KeyFile)>,
+    json: bool,
+    log_format: LogFormat,
+) -> Result<()> {
+    let (key_file, key) = key.unzip();
+    args.handler.as_deref().map(handler::check).transpose()?;
+    let peers_file = args.peers_file.as_deref().map(|path| PeersFile::open(path, args.bind));
+    let peers_file = peers_file.transpose()?;
+    let remembered = peers_file.as_ref().map(|file| file.saved.clone()).unwrap_or_default();
+    let seeds = Seeds::resolve(&args.seeds, remembered, args.bind).await?;
+    let addresses = Vec::from_iter(seeds.addresses());
+
     start_logging(log_format, "info")?;
     // A member that waited for a slow reader of its output would be declared dead.
     make_nonblocking()?;
     let mut stop = Stop::listen()?;
-    let mut started = start(&args, &seeds).await;
+    let mut options = Options::default();
+    options.key.clone_from(&key);
+    let mut started = start(&args, &addresses, &options).await;
     // A port that is free for TCP may be taken for UDP.
     for _ in 0..10 {
         if args.port == 0 && matches!(started, Err(Error::Listen(..))) {
-            started = start(&args, &seeds).await;
+            started = start(&args, &addresses, &options).await;
         }
     }
-    let (mesh, listener) = started.map_err(failure)?;
+    let (mesh, listener, port) = started.map_err(failure)?;
+
     let mut watch = mesh.watch().await.map_err(failure)?;
-    tokio::spawn(control::serve(listener, mesh.clone()));
-    for (seed, why) in unresolved {
-        tracing::warn!("the seed {seed:?} {why}; using the other seeds, and trying it again later");
-        tokio::spawn(add_when_resolved(mesh.clone(), seed, args.bind));
+    if let Some(program) = args.handler {
+        let handler = Handler { program, timeout: args.handler_timeout, port, key_file };
+        tokio::spawn(handler.follow(mesh.watch().await.map_err(failure)?));
     }
-    if seeds.iter().any(|seed| *seed != mesh.address()) {
+    tokio::spawn(control::serve(listener, mesh.clone(), key));
+    for (seed, why) in seeds.faults() {
+        tracing::warn!("the seed {seed:?} {why}; using the other seeds, and trying it again later");
+    }
+    tokio::spawn(seeds.follow(mesh.clone(), peers_file));
+    if addresses.iter().any(|seed| *seed != mesh.address()) {
         tokio::spawn(warn_if_alone(mesh.clone(), Duration::from_millis(10 * args.period_ms)));
     }
+    footprint::release_file_pages();
     loop {
         tokio::select! {
             member = watch.next() => show::line(&member.map_err(failure)?, json),
@@ -49,10 +72,12 @@ pub(crate) async fn run(args: JoinArgs, json: bool, log_format: LogFormat) -> Re
     }
 }
 
+/// Returns the member, its control socket, and the port of both.
 async fn start(
     args: &JoinArgs,
     seeds: &[SocketAddr],
-) -> std::result::Result<(Mesh, TcpListener), Error> {
+    options: &Options,
+) -> std::result::Result<(Mesh, TcpListener, u16), Error> {
     let control = SocketAddr::from((Ipv4Addr::LOCALHOST, args.port));
     let cannot_listen = |error: std::io::Error| Error::Listen(control, error.into());
     let listener = TcpListener::bind(control).await.map_err(cannot_listen)?;
@@ -67,14 +92,14 @@ async fn start(
         period_ms: args.period_ms,
         ..Config::new(name)
     };
-    Ok((Mesh::join(config).await?, listener))
+    Ok((Mesh::join_with(config, options.clone()).await?, listener, listen.port()))
 }
 
 async fn warn_if_alone(mesh: Mesh, delay: Duration) {
     tokio::time::sleep(delay).await;
     if mesh.members().await.is_ok_and(|members| members.len() == 1) {
         tracing::warn!(
-            "no seed has answered yet; still trying. Check their addresses, --group, and that UDP passes"
+            "no seed has answered yet; still trying. Check their addresses, --group, --key-file, and that UDP passes"
         );
     }
 }

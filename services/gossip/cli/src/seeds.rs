@@ -1,55 +1,129 @@
-//! The seeds of `synod gossip join`, from names to addresses.
+//! The seeds of `synod gossip join`: from names to addresses, again and again.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use synod_cli::exit::{Failure, Result};
 use synod_gossip_server::Mesh;
 use tokio::net::lookup_host;
 
-/// Interval between lookups of a seed that has not resolved.
+use crate::peers::PeersFile;
+
+/// Interval at which the peers file is updated.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between lookups while the member is alone or a name does not resolve.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between lookups otherwise. A seed that moved may have started a group of its own.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+/// The peers of an earlier run stay seeds until the member has had company for this long. Some of
+/// them may be behind a partition, but an address that stays silent may be given to another group.
+const REMEMBER_FOR: Duration = Duration::from_secs(600);
 
-#[derive(Default)]
+struct Seed {
+    name: String,
+    /// The result of the last lookup that succeeded.
+    addresses: Vec<SocketAddr>,
+    /// The reason why the last lookup failed.
+    fault: Option<String>,
+}
+
 pub(crate) struct Seeds {
-    pub(crate) addresses: Vec<SocketAddr>,
+    named: Vec<Seed>,
+    /// The peers of an earlier run.
+    remembered: Vec<SocketAddr>,
+    bind: IpAddr,
+}
+
+impl Seeds {
+    /// Fails if a seed is malformed, or if there are seeds and no address is known.
+    pub(crate) async fn resolve(
+        typed: &[String],
+        remembered: Vec<SocketAddr>,
+        bind: IpAddr,
+    ) -> Result<Self> {
+        let refuse = |seed: &str, why: &str| {
+            Failure::usage(format!("the seed {seed:?} {why}; nothing was started"))
+        };
+        let mut named = Vec::new();
+        for name in typed {
+            if name.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
+                return Err(refuse(name, "is not of the form HOST:PORT"));
+            }
+            let mut seed = Seed { name: name.clone(), addresses: Vec::new(), fault: None };
+            seed.update(lookup(name, bind).await);
+            named.push(seed);
+        }
+        let seeds = Self { named, remembered, bind };
+        if let Some((name, why)) = seeds.faults().next().filter(|_| seeds.addresses().is_empty()) {
+            return Err(refuse(name, why));
+        }
+        Ok(seeds)
+    }
+
+    pub(crate) fn addresses(&self) -> BTreeSet<SocketAddr> {
+        let named = self.named.iter().flat_map(|seed| &seed.addresses);
+        named.chain(&self.remembered).copied().collect()
+    }
+
     /// Each seed that did not resolve, with the reason.
-    pub(crate) unresolved: Vec<(String, String)>,
-}
+    pub(crate) fn faults(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.named.iter().filter_map(|seed| Some((&*seed.name, seed.fault.as_deref()?)))
+    }
 
-/// Fails if a seed is malformed, or if there are seeds and none resolves.
-pub(crate) async fn resolve(typed: &[String], bind: IpAddr) -> Result<Seeds> {
-    let refuse = |seed: &str, why: &str| {
-        Failure::usage(format!("the seed {seed:?} {why}; nothing was started"))
-    };
-    let mut seeds = Seeds::default();
-    for seed in typed {
-        if seed.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
-            return Err(refuse(seed, "is not of the form HOST:PORT"));
-        }
-        match lookup(seed, bind).await {
-            Ok(addresses) => seeds.addresses.extend(addresses),
-            Err(why) => seeds.unresolved.push((seed.clone(), why)),
+    /// Keeps the member's seeds and the peers file current, until the member ends.
+    pub(crate) async fn follow(mut self, mesh: Mesh, mut file: Option<PeersFile>) {
+        let mut looked_up_at = Instant::now();
+        let mut alone_at = Instant::now();
+        loop {
+            tokio::time::sleep(if file.is_some() { SAVE_INTERVAL } else { RETRY_INTERVAL }).await;
+            let Ok(mut peers) = mesh.members().await else { return };
+            peers.retain(|member| member.address != mesh.address());
+            let before = self.addresses();
+
+            let is_alone = !peers.iter().any(|peer| peer.health.is_live());
+            if is_alone {
+                alone_at = Instant::now();
+            } else if alone_at.elapsed() > REMEMBER_FOR {
+                self.remembered.clear();
+            }
+            if let Some(file) = &mut file {
+                file.save(peers, &self.remembered).await;
+            }
+
+            let is_urgent = is_alone || self.faults().next().is_some();
+            if looked_up_at.elapsed() >= if is_urgent { RETRY_INTERVAL } else { LOOKUP_INTERVAL } {
+                for seed in &mut self.named {
+                    if seed.update(lookup(&seed.name, self.bind).await) {
+                        tracing::info!("the seed {:?} is at {:?}", seed.name, seed.addresses);
+                    }
+                }
+                looked_up_at = Instant::now();
+            }
+            exchange(&mesh, &before, &self.addresses()).await;
         }
     }
-    match seeds.unresolved.first() {
-        Some((seed, why)) if seeds.addresses.is_empty() => Err(refuse(seed, why)),
-        _ => Ok(seeds),
+}
+
+impl Seed {
+    /// Takes the result of a lookup. Returns whether the addresses have changed.
+    fn update(&mut self, result: std::result::Result<Vec<SocketAddr>, String>) -> bool {
+        self.fault = result.as_ref().err().cloned();
+        // A name server that is down says nothing about the seed, so its addresses stay.
+        let Ok(mut addresses) = result else { return false };
+        addresses.sort();
+        std::mem::replace(&mut self.addresses, addresses) != self.addresses
     }
 }
 
-/// Looks a seed up until it resolves, then gives it to the member.
-pub(crate) async fn add_when_resolved(mesh: Mesh, seed: String, bind: IpAddr) {
-    let addresses = loop {
-        tokio::time::sleep(RETRY_INTERVAL).await;
-        if let Ok(addresses) = lookup(&seed, bind).await {
-            break addresses;
-        }
-    };
-    for address in addresses {
-        match mesh.add_seed(address).await {
-            Ok(()) => tracing::info!("the seed {seed:?} is at {address}"),
-            Err(error) => tracing::warn!("{error}"),
+async fn exchange(mesh: &Mesh, before: &BTreeSet<SocketAddr>, after: &BTreeSet<SocketAddr>) {
+    for address in before.difference(after) {
+        // This fails only if the member has ended, which the main loop reports.
+        mesh.remove_seed(*address).await.ok();
+    }
+    for address in after.difference(before) {
+        if let Err(error) = mesh.add_seed(*address).await {
+            tracing::warn!("{error}");
         }
     }
 }
@@ -64,4 +138,35 @@ async fn lookup(seed: &str, bind: IpAddr) -> std::result::Result<Vec<SocketAddr>
         return Err(format!("has no address in the family of --bind {bind}"));
     }
     Ok(addresses)
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_gossip_server::Config;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_member_finds_a_seed_whose_name_has_a_new_address() {
+        let moved = Mesh::join(Config::new("seed")).await.unwrap();
+        let old = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let addresses = vec![old.local_addr().unwrap()];
+        let config = Config { seeds: addresses.clone(), ..Config::new("member") };
+        let member = Mesh::join(config).await.unwrap();
+
+        let seed = Seed { name: moved.address().to_string(), addresses, fault: None };
+        let seeds = Seeds { named: vec![seed], remembered: Vec::new(), bind: moved.address().ip() };
+        tokio::spawn(seeds.follow(member.clone(), None));
+        let mut watch = member.watch().await.unwrap();
+        let found = async { while watch.next().await.unwrap().name != "seed" {} };
+        tokio::time::timeout(Duration::from_secs(60), found).await.unwrap();
+    }
+
+    #[test]
+    fn a_failed_lookup_keeps_the_addresses() {
+        let addresses = vec![([127, 0, 0, 1], 1).into()];
+        let mut seed = Seed { name: "a:1".into(), addresses: addresses.clone(), fault: None };
+        assert!(!seed.update(Err("does not resolve".into())));
+        assert_eq!((seed.addresses, seed.fault.is_some()), (addresses, true));
+    }
 }

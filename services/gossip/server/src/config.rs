@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use synod_key::KeyFile;
+
 use crate::Error;
 use crate::member::check_name;
 
@@ -27,6 +29,14 @@ pub struct Config {
     pub period_ms: u64,
     /// The facts of a member that died or left are deleted after between one and two times this long.
     pub retention: Duration,
+}
+
+/// Further settings, for [`Mesh::join_with`](crate::Mesh::join_with).
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// The group's key. With it, datagrams are encrypted, and only members that have it are accepted.
+    pub key: Option<KeyFile>,
 }
 
 impl Config {

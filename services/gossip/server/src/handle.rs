@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use synod_key::Guard;
 use tokio::net::UdpSocket;
 use tokio::sync::{broadcast, mpsc, oneshot};
 
 use crate::node::Node;
 use crate::task::{self, Call};
-use crate::{Config, Error, Member};
+use crate::{Config, Error, Member, Options};
 
 /// Capacity of the call queue. Further calls wait.
 const QUEUED_CALLS: usize = 64;
@@ -30,7 +31,16 @@ impl Mesh {
     /// # Errors
     /// [`Error::Invalid`] or [`Error::Full`] for a bad configuration, or [`Error::Listen`].
     pub async fn join(config: Config) -> Result<Self, Error> {
+        Self::join_with(config, Options::default()).await
+    }
+
+    /// Like [`join`](Self::join), with further settings.
+    ///
+    /// # Errors
+    /// As [`join`](Self::join).
+    pub async fn join_with(config: Config, options: Options) -> Result<Self, Error> {
         config.check()?;
+        let guard = Guard::new(options.key, "gossip");
         let cannot_listen = |error| Error::Listen(config.listen, Arc::new(error));
         let socket = UdpSocket::bind(config.listen).await.map_err(cannot_listen)?;
         let address = config.advertise.unwrap_or(socket.local_addr().map_err(cannot_listen)?);
@@ -40,7 +50,7 @@ impl Mesh {
         let ended = Arc::new(OnceLock::new());
         let mesh = Self { address, calls, ended: Arc::clone(&ended) };
         synod_io::task::spawn(async move {
-            if let Some(reason) = task::run(node, socket, &group, &mut queue).await {
+            if let Some(reason) = task::run(node, socket, guard, &group, &mut queue).await {
                 ended.get_or_init(|| reason);
             }
         });
@@ -59,6 +69,21 @@ impl Mesh {
     /// [`Error::Invalid`] if this member's socket cannot reach the address.
     pub async fn add_seed(&self, seed: SocketAddr) -> Result<(), Error> {
         self.call(move |node| node.add_seed(seed)).await?
+    }
+
+    /// Stops contacting a seed. A member that was found there stays a member.
+    pub async fn remove_seed(&self, seed: SocketAddr) -> Result<(), Error> {
+        self.call(move |node| node.remove_seed(seed)).await
+    }
+
+    /// Removes a member that died or left from the lists of the whole group, which then stops
+    /// contacting it. Watchers see it as having left. If it runs again, it can rejoin.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the member is unknown or live, or [`Error::Full`].
+    pub async fn forget(&self, name: impl Into<String>) -> Result<(), Error> {
+        let name = name.into();
+        self.call(move |node| node.forget(&name)).await?
     }
 
     /// All members sorted by name, including this one and those that died or left.

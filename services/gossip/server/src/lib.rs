@@ -22,7 +22,7 @@
 //! ```
 //!
 //! Only a member writes its own facts, and they last as long as its process: after a restart it withdraws those of its
-//! earlier run. Datagrams are neither authenticated nor encrypted, so use a network that you trust.
+//! earlier run. On a network that others share, close the group with a [key](Options::key).
 //!
 //! Read on: [`Config`], [`Mesh`], then `task.rs` (the socket), `node.rs` (the two engines) and `wire.rs`.
 
@@ -35,8 +35,9 @@ mod outbox;
 mod task;
 mod wire;
 
-pub use config::Config;
+pub use config::{Config, Options};
 pub use error::Error;
 pub use handle::{Mesh, Watch};
 pub use member::{MAX_FACTS, MAX_NAME_BYTES, MAX_VALUE_BYTES, Member, check_fact};
 pub use synod_detector::Health;
+pub use synod_key::KeyFile;

@@ -2,6 +2,7 @@
 //! replica. This module does no I/O.
 
 mod facts;
+mod forget;
 mod namesake;
 mod outlets;
 mod published;
@@ -50,6 +51,8 @@ pub(crate) struct Node {
     moved: BTreeMap<NodeId, Instant>,
     /// Members that had facts but were not alive at the last sweep, nor since.
     absent: BTreeSet<String>,
+    /// Departed members that are hidden, and not contacted.
+    forgotten: BTreeSet<NodeId>,
     next_sweep: Instant,
     /// The time of the last check for flapping, and this member's incarnation then.
     flap_check: (Instant, u64),
@@ -94,6 +97,7 @@ impl Node {
             addresses: BTreeMap::new(),
             moved: BTreeMap::new(),
             absent: BTreeSet::new(),
+            forgotten: BTreeSet::new(),
             next_sweep: Instant::START + config.retention,
             flap_check: (Instant::START, 0),
             caller: None,
@@ -145,6 +149,11 @@ impl Node {
         self.seeds.insert(seed_id(seed), seed);
         self.step_swim(request(Request::Meet(seed_id(seed))));
         Ok(())
+    }
+
+    /// The detector keeps the seed's id, but its messages to that id have no address any more.
+    pub(crate) fn remove_seed(&mut self, seed: SocketAddr) {
+        self.seeds.remove(&seed_id(seed));
     }
 
     /// Runs the timers that are due. Returns the time until the next one.
@@ -208,6 +217,9 @@ impl Node {
     }
 
     fn describe(&self, member: &synod_detector::Member) -> Option<Member> {
+        if self.forgotten.contains(&member.node) {
+            return None;
+        }
         let (name, address) = split(&member.address)?;
         // A process may have ended before its run arrived here, but after some of its facts did.
         let is_attributable =
@@ -250,7 +262,10 @@ impl Node {
                         self.claim_name(address);
                     }
                 }
-                Event::Forgot(member) => drop(self.addresses.remove(&member.node)),
+                Event::Forgot(member) => {
+                    self.addresses.remove(&member.node);
+                    self.forgotten.remove(&member.node);
+                }
                 Event::Left => self.ended = Some(Error::Left),
             }
         }
@@ -262,7 +277,11 @@ impl Node {
             let wait = Duration::from_millis(MOVE_PERIODS * self.config.period_ms);
             self.moved.insert(member.node, self.now() + wait);
         }
+        if member.health.is_live() {
+            self.forgotten.remove(&member.node);
+        }
         self.notify(member);
+        self.apply_forgetting(member.node);
         if member.health.is_live() {
             self.absent.retain(|name| node_id(name) != member.node);
             self.step_replica(request(anti_entropy::Request::AddPeer(member.node)));
@@ -283,6 +302,7 @@ impl Node {
                 ((!is_found).then_some(seed), None)
             }
             (None, Some((caller, source))) if caller == to => (Some(source), Some(to)),
+            (None, _) if self.forgotten.contains(&to) => return,
             (None, _) => (swim.member(to).and_then(address_of), Some(to)),
         };
         self.outbox.extend(address.map(|address| (address, Datagram { from: self.id, to, body })));

@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use socket2::{SockAddr, SockRef};
+use synod_key::Guard;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
@@ -26,6 +27,7 @@ const SEND_BUFFER_BYTES: usize = 1 << 20;
 pub(crate) async fn run(
     mut node: Node,
     socket: UdpSocket,
+    mut guard: Guard,
     group: &str,
     calls: &mut mpsc::Receiver<Call>,
 ) -> Option<Error> {
@@ -43,14 +45,24 @@ pub(crate) async fn run(
         // Datagrams come before timers: after a stall, the answer to a probe may already be waiting.
         for _ in 0..BATCH {
             let Ok((size, source)) = socket.try_recv_from(&mut buffer) else { break };
-            match Datagram::read(&buffer[..size], group) {
+            let (bytes, now) = (&buffer[..size], Instant::now());
+            let mut fault = None;
+            guard.open(source, bytes, now, |source, plain| match Datagram::read(plain, group) {
                 Ok(datagram) => node.receive(source, datagram),
-                Err(why) => dropped.warn(format_args!("dropped a datagram from {source}: {why}")),
+                Err(why) => fault = Some(why),
+            });
+            if let Some(why) = fault.filter(|_| !guard.explain(source, bytes, now)) {
+                dropped.warn(format_args!("dropped a datagram from {source}: {why}"));
             }
+        }
+        while let Some((to, reply)) = guard.take_reply() {
+            // The guard repeats a challenge that was lost.
+            raw.send_to(&reply, &to.into()).ok();
         }
         let due = tokio::time::sleep(node.tick());
         for (address, datagram) in node.take_outbox() {
-            let (to, bytes) = (address.into(), datagram.write(group));
+            let (to, mut bytes) = (address.into(), Vec::new());
+            guard.seal(address, &datagram.write(group), &mut bytes, Instant::now());
             if matches!(datagram.body, Body::Facts(_)) {
                 facts.push(to, bytes);
             } else if let Err(error) = raw.send_to(&bytes, &to) {

@@ -11,7 +11,8 @@ use synod_gossip::anti_entropy;
 
 use crate::member::check_name;
 
-/// Fits the smallest packet that IPv6 guarantees, so no datagram is fragmented.
+/// Fits the smallest packet that IPv6 guarantees, also with the overhead of a key, so no
+/// datagram is fragmented.
 const MAX_DATAGRAM_BYTES: usize = 1200;
 
 /// The kind of frame. A change to an existing message needs a new one.

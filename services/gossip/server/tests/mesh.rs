@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use synod_gossip_server::{
-    Config, Error, Health, MAX_FACTS, MAX_NAME_BYTES, MAX_VALUE_BYTES, Member, Mesh, Watch,
+    Config, Error, Health, KeyFile, MAX_FACTS, MAX_NAME_BYTES, MAX_VALUE_BYTES, Member, Mesh,
+    Options, Watch,
 };
 
 fn config(name: &str, seeds: &[&Mesh]) -> Config {
@@ -155,4 +156,54 @@ async fn a_watcher_that_falls_behind_still_learns_what_it_skipped() {
         a.set("count", count.to_string()).await.unwrap();
     }
     yields(watch, |member| member.name == "b").await;
+}
+
+#[tokio::test]
+async fn a_forgotten_member_leaves_every_list_and_may_return() {
+    let a = join("a", &[]).await;
+    let b = join("b", &[&a]).await;
+    let c = join("c", &[&a]).await;
+    c.set("role", "db").await.unwrap();
+    for mesh in [&a, &b] {
+        sees(mesh, "c", |member| member.facts.len() == 1).await;
+    }
+    assert!(matches!(a.forget("a").await, Err(Error::Invalid(_))));
+    assert!(matches!(a.forget("nobody").await, Err(Error::Invalid(_))));
+
+    drop(c);
+    sees(&a, "c", |member| member.health == Health::Dead).await;
+    let watch = b.watch().await.unwrap();
+    a.forget("c").await.unwrap();
+    yields(watch, |member| member.name == "c" && member.health == Health::Left).await;
+    for mesh in [&a, &b] {
+        assert!(mesh.members().await.unwrap().iter().all(|member| member.name != "c"));
+    }
+
+    let c = join("c", &[&b]).await;
+    sees(&a, "c", |member| member.health == Health::Alive && member.facts.is_empty()).await;
+    drop(c);
+    sees(&a, "c", |member| member.health == Health::Dead).await;
+    assert!(a.members().await.unwrap().iter().any(|member| member.name == "c"));
+}
+
+#[tokio::test]
+async fn only_members_with_the_key_join_a_closed_group() {
+    let folder = tempfile::tempdir().unwrap();
+    let [key, other] = ["key", "other"].map(|name| KeyFile::create(folder.path().join(name)).ok());
+    let join_with = async |name: &str, seeds: &[&Mesh], key: Option<KeyFile>| {
+        let mut options = Options::default();
+        options.key = key;
+        Mesh::join_with(config(name, seeds), options).await.unwrap()
+    };
+    let a = join_with("a", &[], key.clone()).await;
+    let outsiders = [join_with("x", &[&a], other).await, join_with("y", &[&a], None).await];
+
+    // The longest fact still fits a datagram.
+    let b = join_with("b", &[&a], key).await;
+    b.set("k".repeat(MAX_NAME_BYTES), "v".repeat(MAX_VALUE_BYTES)).await.unwrap();
+    sees(&a, "b", |member| member.facts.len() == 1).await;
+    assert_eq!(a.members().await.unwrap().len(), 2);
+    for outsider in outsiders {
+        assert_eq!(outsider.members().await.unwrap().len(), 1);
+    }
 }

@@ -10,7 +10,7 @@ use synod_engine::Input;
 use synod_gossip::anti_entropy::{Entry, Event, Refusal, Replica, Request};
 use synod_io::clock;
 
-use super::published::RUN_KEY;
+use super::published::{FORGOTTEN_KEY, RUN_KEY};
 use super::{Gathered, Node, request};
 use crate::wire::{Body, node_id, qualify, split};
 use crate::{Error, Health, MAX_FACTS, check_fact};
@@ -105,19 +105,27 @@ impl Node {
             // The last watcher may just have gone.
             self.changes.send(member).ok();
         }
+        self.apply_forgetting(node_id(name));
     }
 
-    fn write(&self, name: &str, key: &str, value: Option<&str>) -> Option<Input<Replica>> {
+    pub(super) fn write(
+        &self,
+        name: &str,
+        key: &str,
+        value: Option<&str>,
+    ) -> Option<Input<Replica>> {
         let value = value.map(|value| value.to_owned().into());
         let time = clock::now_us().max(self.run.started_us);
         request(Request::Write { key: qualify(name, key), value, time })
     }
 }
 
-/// The member, key and value of an entry, if it is a valid fact or a run.
+/// The member, key and value of an entry, if it is a valid fact, a run or a request to forget.
 fn fact(entry: &Entry) -> Option<(&str, String, Option<&str>)> {
     let (name, key) = split::<String>(&entry.key)?;
     let value = entry.value().map(|value| str::from_utf8(value)).transpose().ok()?;
-    let is_valid = key == RUN_KEY || check_fact(&key, value.unwrap_or_default()).is_ok();
+    let is_valid = key == RUN_KEY
+        || key == FORGOTTEN_KEY
+        || check_fact(&key, value.unwrap_or_default()).is_ok();
     is_valid.then_some((name, key, value))
 }

@@ -12,6 +12,9 @@ use std::str::FromStr;
 /// The key of the [`Run`]. No fact can have it, so versions without runs pass the entry on and do not show it.
 pub(super) const RUN_KEY: &str = "=run";
 
+/// The key of a request to forget the member. Its value is the last incarnation that it covers.
+pub(super) const FORGOTTEN_KEY: &str = "=forgotten";
+
 /// A single process of a member, from its start to its end.
 #[derive(Clone, Copy)]
 pub(super) struct Run {
@@ -47,13 +50,17 @@ impl Published {
         self.0.contains_key(RUN_KEY)
     }
 
+    pub(super) fn forgotten_incarnation(&self) -> Option<u64> {
+        self.0.get(FORGOTTEN_KEY)?.0.parse().ok()
+    }
+
     /// The facts of the process at `address`; all facts if the member has published no run.
     pub(super) fn facts_at(&self, address: SocketAddr) -> impl Iterator<Item = (&String, &String)> {
         let run = self.0.get(RUN_KEY).and_then(|(run, _)| run.parse::<Run>().ok());
         self.0.iter().filter_map(move |(key, (value, time_us))| {
             let is_current =
                 run.is_none_or(|run| run.address == address && *time_us >= run.started_us);
-            (is_current && key != RUN_KEY).then_some((key, value))
+            (is_current && key != RUN_KEY && key != FORGOTTEN_KEY).then_some((key, value))
         })
     }
 }
