@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 const REFUSAL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The start of a refusal. One more byte says whether its sender has a key.
+/// The start of a refusal. The byte after it shows whether its sender has a key.
 const REFUSAL: &[u8] = b"\xf9no";
 
 /// The reason why another process cannot take part. Its text is a message for the user.

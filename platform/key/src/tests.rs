@@ -122,7 +122,7 @@ fn a_recording_has_no_effect_after_the_session_is_forgotten() {
     let (_folder, key) = new_key();
     let (mut sender, mut receiver, now) = pair(&key);
     let wire = send(&mut sender, &mut receiver, "old", now);
-    // These datagrams keep the session alive at the sender alone.
+    // Lost datagrams keep the session alive at the sender alone.
     for minutes in 1..=5 {
         sender.seal(receiver.address, "lost", now + 60 * minutes * SECOND);
     }

@@ -34,7 +34,7 @@ impl Tls {
     /// # Errors
     /// If there is no secret, or no thread can be started.
     pub fn group(secrets: impl Fn() -> Vec<[u8; 32]> + Send + Sync + 'static) -> io::Result<Self> {
-        // These paths are never opened. They only name the source in messages.
+        // The paths are never opened. They only name the source in messages.
         let name = PathBuf::from("the group key");
         let files = Files { own: Some((name.clone(), name.clone())), ..Files::trusting(name) };
         let secrets: Option<Secrets> = Some(Box::new(secrets));

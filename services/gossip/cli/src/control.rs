@@ -52,7 +52,7 @@ pub(crate) fn tokens(key: &KeyFile) -> Vec<[u8; 32]> {
 
 /// Every local user can reach the port, so a closed group requires its key here too.
 fn check_token(key: Option<&KeyFile>, token: Option<[u8; 32]>) -> io::Result<()> {
-    // The comparison has no early exit, so its duration says nothing about the token.
+    // The comparison has no early exit, so its duration does not reveal the token.
     let is_same = |one: [u8; 32], other: [u8; 32]| {
         one.iter().zip(other).fold(0, |bits, (left, right)| bits | (left ^ right)) == 0
     };

@@ -109,7 +109,7 @@ impl Seed {
     /// Takes the result of a lookup. Returns whether the addresses have changed.
     fn update(&mut self, result: std::result::Result<Vec<SocketAddr>, String>) -> bool {
         self.fault = result.as_ref().err().cloned();
-        // A name server that is down says nothing about the seed, so its addresses stay.
+        // The name server may be down while the seed runs, so the addresses stay.
         let Ok(mut addresses) = result else { return false };
         addresses.sort();
         std::mem::replace(&mut self.addresses, addresses) != self.addresses
