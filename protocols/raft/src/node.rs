@@ -2,7 +2,7 @@
 
 use core::hash::{Hash, Hasher};
 
-use synod_consensus::{Event, Index, Output, Request, Role as OutsideRole, Task};
+use synod_consensus::{Event, Index, Output, ReplicatedLog, Request, Role as OutsideRole, Task};
 use synod_engine::{
     Context, Corrupt, Engine, Input, Instant, LinkState, Narrate, Narrative, NodeId, Scene, Sound,
 };
@@ -330,6 +330,13 @@ impl<R: Rules> Raft<R> {
     /// timer, unless it was hibernating. Only a message from the leader or a granted vote resets
     /// that timer (figure 2).
     pub(crate) fn become_(&mut self, context: &mut Context<'_, Self>, becomes: Becomes) {
+        // The lease counts this node's own vote. Work that relies on the lease may outlast the
+        // role, so a leader that steps down is bound like its followers.
+        let now = context.now();
+        if becomes != Becomes::Same && self.lease().is_some_and(|end| now < end) {
+            self.state.replica.promise_lease(now);
+        }
+
         let state = &mut self.state;
         let (role, next) = match becomes {
             Becomes::Same => return,

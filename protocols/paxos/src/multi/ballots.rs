@@ -204,7 +204,9 @@ impl<R: Rules> MultiPaxos<R> {
             // A candidate promises its own ballot, which the lease promise forbids. The random
             // delay separates followers whose promises end together (§2.4).
             Role::Follower(_) | Role::Candidate(_) if !bound.is_zero() => {
-                let later = self.state.config.timing.election_timeout_min() / 2;
+                let timing = &self.state.config.timing;
+                let spread = timing.election_timeout_max() - timing.election_timeout_min();
+                let later = spread.min(timing.election_timeout_min() / 2);
                 let timeout = context.random().duration(bound, bound + later);
                 context.set_timer(Timer::Election, timeout);
                 Becomes::Same

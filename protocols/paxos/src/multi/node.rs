@@ -2,7 +2,7 @@
 
 use core::hash::{Hash, Hasher};
 
-use synod_consensus::{Event, Index, Output, Request, Role as OutsideRole, Task};
+use synod_consensus::{Event, Index, Output, ReplicatedLog, Request, Role as OutsideRole, Task};
 use synod_engine::{
     Context, Corrupt, Engine, Input, Instant, LinkState, Narrate, Narrative, NodeId, Scene, Sound,
 };
@@ -306,6 +306,13 @@ impl<R: Rules> MultiPaxos<R> {
     /// Changes the role; no other code does. A node that was already a follower keeps its running
     /// election timer.
     pub(crate) fn become_(&mut self, context: &mut Context<'_, Self>, becomes: Becomes) {
+        // The lease counts this node's own promise. Work that relies on the lease may outlast the
+        // role, so a leader that steps down is bound like its followers.
+        let now = context.now();
+        if becomes != Becomes::Same && self.lease().is_some_and(|end| now < end) {
+            self.state.replica.promise_lease(now);
+        }
+
         let state = &mut self.state;
         let (role, next) = match becomes {
             Becomes::Same => return,

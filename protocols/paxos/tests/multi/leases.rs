@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
-use synod_consensus::{Event, Role};
+use synod_consensus::{Event, Index, Role};
 use synod_engine::{Input, Instant, LinkState, NodeId, Sound, Token, Without};
 use synod_log::Lease;
 use synod_paxos::multi::{Message, RULES, Rules, Timer};
 
 use crate::multi::cluster::{Cluster, Envelope, Founded as _, PaxosCluster as _};
+use crate::multi::driver::ballot;
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -79,6 +80,25 @@ fn a_broken_link_does_not_end_a_promise() {
         links_close(&mut cluster);
         assert_eq!(overtakes(&mut cluster), !sound);
         assert!(answers_at(&mut cluster, since, 100 * MS));
+    }
+}
+
+/// The lease counts the leader's own promise. Work that relies on the lease, such as the command of
+/// `synod elect`, does not end at the moment when the leader steps down.
+#[test]
+fn a_deposed_leader_promises_no_ballot_while_its_lease_lasts() {
+    for (after_ms, is_free) in [(240, false), (301, true)] {
+        let (mut cluster, since) = leased(Sound);
+        let refusal = Message::Refused { ballot: ballot(1, 1), promised: ballot(5, 3) };
+        cluster.at(1, |node| node.receive(3, refusal));
+        assert_ne!(cluster.node(1).view().role, Role::Leader);
+
+        let node = cluster.node(1);
+        node.now = since + after_ms * MS;
+        let prepare = Message::Prepare { ballot: ballot(9, 3), from: Index(1), handover: None };
+        let answers = node.answer(3, prepare);
+        let is_refused = answers.iter().any(|answer| matches!(answer, Message::Refused { .. }));
+        assert_eq!(is_refused, !is_free, "after {after_ms} ms: {answers:?}");
     }
 }
 

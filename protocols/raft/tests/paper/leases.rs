@@ -145,6 +145,21 @@ fn no_lease_without_a_promise_or_by_one_that_is_shorter() {
     assert_eq!(ready(&mut node), [], "a non-member's promise does not count");
 }
 
+/// The lease counts the leader's own vote. Work that relies on the lease, such as the command of
+/// `synod elect`, does not end at the moment when the leader steps down.
+#[test]
+fn a_deposed_leader_does_not_vote_while_its_lease_lasts() {
+    let mut node = leader(&[(2, PROMISE_MS)]);
+    node.receive(3, Message::HeartbeatReply { term: Epoch(2), round: 0, promise_ms: 0 });
+    assert_eq!(node.view().role, Role::Follower);
+
+    node.wait(ms(LEASE_MS - 1));
+    assert!(!votes(&mut node, 3, pre_vote(3, entry(1, 1))));
+    assert!(!votes(&mut node, 3, vote(3, entry(1, 1))));
+    node.wait(ms(PROMISE_MS));
+    assert!(votes(&mut node, 3, vote(3, entry(1, 1))));
+}
+
 /// §8 applies to leases too.
 #[test]
 fn a_new_leader_reads_by_no_lease_before_it_committed_an_entry_of_its_term() {
