@@ -5,7 +5,6 @@
 
 mod check;
 mod compare;
-mod elect;
 mod elections;
 mod epidemics;
 mod explore;
@@ -23,11 +22,11 @@ mod torture;
 use clap::Subcommand;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::{LogFormat, block_on};
+use synod_elect_cli::{ElectArgs, WatchdogArgs};
 use synod_kit::command::Command;
 
 use check::CheckArgs;
 use compare::CompareArgs;
-use elect::{ElectArgs, WatchdogArgs};
 use elections::ElectionsArgs;
 use explore::ExploreArgs;
 use injected_bugs::CanariesArgs;
@@ -130,8 +129,8 @@ pub(crate) fn run(tool: Tool, log_format: LogFormat) -> Result<Exit> {
         Tool::Swarm(args) => swarm::run(&args),
         Tool::Explore(args) => explore::run(&args),
         Tool::Lab(args) => block_on(lab::run(args)),
-        Tool::Elect(args) => elect::run(&args, log_format),
-        Tool::Watchdog(args) => elect::watch(&args),
+        Tool::Elect(args) => synod_elect_cli::run(&args, log_format),
+        Tool::Watchdog(args) => synod_elect_cli::watch(&args),
         Tool::Paxos { what } => paxos::run(what, log_format),
         Tool::Check(args) => check::run(&args),
         Tool::Torture(args) => torture::run(&args),

@@ -3,6 +3,10 @@
 //! The command writes its epoch to one file again and again, as it would write to a store. The file's order is
 //! what truly happened.
 
+#[cfg(target_os = "linux")]
+mod address;
+mod group;
+mod operation;
 mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -428,5 +432,21 @@ fn what_cannot_work_is_refused_before_anybody_votes() {
     assert!(refused(&["--id", "1", "--stop-ms", "600"]).contains("--stop-ms must be at most half"));
     assert!(refused(&["--id", "1", "--peers", "1=127.0.0.1:3"]).contains("twice"));
     assert!(refused(&["--id", "1", "--peers", "3=127.0.0.1:1"]).contains("that no other has"));
+    for (flags, reason) in [
+        ("--algorithm bully --priority 1", "--priority needs --algorithm raft"),
+        ("--algorithm ring --join", "--join needs --algorithm raft"),
+        ("--algorithm zab --address 192.0.2.1", "--address needs the lease"),
+        ("--algorithm zab --planned-stop-ms 900 --exec true", "--planned-stop-ms needs the lease"),
+        ("--address 2001:db8::1", "IPv6"),
+        ("--address 127.0.0.9", "--address 127.0.0.9"),
+        ("--planned-stop-ms 1 --exec true", "at least --stop-ms"),
+        ("--stay", "--stay needs a command"),
+        ("--check-command true", "--check-command needs a command"),
+        ("--check-ms 100", "--check-node"),
+        ("--join", "three or more nodes"),
+    ] {
+        let arguments: Vec<_> = ["--id", "1"].into_iter().chain(flags.split(' ')).collect();
+        assert!(refused(&arguments).contains(reason), "{flags}");
+    }
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "nothing was changed");
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::command::Ended;
-use crate::config::{Algorithm, Config};
+use crate::config::Config;
 use crate::notes::Note;
 
 /// The delay after the first early exit, in leader timeouts. The others need up to two of them to
@@ -28,10 +28,10 @@ pub(crate) fn remaining(config: &Config) -> Duration {
 pub(crate) fn record(config: &Config, ended: Ended, ran: Duration) {
     let note = Note::early_exits(&config.dir);
     let before = note.read().ok().flatten().unwrap_or(0);
-    let exits = if ran >= config.timeout() * MAX_TIMEOUTS {
-        0
-    } else {
+    let exits = if is_early(config, ran) {
         before.saturating_add(u64::from(ended.is_by_itself()))
+    } else {
+        0
     };
     if applies(config)
         && exits != before
@@ -41,13 +41,20 @@ pub(crate) fn record(config: &Config, ended: Ended, ran: Duration) {
     }
 }
 
+/// Whether a command that `ran` for this long ended soon after its start.
+pub(crate) fn is_early(config: &Config, ran: Duration) -> bool {
+    ran < config.timeout() * MAX_TIMEOUTS
+}
+
+/// The time for which a running node leaves the work to others after consecutive `failures`.
+pub(crate) fn recovery(config: &Config, failures: u64) -> Duration {
+    let has_alternative = config.algorithm.has_log() || applies(config);
+    config.timeout() * if has_alternative { timeouts_after(failures) } else { 1 }
+}
+
 fn applies(config: &Config) -> bool {
-    let highest_wins = match config.algorithm {
-        Algorithm::Raft | Algorithm::Paxos | Algorithm::Zab => false,
-        Algorithm::Bully | Algorithm::Ring | Algorithm::Lelann | Algorithm::Maximum => true,
-    };
     // The lowest node leads only if no other does, so its absence would help no node.
-    highest_wins && config.peers.iter().any(|(id, _)| *id < config.id)
+    !config.algorithm.has_log() && config.peers.iter().any(|(id, _)| *id < config.id)
 }
 
 fn timeouts_after(exits: u64) -> u32 {
@@ -62,6 +69,7 @@ mod tests {
     use std::process::ExitStatus;
 
     use super::*;
+    use crate::config::Algorithm;
 
     #[test]
     fn the_delay_doubles_with_each_early_exit_and_ends_after_a_long_run() {

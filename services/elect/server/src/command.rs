@@ -1,9 +1,12 @@
-//! One run of this node's command, during one period of leadership.
+//! One run of this node's command and floating address, during one period of leadership.
 
+use std::ffi::OsString;
 use std::fmt;
+use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
@@ -14,12 +17,29 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
-use crate::config::{self, Config};
-use crate::protocol::{MonotonicTime, Notice, Receiver, Sender, split};
+use crate::config::Config;
+use crate::protocol::{MonotonicTime, Notice, Order, Receiver, Sender, split};
 use crate::{orphans, watchdog};
 
 /// Time past the command's deadline after which the watchdog is considered stalled.
 const LATE: Duration = Duration::from_millis(100);
+
+/// The work of a leader: a command, a floating address, or both.
+pub(crate) struct Duty<'a> {
+    /// The path of the `synod` binary, for the watchdog.
+    pub(crate) synod: &'a Path,
+    /// The command. Empty if there is none.
+    pub(crate) words: &'a [OsString],
+    /// The floating address, and its interface.
+    pub(crate) address: Option<(Ipv4Addr, &'a str)>,
+}
+
+/// The command's deadline, and whether the command should begin to stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Deadline {
+    until: Instant,
+    is_draining: bool,
+}
 
 /// A running command and the watchdog process that supervises it.
 pub(crate) struct RunningCommand {
@@ -30,11 +50,16 @@ pub(crate) struct RunningCommand {
     /// The watchdog is not killed on drop, unlike a `synod_io::process::Child`. It must outlive the
     /// node to stop the command in an orderly way.
     watchdog: Child,
+    _owned: Option<orphans::Owned>,
     notices: Receiver,
     /// Publishes the command's deadline. Dropping the sender stops the command.
-    until: Option<watch::Sender<Instant>>,
+    until: Option<watch::Sender<Deadline>>,
     /// The time by which the command must have stopped.
     end: Instant,
+    /// The end of the last lease.
+    lease_end: Instant,
+    /// The end of a planned stop that has begun.
+    drain_end: Option<Instant>,
     stop: Duration,
     /// The command's process group, while any of its processes may be alive.
     group: Option<u32>,
@@ -61,38 +86,42 @@ impl RunningCommand {
     /// Starts the command, which is given `epoch` and may run until `until`.
     pub(crate) fn begin(
         config: &Config,
-        what: &config::Command,
+        what: &Duty<'_>,
         leadership: Leadership,
         epoch: u64,
         until: Instant,
     ) -> std::io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
-        let mut command = Command::new(&what.synod);
+        let mut command = Command::new(what.synod);
         command
             .arg0("synod")
-            .args(watchdog::arguments(MonotonicTime::of(until), config.stop_ms))
-            .args(&what.words)
+            .args(watchdog::arguments(MonotonicTime::of(until), config.stop_ms, what.address))
+            .args(what.words)
             .env("SYNOD_EPOCH", epoch.to_string())
             .env("SYNOD_NODE", config.id.to_string())
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             // Ctrl-C must reach only the node, which then stops the command in an orderly way.
             .process_group(0);
         let unrelated = orphans::children();
-        let watchdog = command.spawn().map_err(|error| {
+        let spawned = orphans::spawn_owned(|| command.spawn(), Child::id);
+        let (watchdog, owned) = spawned.map_err(|error| {
             let what = format!("its watchdog {} did not start: {error}", what.synod.display());
             std::io::Error::new(error.kind(), what)
         })?;
         let (notices, to_watchdog) = split(ours)?;
-        let (sender, changes) = watch::channel(until);
+        let (sender, changes) = watch::channel(Deadline { until, is_draining: false });
         synod_io::task::spawn(renew(to_watchdog, changes));
         Ok(Self {
             leadership,
             started: Instant::now(),
             unrelated,
             watchdog,
+            _owned: Some(owned),
             notices,
             until: Some(sender),
             end: until,
+            lease_end: until,
+            drain_end: None,
             stop: config.stop(),
             group: None,
             status: None,
@@ -110,9 +139,35 @@ impl RunningCommand {
     /// Moves the command's deadline, unless it was already asked to stop.
     pub(crate) fn renew(&mut self, until: Instant) {
         if let Some(last) = &self.until {
-            self.end = until;
-            last.send_if_modified(|last| std::mem::replace(last, until) != until);
+            self.lease_end = until;
+            self.end = self.drain_end.map_or(until, |drain_end| drain_end.min(until));
+            let next = Deadline { until: self.end, is_draining: self.drain_end.is_some() };
+            last.send_if_modified(|last| std::mem::replace(last, next) != next);
         }
+    }
+
+    /// Asks the command to stop within `limit`, as long as the lease is renewed meanwhile.
+    pub(crate) fn drain(&mut self, limit: Duration) {
+        self.drain_end.get_or_insert_with(|| Instant::now() + limit);
+        self.renew(self.lease_end);
+    }
+
+    /// Whether the command was asked to stop.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.until.is_none() || self.drain_end.is_some() || self.was_stopped
+    }
+
+    /// The time at which the watchdog is considered stalled.
+    fn watchdog_deadline(&self) -> Instant {
+        // The watchdog reports `Stopping` one stop timeout before the lease ends. Without that
+        // report, this node must kill the command itself while the lease still lasts.
+        let half = self.stop / 2;
+        let is_report_due = !self.was_stopped && !half.is_zero();
+        let early = self.lease_end.checked_sub(half).filter(|_| is_report_due);
+
+        // In a planned stop, that report came long ago and says nothing about the watchdog now.
+        let early = early.or(self.drain_end.map(|_| self.lease_end));
+        early.map_or(self.end + LATE, |early| early.min(self.end + LATE))
     }
 
     /// Asks the command to stop within the stop timeout.
@@ -125,7 +180,9 @@ impl RunningCommand {
     /// Waits until all processes of the command have exited. Safe to cancel.
     pub(crate) async fn ended(&mut self) -> Ended {
         while self.status.is_none() {
+            let deadline = self.watchdog_deadline();
             tokio::select! {
+                biased;
                 notice = self.notices.next() => match notice {
                     Some(Notice::Running(group)) => self.group = Some(group),
                     Some(Notice::Stopping) => self.was_stopped = true,
@@ -137,7 +194,7 @@ impl RunningCommand {
                 },
                 // This node may be the one that stalled, so the loop still reads the watchdog's
                 // pending messages.
-                () = sleep_until((self.end + LATE).into()), if !self.was_killed => self.kill(),
+                () = sleep_until(deadline.into()), if !self.was_killed => self.kill(),
             }
         }
         self.kill();
@@ -188,10 +245,16 @@ impl fmt::Display for Ended {
 }
 
 /// Sends each new deadline to the watchdog, and closes the socket when the sender is dropped.
-async fn renew(mut watchdog: Sender, mut until: watch::Receiver<Instant>) {
+async fn renew(mut watchdog: Sender, mut until: watch::Receiver<Deadline>) {
     while until.changed().await.is_ok() {
-        let moment = MonotonicTime::of(*until.borrow_and_update());
-        if !watchdog.send(moment).await {
+        let deadline = *until.borrow_and_update();
+        let time = MonotonicTime::of(deadline.until);
+        let order = if deadline.is_draining {
+            Order::Drain { drain_until: time }
+        } else {
+            Order::Run(time)
+        };
+        if !watchdog.send(order).await {
             return;
         }
     }
@@ -217,8 +280,11 @@ mod tests {
             unrelated: Vec::new(),
             watchdog: Command::new("sleep").arg("600").kill_on_drop(true).spawn().unwrap(),
             notices: split(ours).unwrap().0,
-            until: Some(watch::Sender::new(end)),
+            _owned: None,
+            until: Some(watch::Sender::new(Deadline { until: end, is_draining: false })),
             end,
+            lease_end: end,
+            drain_end: None,
             stop: Duration::ZERO,
             group: None,
             status: None,

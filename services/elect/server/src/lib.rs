@@ -32,22 +32,33 @@
 //! The node repeatedly sends the command's deadline to the watchdog. The watchdog stops the command
 //! in time even if the node fails.
 //!
+//! [`run_with`] takes [`Options`]: health checks, priorities and a floating address. The [`control`]
+//! module talks to a running node.
+//!
 //! With Raft and Paxos, at most one copy is active at a time, provided that no clock runs one
 //! percent fast or slow. With the other algorithms, two may be active for a while: a slow or
 //! isolated node is considered dead, and each side of a partition elects a leader. With all
 //! algorithms, each new leadership has a higher epoch.
 
+mod address;
 mod backoff;
 mod campaign;
+mod check;
 mod command;
 mod config;
+pub mod control;
 mod deprecated;
+mod event;
+mod group;
 #[cfg(feature = "kit")]
 pub mod kit;
 mod node;
 mod notes;
+mod options;
 mod orphans;
 mod protocol;
+mod successor;
+mod upkeep;
 pub mod watchdog;
 
 pub use campaign::{Campaign, LeaderStatus};
@@ -55,7 +66,9 @@ pub use command::Ended;
 pub use config::{Algorithm, Command, Config, Error};
 #[allow(deprecated)]
 pub use deprecated::Standing;
-pub use node::{Event, run};
+pub use event::Event;
+pub use node::{run, run_with};
+pub use options::{CampaignOptions, Checks, FloatingAddress, Options};
 pub use orphans::adopt_orphans;
 pub use synod_election::Leadership;
 #[allow(deprecated)]

@@ -1,75 +1,38 @@
-//! A node's main loop: takes part in the election, reports the leader, and runs the command while
-//! it leads.
+//! A node's main loop: takes part in the election, reports the leader, and does the leader's work
+//! while it leads.
+//!
+//! Next: [`leading`], which decides whether a leader works or hands over, and [`fitness`].
 
+mod fitness;
+mod leading;
+mod participation;
+
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
 use synod_election::Leadership;
-use synod_runtime::{StartError, StopReason};
+use synod_runtime::StopReason;
+use tokio::sync::watch;
+use tokio::time::sleep;
 use tracing::warn;
 
-use crate::backoff;
-use crate::campaign::{Campaign, LeaderStatus};
-use crate::command::{Ended, RunningCommand};
+use crate::campaign::LeaderStatus;
+use crate::check::{self, Check};
+use crate::command::{Duty, Ended, RunningCommand};
 use crate::config::{Config, Error};
+use crate::control::{NodeView, Server};
+use crate::event::Event;
+use crate::group::{Health, Report};
 use crate::notes::Note;
+use crate::options::Options;
+use crate::{address, backoff, orphans};
+use fitness::Fitness;
+use leading::Term;
+use participation::Participation;
 
-/// An event that a node reports.
-#[derive(Clone, Copy, Debug)]
-pub enum Event {
-    /// A node leads, this one or another.
-    Led {
-        /// The leader's id.
-        leader: u64,
-        /// The leader's epoch, higher than that of any earlier leader.
-        epoch: u64,
-    },
-    /// This node knows no leader.
-    Leaderless,
-    /// The command was started.
-    Started {
-        /// The epoch in which the command runs.
-        epoch: u64,
-        /// The process id of the command's watchdog.
-        watchdog: Option<u32>,
-    },
-    /// The command has ended.
-    Stopped(Ended),
-}
-
-impl Event {
-    /// Formats the event as JSON.
-    #[must_use]
-    pub fn as_json(&self) -> Value {
-        match self {
-            Self::Led { leader, epoch } => {
-                json!({ "event": "led", "leader": leader, "epoch": epoch })
-            }
-            Self::Leaderless => json!({ "event": "leaderless" }),
-            Self::Started { epoch, watchdog } => {
-                json!({ "event": "started", "epoch": epoch, "watchdog": watchdog })
-            }
-            Self::Stopped(ended) => {
-                json!({ "event": "stopped", "asked": !ended.is_by_itself(), "how": ended.to_string() })
-            }
-        }
-    }
-
-    /// Formats the event as text, from the point of view of `node`.
-    #[must_use]
-    pub fn describe(&self, node: u64) -> String {
-        match self {
-            Self::Led { leader, epoch } if *leader == node => {
-                format!("this node leads, epoch {epoch}")
-            }
-            Self::Led { leader, epoch } => format!("node {leader} leads, epoch {epoch}"),
-            Self::Leaderless => "nobody leads".to_owned(),
-            Self::Started { epoch, .. } => format!("the command runs, epoch {epoch}"),
-            Self::Stopped(ended) => ended.to_string(),
-        }
-    }
-}
+/// The longest time between two passes of the main loop.
+const MAX_TICK: Duration = Duration::from_millis(200);
 
 /// Runs a node until `stop_request` completes, and returns its output. Returns `None` if the
 /// command exits successfully by itself.
@@ -81,7 +44,22 @@ pub async fn run<T>(
     stop_request: impl Future<Output = T>,
     report: impl FnMut(Event),
 ) -> Result<Option<T>, Error> {
+    run_with(config, &Options::default(), stop_request, report).await
+}
+
+/// Like [`run`], with options.
+///
+/// # Errors
+/// As [`run`]. Options that cannot work are refused with [`Error::Senseless`].
+pub async fn run_with<T>(
+    config: &Config,
+    options: &Options,
+    stop_request: impl Future<Output = T>,
+    report: impl FnMut(Event),
+) -> Result<Option<T>, Error> {
     config.check()?;
+    options.check(config)?;
+    let interface = prepare_address(options)?;
     tokio::pin!(stop_request);
 
     let delay = backoff::remaining(config);
@@ -96,26 +74,43 @@ pub async fn run<T>(
         }
     }
 
-    let mut node = Node::start(config, report)?;
+    let mut node = Node::start(config, options, interface, report)?;
+    let mut stopped_by = None;
     loop {
+        if node.is_exiting && node.running.is_none() {
+            node.exit().await;
+            return Ok(stopped_by);
+        }
+        node.update_health();
+        node.update_participation().await?;
         node.reconcile()?;
+
+        let tick = node.tick();
         tokio::select! {
-            how = &mut stop_request => {
-                node.stop().await;
-                return Ok(Some(how));
+            how = &mut stop_request, if !node.is_exiting => {
+                stopped_by = Some(how);
+                node.is_exiting = true;
             }
             ended = ended(&mut node.running) => {
                 if node.end(ended).await? {
                     return Ok(None);
                 }
             }
-            changed = node.campaign.standing.changed() => {
-                if changed.is_err() {
-                    return node.fail().await;
-                }
-            }
+            is_alive = node.participation.changed() => if !is_alive {
+                return node.fail().await;
+            },
+            () = check::changed(&mut node.fitness.check) => {}
+            () = check::changed(&mut node.command_check) => {}
+            () = sleep(tick) => {}
         }
     }
+}
+
+/// Checks the floating address before this node can be elected. Returns its interface.
+fn prepare_address(options: &Options) -> Result<Option<String>, Error> {
+    let Some(floating) = &options.address else { return Ok(None) };
+    let refuse = |error| Error::Senseless(format!("--address {}: {error}", floating.ip));
+    address::prepare(floating).map(Some).map_err(refuse)
 }
 
 /// Waits for the command to end. Never completes if none is running.
@@ -128,41 +123,71 @@ async fn ended(running: &mut Option<RunningCommand>) -> Ended {
 
 struct Node<'a, F> {
     config: &'a Config,
-    campaign: Campaign,
+    options: &'a Options,
+    control: Server,
+    participation: Participation,
     report: F,
     /// The last leadership that was reported.
     reported: Option<Option<Leadership>>,
+    /// The latest leadership that this node has seen, and the one before it.
+    latest: Option<Leadership>,
+    previous: Option<Leadership>,
+    /// The state of this node's own leadership.
+    term: Option<Term>,
     running: Option<RunningCommand>,
-    /// The last leadership that is used up: the command ran in it, or its lease was too short. The
-    /// command runs only once per epoch, because the epoch could not distinguish a second run from
-    /// the first one's in-flight work.
-    last: Option<Leadership>,
-    /// The time since which this node has led with a lease that is too short to start the command.
-    short_since: Option<Instant>,
+    command_check: Option<Check>,
+    fitness: Fitness,
+    /// This node's description for the other nodes.
+    own: watch::Sender<Report>,
+    /// The time of the last handover to each node.
+    handed_to: BTreeMap<u64, Instant>,
+    started: Instant,
+    /// When adopted processes were last reaped.
+    reaped: Instant,
+    /// Whether the node was asked to stop.
+    is_exiting: bool,
     /// The offset of epochs that is recorded in the directory.
     epochs_above: u64,
 }
 
 impl<'a, F: FnMut(Event)> Node<'a, F> {
-    /// Joins the election.
-    fn start(config: &'a Config, report: F) -> Result<Self, Error> {
-        let campaign = Campaign::start(config)?;
-        let note = Note::epochs_above(&config.dir);
-        let unreadable = |error| StartError::Io { path: note.path().into(), error };
-        let epochs_above = note.read().map_err(unreadable)?.unwrap_or(0);
-        if epochs_above > config.epochs_above {
-            warn!("counting epochs above {epochs_above}, the --epochs-above of an earlier run");
-        }
+    /// Takes the directory and, unless the node's check must pass first, joins the election.
+    fn start(
+        config: &'a Config,
+        options: &'a Options,
+        interface: Option<String>,
+        report: F,
+    ) -> Result<Self, Error> {
+        let health = if options.checks.node.is_some() { Health::Sick } else { Health::Healthy };
+        let Options { priority, never_preempts, .. } = *options;
+        let own = watch::Sender::new(Report { health, priority, never_preempts });
+        let participation = Participation::start(config, options, &own)?;
+        let epochs_above = participation::recorded_epochs_above(config)?;
         Ok(Self {
             config,
-            campaign,
+            options,
+            control: Server::start(config, options),
+            participation,
             report,
             reported: None,
+            latest: None,
+            previous: None,
+            term: None,
             running: None,
-            last: None,
-            short_since: None,
+            command_check: None,
+            fitness: Fitness::start(config, options, interface),
+            own,
+            handed_to: BTreeMap::new(),
+            started: Instant::now(),
+            reaped: Instant::now(),
+            is_exiting: false,
             epochs_above,
         })
+    }
+
+    /// The time until the next pass of the main loop, if nothing happens.
+    fn tick(&self) -> Duration {
+        (self.config.timeout() / 5).min(MAX_TICK)
     }
 
     /// The externally visible epoch of `leadership`.
@@ -173,7 +198,8 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
     /// Adopts and records a higher offset of epochs. With a lower offset than its peers or its own
     /// earlier runs, this node would make epochs go back.
     fn raise_epochs(&mut self) {
-        let highest = self.campaign.epochs_above.load(Ordering::Relaxed);
+        let Some(campaign) = self.participation.campaign() else { return };
+        let highest = campaign.epochs_above.load(Ordering::Relaxed);
         if highest <= self.epochs_above {
             return;
         }
@@ -189,9 +215,37 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
         }
     }
 
-    /// Reports a change of leader, and starts, renews or stops the command accordingly.
+    fn update_health(&mut self) {
+        let health = self.fitness.health();
+        self.own.send_if_modified(|own| std::mem::replace(&mut own.health, health) != health);
+
+        let has_checks = self.fitness.check.is_some() || self.options.checks.command.is_some();
+        if has_checks && self.reaped.elapsed() >= Duration::from_secs(1) {
+            self.reaped = Instant::now();
+            orphans::reap();
+        }
+    }
+
+    /// Leaves or joins the election as the node's state requires.
+    async fn update_participation(&mut self) -> Result<(), Error> {
+        // Leaving may end the lease, so the command must have stopped.
+        if self.running.is_some() {
+            return Ok(());
+        }
+        let is_wanted = Participation::is_wanted(self.config, *self.own.borrow());
+        if !is_wanted || self.needs_new_election() {
+            self.term = None;
+            self.participation.leave(self.config).await?;
+        }
+        if is_wanted {
+            self.participation.join(self.config, self.options, &self.own)?;
+        }
+        Ok(())
+    }
+
+    /// Reports a change of leader, and starts, renews or stops the leader's work accordingly.
     fn reconcile(&mut self) -> Result<(), Error> {
-        let LeaderStatus { reign: leadership, until } = *self.campaign.standing.borrow_and_update();
+        let LeaderStatus { reign: leadership, until } = self.participation.status();
         self.raise_epochs();
         if self.reported != Some(leadership) {
             self.reported = Some(leadership);
@@ -201,96 +255,117 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
             });
             (self.report)(event);
         }
-
-        let short_since = self.short_since.take();
-        match (&mut self.running, until.zip(leadership)) {
-            (Some(running), Some((until, leadership))) if running.leadership == leadership => {
-                running.renew(until);
-            }
-            (Some(running), _) => running.stop(),
-            (None, _) if self.last.is_some() && self.last == leadership => {
-                leadership.into_iter().for_each(|leadership| self.campaign.reelect(leadership));
-            }
-            // With less time left, the command would be stopped immediately.
-            (None, Some((until, leadership))) if until > Instant::now() + self.config.stop() => {
-                self.begin(leadership, until)?;
-            }
-            (None, Some((_, leadership))) if self.config.command.is_some() => {
-                self.await_longer_lease(leadership, short_since.unwrap_or_else(Instant::now));
-            }
-            (None, _) => {}
+        if leadership.is_some() && leadership != self.latest {
+            self.previous = std::mem::replace(&mut self.latest, leadership);
         }
+
+        let own = leadership.filter(|leadership| leadership.leader.0 == self.config.id);
+        if let Some(running) = &mut self.running {
+            match until.filter(|_| own == Some(running.leadership)) {
+                Some(until) => running.renew(until),
+                None => running.stop(),
+            }
+        }
+        if let Some(leadership) = own {
+            self.lead(leadership, until)?;
+        }
+
+        // A command that is shutting down fails its check.
+        if self.running.as_ref().is_none_or(RunningCommand::is_stopping) {
+            self.command_check = None;
+        }
+        self.control.publish(NodeView {
+            leader: leadership.map(|leadership| (leadership.leader.0, self.epoch(leadership))),
+            is_stopping: self.running.as_ref().map(RunningCommand::is_stopping),
+            own: *self.own.borrow(),
+            sickness: self.fitness.sickness.clone(),
+            group: self.participation.group().cloned(),
+        });
         Ok(())
     }
 
-    /// Hands over if the lease stays too short for the command. Followers promise only their own
-    /// timeout, which may be shorter than this node's while the group's timeout is being changed.
-    fn await_longer_lease(&mut self, leadership: Leadership, since: Instant) {
-        // Half a timeout covers five renewals.
-        if since.elapsed() < self.config.timeout() / 2 {
-            self.short_since = Some(since);
-            return;
-        }
-        warn!(
-            "the lease is too short for --stop-ms {}, so this node hands over; do the other nodes \
-             have a shorter --timeout-ms?",
-            self.config.stop_ms
-        );
-        // The transfer may end the lease at any time, so the command must not start in this epoch.
-        self.last = Some(leadership);
-        self.campaign.reelect(leadership);
+    /// Whether a leader has a command to run or an address to hold.
+    fn has_duty(&self) -> bool {
+        self.config.command.is_some() || self.options.address.is_some()
     }
 
-    /// Starts the command, if there is one.
+    /// Starts the command and takes the address, as far as the node has them.
     fn begin(&mut self, leadership: Leadership, until: Instant) -> Result<(), Error> {
-        let Some(command) = &self.config.command else { return Ok(()) };
+        let command = self.config.command.as_ref();
+        let address = self.options.address.as_ref();
+        let synod = command.map(|command| &command.synod).or(address.map(|address| &address.synod));
+        let Some(synod) = synod else { return Ok(()) };
+        let duty = Duty {
+            synod,
+            words: command.map_or(&[], |command| &command.words),
+            address: address.map(|address| address.ip).zip(self.fitness.interface.as_deref()),
+        };
+
         let epoch = self.epoch(leadership);
-        self.campaign.set_lease_in_use(true);
-        let running = RunningCommand::begin(self.config, command, leadership, epoch, until)?;
-        (self.report)(Event::Started { epoch, watchdog: running.pid() });
-        (self.running, self.last) = (Some(running), Some(leadership));
+        self.participation.set_lease_in_use(true);
+        let running = RunningCommand::begin(self.config, &duty, leadership, epoch, until)?;
+        if command.is_some() {
+            (self.report)(Event::Started { epoch, watchdog: running.pid() });
+        }
+        self.running = Some(running);
+
+        let checks = &self.options.checks;
+        let grace = Duration::from_millis(checks.start_ms);
+        let start = |script| Check::start(script, checks, self.config.id, grace);
+        self.command_check = checks.command.as_deref().map(start);
         Ok(())
     }
 
-    /// Handles the end of the command. If it ended by itself, leaves the election, since leading is
-    /// then useless. Returns whether the node should exit.
+    /// Handles the end of the command. If it ended by itself, leaves the election unless the node
+    /// should stay. Returns whether the node should exit.
     async fn end(&mut self, ended: Ended) -> Result<bool, Error> {
         self.clear(ended);
         let Ended::ByItself(status) = ended else { return Ok(false) };
-        self.campaign.stop().await;
+        if self.options.stays || self.is_exiting {
+            return Ok(false);
+        }
+        self.exit().await;
         if status.success() { Ok(true) } else { Err(Error::Ended(ended)) }
     }
 
     /// Handles an election that stopped by itself.
     async fn fail<T>(&mut self) -> Result<Option<T>, Error> {
-        let reason = self.campaign.ended().await;
-        self.stop_command().await;
+        let reason = self.participation.ended().await;
+        if let Some(running) = &mut self.running {
+            running.stop();
+            let ended = running.ended().await;
+            self.clear(ended);
+        }
         match reason {
             StopReason::Shutdown => Ok(None),
             StopReason::Damaged(what) | StopReason::Fatal(what) => Err(Error::Stopped(what)),
         }
     }
 
-    /// Stops the command before the election, so that no other node leads while the command runs.
-    async fn stop(&mut self) {
-        self.stop_command().await;
-        self.campaign.stop().await;
-    }
-
-    /// Stops the command and waits for it.
-    async fn stop_command(&mut self) {
-        if let Some(running) = &mut self.running {
-            running.stop();
-            let ended = running.ended().await;
-            self.clear(ended);
-        }
+    /// Hands over and leaves the election for good.
+    async fn exit(&mut self) {
+        assert!(self.running.is_none(), "no other node may lead while the command runs");
+        let successor = self.candidates().first().map(|candidate| candidate.node);
+        self.participation.stop(successor).await;
     }
 
     /// Reports that the command has ended, and frees the lease for a handover.
     fn clear(&mut self, ended: Ended) {
         let running = self.running.take().expect("only a running command ends");
-        self.campaign.set_lease_in_use(false);
-        (self.report)(Event::Stopped(ended));
-        backoff::record(self.config, ended, running.started.elapsed());
+        let ran = running.started.elapsed();
+        self.participation.set_lease_in_use(false);
+        if self.config.command.is_some() {
+            (self.report)(Event::Stopped(ended));
+        }
+        backoff::record(self.config, ended, ran);
+
+        // A watchdog that cannot take the address exits. It must not be restarted in a tight loop.
+        let lost_address = matches!(ended, Ended::Killed) && self.options.address.is_some();
+        if lost_address {
+            warn!("the floating address was given up: its watchdog died or stalled");
+        }
+        if ended.is_by_itself() || lost_address {
+            self.fitness.record_failure(self.config, ran);
+        }
     }
 }

@@ -3,16 +3,58 @@
 //! A signal to the command's process group misses programs that start a group of their own, such as
 //! `timeout`. On Linux, a node can adopt them and kill them as its children.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use synod_io::sync::lock;
 
 /// Interval between checks for remaining processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 static ARE_ADOPTED: AtomicBool = AtomicBool::new(false);
+
+/// The children that this crate started and waits for. They are not orphans.
+static OWNED: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
+
+/// Keeps a child from being treated as an orphan, until it is dropped.
+pub(crate) struct Owned(Option<Pid>);
+
+impl Drop for Owned {
+    fn drop(&mut self) {
+        lock(&OWNED).retain(|pid| Some(*pid) != self.0);
+    }
+}
+
+/// Starts a child with `spawn`, and registers its `pid`.
+pub(crate) fn spawn_owned<C>(
+    spawn: impl FnOnce() -> std::io::Result<C>,
+    pid: impl FnOnce(&C) -> Option<u32>,
+) -> std::io::Result<(C, Owned)> {
+    // The lock keeps other threads from seeing the child before it is registered.
+    let mut owned = lock(&OWNED);
+    let child = spawn()?;
+    let pid = pid(&child).and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
+    owned.extend(pid);
+    Ok((child, Owned(pid)))
+}
+
+/// The children that this crate does not wait for.
+fn unowned() -> Vec<Pid> {
+    let owned = lock(&OWNED);
+    children().into_iter().filter(|pid| !owned.contains(pid)).collect()
+}
+
+/// Reaps adopted processes that have exited. A check that is killed leaves its children behind.
+pub(crate) fn reap() {
+    if ARE_ADOPTED.load(Ordering::Relaxed) {
+        for orphan in unowned() {
+            waitpid(Some(orphan), WaitOptions::NOHANG).ok();
+        }
+    }
+}
 
 /// Makes this process adopt the processes that a dead watchdog leaves behind, so that
 /// [`run`](crate::run) kills all of them, and not only the command's process group. Has an effect
@@ -50,7 +92,7 @@ pub(crate) async fn kill_all(unrelated: &[Pid]) -> bool {
     // The children of each killed process are adopted in turn, so one pass is not enough.
     loop {
         let orphans: Vec<_> =
-            children().into_iter().filter(|pid| !unrelated.contains(pid)).collect();
+            unowned().into_iter().filter(|pid| !unrelated.contains(pid)).collect();
         let mut survivors = 0;
         for &orphan in &orphans {
             let is_refused = kill_process(orphan, Signal::KILL) == Err(Errno::PERM);

@@ -25,6 +25,16 @@ pub(crate) enum Notice {
     Ended(i32),
 }
 
+/// A message from the node to the watchdog.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Order {
+    /// The command may run until this time.
+    Run(MonotonicTime),
+    /// The command must begin to stop, and may take until this time. Further orders extend it.
+    Drain { drain_until: MonotonicTime },
+}
+
 /// A time that two processes on one machine share: nanoseconds of the monotonic clock. The node
 /// sends the command's deadline in this form.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -2,10 +2,15 @@
 //! stalls.
 //!
 //! The node sends the watchdog the command's deadline. If the node dies, the watchdog stops the
-//! command. The watchdog exits when all processes of the command have exited. A node starts it as
+//! command. The watchdog also holds the floating address, which ends with it at the latest.
+//! It exits when all processes of the command have exited. A node starts it as
 //! `synod watchdog`; it is not meant to be run by hand.
 
+#[cfg(target_os = "linux")]
+mod group_guard;
+
 use std::ffi::OsString;
+use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -17,15 +22,19 @@ use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, kill_process, kill_process_group, test_kill_process_group, wait,
 };
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until};
 
+use crate::address::HeldAddress;
 use crate::orphans::children;
-use crate::protocol::{MonotonicTime, Notice, Sender, split};
+use crate::protocol::{MonotonicTime, Notice, Order, Receiver, Sender, split};
 
 /// Time reserved before the deadline for signal delivery.
 const MARGIN: Duration = Duration::from_millis(10);
+
+/// Minimum time reserved before the deadline for the removal of the address.
+const ADDRESS_MARGIN: Duration = Duration::from_millis(50);
 
 /// Interval between checks for remaining processes of a command.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -40,10 +49,18 @@ pub fn this_program() -> std::io::Result<PathBuf> {
 }
 
 /// The `synod` arguments that run a command under a watchdog.
-pub(crate) fn arguments(until: MonotonicTime, stop_ms: u64) -> [String; 6] {
-    let words =
-        ["watchdog", "--until", &until.0.to_string(), "--stop-ms", &stop_ms.to_string(), "--"];
-    words.map(str::to_owned)
+pub(crate) fn arguments(
+    until: MonotonicTime,
+    stop_ms: u64,
+    address: Option<(Ipv4Addr, &str)>,
+) -> Vec<String> {
+    let words = ["watchdog", "--until", &until.0.to_string(), "--stop-ms", &stop_ms.to_string()];
+    let mut words = words.map(str::to_owned).to_vec();
+    if let Some((ip, interface)) = address {
+        words.extend([format!("--address={ip}"), format!("--interface={interface}")]);
+    }
+    words.push("--".to_owned());
+    words
 }
 
 /// Runs a command, and stops it in time. Standard input is the socket to the leading node.
@@ -55,61 +72,49 @@ pub(crate) fn arguments(until: MonotonicTime, stop_ms: u64) -> [String; 6] {
 /// # Errors
 /// If the command cannot be started.
 pub async fn watch(until_ns: u64, stop_ms: u64, words: &[OsString]) -> std::io::Result<()> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    watch_with_address(until_ns, stop_ms, words, None).await
+}
+
+/// Like [`watch`], and also holds an address, which is announced on the named interface. With an
+/// address, `words` may be empty.
+///
+/// # Errors
+/// If the address cannot be taken, or the command cannot be started.
+pub async fn watch_with_address(
+    until_ns: u64,
+    stop_ms: u64,
+    words: &[OsString],
+    address: Option<(Ipv4Addr, &str)>,
+) -> std::io::Result<()> {
+    let signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
     // Ignore SIGHUP from here on. The node decides how to react to it.
     drop(signal(SignalKind::hangup())?);
     let node = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
-    let (mut node, mut to_node) = split(node)?;
+    let (orders, mut to_node) = split(node)?;
     let until = MonotonicTime(until_ns).instant() - MARGIN;
     if Instant::now() >= until {
         // The deadline passed during startup.
         to_node.send(Notice::Stopping).await;
         return Ok(());
     }
-    // Orphaned descendants of the command become children of this process.
-    #[cfg(target_os = "linux")]
-    rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
-    let mut command = Command::new(this_program()?);
-    command.arg0("synod");
-    command.args(["watchdog", "--parent", &std::process::id().to_string(), "--"]);
-    let mut child = command.args(words).stdin(Stdio::piped()).process_group(0).spawn()?;
-    let group = Pid::from_child(&child);
-    let stop = Duration::from_millis(stop_ms);
-    let mut supervision = Supervision { group, until, stop, last: None, to_node };
-    supervision.to_node.send(Notice::Running(child.id())).await;
-    // Let the command start only now: if this process fails, the node must know which group to
-    // kill.
-    drop(child.stdin.take());
-    let mut ends = reap(group);
-    let (mut status, mut is_alone) = (None, false);
-    loop {
-        tokio::select! {
-            until = node.next::<MonotonicTime>(), if supervision.last.is_none() => match until {
-                Some(until) => supervision.until = until.instant() - MARGIN,
-                None => supervision.stop().await,
-            },
-            _ = terminate.recv() => supervision.stop().await,
-            _ = interrupt.recv() => supervision.stop().await,
-            () = sleep_until(supervision.next().into()), if supervision.last != Some(Signal::KILL) => {
-                supervision.escalate().await;
-            }
-            end = ends.recv(), if !is_alone => match end {
-                Some(end) => status = Some(end),
-                None => is_alone = true,
-            },
-            () = sleep(POLL_INTERVAL), if supervision.last == Some(Signal::KILL) => kill_strays(),
-            () = sleep(POLL_INTERVAL), if is_alone => {}
-        }
-        if let Some(status) = status {
-            if is_alone && test_kill_process_group(group) == Err(Errno::SRCH) {
-                supervision.to_node.send(Notice::Ended(status)).await;
-                return Ok(());
-            }
-            // The command's descendants must stop too.
-            supervision.terminate().await;
-        }
+
+    // The address comes first, so that the command can listen on it.
+    let address = address.map(|(ip, interface)| HeldAddress::take(ip, interface, until));
+    let mut supervision = Supervision {
+        group: None,
+        #[cfg(target_os = "linux")]
+        _group_guard: None,
+        address: address.transpose()?,
+        until,
+        stop: Duration::from_millis(stop_ms),
+        phase: Phase::Running,
+        to_node,
+    };
+    if !words.is_empty() {
+        supervision.start(words).await?;
     }
+    supervision.run(orders, signals).await;
+    Ok(())
 }
 
 /// Reaps child processes. Sends the command's raw wait status, and closes the channel when no child
@@ -139,48 +144,176 @@ fn kill_strays() {
     }
 }
 
-/// The command's deadline and the signals sent to it.
+/// The progress of stopping the command.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Running,
+    /// SIGTERM was sent for a planned stop. The node still extends the deadline, and the address
+    /// stays so that the command can finish its requests.
+    Draining,
+    /// SIGTERM was sent, the address is gone, and the deadline is final.
+    Stopping,
+    /// SIGKILL was sent.
+    Killed,
+}
+
+/// The command and the address, and their deadline.
 struct Supervision {
-    /// The process group of the command and its descendants.
-    group: Pid,
+    /// The process group of the command and its descendants, if there is a command.
+    group: Option<Pid>,
+    #[cfg(target_os = "linux")]
+    _group_guard: Option<group_guard::GroupGuard>,
+    address: Option<HeldAddress>,
     until: Instant,
     /// The time that the command is given to stop.
     stop: Duration,
-    /// The last signal sent.
-    last: Option<Signal>,
+    phase: Phase,
     to_node: Sender,
 }
 
 impl Supervision {
-    /// The time at which the next signal is due.
-    fn next(&self) -> Instant {
-        if self.last.is_none() { self.until - self.stop } else { self.until }
+    /// Starts the command.
+    async fn start(&mut self, words: &[OsString]) -> std::io::Result<()> {
+        // Orphaned descendants of the command become children of this process.
+        #[cfg(target_os = "linux")]
+        rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
+        let mut command = Command::new(this_program()?);
+        command.arg0("synod");
+        command.args(["watchdog", "--parent", &std::process::id().to_string(), "--"]);
+        let mut child = command.args(words).stdin(Stdio::piped()).process_group(0).spawn()?;
+        let group = Pid::from_child(&child);
+        self.group = Some(group);
+        // Some sandboxes lack these calls. The node still kills the group if the watchdog dies.
+        #[cfg(target_os = "linux")]
+        {
+            self._group_guard = group_guard::GroupGuard::arm(group).ok();
+        }
+        self.to_node.send(Notice::Running(child.id())).await;
+        // Let the command start only now: if this process fails, the node must know which group to
+        // kill.
+        drop(child.stdin.take());
+        Ok(())
     }
 
-    /// Sends the signal that is due: first SIGTERM, then SIGKILL.
+    /// Supervises until the command has ended and the address is gone.
+    async fn run(
+        mut self,
+        mut orders: Receiver,
+        [mut terminate, mut interrupt]: [unix::Signal; 2],
+    ) {
+        let mut ends = self.group.map_or_else(|| mpsc::channel(1).1, reap);
+        let mut status = None;
+        let mut is_alone = self.group.is_none();
+        loop {
+            let announcement = self.address.as_ref().map(HeldAddress::next_announcement);
+            tokio::select! {
+                order = orders.next(), if self.phase < Phase::Stopping => self.obey(order).await,
+                _ = terminate.recv() => self.stop().await,
+                _ = interrupt.recv() => self.stop().await,
+                () = sleep_until(self.next().into()), if self.phase < Phase::Killed => {
+                    self.escalate().await;
+                }
+                () = sleep_until(announcement.unwrap_or(self.until).into()), if announcement.is_some() => {
+                    self.announce().await;
+                }
+                end = ends.recv(), if !is_alone => match end {
+                    Some(end) => status = Some(end),
+                    None => is_alone = true,
+                },
+                () = sleep(POLL_INTERVAL), if self.phase == Phase::Killed => kill_strays(),
+                () = sleep(POLL_INTERVAL), if is_alone && self.group.is_some() => {}
+            }
+
+            let ended = match self.group {
+                Some(group) => status
+                    .filter(|_| is_alone && test_kill_process_group(group) == Err(Errno::SRCH)),
+                None => (self.phase > Phase::Running).then_some(0),
+            };
+            if let Some(status) = ended {
+                // The node hands over on this notice, so the address must be gone first.
+                self.address = None;
+                self.to_node.send(Notice::Ended(status)).await;
+                return;
+            }
+            if status.is_some() && self.phase == Phase::Running {
+                // The command's descendants must stop too.
+                self.terminate().await;
+            }
+        }
+    }
+
+    /// Handles a message of the node. `None` means that the node has closed the socket, or died.
+    async fn obey(&mut self, order: Option<Order>) {
+        match order {
+            Some(Order::Run(until)) => self.until = until.instant() - MARGIN,
+            Some(Order::Drain { drain_until }) => {
+                self.until = drain_until.instant() - MARGIN;
+                if self.phase == Phase::Running {
+                    self.phase = Phase::Draining;
+                    self.to_node.send(Notice::Stopping).await;
+                    self.signal(Signal::TERM).await;
+                }
+            }
+            None => return self.stop().await,
+        }
+
+        // A leader without its address serves no client, so another node should take over.
+        let until = self.until;
+        if let Some(Err(error)) = self.address.as_mut().map(|address| address.extend(until)) {
+            eprintln!("the floating address cannot be kept: {error}");
+            self.stop().await;
+        }
+    }
+
+    /// Announces the address, unless this process has stalled beyond its deadline.
+    async fn announce(&mut self) {
+        if Instant::now() >= self.next() {
+            self.stop().await;
+        } else if let Some(address) = &mut self.address {
+            address.announce();
+        }
+    }
+
+    /// The time at which the next phase is due.
+    fn next(&self) -> Instant {
+        if self.phase >= Phase::Stopping {
+            return self.until;
+        }
+        let margin = if self.address.is_some() { ADDRESS_MARGIN } else { Duration::ZERO };
+        self.until - self.stop.max(margin)
+    }
+
+    /// Enters the phase that is due.
     async fn escalate(&mut self) {
-        if self.last.is_none() { self.stop().await } else { self.signal(Signal::KILL).await }
+        if self.phase < Phase::Stopping {
+            return self.stop().await;
+        }
+        self.phase = Phase::Killed;
+        self.signal(Signal::KILL).await;
     }
 
     /// Notifies the node and begins to stop the command.
     async fn stop(&mut self) {
-        if self.last.is_none() {
+        if self.phase == Phase::Running {
             self.to_node.send(Notice::Stopping).await;
-            self.terminate().await;
         }
+        self.terminate().await;
     }
 
-    /// Sends SIGTERM to the command's process group, once.
+    /// Removes the address, fixes the deadline, and sends SIGTERM unless that was done before.
     async fn terminate(&mut self) {
-        if self.last.is_none() {
-            self.until = self.until.min(Instant::now() + self.stop);
+        if self.phase >= Phase::Stopping {
+            return;
+        }
+        self.until = self.until.min(Instant::now() + self.stop);
+        if std::mem::replace(&mut self.phase, Phase::Stopping) == Phase::Running {
             self.signal(Signal::TERM).await;
         }
+        self.address = None;
     }
 
     async fn signal(&mut self, signal: Signal) {
-        self.last = Some(signal);
-        if kill_process_group(self.group, signal) == Err(Errno::PERM) {
+        if self.group.is_some_and(|group| kill_process_group(group, signal) == Err(Errno::PERM)) {
             self.to_node.send(Notice::Unstoppable).await;
         }
     }

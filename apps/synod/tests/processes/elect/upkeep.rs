@@ -1,105 +1,11 @@
 //! `synod elect` while its machines are upgraded, reconfigured or misconfigured.
 
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
-use tempfile::TempDir;
 
-use crate::cluster::{synod_of, three_ports, until};
-
-const SYNOD: &str = env!("CARGO_BIN_EXE_synod");
-
-/// Writes "epoch node" once, and waits.
-const COMMAND: &str = r#"echo "$SYNOD_EPOCH $SYNOD_NODE" >> written; exec sleep 600"#;
-
-/// A group of three nodes, which a test starts one by one.
-struct Group {
-    dir: TempDir,
-    program: PathBuf,
-    peers: String,
-    running: BTreeMap<u64, Child>,
-}
-
-impl Group {
-    fn new() -> Self {
-        let port = three_ports();
-        let peers = format!("1=127.0.0.1:{port},2=127.0.0.1:{},3=127.0.0.1:{}", port + 1, port + 2);
-        let dir = tempfile::tempdir().unwrap();
-        Self { dir, program: SYNOD.into(), peers, running: BTreeMap::new() }
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    fn read(&self, name: &str) -> String {
-        std::fs::read_to_string(self.path(name)).unwrap_or_default()
-    }
-
-    fn start(&mut self, node: u64, flags: &str, script: &str) {
-        let mut synod = synod_of(&self.program, self.dir.path());
-        synod.args(["elect", "--json", "--id", &node.to_string(), "--peers", &self.peers]);
-        synod.args(flags.split_whitespace()).args(["--exec", "sh", "-c", script]);
-        self.spawn(node, synod);
-    }
-
-    fn spawn(&mut self, node: u64, mut command: Command) {
-        let log = File::create(self.path(&format!("log{node}"))).unwrap();
-        self.running.insert(node, command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
-    }
-
-    fn kill(&mut self, node: u64) {
-        let mut child = self.running.remove(&node).unwrap();
-        child.kill().unwrap();
-        child.wait().unwrap();
-    }
-
-    /// Waits until a node has exited, and returns its exit code.
-    async fn exited(&mut self, node: u64) -> Option<i32> {
-        let child = self.running.get_mut(&node).unwrap();
-        until("the node exits", async || child.try_wait().unwrap()).await.code()
-    }
-
-    /// The epoch and node of each command that has started.
-    fn written(&self) -> Vec<(u64, u64)> {
-        let parse = |line: &str| {
-            let (epoch, node) = line.split_once(' ')?;
-            Some((epoch.parse().ok()?, node.parse().ok()?))
-        };
-        self.read("written").lines().filter_map(parse).collect()
-    }
-
-    /// Waits until a command has started in a later epoch than `after`.
-    async fn started(&self, after: u64) -> (u64, u64) {
-        let later = async || self.written().pop().filter(|(epoch, _)| *epoch > after);
-        until("a command starts", later).await
-    }
-
-    /// Waits for the last event of this kind that the node has printed.
-    async fn event(&self, node: u64, kind: &str) -> Value {
-        until("the node reports the event", async || {
-            let log = self.read(&format!("log{node}"));
-            let mut events = log.lines().filter_map(|line| serde_json::from_str(line).ok());
-            events.rfind(|event: &Value| event["event"] == kind)
-        })
-        .await
-    }
-}
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        for node in self.running.keys().copied().collect::<Vec<_>>() {
-            self.kill(node);
-            if std::thread::panicking() {
-                eprintln!("== node {node}\n{}", self.read(&format!("log{node}")));
-            }
-        }
-    }
-}
+use super::group::{COMMAND, Group, SYNOD};
+use crate::cluster::{synod_of, until};
 
 /// The watchdog kills the old command before the lease ends, so the lock is free for the next one.
 #[cfg(target_os = "linux")]

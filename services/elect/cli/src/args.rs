@@ -1,0 +1,169 @@
+//! The arguments of `synod elect`.
+
+use std::ffi::OsString;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args, Subcommand};
+use synod_elect_server::Algorithm;
+use synod_runtime::solo::Peers;
+
+const AFTER_HELP: &str = "\
+Mutual exclusion:
+  With raft and paxos, the command is stopped before another node starts its copy, provided that \
+  no clock runs one percent fast or slow. With the other algorithms, two copies may run for a \
+  while: a slow or isolated node is considered dead, and each side of a partition elects a leader.
+
+Fencing:
+  The command gets its epoch in SYNOD_EPOCH and its node's id in SYNOD_NODE. Each new leader has a \
+  higher epoch, and no two nodes share one. A store that rejects epochs below the highest it has \
+  seen is safe with every algorithm, even if a command was paused while another took over.
+
+Stopping the command:
+  The command's process group gets SIGTERM when its node loses leadership or is asked to stop, and \
+  SIGKILL once --stop-ms has passed. If the command exits by itself, another node takes over, \
+  and this node exits too unless it has --stay.
+
+Example (run each line on its own machine or in its own terminal):
+  synod elect --id 1 --peers 1=127.0.0.1:7051,2=127.0.0.1:7052,3=127.0.0.1:7053 --exec ./scheduler
+  synod elect --id 2 --peers 1=127.0.0.1:7051,2=127.0.0.1:7052,3=127.0.0.1:7053 --exec ./scheduler
+  synod elect --id 3 --peers 1=127.0.0.1:7051,2=127.0.0.1:7052,3=127.0.0.1:7053 --exec ./scheduler";
+
+/// The arguments of `synod elect`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = AFTER_HELP, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(group = ArgGroup::new("checks").multiple(true))]
+pub struct ElectArgs {
+    #[command(subcommand)]
+    pub(crate) request: Option<Request>,
+    /// This node's id among the peers
+    #[arg(long, required = true)]
+    pub(crate) id: Option<u64>,
+    /// All nodes, the same everywhere: the id and address of each
+    #[arg(long, value_name = "ID=HOST:PORT,...", value_delimiter = ',', value_parser = Peers::read_one, required = true)]
+    pub(crate) peers: Vec<(u64, String)>,
+    /// The election algorithm; the same everywhere
+    #[arg(long, value_enum, default_value_t = Algorithm::Raft)]
+    pub(crate) algorithm: Algorithm,
+    /// The group's name, which keeps its nodes apart from other groups; the same everywhere
+    #[arg(long, default_value = "")]
+    pub(crate) name: String,
+    /// The directory for durable state; created if missing [default: synod-elect/node<ID>]
+    #[arg(long)]
+    pub(crate) dir: Option<PathBuf>,
+    /// Timeout after which a silent leader is replaced, in milliseconds; the same everywhere
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(200..=3_600_000))]
+    pub(crate) timeout_ms: u64,
+    /// Time that the command may take to stop, in milliseconds; at most half of --timeout-ms
+    /// [default: a quarter of it]
+    #[arg(long)]
+    pub(crate) stop_ms: Option<u64>,
+    /// Count epochs from here on. For a group that restarts with empty directories, since the
+    /// systems that its commands change may remember higher epochs. Nodes share and remember the
+    /// highest value
+    #[arg(long, value_name = "EPOCH", default_value_t = 0)]
+    pub(crate) epochs_above: u64,
+    /// Replace this node's lost directory or machine in a running group. The node prints the
+    /// `synod elect replace` command that admits it
+    #[arg(long)]
+    pub(crate) join: bool,
+    /// The healthy node with the highest priority leads, from 0 to 255. With 0, this node only
+    /// votes [default: 100]
+    #[arg(long)]
+    pub(crate) priority: Option<u8>,
+    /// Do not take over from a working leader of lower priority
+    #[arg(long)]
+    pub(crate) no_preempt: bool,
+    /// Stay in the election when the command exits
+    #[arg(long)]
+    pub(crate) stay: bool,
+    /// Time that the command may take to stop when this node is asked to stop or hands over by
+    /// plan, in milliseconds. The node keeps its lease meanwhile [default: --stop-ms]
+    #[arg(long)]
+    pub(crate) planned_stop_ms: Option<u64>,
+    /// A floating IPv4 address that the leader holds and announces by gratuitous ARP
+    #[arg(long, value_name = "IP", value_parser = read_address)]
+    pub(crate) address: Option<Ipv4Addr>,
+    /// The interface on which --address is announced [default: the one in its subnet]
+    #[arg(long, value_name = "NAME", requires = "address")]
+    pub(crate) interface: Option<String>,
+    /// A health check that runs all the time. While it fails, this node does not work as the leader
+    #[arg(long, value_name = "SHELL_COMMAND", group = "checks")]
+    pub(crate) check_node: Option<String>,
+    /// A health check that runs while the command does. If it fails, the command is stopped and
+    /// another node takes over
+    #[arg(long, value_name = "SHELL_COMMAND", group = "checks")]
+    pub(crate) check_command: Option<String>,
+    /// Interval and timeout of the health checks, in milliseconds [default: 1000]
+    #[arg(long, requires = "checks")]
+    pub(crate) check_ms: Option<u64>,
+    /// Number of consecutive results that change the verdict of a health check [default: 3]
+    #[arg(long, requires = "checks")]
+    pub(crate) check_count: Option<u32>,
+    /// Time in which a new command must first pass --check-command, in milliseconds [default: 30000]
+    #[arg(long, requires = "check_command")]
+    pub(crate) start_ms: Option<u64>,
+    /// Print one JSON object per event, for programs
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// The command to run while this node leads; all following arguments belong to it
+    ///
+    /// The command keeps standard output, and this node then prints its events to standard error.
+    #[arg(long, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
+    pub(crate) exec: Vec<OsString>,
+}
+
+/// A request to a node that runs on this machine.
+#[derive(Subcommand, Clone, Debug)]
+pub(crate) enum Request {
+    /// Show the leader, and the health and priority of each node
+    Status {
+        #[command(flatten)]
+        at: LocalNode,
+    },
+    /// Make the leader stop its command and hand over to another node
+    Handover {
+        /// The node that should lead [default: the best other one]
+        #[arg(long, value_name = "ID")]
+        to: Option<u64>,
+        #[command(flatten)]
+        at: LocalNode,
+    },
+    /// Admit a node that was started with --join, in place of the old node with its id
+    Replace {
+        /// The id and address of the new node
+        #[arg(value_name = "ID=HOST:PORT", value_parser = Peers::read_one)]
+        node: (u64, String),
+        /// The incarnation that the new node printed
+        #[arg(long, value_name = "HEX", value_parser = |text: &str| u64::from_str_radix(text, 16))]
+        incarnation: u64,
+        #[command(flatten)]
+        at: LocalNode,
+    },
+}
+
+/// The node that receives a request, and the form of the answer.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct LocalNode {
+    /// The directory of a node that runs on this machine
+    #[arg(long, required_unless_present = "id")]
+    pub(crate) dir: Option<PathBuf>,
+    /// The id of a node that runs in its default directory, synod-elect/node<ID>
+    #[arg(long, conflicts_with = "dir")]
+    pub(crate) id: Option<u64>,
+    /// Print the node's status as JSON, for programs
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+fn read_address(text: &str) -> Result<Ipv4Addr, &'static str> {
+    let (ip, prefix) = text.split_once('/').map_or((text, None), |(ip, bits)| (ip, Some(bits)));
+    match (ip.parse(), prefix) {
+        (Ok(IpAddr::V4(ip)), None) => Ok(ip),
+        (Ok(IpAddr::V4(_)), Some(_)) => {
+            Err("leave out the prefix length: the address adds no route")
+        }
+        (Ok(IpAddr::V6(_)), _) => Err("a floating IPv6 address is not supported"),
+        (Err(_), _) => Err("expected an IPv4 address, such as 192.0.2.10"),
+    }
+}

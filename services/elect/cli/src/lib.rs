@@ -1,0 +1,42 @@
+//! `synod elect`: many copies of a program, one of which is active.
+//!
+//! `serve` runs a node of [`synod_elect_server`], and `watch` is its watchdog. `client` talks to a
+//! node on the same machine.
+
+mod args;
+mod client;
+mod serve;
+mod watch;
+
+use synod_cli::LogFormat;
+use synod_cli::exit::{Exit, Failure, Result};
+use synod_elect_server::Error;
+
+pub use args::ElectArgs;
+pub use watch::{WatchdogArgs, watch};
+
+/// Runs `synod elect`.
+///
+/// # Errors
+/// A [`Failure`] that describes what happened and whether anything changed.
+pub fn run(args: &ElectArgs, log_format: LogFormat) -> Result<Exit> {
+    match &args.request {
+        Some(request) => client::run(request),
+        None => serve::run(args, log_format),
+    }
+}
+
+fn cannot_run(error: std::io::Error) -> Failure {
+    failure(Error::Command(error))
+}
+
+fn failure(error: Error) -> Failure {
+    let exit = match error {
+        Error::Peers(error) => return error.into(),
+        Error::Start(error) => return error.into(),
+        Error::Senseless(_) => Exit::Usage,
+        Error::Ended(_) => Exit::No,
+        Error::Command(_) | Error::Stopped(_) => Exit::Fatal,
+    };
+    Failure::new(exit, error)
+}

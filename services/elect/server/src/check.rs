@@ -1,0 +1,134 @@
+//! Runs a health check again and again, and publishes its verdict.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use synod_io::process::{Child, describe_exit};
+use tokio::process::Command;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::options::Checks;
+use crate::orphans;
+
+/// The judgement of a check's recent results.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    /// The check has neither passed nor used up its time to do so.
+    Pending,
+    Passing,
+    /// Holds a description of the last failure.
+    Failing(String),
+}
+
+/// A running check. Dropping it kills the check's processes.
+pub(crate) struct Check(watch::Receiver<Verdict>);
+
+impl Check {
+    /// Starts to run `script`. Failures within `grace` do not count until it has passed once.
+    pub(crate) fn start(script: &str, settings: &Checks, node: u64, grace: Duration) -> Self {
+        let mut command = Command::new("/bin/sh");
+        command.arg("-c").arg(script).env("SYNOD_NODE", node.to_string());
+        command.stdin(Stdio::null()).stdout(Stdio::null());
+
+        let interval = Duration::from_millis(settings.interval_ms);
+        let grace_end = Instant::now() + grace;
+        let mut tally = Tally { verdict: Verdict::Pending, contrary: 0, count: settings.count };
+        let (sender, verdict) = watch::channel(Verdict::Pending);
+        synod_io::task::spawn(async move {
+            let repeat = async {
+                loop {
+                    let started = Instant::now();
+                    let result = run_once(&mut command, interval).await;
+                    tally.record(result, Instant::now() >= grace_end);
+                    if *sender.borrow() != tally.verdict {
+                        sender.send_replace(tally.verdict.clone());
+                    }
+                    sleep_until(started + interval).await;
+                }
+            };
+            tokio::select! {
+                () = sender.closed() => {}
+                () = repeat => {}
+            }
+        });
+        Self(verdict)
+    }
+
+    pub(crate) fn verdict(&self) -> Verdict {
+        self.0.borrow().clone()
+    }
+}
+
+/// Waits for a new verdict. Never completes if there is no check.
+pub(crate) async fn changed(check: &mut Option<Check>) {
+    if let Some(Check(verdict)) = check
+        && verdict.changed().await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
+}
+
+/// Runs the check once. Dropping the child kills what remains of its process group.
+async fn run_once(command: &mut Command, limit: Duration) -> Result<(), String> {
+    let spawned = orphans::spawn_owned(|| Child::spawn_group(command), |child| Some(child.pid()));
+    let (mut child, _owned) = spawned.map_err(|error| format!("it cannot be started: {error}"))?;
+    match timeout(limit, child.wait()).await {
+        Ok(Ok(status)) if status.success() => Ok(()),
+        Ok(Ok(status)) => Err(describe_exit(status)),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no result within {} ms", limit.as_millis())),
+    }
+}
+
+/// Counts results, so that a single outlier does not move the leadership.
+struct Tally {
+    verdict: Verdict,
+    /// Number of consecutive results that contradict the verdict.
+    contrary: u32,
+    /// Number of contrary results that change the verdict.
+    count: u32,
+}
+
+impl Tally {
+    fn record(&mut self, result: Result<(), String>, is_grace_over: bool) {
+        let (is_contrary, needed) = match self.verdict {
+            Verdict::Pending => (result.is_ok() || is_grace_over, 1),
+            Verdict::Passing => (result.is_err(), self.count),
+            Verdict::Failing(_) => (result.is_ok(), self.count),
+        };
+        self.contrary = if is_contrary { self.contrary + 1 } else { 0 };
+        if self.contrary >= needed {
+            self.contrary = 0;
+            self.verdict = result.map_or_else(Verdict::Failing, |()| Verdict::Passing);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_consecutive_results_after_the_grace_period_change_the_verdict() {
+        let mut tally = Tally { verdict: Verdict::Pending, contrary: 0, count: 2 };
+        let verdicts = "--+-+--+-++".chars().map(|result| {
+            tally.record(if result == '+' { Ok(()) } else { Err(String::new()) }, false);
+            match tally.verdict {
+                Verdict::Pending => '?',
+                Verdict::Passing => '+',
+                Verdict::Failing(_) => '-',
+            }
+        });
+        assert_eq!(verdicts.collect::<String>(), "??++++----+");
+    }
+
+    #[tokio::test]
+    async fn a_check_that_hangs_has_failed() {
+        let settings = Checks { interval_ms: 20, ..Checks::default() };
+        let mut check = Some(Check::start("sleep 600", &settings, 1, Duration::ZERO));
+        changed(&mut check).await;
+        assert_eq!(check.unwrap().verdict(), Verdict::Failing("no result within 20 ms".into()));
+    }
+}
