@@ -95,7 +95,10 @@ class Host:
 
     def block(self, other: "Host", is_blocked: bool) -> None:
         """Drops what this host sends to another one. Both still reach the client."""
-        sh(f"ip -n {self.name} route {'add' if is_blocked else 'del'} blackhole {other.ip}")
+        # A blackhole route would not stop sockets that are bound to the interface, as keepalived's are.
+        entry = f"{other.ip} dev eth0"
+        change = f"replace {entry} lladdr 02:00:00:00:de:ad nud permanent" if is_blocked else f"del {entry}"
+        sh(f"ip -n {self.name} neigh {change}")
 
     def renumber(self, ip: str) -> None:
         sh(f"ip -n {self.name} addr flush dev eth0; ip -n {self.name} addr add {ip}/24 dev eth0")

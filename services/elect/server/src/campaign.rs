@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use synod_election::{Leadership, Request};
 use synod_engine::{Engine, NodeId, Token};
 use synod_runtime::{AnyNode, HostedEngine, Operation, StopReason, solo};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::config::{Config, Error};
@@ -191,6 +191,8 @@ struct LogElection {
     group: Group,
     /// The last epoch in which this node began a transfer.
     resigned_epoch: Arc<AtomicU64>,
+    /// Dropping this sender ends the publication of the leadership.
+    _alive: oneshot::Sender<()>,
 }
 
 impl Election for LogElection {

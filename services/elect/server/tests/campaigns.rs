@@ -79,6 +79,16 @@ async fn an_emptied_node_stops_without_leading_where_no_majority_is_needed() {
 }
 
 #[tokio::test]
+async fn the_standing_ends_with_the_election_though_the_campaign_is_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let [config, ..] = three(Algorithm::Raft, &dir);
+    let mut node = Campaign::start(&config).unwrap();
+    node.stop().await;
+    let closed = tokio::time::timeout(TIMEOUT, node.standing.wait_for(|_| false));
+    assert!(closed.await.expect("the channel closes").is_err());
+}
+
+#[tokio::test]
 async fn a_group_with_a_log_starts_over_node_by_node() {
     let dir = tempfile::tempdir().unwrap();
     let configs = three(Algorithm::Raft, &dir);

@@ -8,7 +8,8 @@ use crate::cluster::synod_of;
 /// The script's own namespace has the bridge, and acts as the client.
 const NETWORK: &str = r#"
     mount -t tmpfs tmpfs /run
-    ip link add lan type bridge; ip addr add 10.0.0.254/24 dev lan; ip link set lan up
+    ip link add lan address 02:00:00:00:00:fe type bridge
+    ip addr add 10.0.0.254/24 dev lan; ip link set lan up
     for id in 1 2 3; do
         ip netns add elect$id
         ip link add port$id type veth peer name eth0 address 02:00:00:00:00:0$id netns elect$id
@@ -22,7 +23,7 @@ const NETWORK: &str = r#"
 const SCENARIO: &str = r#"
     start() {
         nsenter --net=/run/netns/elect$1 "$0" elect --id $1 --address 10.0.0.100 \
-            --peers 1=10.0.0.1:7051,2=10.0.0.2:7051,3=10.0.0.3:7051 &
+            --peers 1=10.0.0.1:7051,2=10.0.0.2:7051,3=10.0.0.3:7051 >&2 &
     }
     has() { ip -n elect$1 addr | grep -q 10.0.0.100/; }
     # Waits until the client knows another holder than $1, and checks that $1 has let go.

@@ -1,6 +1,7 @@
 //! Starts the election of each algorithm, and translates its state into a [`LeaderStatus`].
 
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use synod_runtime::solo::{self, Peers, User};
 use synod_runtime::{
     AnySeed, Endpoints, HostedEngine, Identity, Limits, NodeConfig, NodeStatus, Oneshot, StartError,
 };
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 
 use super::{Campaign, LeaderStatus, LogElection};
@@ -116,11 +117,12 @@ impl NodeSetup {
         let acts_from =
             Instant::now() + if is_new { *leader_timeout * 3 / 2 } else { Duration::ZERO };
         let me = *node;
-        let standing = follow(me, leadership, *leader_timeout, move |leadership, timeout_end| {
-            let is_early = |own: &Leadership| own.leader == me && Instant::now() < acts_from;
-            let leadership = leadership.filter(|leadership| !is_early(leadership));
-            LeaderStatus { reign: leadership, until: Some(timeout_end) }
-        });
+        let standing =
+            follow(me, leadership, pending(), *leader_timeout, move |leadership, timeout_end| {
+                let is_early = |own: &Leadership| own.leader == me && Instant::now() < acts_from;
+                let leadership = leadership.filter(|leadership| !is_early(leadership));
+                LeaderStatus { reign: leadership, until: Some(timeout_end) }
+            });
         Ok(Campaign::supervise(standing, running, self.epochs_above.clone()))
     }
 
@@ -172,12 +174,18 @@ impl NodeSetup {
                 if engine == EngineName::Zab { Some(timeout_end) } else { lease.end(status) };
             LeaderStatus { reign: leadership, until }
         };
-        let standing = follow(*node, group.handle.changes(), *leader_timeout, compute_status);
+
+        // The log's channel stays open as long as any handle exists, so the end needs a signal.
+        let (alive, ended) = oneshot::channel();
+        let ended = async { drop(ended.await) };
+        let changes = group.handle.changes();
+        let standing = follow(*node, changes, ended, *leader_timeout, compute_status);
         if self.options.is_local {
             synod_io::task::spawn(hasten_leases(group.clone(), standing.clone(), *node));
         }
 
-        let election = LogElection { node: running, group: group.clone(), resigned_epoch };
+        let election =
+            LogElection { node: running, group: group.clone(), resigned_epoch, _alive: alive };
         let mut campaign = Campaign::supervise(standing, election, self.epochs_above.clone());
         campaign.group = Some(group);
         Ok(campaign)
@@ -271,17 +279,19 @@ fn wait_out_old_timeout(dir: &Path, timeout_ms: u64) -> std::io::Result<()> {
     note.write(timeout_ms)
 }
 
-/// Publishes leadership changes. `compute_status` computes the standing from the election's state.
-/// It also receives the current time plus the leader timeout, which is the deadline for algorithms
-/// without leases.
+/// Publishes leadership changes until `leaders` closes or `ended` completes. `compute_status`
+/// computes the standing from the election's state. It also receives the current time plus the
+/// leader timeout, which is the deadline for algorithms without leases.
 fn follow<T: Send + Sync + 'static>(
     me: NodeId,
     mut leaders: watch::Receiver<T>,
+    ended: impl Future<Output = ()> + Send + 'static,
     leader_timeout: Duration,
     mut compute_status: impl FnMut(&T, Instant) -> LeaderStatus + Send + 'static,
 ) -> watch::Receiver<LeaderStatus> {
     let (publisher, standing) = watch::channel(LeaderStatus::default());
     synod_io::task::spawn(async move {
+        tokio::pin!(ended);
         loop {
             let LeaderStatus { reign: leadership, until } =
                 compute_status(&leaders.borrow_and_update(), Instant::now() + leader_timeout);
@@ -290,6 +300,7 @@ fn follow<T: Send + Sync + 'static>(
                 .send_replace(LeaderStatus { reign: leadership, until: until.filter(|_| leads) });
             tokio::select! {
                 changed = leaders.changed() => if changed.is_err() { break },
+                () = &mut ended => break,
                 () = sleep(leader_timeout / 5) => {}
             }
         }
