@@ -5,7 +5,7 @@ import random
 import signal
 from collections.abc import Callable, Iterator
 
-from lan import Host, kill, sh, until
+from bridge import Host, kill, sh, until
 from systems import Elect, System
 
 Fault = Callable[[System, Host, random.Random], contextlib.AbstractContextManager[None]]

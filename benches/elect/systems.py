@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from typing import Any
 
-from lan import FLOATING, SUBNET, Host, kill, sh, until
+from bridge import FLOATING, SUBNET, Host, kill, sh, until
 
 CHECK = "/usr/bin/curl --silent --fail --noproxy * --output /dev/null http://127.0.0.1/"
 CHECK_S = 1

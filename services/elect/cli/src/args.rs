@@ -5,8 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
-use synod_elect_server::Algorithm;
-use synod_runtime::solo::Peers;
+use synod_elect_server::{Algorithm, Config};
 
 const AFTER_HELP: &str = "\
 Mutual exclusion:
@@ -40,7 +39,7 @@ pub struct ElectArgs {
     #[arg(long, required = true)]
     pub(crate) id: Option<u64>,
     /// All nodes, the same everywhere: the id and address of each
-    #[arg(long, value_name = "ID=HOST:PORT,...", value_delimiter = ',', value_parser = Peers::read_one, required = true)]
+    #[arg(long, value_name = "ID=HOST:PORT,...", value_delimiter = ',', value_parser = Config::parse_peer, required = true)]
     pub(crate) peers: Vec<(u64, String)>,
     /// The election algorithm; the same everywhere
     #[arg(long, value_enum, default_value_t = Algorithm::Raft)]
@@ -132,7 +131,7 @@ pub(crate) enum Request {
     /// Admit a node that was started with --join, in place of the old node with its id
     Replace {
         /// The id and address of the new node
-        #[arg(value_name = "ID=HOST:PORT", value_parser = Peers::read_one)]
+        #[arg(value_name = "ID=HOST:PORT", value_parser = Config::parse_peer)]
         node: (u64, String),
         /// The incarnation that the new node printed
         #[arg(long, value_name = "HEX", value_parser = |text: &str| u64::from_str_radix(text, 16))]

@@ -14,9 +14,9 @@ mod interface;
 #[cfg(target_os = "linux")]
 pub(crate) use held::{HeldAddress, prepare};
 #[cfg(target_os = "linux")]
-pub(crate) use interface::has_link;
+pub(crate) use interface::{has_link, is_present};
 #[cfg(not(target_os = "linux"))]
-pub(crate) use unsupported::{HeldAddress, has_link, prepare};
+pub(crate) use unsupported::{HeldAddress, has_link, is_present, prepare};
 
 /// Refuses floating addresses on other systems.
 #[cfg(not(target_os = "linux"))]
@@ -38,6 +38,10 @@ mod unsupported {
     }
 
     pub(crate) fn has_link(_: &str) -> bool {
+        false
+    }
+
+    pub(crate) fn is_present(_: Ipv4Addr) -> bool {
         false
     }
 

@@ -1,4 +1,4 @@
-//! One run of this node's command and floating address, during one period of leadership.
+//! A single run of this node's command and floating address, during one period of leadership.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -165,7 +165,7 @@ impl RunningCommand {
         let is_report_due = !self.was_stopped && !half.is_zero();
         let early = self.lease_end.checked_sub(half).filter(|_| is_report_due);
 
-        // In a planned stop, that report came long ago and says nothing about the watchdog now.
+        // In a planned stop, that report came long ago, and the watchdog may have stalled since.
         let early = early.or(self.drain_end.map(|_| self.lease_end));
         early.map_or(self.end + LATE, |early| early.min(self.end + LATE))
     }
@@ -185,7 +185,13 @@ impl RunningCommand {
                 biased;
                 notice = self.notices.next() => match notice {
                     Some(Notice::Running(group)) => self.group = Some(group),
-                    Some(Notice::Stopping) => self.was_stopped = true,
+                    Some(Notice::Stopping) => {
+                        self.was_stopped = true;
+                        // A stop that the watchdog began by itself needs a deadline here too.
+                        if self.drain_end.is_none() {
+                            self.stop();
+                        }
+                    }
                     Some(Notice::Unstoppable) => self.is_unstoppable = true,
                     Some(Notice::Ended(status)) => {
                         (self.status, self.group) = (Some(ExitStatus::from_raw(status)), None);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use rustix::fs::{Access, access};
 use synod_runtime::StartError;
-use synod_runtime::solo::BadPeers;
+use synod_runtime::solo::{BadPeers, Peers};
 
 use crate::command::Ended;
 
@@ -101,6 +101,14 @@ impl Config {
             stop_ms: 250,
             command: None,
         }
+    }
+
+    /// Parses one entry of [`peers`](Self::peers) from `ID=HOST:PORT`.
+    ///
+    /// # Errors
+    /// A description of the expected form.
+    pub fn parse_peer(text: &str) -> Result<(u64, String), String> {
+        Peers::read_one(text)
     }
 
     /// The leader timeout.

@@ -55,7 +55,7 @@ pub struct Status {
     request_timeout_ms: u64,
 }
 
-/// One node of the group. Without a replicated log, a node knows only its own health.
+/// A member of the group. Without a replicated log, a node knows only its own health.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct MemberStatus {
@@ -69,7 +69,7 @@ pub struct MemberStatus {
     pub votes: Option<bool>,
     /// `healthy`, `recovering` after a failure of its command, or `sick`.
     pub health: Option<String>,
-    /// Its priority.
+    /// The member's priority.
     pub priority: Option<u8>,
 }
 

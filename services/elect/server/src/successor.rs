@@ -24,7 +24,7 @@ pub(crate) struct Candidate {
     pub(crate) report: Report,
     pub(crate) reach: Reach,
     /// Whether this node handed over to the candidate a moment ago. The candidate has then handed
-    /// back, whatever its report says.
+    /// back, so its report is out of date.
     pub(crate) was_tried: bool,
 }
 

@@ -10,6 +10,7 @@
 mod group_guard;
 
 use std::ffi::OsString;
+use std::io::Write;
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
@@ -260,8 +261,8 @@ impl Supervision {
         // A leader without its address serves no client, so another node should take over.
         let until = self.until;
         if let Some(Err(error)) = self.address.as_mut().map(|address| address.extend(until)) {
-            eprintln!("the floating address cannot be kept: {error}");
             self.stop().await;
+            writeln!(std::io::stderr(), "the floating address cannot be kept: {error}").ok();
         }
     }
 

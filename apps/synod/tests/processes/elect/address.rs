@@ -43,12 +43,19 @@ const SCENARIO: &str = r#"
     echo "a partition" >&2
     old=$holder; ip link set port$old nomaster; moves_from $old; ip link set port$old master lan
 
+    echo "the watchdog stalls" >&2
+    old=$holder
+    for pid in $(ip netns pids elect$old); do
+        if grep -q watchdog /proc/$pid/comm; then kill -STOP $pid; fi
+    done
+    moves_from $old
+
     echo "the node and its watchdog die" >&2
     old=$holder; pids=$(ip netns pids elect$old); kill -STOP $pids; kill -KILL $pids; moves_from $old
 "#;
 
 #[tokio::test]
-async fn an_announced_address_leaves_a_host_that_is_cut_off_or_whose_processes_die() {
+async fn an_announced_address_leaves_a_host_that_is_cut_off_stalls_or_dies() {
     let isolated = |dir: &Path, script: &str| {
         let mut command = synod_of(Path::new("unshare"), dir);
         command.args((!rustix::process::geteuid().is_root()).then_some("--map-root-user"));

@@ -79,8 +79,8 @@ impl HeldAddress {
             return Ok(());
         }
 
-        // One second rounds up. The other spaces out renewals, each of which wakes every program
-        // that watches the machine's addresses.
+        // The lifetime is rounded up, plus a second to space out renewals. Each renewal wakes every
+        // program that watches the machine's addresses.
         let lifetime_s = (until - now).as_secs() + 2;
         self.device.set_address(self.ip, lifetime_s.try_into().map_err(io::Error::other)?)?;
         self.valid_until = now + Duration::from_secs(lifetime_s);

@@ -17,6 +17,12 @@ pub(crate) fn has_link(name: &str) -> bool {
     getifaddrs().is_ok_and(|mut entries| entries.any(is_running))
 }
 
+/// Whether this machine has `ip`. True if that cannot be determined.
+pub(crate) fn is_present(ip: Ipv4Addr) -> bool {
+    let has_ip = |entry: InterfaceAddress| subnet(&entry).is_some_and(|(own, _)| own == ip);
+    getifaddrs().map_or(true, |mut entries| entries.any(has_ip))
+}
+
 /// Chooses the interface for `ip`, unless one is `named`, and checks that it can serve the address.
 pub(super) fn choose(ip: Ipv4Addr, named: Option<&str>) -> io::Result<String> {
     let refuse = |why: String| Err(io::Error::other(why));

@@ -166,7 +166,7 @@ impl Shared {
         let connected =
             status.as_ref().map(|status| is_me || operations::is_connected(status, node));
 
-        // The last report of a node that is gone says nothing about its health now.
+        // A disconnected node's last report may be long out of date.
         let shared = view.group.as_ref().map(|group| group.state.borrow().report(node));
         let report = if is_me { Some(view.own) } else { shared };
         let current = report.filter(|_| connected != Some(false));

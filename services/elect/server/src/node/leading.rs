@@ -15,6 +15,7 @@ use synod_election::Leadership;
 use tracing::warn;
 
 use super::Node;
+use crate::address;
 use crate::check::{Check, Verdict};
 use crate::config::Error;
 use crate::event::Event;
@@ -31,6 +32,12 @@ const RETRY_TIMEOUTS: u32 = 5;
 /// Leader timeouts after which a leader that cannot hand over forces an election.
 const STUCK_TIMEOUTS: u32 = 3;
 
+/// Time that a new watchdog has to take the floating address.
+const ADDRESS_START: Duration = Duration::from_secs(2);
+
+/// Interval between checks that the floating address is present.
+const ADDRESS_INTERVAL: Duration = Duration::from_millis(500);
+
 /// The state of one leadership of this node.
 pub(super) struct Term {
     leadership: Leadership,
@@ -39,8 +46,10 @@ pub(super) struct Term {
     since: Instant,
     /// The node that an operator chose to lead next.
     successor: Option<u64>,
-    /// The id of the last request for a handover that was handled.
-    handled: Option<u64>,
+    /// The requests for a handover that were last seen, and so are handled.
+    handled: [Option<Handover>; 2],
+    /// When the presence of the floating address was last checked.
+    address_checked: Instant,
     /// The node that is about to preempt this one, and since when it has been ready.
     challenger: Option<(u64, Instant)>,
     /// The time since which the lease has been too short to start the command.
@@ -63,7 +72,8 @@ impl Term {
             stage: Stage::Elected,
             since: Instant::now(),
             successor: None,
-            handled: None,
+            handled: [None; 2],
+            address_checked: Instant::now(),
             challenger: None,
             short_since: None,
             attempted: None,
@@ -123,25 +133,25 @@ impl<F: FnMut(Event)> Node<'_, F> {
         self.config.algorithm.has_log() && leads && term.stage == Stage::Resigning && is_stuck
     }
 
-    /// The latest request for a handover in `leadership`.
-    fn handover(&self, leadership: Leadership) -> Option<Handover> {
-        let shared = self.participation.group().and_then(|group| group.state.borrow().handover);
-        let mut requests = self.control.local_handover().into_iter().chain(shared);
-        requests.find(|request| request.epoch == leadership.epoch.0)
+    /// The latest request for a handover in the log.
+    fn shared_handover(&self) -> Option<Handover> {
+        self.participation.group()?.state.borrow().handover
     }
 
     /// Whether an operator chose this node. Priorities then do not move its leadership.
     fn was_chosen(&self) -> bool {
-        let request = self.previous.and_then(|previous| self.handover(previous));
-        request.is_some_and(|request| request.to == self.config.id)
+        self.previous.zip(self.shared_handover()).is_some_and(|(previous, request)| {
+            request.epoch == previous.epoch.0 && request.to == self.config.id
+        })
     }
 
     fn obey_operator(&self, term: &mut Term) {
-        let request = self.handover(term.leadership);
-        let Some(request) = request.filter(|request| term.handled != Some(request.id)) else {
-            return;
+        let requests = [self.control.local_handover(), self.shared_handover()];
+        let handled = std::mem::replace(&mut term.handled, requests);
+        let is_new = |request: &Handover| {
+            request.epoch == term.leadership.epoch.0 && !handled.contains(&Some(*request))
         };
-        term.handled = Some(request.id);
+        let Some(request) = requests.into_iter().flatten().find(is_new) else { return };
 
         let is_target =
             |candidate: &Candidate| candidate.node == request.to && candidate.reach > Reach::Silent;
@@ -241,9 +251,8 @@ impl<F: FnMut(Event)> Node<'_, F> {
 
     /// Decides whether a working leader goes on.
     fn work(&mut self, term: &mut Term) {
-        let verdict = self.command_check.as_ref().map(Check::verdict);
-        if let (Some(Verdict::Failing(why)), Some(running)) = (verdict, &mut self.running) {
-            warn!("stopping the command, because --check-command fails: {why}");
+        if let (Some(fault), Some(running)) = (self.fault(term), &mut self.running) {
+            warn!("stepping aside, because {fault}");
             self.fitness.record_failure(self.config, running.started.elapsed());
             running.stop();
         }
@@ -253,6 +262,23 @@ impl<F: FnMut(Event)> Node<'_, F> {
         if has_ended || is_unfit || self.is_exiting || self.is_preempted(term) {
             term.enter(Stage::Resigning);
         }
+    }
+
+    /// The reason why the running work is useless, if there is one.
+    fn fault(&self, term: &mut Term) -> Option<String> {
+        let running = self.running.as_ref().filter(|running| !running.is_stopping())?;
+        if let Some(Verdict::Failing(why)) = self.command_check.as_ref().map(Check::verdict) {
+            return Some(format!("--check-command fails: {why}"));
+        }
+
+        // The address expires if the watchdog stalls, although the lease goes on.
+        let ip = self.options.address.as_ref()?.ip;
+        let has_started = running.started.elapsed() >= ADDRESS_START;
+        if !has_started || term.address_checked.elapsed() < ADDRESS_INTERVAL {
+            return None;
+        }
+        term.address_checked = Instant::now();
+        (!address::is_present(ip)).then(|| format!("{ip} is no longer on this machine"))
     }
 
     /// Whether a node of higher priority has been ready for long enough to take over.

@@ -4,6 +4,7 @@ The calling process is the client, and its network namespace holds the bridge.
 """
 
 import ctypes
+import itertools
 import os
 import pathlib
 import select
@@ -160,7 +161,7 @@ class Client(threading.Thread):
 
     def longest_wait_s(self, since: float) -> float:
         times = [since, *(answer for answer in self.answers if answer > since), time.monotonic()]
-        return max(later - earlier for earlier, later in zip(times, times[1:], strict=False))
+        return max(later - earlier for earlier, later in itertools.pairwise(times))
 
 
 class AddressObserver(threading.Thread):
