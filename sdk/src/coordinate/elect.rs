@@ -21,7 +21,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Instant;
 
-pub use synod_elect_server::Algorithm;
+pub use synod_elect_server::{Algorithm, KeyFile};
 use synod_runtime::StopReason;
 
 use crate::peers::{self, invalid};
@@ -32,6 +32,7 @@ pub struct Config {
     id: u64,
     peers: Vec<(u64, String)>,
     dir: PathBuf,
+    key: Option<KeyFile>,
     /// A name that distinguishes this group from others. Default: empty.
     pub name: String,
     /// Default: Raft. Only Raft and Paxos exclude two leaders at a time, provided that the speeds
@@ -52,10 +53,17 @@ impl Config {
             id,
             peers: peers.into_iter().map(|(id, address)| (id, address.into())).collect(),
             dir: dir.into(),
+            key: None,
             name: String::new(),
             algorithm: Algorithm::Raft,
             timeout_ms: 1_000,
         }
+    }
+
+    /// Encrypts the traffic, and admits only participants that have the same key.
+    #[must_use]
+    pub fn with_key(self, key: KeyFile) -> Self {
+        Self { key: Some(key), ..self }
     }
 }
 
@@ -79,14 +87,18 @@ impl Campaign {
     /// # Errors
     /// If the settings are invalid, or the address or the directory cannot be used.
     pub fn start(config: &Config) -> io::Result<Self> {
-        let Config { id, peers, dir, name, algorithm, timeout_ms } = config.clone();
+        let Config { id, peers, dir, key, name, algorithm, timeout_ms } = config.clone();
         peers::check(id, &peers)?;
         if !(100..=3_600_000).contains(&timeout_ms) {
             return Err(invalid("timeout_ms must be between 100 and 3,600,000"));
         }
         let defaults = synod_elect_server::Config::new(id, peers);
         let config = synod_elect_server::Config { dir, name, algorithm, timeout_ms, ..defaults };
-        synod_elect_server::Campaign::start(&config).map(Self).map_err(io::Error::other)
+        let mut options = synod_elect_server::CampaignOptions::default();
+        options.key = key;
+        synod_elect_server::Campaign::start_with(&config, &options)
+            .map(Self)
+            .map_err(io::Error::other)
     }
 
     /// The id of the leader, as far as this participant knows.

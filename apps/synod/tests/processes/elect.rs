@@ -6,6 +6,7 @@
 #[cfg(target_os = "linux")]
 mod address;
 mod group;
+mod key;
 mod operation;
 mod upkeep;
 

@@ -62,6 +62,10 @@ pub struct ElectArgs {
     /// highest value
     #[arg(long, value_name = "EPOCH", default_value_t = 0)]
     pub(crate) epochs_above: u64,
+    /// The group's key, from `synod key create`. Traffic is then encrypted, and only nodes with the
+    /// key take part
+    #[arg(long, value_name = "FILE")]
+    pub(crate) key_file: Option<PathBuf>,
     /// Replace this node's lost directory or machine in a running group. The node prints the
     /// `synod elect replace` command that admits it
     #[arg(long)]

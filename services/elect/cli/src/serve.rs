@@ -1,10 +1,10 @@
 //! Runs a node, and prints its events.
 
-use synod_cli::exit::{Exit, Result};
+use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{make_nonblocking, start_logging};
 use synod_cli::{LogFormat, block_on, note, outln};
-use synod_elect_server::{Config, Event, FloatingAddress, Options, watchdog};
+use synod_elect_server::{Config, Event, FloatingAddress, KeyFile, Options, watchdog};
 use synod_io::clock::now_us;
 
 use crate::args::ElectArgs;
@@ -46,6 +46,8 @@ fn config(args: &ElectArgs, id: u64) -> Result<Config> {
 fn options(args: &ElectArgs) -> Result<Options> {
     let mut options = Options::default();
     options.campaign.joins = args.join;
+    let key = args.key_file.as_ref().map(KeyFile::open).transpose();
+    options.campaign.key = key.map_err(Failure::usage)?;
     options.priority = args.priority;
     options.never_preempts = args.no_preempt;
     options.stays = args.stay;

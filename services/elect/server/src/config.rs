@@ -1,11 +1,11 @@
 //! A node's configuration and errors.
 
-use std::ffi::{OsStr, OsString};
-use std::path::{Path, PathBuf};
+use std::ffi::OsString;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use rustix::fs::{Access, access};
+use synod_io::process::is_executable;
 use synod_runtime::StartError;
 use synod_runtime::solo::{BadPeers, Peers};
 
@@ -129,7 +129,7 @@ impl Config {
             return Err(Error::Senseless(what.into()));
         }
         let program = self.command.as_ref().and_then(|command| command.words.first());
-        match program.filter(|program| !can_be_run(program)) {
+        match program.filter(|program| !is_executable(program)) {
             Some(program) => {
                 let what =
                     format!("the program {} was not found or is not executable", program.display());
@@ -138,12 +138,4 @@ impl Config {
             None => Ok(()),
         }
     }
-}
-
-fn can_be_run(program: &OsStr) -> bool {
-    let is_path = Path::new(program).components().count() > 1;
-    let path = std::env::var_os("PATH").filter(|_| !is_path).unwrap_or_default();
-    let candidates = std::env::split_paths(&path).map(|dir| dir.join(program));
-    let mut candidates = candidates.chain(is_path.then(|| program.into()));
-    candidates.any(|file| file.is_file() && access(&file, Access::EXEC_OK).is_ok())
 }

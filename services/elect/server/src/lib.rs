@@ -73,3 +73,4 @@ pub use orphans::adopt_orphans;
 pub use synod_election::Leadership;
 #[allow(deprecated)]
 pub use synod_election::Reign;
+pub use synod_key::KeyFile;

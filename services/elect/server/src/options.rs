@@ -3,6 +3,8 @@
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
+use synod_key::KeyFile;
+
 use crate::config::{Algorithm, Config, Error};
 
 /// The priority of a node that sets none. It is also the default of VRRP.
@@ -18,6 +20,8 @@ pub struct CampaignOptions {
     /// Whether an empty directory replaces a lost one in a running group. The node takes no part
     /// until [`control::replace`](crate::control::replace) admits it. Needs a replicated log.
     pub joins: bool,
+    /// The group's key. With it, traffic is encrypted, and only nodes that have it take part.
+    pub key: Option<KeyFile>,
     /// Whether all nodes share one local network. Their election timers can then lie close
     /// together, which shortens a failover.
     pub(crate) is_local: bool,

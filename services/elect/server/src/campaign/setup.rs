@@ -96,8 +96,11 @@ pub(super) fn start(config: &Config, options: &CampaignOptions) -> Result<Campai
 }
 
 impl NodeSetup {
-    fn endpoints(&self) -> Endpoints {
-        Endpoints::fixed_group(self.names.clone()).share_maximum(self.epochs_above.clone())
+    fn endpoints(&self) -> Result<Endpoints, StartError> {
+        let open =
+            Endpoints::fixed_group(self.names.clone()).share_maximum(self.epochs_above.clone());
+        let Some(key) = self.options.key.clone() else { return Ok(open) };
+        open.key(key).map_err(|error| StartError::Io { path: self.dir.clone(), error })
     }
 
     /// Joins a standalone election.
@@ -109,7 +112,7 @@ impl NodeSetup {
         let Self { node, cluster, dir, address, peers, leader_timeout, .. } = self;
         let config = solo::Config::new(*node, *cluster, dir, *address, peers.clone());
         let running =
-            solo::start_at::<E, _>(&config, &self.endpoints(), |_| engine, Listener(leaders))?;
+            solo::start_at::<E, _>(&config, &self.endpoints()?, |_| engine, Listener(leaders))?;
 
         // A new directory may replace a lost one, and the node may elect itself before its peers
         // can refuse it. They send something within a timeout, so it does not act until then.
@@ -151,7 +154,7 @@ impl NodeSetup {
         };
         let (published, state) = watch::channel(GroupState::default());
         let mut waited = Ok(());
-        let running = synod_runtime::start_mixed(&config, self.endpoints(), |identity| {
+        let running = synod_runtime::start_mixed(&config, self.endpoints()?, |identity| {
             // Here this node owns the directory and has made no promise yet.
             waited = wait_out_old_timeout(dir, leader_timeout.as_millis() as u64);
             let log = create_log(engine, part(identity), &self.log_settings());
