@@ -18,7 +18,11 @@
 //! # }
 //! ```
 
-pub use synod_store_client::{Answer, Conflicts, Entry, Error, Guarantee, Keyspace, Level, Tuning};
+use std::time::Duration;
+
+pub use synod_store_client::{
+    Answer, Conflicts, Deadline, Entry, Error, Expiry, Guarantee, Keyspace, Level, Tuning,
+};
 
 use crate::{Bytes, Cluster};
 
@@ -46,9 +50,17 @@ impl Client {
         Self(self.0.tuned(tuning))
     }
 
+    /// Clones the client with another expiry for the values that it writes.
+    #[must_use]
+    pub fn with_expiry(&self, expiry: Expiry) -> Self {
+        Self(self.0.expiring(expiry))
+    }
+
     delegate! {
         /// Reads a key. An absent key has no values.
         fn get(key: impl Into<Bytes>) -> Result<Entry, Error>;
+        /// Like `get`, with the deadline of each value; `None` if it never expires.
+        fn get_timed(key: impl Into<Bytes>) -> Result<(Entry, Vec<Option<Deadline>>), Error>;
         /// Writes a key, in place of the values that R owners have.
         fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<Guarantee, Error>;
         /// Replaces the values of `read`. Values written since then remain as siblings.
@@ -59,5 +71,7 @@ impl Client {
         fn scan(prefix: impl Into<Bytes>, cursor: u64) -> Result<Answer, Error>;
         /// Creates a keyspace, unless an identical one exists.
         fn create(keyspace: &Keyspace) -> Result<(), Error>;
+        /// Like `create`. Values expire after `ttl`, unless their writes choose another [`Expiry`].
+        fn create_expiring(keyspace: &Keyspace, ttl: Duration) -> Result<(), Error>;
     }
 }

@@ -1,5 +1,6 @@
 //! The tunable store in real processes.
 
+mod expiry;
 mod operations;
 
 use std::cell::Cell;

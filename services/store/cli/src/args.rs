@@ -1,12 +1,14 @@
 //! The arguments of `synod store`.
 
 use std::ffi::OsString;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use synod_cli::absent::AbsentArgs;
 use synod_cli::listing::EscapeArgs;
 use synod_cli::target::ClusterArgs;
-use synod_store_core::{DEFAULT_KEYSPACE, Error, Level, Tuning};
+use synod_store_client::parse_ttl;
+use synod_store_core::{DEFAULT_KEYSPACE, Error, Expiry, Level, Tuning};
 
 /// The command line of `synod store`.
 #[derive(Args, Debug)]
@@ -27,6 +29,10 @@ pub(crate) enum Command {
         key: OsString,
         #[command(flatten)]
         write: WriteArgs,
+        /// Let the value expire after this time, such as 90s or 7d; `never` keeps it [default: the
+        /// keyspace's]
+        #[arg(long, value_name = "DURATION", value_parser = parse_ttl)]
+        ttl: Option<Expiry>,
         /// The value; `-` reads it from standard input
         #[arg(allow_negative_numbers = true)]
         value: OsString,
@@ -41,6 +47,15 @@ pub(crate) enum Command {
         raw: bool,
         #[command(flatten)]
         read: ReadArgs,
+    },
+    /// Print the time until a key expires, or `never`, a line for each sibling; exit code 1 if there
+    /// is no such key
+    Ttl {
+        /// The key
+        #[arg(allow_negative_numbers = true)]
+        key: OsString,
+        #[command(flatten)]
+        tuning: TuningArgs,
     },
     /// Delete a key, or all keys with a prefix. Deleting one key is a write, which succeeds even if
     /// the key is absent, unless --must-exist is given. Exit code 1 if no key has the prefix
@@ -96,6 +111,9 @@ pub(crate) enum Keyspaces {
         /// Of writes that did not know of each other, keep the latest by the clock instead of all
         #[arg(long, alias = "lww")]
         last_writer_wins: bool,
+        /// Let values expire this long after each write, such as 90s or 7d, unless the write has a --ttl
+        #[arg(long, value_name = "DURATION", value_parser = parse_default_ttl)]
+        ttl: Option<Duration>,
     },
     /// Delete a keyspace and all its keys; this cannot be undone. Exit code 1 if there is none
     #[command(visible_aliases = ["delete", "del", "rm"])]
@@ -108,6 +126,13 @@ pub(crate) enum Keyspaces {
     /// Print all keyspaces
     #[command(visible_alias = "ls")]
     List,
+}
+
+fn parse_default_ttl(text: &str) -> Result<Duration, String> {
+    match parse_ttl(text)? {
+        Expiry::After(ttl) => Ok(ttl),
+        _ => Err("leave out --ttl for a keyspace whose values do not expire".into()),
+    }
 }
 
 #[derive(Args, Debug)]

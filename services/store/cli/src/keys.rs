@@ -1,7 +1,8 @@
-//! `put`, `get`, `delete` and `scan`. Values go to standard output, and consistency caveats to
+//! `put`, `get`, `ttl`, `delete` and `scan`. Values go to standard output, and consistency caveats to
 //! standard error.
 
 use std::ffi::OsString;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
@@ -9,7 +10,7 @@ use synod_cli::absent::AbsentArgs;
 use synod_cli::exit::Exit;
 use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
 use synod_cli::{note, outln};
-use synod_store_client::{Client, Entry, Error, Guarantee, Operation};
+use synod_store_client::{Client, Deadline, Entry, Error, Guarantee, Operation};
 
 use crate::args::{Keys, ReadArgs, TuningArgs, WriteArgs};
 
@@ -134,15 +135,16 @@ pub(crate) async fn get(
         true => args.escape.print(&[value]),
         false => write_bytes(value),
     };
-    let answer = tuned(store, &args.tuning()).perform(Operation::Get(bytes(key))).await?;
-    let Some(entry @ Entry { values, context, .. }) = answer.entries.first() else {
+    let timed = tuned(store, &args.tuning()).perform_timed(Operation::Get(bytes(key))).await?;
+    let answer = &timed.answer;
+    let Some((entry @ Entry { values, context, .. }, deadlines)) = timed.entries().next() else {
         return Ok(not_found(json!({}), json));
     };
     let siblings =
         format!("{} siblings; a put with --context {context} replaces them", values.len());
     match &values[..] {
-        [] => _ = not_found(as_json(entry, answer.guarantee), json),
-        _ if json => print_json(&as_json(entry, answer.guarantee)),
+        [] => _ = not_found(as_json(entry, deadlines, answer.guarantee), json),
+        _ if json => print_json(&as_json(entry, deadlines, answer.guarantee)),
         [value] if raw => write_raw(value),
         [value] => print(value),
         _ if raw => return Err(Error::Unavailable(siblings)),
@@ -153,6 +155,32 @@ pub(crate) async fn get(
     }
     warn(answer.guarantee, json);
     Ok(if values.is_empty() { Exit::No } else { Exit::Done })
+}
+
+/// Prints the remaining time of each value of a key.
+pub(crate) async fn ttl(
+    store: &Client,
+    key: OsString,
+    tuning: &TuningArgs,
+    json: bool,
+) -> Result<Exit, Error> {
+    let timed = tuned(store, tuning).perform_timed(Operation::Get(bytes(key))).await?;
+    let Some((entry, deadlines @ [_, ..])) = timed.entries().next() else {
+        return Ok(not_found(json!({}), json));
+    };
+    if json {
+        let mut fields = json!({ "key": bytes_as_json(&entry.key) });
+        add_deadlines(&mut fields, deadlines);
+        print_json(&fields);
+        return Ok(Exit::Done);
+    }
+    for deadline in deadlines {
+        // Rounded up, so that a value that is still there never shows 0s.
+        let left = deadline.map(|at| Duration::from_secs(at.remaining_ms.div_ceil(1_000)));
+        outln!("{}", left.map_or_else(|| "never".into(), synod_io::duration::format));
+    }
+    warn(timed.answer.guarantee, json);
+    Ok(Exit::Done)
 }
 
 /// Prints up to `limit` keys with their values. Returns their number.
@@ -167,10 +195,11 @@ pub(crate) async fn scan(
     let limit = limit.unwrap_or(usize::MAX);
     let (mut left, mut cursor) = (limit, 0);
     loop {
-        let page = store.scan(prefix.clone(), cursor).await?;
-        for entry in page.entries.iter().take(left) {
+        let timed = store.perform_timed(Operation::Scan { prefix: prefix.clone(), cursor }).await?;
+        let page = &timed.answer;
+        for (entry, deadlines) in timed.entries().take(left) {
             match json {
-                true => print_json(&as_json(entry, page.guarantee)),
+                true => print_json(&as_json(entry, deadlines, page.guarantee)),
                 false => {
                     entry.values.iter().for_each(|value| args.escape.print(&[&entry.key, value]));
                 }
@@ -191,7 +220,21 @@ fn warn(guarantee: Guarantee, json: bool) {
     }
 }
 
-fn as_json(Entry { key, values, context }: &Entry, guarantee: Guarantee) -> Value {
+fn as_json(
+    Entry { key, values, context }: &Entry,
+    deadlines: &[Option<Deadline>],
+    guarantee: Guarantee,
+) -> Value {
     let values: Value = values.iter().map(|value| bytes_as_json(value)).collect();
-    json!({ "key": bytes_as_json(key), "values": values, "context": context, "guarantee": guarantee.to_string() })
+    let mut fields = json!({ "key": bytes_as_json(key), "values": values, "context": context, "guarantee": guarantee.to_string() });
+    if deadlines.iter().any(Option::is_some) {
+        add_deadlines(&mut fields, deadlines);
+    }
+    fields
+}
+
+fn add_deadlines(fields: &mut Value, deadlines: &[Option<Deadline>]) {
+    fields["ttl_ms"] =
+        deadlines.iter().map(|deadline| deadline.map(|at| at.remaining_ms)).collect();
+    fields["expires_ms"] = deadlines.iter().map(|deadline| deadline.map(|at| at.unix_ms)).collect();
 }

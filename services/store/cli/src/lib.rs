@@ -37,8 +37,9 @@ pub async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> 
     let target = cluster.target()?;
     let store = client(&target);
     let done = match command {
-        Command::Put { key, write, value } => {
-            keys::write(&store, key, write, Some(value), json).await
+        Command::Put { key, write, ttl, value } => {
+            keys::write(&store.expiring(ttl.unwrap_or_default()), key, write, Some(value), json)
+                .await
         }
         Command::Delete { keys, write, absent } => {
             async { keys::delete(&store, keys.keys()?, write, absent, json).await }.await
@@ -46,6 +47,7 @@ pub async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> 
         Command::Get { keys, raw, read } => {
             async { keys::get(&store, keys.keys()?, &read, raw, json).await }.await
         }
+        Command::Ttl { key, tuning } => keys::ttl(&store, key, &tuning, json).await,
         Command::Scan { prefix, limit, read } => {
             let prefix = prefix.unwrap_or_default();
             keys::scan(&store, prefix, &read, limit, json).await.map(|_| Exit::Done)

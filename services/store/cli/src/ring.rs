@@ -122,10 +122,14 @@ pub(crate) async fn keyspaces(
     json: bool,
 ) -> Result<Exit, Error> {
     match command {
-        Keyspaces::Create { name, n, last_writer_wins } => {
+        Keyspaces::Create { name, n, last_writer_wins, ttl } => {
             let conflicts =
                 if last_writer_wins { Conflicts::LastWriterWins } else { Conflicts::Siblings };
-            store.create(&Keyspace { name, n, conflicts }).await?;
+            let keyspace = Keyspace { name, n, conflicts };
+            match ttl {
+                Some(ttl) => store.create_expiring(&keyspace, ttl).await?,
+                None => store.create(&keyspace).await?,
+            }
         }
         Keyspaces::Drop { name, absent } => match store.drop_keyspace(&name).await {
             Err(Error::Invalid(_)) if store.status().await?.ring.keyspace(&name).is_none() => {
@@ -139,8 +143,27 @@ pub(crate) async fn keyspaces(
         },
         Keyspaces::List => {}
     }
+    list_keyspaces(store, json).await
+}
+
+async fn list_keyspaces(store: &Client, json: bool) -> Result<Exit, Error> {
     let ring = store.until(|view| view.ring.epoch > 0).await?.ring;
-    let mut table = table(&["keyspace", "n", "conflicts"]);
+    let ttls = store.default_ttls(ring.epoch).await?;
+    if json {
+        let keyspaces = ring.keyspaces.iter().map(|keyspace| {
+            let mut fields = json!(keyspace);
+            if let Some(ttl) = ttls.get(&keyspace.name) {
+                fields["ttl_ms"] = json!(ttl.as_millis() as u64);
+            }
+            fields
+        });
+        print_json_list(&keyspaces.collect(), "keyspace");
+        return Ok(Exit::Done);
+    }
+
+    // Scripts may read this table, so the last column appears only where expiry is used.
+    let columns = if ttls.is_empty() { 3 } else { 4 };
+    let mut table = table(&["keyspace", "n", "conflicts", "ttl"][..columns]);
     for Keyspace { name, n, conflicts } in &ring.keyspaces {
         let nodes = ring.next.len();
         let n = if nodes < usize::from(*n) {
@@ -148,13 +171,14 @@ pub(crate) async fn keyspaces(
         } else {
             n.to_string()
         };
-        table.add_row([name, &*n, json!(conflicts).as_str().unwrap_or_default()]);
+        let ttl = match ttls.get(name) {
+            Some(ttl) if ttl.subsec_millis() > 0 => format!("{}ms", ttl.as_millis()),
+            Some(ttl) => synod_io::duration::format(*ttl),
+            None => "never".into(),
+        };
+        table.add_row(&[name, &*n, json!(conflicts).as_str().unwrap_or_default(), &ttl][..columns]);
     }
-    if json {
-        print_json_list(&json!(ring.keyspaces), "keyspace");
-    } else {
-        outln!("{table}");
-    }
+    outln!("{table}");
     Ok(Exit::Done)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), synod_store_client::Error> {
-//! use synod_store_client::{Client, Level, Tuning};
+//! use synod_store_client::{Client, Expiry, Level, Tuning};
 //!
 //! let store = Client::new(["127.0.0.1:7301", "127.0.0.1:7302", "127.0.0.1:7303"]);
 //! store.put("cart", "milk").await?;
@@ -12,6 +12,9 @@
 //!
 //! let hasty = store.tuned(Tuning::of(Some(Level::ONE), None, false));
 //! hasty.put("seen", "now").await?;
+//!
+//! let hour = Expiry::After(std::time::Duration::from_secs(3_600));
+//! store.expiring(hour).put("session", "ann").await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -19,6 +22,7 @@
 //! A call that changed nothing is tried at the next node. A write whose answer is lost is not: it would leave a sibling.
 //! Calls that are made at the same time share a request.
 
+mod expiry;
 mod node;
 
 use std::collections::BTreeSet;
@@ -28,11 +32,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_io::sync::lock;
 use synod_net::{Failover, Outcome, Retry};
+use synod_store_core::TimedCall;
 pub use synod_store_core::{
-    Answer, Call, Conflicts, Entry, Error, Guarantee, Keyspace, Level, Operation, Tuning, View,
+    Answer, Call, Conflicts, Deadline, Entry, Error, Expiry, Guarantee, Keyspace, Level, Operation,
+    TimedAnswer, Tuning, View,
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+pub use expiry::parse_ttl;
 use node::{DROP_PATH, Node};
 
 /// Pause after all nodes have failed once.
@@ -49,6 +56,7 @@ pub struct Client {
     failover: Arc<Failover>,
     keyspace: String,
     tuning: Tuning,
+    expiry: Expiry,
     timeout: Duration,
 }
 
@@ -64,6 +72,7 @@ impl Client {
             failover: Arc::new(Failover::new(addresses)),
             keyspace: synod_store_core::DEFAULT_KEYSPACE.into(),
             tuning: Tuning::default(),
+            expiry: Expiry::KeyspaceDefault,
             timeout: Duration::from_secs(5),
         }
     }
@@ -88,8 +97,7 @@ impl Client {
 
     /// Reads a key. An absent key has no values.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Entry, Error> {
-        let entry = self.perform(Operation::Get(key.into())).await?.entries.pop();
-        entry.ok_or_else(|| Error::Unavailable("the answer is empty".into()))
+        Ok(self.get_timed(key).await?.0)
     }
 
     /// Writes a key, in place of whatever R owners have.
@@ -128,14 +136,27 @@ impl Client {
 
     /// Performs any operation and returns the full answer.
     pub async fn perform(&self, operation: Operation) -> Result<Answer, Error> {
-        self.call(&Call { keyspace: self.keyspace.clone(), operation, tuning: self.tuning }).await
+        Ok(self.perform_timed(operation).await?.answer)
+    }
+
+    /// Like [`perform`](Self::perform), with the deadlines of the values that were read.
+    pub async fn perform_timed(&self, operation: Operation) -> Result<TimedAnswer, Error> {
+        self.send(Call { keyspace: self.keyspace.clone(), operation, tuning: self.tuning }).await
     }
 
     /// Performs a call with its own keyspace and tuning.
     pub async fn call(&self, call: &Call) -> Result<Answer, Error> {
-        let size_bytes = call.check()?;
+        Ok(self.send(call.clone()).await?.answer)
+    }
+
+    async fn send(&self, call: Call) -> Result<TimedAnswer, Error> {
         let is_read = !matches!(call.operation, Operation::Put { .. });
-        self.try_nodes(is_read, |node| node.call(call.clone(), size_bytes)).await
+        let timed = match call.operation {
+            Operation::Put { value: Some(_), .. } => TimedCall::new(call, self.expiry),
+            Operation::Put { .. } | Operation::Get(_) | Operation::Scan { .. } => call.into(),
+        };
+        let size_bytes = timed.check()?;
+        self.try_nodes(is_read, |node| node.call(timed.clone(), size_bytes)).await
     }
 
     /// The store's status, according to the first node that answers.
@@ -154,13 +175,21 @@ impl Client {
 
     /// Creates a keyspace, unless an identical one exists. Requires a majority of the nodes.
     pub async fn create(&self, keyspace: &Keyspace) -> Result<(), Error> {
+        self.post_keyspace("/store/keyspaces", &serde_json::json!(keyspace), &keyspace.name).await
+    }
+
+    async fn post_keyspace(
+        &self,
+        path: &str,
+        body: &serde_json::Value,
+        name: &str,
+    ) -> Result<(), Error> {
         self.until(|view| view.ring.epoch > 0).await?;
-        let body = serde_json::json!(keyspace).to_string();
-        let created =
-            self.try_nodes(false, |node| node.json("/store/keyspaces", Some(body.clone().into())));
+        let body = body.to_string();
+        let created = self.try_nodes(false, |node| node.json(path, Some(body.clone().into())));
         created.await.and_then(|created: Result<(), String>| created.map_err(Error::Invalid))?;
         // The keyspace exists even if no node confirms it in time.
-        self.until(|view| view.ring.keyspace(&keyspace.name).is_some()).await.ok();
+        self.until(|view| view.ring.keyspace(name).is_some()).await.ok();
         Ok(())
     }
 

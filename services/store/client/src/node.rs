@@ -9,12 +9,14 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use synod_io::sync::lock;
 use synod_net::Outcome;
-use synod_net::http::{self, Request, StatusCode, Timeouts};
-use synod_store_core::{Answer, Call, Error};
+use synod_net::http::{self, Request, Response, StatusCode, Timeouts, header};
+use synod_store_core::{Answer, Call, Error, Expiry, TimedAnswer, TimedCall};
 use synod_tls::Connector;
 use tokio::sync::{Semaphore, oneshot};
 
 pub(crate) const DROP_PATH: &str = "/store/keyspaces/drop";
+pub(crate) const CREATE_EXPIRING_PATH: &str = "/store/keyspaces/expiring";
+const TIMED_CALLS_PATH: &str = "/store/v2/calls";
 
 const CONNECT: Duration = Duration::from_secs(1);
 /// Timeout of a request. Longer than a node's timeout for replicas.
@@ -29,7 +31,15 @@ const MAX_CONNECTIONS: usize = 32;
 const FULL_BYTES: usize = 256 << 10;
 const MAX_ANSWER_BYTES: usize = 512 << 20;
 
-type Waiting = (Call, usize, oneshot::Sender<Result<Answer, Error>>);
+type Waiting = (TimedCall, usize, oneshot::Sender<Result<TimedAnswer, Error>>);
+
+/// The format of a request with calls. Older nodes refuse a whole request of the second kind, so
+/// other calls never share one.
+#[derive(Clone, Copy)]
+enum Format {
+    Plain,
+    WithExpiry,
+}
 
 pub(crate) struct Node {
     pub(crate) address: String,
@@ -38,8 +48,8 @@ pub(crate) struct Node {
     /// Whether the last attempt was refused by TLS, on either side.
     is_refused: AtomicBool,
     connections: Semaphore,
-    /// The queued calls. While there are any, one task is scheduled to send them.
-    waiting: Mutex<VecDeque<Waiting>>,
+    /// The queued calls of each [`Format`]. While there are any, one task is scheduled to send them.
+    waiting: [Mutex<VecDeque<Waiting>>; 2],
 }
 
 impl Node {
@@ -51,7 +61,7 @@ impl Node {
             is_reached: AtomicBool::new(false),
             is_refused: AtomicBool::new(false),
             connections: Semaphore::new(MAX_CONNECTIONS),
-            waiting: Mutex::default(),
+            waiting: Default::default(),
         })
     }
 
@@ -73,14 +83,16 @@ impl Node {
 
     pub(crate) async fn call(
         self: Arc<Self>,
-        call: Call,
+        call: TimedCall,
         size_bytes: usize,
-    ) -> Result<Answer, Error> {
+    ) -> Result<TimedAnswer, Error> {
+        let format =
+            if call.expiry == Expiry::KeyspaceDefault { Format::Plain } else { Format::WithExpiry };
         let (caller, answer) = oneshot::channel();
         {
-            let mut waiting = lock(&self.waiting);
+            let mut waiting = lock(&self.waiting[format as usize]);
             if waiting.is_empty() {
-                self.send_soon();
+                self.send_soon(format);
             }
             waiting.push_back((call, size_bytes, caller));
         }
@@ -88,15 +100,15 @@ impl Node {
     }
 
     /// Spawns the sending task. Calls queued before it gets a connection share its request.
-    fn send_soon(self: &Arc<Self>) {
-        tokio::spawn(self.clone().send());
+    fn send_soon(self: &Arc<Self>, format: Format) {
+        tokio::spawn(self.clone().send(format));
     }
 
-    async fn send(self: Arc<Self>) {
+    async fn send(self: Arc<Self>, format: Format) {
         let _permit = self.connections.acquire().await;
         let (mut calls, mut callers, mut size_bytes) = (Vec::new(), Vec::new(), 0);
         {
-            let mut waiting = lock(&self.waiting);
+            let mut waiting = lock(&self.waiting[format as usize]);
             while calls.len() < Call::MAX_AT_ONCE
                 && size_bytes < FULL_BYTES
                 && let Some((call, bytes, caller)) = waiting.pop_front()
@@ -108,14 +120,10 @@ impl Node {
                 }
             }
             if !waiting.is_empty() {
-                self.send_soon();
+                self.send_soon(format);
             }
         }
-        let mut body = Vec::with_capacity(size_bytes + 16 * calls.len());
-        synod_codec::encode(&calls, &mut body);
-        let answers = self.request("/store/v1/calls", Some(body.into())).await;
-        let answers =
-            answers.and_then(|body| synod_codec::decode(&body).map_err(|why| self.doubt(why)));
+        let answers = self.exchange(format, &calls, size_bytes).await;
         let answers = answers.unwrap_or_else(|error| vec![Err(error); calls.len()]);
         for (caller, answer) in callers.into_iter().zip(answers) {
             // The caller may have given up.
@@ -123,18 +131,55 @@ impl Node {
         }
     }
 
+    async fn exchange(
+        &self,
+        format: Format,
+        calls: &[TimedCall],
+        size_bytes: usize,
+    ) -> Result<Vec<Result<TimedAnswer, Error>>, Error> {
+        let mut body = Vec::with_capacity(size_bytes + 16 * calls.len());
+        let path = match format {
+            Format::Plain => {
+                synod_codec::encode(
+                    &Vec::from_iter(calls.iter().map(|timed| &timed.call)),
+                    &mut body,
+                );
+                "/store/v1/calls"
+            }
+            Format::WithExpiry => {
+                synod_codec::encode(calls, &mut body);
+                TIMED_CALLS_PATH
+            }
+        };
+        let request = Request::post(path, body).header(header::ACCEPT, TimedAnswer::MEDIA_TYPE);
+        let response = self.request(path, &request).await?;
+
+        // An older node answers without deadlines. No value of its cluster has one.
+        let media_type = response.headers().get(header::CONTENT_TYPE);
+        let is_timed = media_type.is_some_and(|media_type| media_type == TimedAnswer::MEDIA_TYPE);
+        let body = read_body(response).await?;
+        if is_timed {
+            return synod_codec::decode(&body).map_err(|why| self.doubt(why));
+        }
+        let answers: Vec<Result<Answer, Error>> =
+            synod_codec::decode(&body).map_err(|why| self.doubt(why))?;
+        Ok(answers.into_iter().map(|answer| answer.map(TimedAnswer::from)).collect())
+    }
+
+    /// Posts a body, or gets without one.
     pub(crate) async fn json<T: DeserializeOwned>(
         self: Arc<Self>,
         path: &str,
         body: Option<Bytes>,
     ) -> Result<T, Error> {
-        serde_json::from_slice(&self.request(path, body).await?).map_err(|why| self.doubt(why))
+        let request = body.map_or_else(|| Request::get(path), |body| Request::post(path, body));
+        let body = read_body(self.request(path, &request).await?).await?;
+        serde_json::from_slice(&body).map_err(|why| self.doubt(why))
     }
 
-    /// Posts a body, or gets without one.
-    async fn request(&self, path: &str, body: Option<Bytes>) -> Result<Bytes, Error> {
-        let request = body.map_or_else(|| Request::get(path), |body| Request::post(path, body));
-        let response = self.http.send(&self.address, &request).await;
+    /// Sends a request for `path`, and returns its response if that is a success.
+    async fn request(&self, path: &str, request: &Request) -> Result<Response, Error> {
+        let response = self.http.send(&self.address, request).await;
         let is_refused = response.as_ref().is_err_and(|error| error.outcome == Outcome::Denied);
         self.is_reached.store(response.is_ok(), Ordering::Relaxed);
         self.is_refused.store(is_refused, Ordering::Relaxed);
@@ -145,8 +190,11 @@ impl Node {
         })?;
         let address = &self.address;
         match response.status() {
-            StatusCode::OK => {
-                response.bytes(MAX_ANSWER_BYTES).await.map_err(|error| convert(&error))
+            StatusCode::OK => Ok(response),
+            StatusCode::NOT_FOUND if [TIMED_CALLS_PATH, CREATE_EXPIRING_PATH].contains(&path) => {
+                Err(Error::Unavailable(format!(
+                    "{address} does not run the store, or is not upgraded: expiry needs feature level 5"
+                )))
             }
             StatusCode::NOT_FOUND if path == DROP_PATH => Err(Error::Unavailable(format!(
                 "{address} does not run the store, or is not upgraded: this needs feature level 1"
@@ -157,6 +205,10 @@ impl Node {
             _ => Err(convert(&response.into_error().await)),
         }
     }
+}
+
+async fn read_body(response: Response) -> Result<Bytes, Error> {
+    response.bytes(MAX_ANSWER_BYTES).await.map_err(|error| convert(&error))
 }
 
 fn convert(error: &synod_net::Error) -> Error {

@@ -73,6 +73,8 @@ pub enum Outcome {
 pub struct Batch {
     pub(crate) layout: Arc<Layout>,
     pub(crate) is_disk_low: bool,
+    /// The time that the clocks of a majority have reached, if known. Values expire by it.
+    pub(crate) agreed_ms: Option<u64>,
     /// The jobs, each with the epoch of its requester.
     pub(crate) jobs: Vec<(u64, Job)>,
 }
@@ -86,6 +88,8 @@ pub struct Done {
     /// Whether the replica has background work and wants another batch, even an empty one.
     pub(crate) has_chores: bool,
     pub(crate) backlog: Backlog,
+    /// The time at which the replica wants a batch to expire values.
+    pub(crate) next_deadline_ms: Option<u64>,
 }
 
 /// A replica's incarnation and row counts.
@@ -124,7 +128,7 @@ impl Job {
     /// Whether the job stores deletions and no value.
     pub(crate) fn only_deletes(&self) -> bool {
         match self {
-            Self::Write(_, write) => write.value.is_none(),
+            Self::Write(_, write) => write.content.value().is_none(),
             Self::Merge(rows) => rows.iter().all(|(_, row)| !row.has_values()),
             _ => false,
         }
@@ -134,7 +138,7 @@ impl Job {
         OVERHEAD_BYTES
             + match self {
                 Self::Write(address, write) | Self::WriteHint(address, write, _) => {
-                    address.key.len() + write.value.as_ref().map_or(0, Bytes::len)
+                    address.key.len() + write.content.value().map_or(0, Bytes::len)
                 }
                 Self::Hint(address, row) => address.key.len() + row.size_bytes(),
                 Self::Merge(rows) => size_bytes(rows),

@@ -12,6 +12,7 @@
 //! | [`Layout`] | the owners of each key, by consistent hashing |
 //! | [`Replica`] | runs [jobs](Job) on a node's [`Disk`], in batches, on a thread of the driver |
 //! | [`Store`] | the engine: coordinates [calls](Call), hands off hints, repairs, and chooses the next ring |
+//! | [`TimedStore`] | the same engine, whose calls and answers carry an [`Expiry`] and [deadlines](Deadline) |
 //! | [`RingProposer`] | the leader duties of the log of rings: they propose that ring |
 //!
 //! # Messages
@@ -41,10 +42,12 @@
 //!    eventually removes every value that was acknowledged before it began; for values on owners
 //!    that it cannot reach, clocks decide.
 //! 4. **Convergent**: once faults stop, the owners of a key hold the same row, and no hint is left.
+//! 5. **Expired stays expired**: no read shows a value after its deadline, or a value that it
+//!    replaced.
 //!
 //! # What is left out
 //!
-//! Compare-and-swap, expiring keys, racks, scans in key order.
+//! Compare-and-swap, racks, scans in key order.
 //!
 //! # Papers
 //!
@@ -58,8 +61,10 @@ extern crate alloc;
 mod address;
 mod call;
 mod config;
+mod default_ttl;
 mod deprecated;
 mod error;
+mod expiry;
 mod job;
 mod layout;
 mod message;
@@ -77,10 +82,11 @@ pub use address::{Address, Range};
 pub use call::{Answer, Call, Entry, Guarantee, Level, Operation, Tuning};
 pub use config::{Config, MAX_KEY_BYTES, MAX_N, MAX_SIBLINGS, MAX_VALUE_BYTES};
 pub use error::{Error, Refusal};
+pub use expiry::{Deadline, Expiry, TimedAnswer, TimedCall};
 pub use job::{Batch, Done, Holdings, Job, Outcome};
 pub use layout::Layout;
 pub use message::{Hello, Message};
-pub use node::Store;
+pub use node::{Store, StoreEngine, TimedStore};
 pub use proposer::RingProposer;
 pub use replica::export;
 pub use replica::{Backlog, Disk, Fault, Replica, Space, Visitor};
@@ -91,5 +97,5 @@ pub use ring::{
 };
 pub use row::{Clock, GRACE_ROUNDS, Row, Write};
 pub use rules::{MEANINGS, RULES, Rules};
-pub use user::{Event, Request};
+pub use user::{Event, Request, TimedEvent, TimedRequest};
 pub use view::{NodeView, View};

@@ -17,7 +17,10 @@ mod succession;
 mod write;
 
 use alloc::sync::Arc;
+use core::borrow::Borrow;
+use core::fmt::{Debug, Display};
 use core::hash::{Hash, Hasher};
+use core::marker::PhantomData;
 use core::time::Duration;
 
 use synod_engine::{
@@ -27,16 +30,23 @@ use synod_engine::{
 
 use crate::{
     Backlog, Batch, Config, Done, Event, Hello, Layout, Members, Message, Outcome, Refusal,
-    Request, Ring, Rules, View,
+    Request, Ring, Rules, TimedCall, TimedEvent, TimedRequest, View,
 };
 use calls::Calls;
 use cluster::Cluster;
 use handoff::Handoff;
 use repair::Repair;
 
-/// One node of the store.
+/// One node of the store. Its writes get the default expiry of their keyspace.
+pub type Store<R = Sound> = StoreEngine<R, Request, Event>;
+
+/// One node of the store. Its writes choose their expiry, and its answers have deadlines.
+pub type TimedStore<R = Sound> = StoreEngine<R, TimedRequest, TimedEvent>;
+
+/// The engine behind [`Store`] and [`TimedStore`], with requests `Q` and events `E`. The two differ
+/// only in these types, and work together in one cluster.
 #[derive(Clone, Debug)]
-pub struct Store<R = Sound> {
+pub struct StoreEngine<R, Q, E> {
     cluster: Cluster<R>,
     calls: Calls,
     handoff: Handoff,
@@ -45,17 +55,22 @@ pub struct Store<R = Sound> {
     since: Instant,
     /// Whether the first disk batch has completed. Until then the node sends no hellos.
     is_awake: bool,
+    /// The time at which the replica wants a batch to expire values.
+    next_deadline_ms: Option<u64>,
+    interface: PhantomData<fn(Q) -> E>,
 }
 
-type Step<'a, R> = Context<'a, Store<R>>;
-
-impl<R: Rules> Engine for Store<R> {
+impl<R: Rules, Q, E> Engine for StoreEngine<R, Q, E>
+where
+    Q: Into<TimedRequest> + Borrow<Request> + Clone + Debug,
+    E: From<TimedEvent> + Borrow<Event> + Clone + Debug + Display,
+{
     type Config = Config<R>;
     type Message = Message;
     type Record = NoRecord;
     type Timer = ();
-    type Request = Request;
-    type Event = Event;
+    type Request = Q;
+    type Event = E;
     type Task = Batch;
     /// `None` if the disk failed.
     type Output = Option<Done>;
@@ -64,18 +79,27 @@ impl<R: Rules> Engine for Store<R> {
 
     fn new(config: Config<R>) -> Self {
         let (calls, handoff, repair, since) = Default::default();
-        Self { cluster: Cluster::new(config), calls, handoff, repair, since, is_awake: false }
+        Self {
+            cluster: Cluster::new(config),
+            calls,
+            handoff,
+            repair,
+            since,
+            is_awake: false,
+            next_deadline_ms: None,
+            interface: PhantomData,
+        }
     }
 
     fn replay(&mut self, record: NoRecord) -> Result<(), Corrupt> {
         match record {}
     }
 
-    fn step(&mut self, step: &mut Step<'_, R>, input: Input<Self>) {
+    fn step(&mut self, step: &mut Context<'_, Self>, input: Input<Self>) {
         self.cluster.now = step.now();
         match input {
             Input::Start => self.cluster.start(step.random()),
-            Input::Request { token, request } => self.request(step, token, request),
+            Input::Request { token, request } => self.request(step, token, request.into()),
             Input::Message { from, message } => match message {
                 Message::Hello(hello) => self.greeted(from, *hello),
                 Message::Ask { id, epoch, job } => self.cluster.asked(from, id, epoch, job),
@@ -114,11 +138,20 @@ impl<R: Rules> Engine for Store<R> {
     }
 }
 
-impl<R: Rules> Store<R> {
-    fn request(&mut self, step: &mut Step<'_, R>, token: Token, request: Request) {
-        match request {
-            Request::Call(call) => self.calls.begin(&mut self.cluster, token, call, step.random()),
-            Request::Status => step.emit(Event::Status(token, self.view())),
+impl<R: Rules, Q, E> StoreEngine<R, Q, E>
+where
+    Q: Into<TimedRequest> + Borrow<Request> + Clone + Debug,
+    E: From<TimedEvent> + Borrow<Event> + Clone + Debug + Display,
+{
+    fn request(&mut self, step: &mut Context<'_, Self>, token: Token, timed: TimedRequest) {
+        match timed.request {
+            Request::Call(call) => {
+                let call = TimedCall::new(call, timed.expiry);
+                self.calls.begin(&mut self.cluster, token, call, step.random());
+            }
+            Request::Status => {
+                step.emit(TimedEvent::plain(Event::Status(token, self.view())).into());
+            }
             Request::Ring(ring) => self.trust(&ring),
             Request::Lead(members) => self.propose_ring(step, &members),
             Request::Surroundings { wall_us, is_disk_low } => {
@@ -128,10 +161,10 @@ impl<R: Rules> Store<R> {
     }
 
     /// Proposes the next ring for `members`, if one is due.
-    fn propose_ring(&self, step: &mut Step<'_, R>, members: &Members) {
+    fn propose_ring(&self, step: &mut Context<'_, Self>, members: &Members) {
         let age = step.now().since(self.since);
         if let Some(ring) = succession::next(&self.cluster, members, age) {
-            step.emit(Event::Propose(ring));
+            step.emit(TimedEvent::plain(Event::Propose(ring)).into());
         }
     }
 
@@ -172,13 +205,14 @@ impl<R: Rules> Store<R> {
         }
     }
 
-    fn done(&mut self, step: &mut Step<'_, R>, done: Option<Done>) {
+    fn done(&mut self, step: &mut Context<'_, Self>, done: Option<Done>) {
         let requesters =
             self.cluster.queue.finish(done.as_ref().is_some_and(|done| done.has_chores));
         self.cluster.hold(done.as_ref().map(|done| done.holdings));
         self.cluster.backlog = done.as_ref().map_or(Backlog::Clear, |done| done.backlog);
         if let Some(done) = &done {
             assert_eq!(done.outcomes.len(), requesters.len(), "a batch has one outcome per job");
+            self.next_deadline_ms = done.next_deadline_ms;
             self.trust(&done.layout.ring);
         }
         let mut outcomes = done.into_iter().flat_map(|done| done.outcomes);
@@ -194,7 +228,7 @@ impl<R: Rules> Store<R> {
         }
     }
 
-    fn tick(&mut self, step: &mut Step<'_, R>) {
+    fn tick(&mut self, step: &mut Context<'_, Self>) {
         step.set_timer((), Duration::from_millis(self.cluster.config.tick_ms));
         self.calls.expire(&mut self.cluster);
         let Config { tick_ms, timeout_ms, .. } = self.cluster.config;
@@ -209,16 +243,21 @@ impl<R: Rules> Store<R> {
             self.handoff.tick(&mut self.cluster);
             self.repair.tick(&mut self.cluster);
         }
+        if self.next_deadline_ms.is_some_and(|due_ms| Some(due_ms) <= self.cluster.agreed_ms()) {
+            self.cluster.queue.wake();
+        }
         self.cluster.is_repaired = self.handoff.is_done()
             && self.repair.is_done(&self.cluster)
             && self.cluster.backlog != Backlog::Stalled;
         self.cluster.greet_all();
     }
 
-    fn flush(&mut self, step: &mut Step<'_, R>) {
-        let Cluster { queue, layout, is_disk_low, .. } = &mut self.cluster;
-        if let Some((id, jobs)) = queue.begin() {
-            step.start_task(id, Batch { layout: layout.clone(), is_disk_low: *is_disk_low, jobs });
+    fn flush(&mut self, step: &mut Context<'_, Self>) {
+        if let Some((id, jobs)) = self.cluster.queue.begin() {
+            let layout = self.cluster.layout.clone();
+            let is_disk_low = self.cluster.is_disk_low;
+            let agreed_ms = self.next_deadline_ms.and_then(|_| self.cluster.agreed_ms());
+            step.start_task(id, Batch { layout, is_disk_low, agreed_ms, jobs });
         }
     }
 }

@@ -3,9 +3,10 @@
 //! The replica is the engine's task, and is equally pure: its disk is a map in the simulator and an
 //! embedded store in a server.
 //!
-//! Next: `disk` (the stored format), `jobs`, `hints`, `chores`, `rejoin`.
+//! Next: `disk` (the stored format), `jobs`, `hints`, `chores`, `deadlines`, `rejoin`.
 
 mod chores;
+mod deadlines;
 mod disk;
 pub mod export;
 mod hints;
@@ -27,8 +28,10 @@ use crate::{
     Address, Batch, Config, DiskIncarnation, Done, GRACE_ROUNDS, Holdings, Keyspace, Layout,
     Outcome, Refusal, Ring, Row, Rules,
 };
+use deadlines::Position;
 pub use disk::{Backlog, Disk, Fault, Space, Visitor};
-use disk::{FORMAT, GRAVES, HINTS, META, ROWS, load, save};
+use disk::{FORMAT, FORMAT_WITH_EXPIRY, FORMAT_WITHOUT_EXPIRY, GRAVES, HINTS, META, ROWS};
+use disk::{known_format, load, save};
 
 /// Bytes read after which the remaining jobs of a batch are refused.
 const MAX_READ_BYTES: usize = 24 << 20;
@@ -58,9 +61,12 @@ pub struct Replica<D, R = Sound> {
     row_bytes: u64,
     hint_bytes: u64,
     space: Space,
-    /// The key at which the scan for expired tombstones continues; `None` once it is done for this
+    /// The key at which the scan for old tombstones continues; `None` once it is done for this
     /// round.
     graves: Option<Vec<u8>>,
+    /// The index of deadlines has no entry before this position. `None` while the disk has the
+    /// format without expiry.
+    unexpired: Option<Position>,
     /// The address up to which the first stale partition was removed.
     removed: Address,
     /// Bytes read by the current batch.
@@ -89,12 +95,9 @@ impl<D: Disk, R: Rules> Replica<D, R> {
     /// # Errors
     /// If the disk fails, belongs to another node, or has another format.
     pub fn open(config: Config<R>, mut disk: D, fresh: DiskIncarnation) -> Result<Self, Fault> {
-        match load::<u32>(&disk, FORMAT)? {
-            None => save(&mut disk, FORMAT, &1_u32)?,
-            Some(1) => {}
-            Some(other) => {
-                return Err(Fault::Broken(format!("its format {other} is of a newer program")));
-            }
+        let format = known_format(&disk)?;
+        if format.is_none() {
+            save(&mut disk, FORMAT, &FORMAT_WITHOUT_EXPIRY)?;
         }
         let meta = load(&disk, META)?.unwrap_or_else(|| {
             let (ring, held, stale) = Default::default();
@@ -126,6 +129,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             hint_bytes: hint_bytes as u64,
             space: Space::UNLIMITED,
             graves: Some(GRAVES.into()),
+            unexpired: (format == Some(FORMAT_WITH_EXPIRY)).then(Position::default),
             removed: Address::FIRST,
             read_bytes: Cell::new(0),
             meta,
@@ -152,7 +156,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
     /// # Errors
     /// If the disk fails. Any part of the batch may have been done.
     pub fn run(&mut self, batch: Batch) -> Result<Done, Fault> {
-        let Batch { layout, is_disk_low, jobs } = batch;
+        let Batch { layout, is_disk_low, agreed_ms, jobs } = batch;
         let is_foreign = layout.ring.contradicts(&self.meta.ring);
         if layout.ring.epoch > self.meta.ring.epoch && !is_foreign && self.rejoin(&layout.ring)? {
             self.adopt(layout)?;
@@ -174,12 +178,14 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             outcomes.push(outcome);
         }
         let backlog = self.disk.backlog();
-        let has_chores = backlog == Backlog::Clear && self.chore()?;
+        let has_chores =
+            backlog == Backlog::Clear && self.chore(agreed_ms.filter(|_| !is_foreign))?;
         if self.config.rules.reply_is_durable() || outcomes.is_empty() {
             self.disk.sync()?;
         }
         let (layout, holdings) = (self.layout.clone(), self.holdings);
-        Ok(Done { outcomes, layout, holdings, has_chores, backlog })
+        let next_deadline_ms = self.unexpired.as_ref().map(|position| position.deadline_ms);
+        Ok(Done { outcomes, layout, holdings, has_chores, backlog, next_deadline_ms })
     }
 
     /// The set with only this node; empty if the ring does not name this incarnation.
@@ -248,7 +254,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         (round + 1).saturating_sub(grace)
     }
 
-    /// Replaces a row. Every change of a row goes through here. An expired tombstone is removed
+    /// Replaces a row. Every change of a row goes through here. A tombstone past its grace is removed
     /// instead of stored.
     fn replace(
         &mut self,
@@ -271,10 +277,12 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             Some(row) => {
                 let bytes = entry_bytes(address, row);
                 self.space.room_bytes = self.space.room_bytes.saturating_sub(bytes);
-                save(&mut self.disk, &address.within(ROWS), row)
+                self.add_deadline(address, row)?;
+                save(&mut self.disk, &address.within(ROWS), row)?;
             }
-            None => self.disk.set(&address.within(ROWS), None),
+            None => self.disk.set(&address.within(ROWS), None)?,
         }
+        self.remove_deadline(address, old, new)
     }
 
     fn index(&mut self, address: &Address, old: Option<&Row>, new: Option<&Row>) {
@@ -300,5 +308,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
 }
 
 fn entry_bytes(address: &Address, row: &Row) -> u64 {
-    (ENTRY_BYTES + address.key.len() + row.stored_bytes()) as u64
+    // A row with a deadline has a second entry, in the index.
+    let entries = 1 + usize::from(row.next_deadline_ms().is_some());
+    (entries * (ENTRY_BYTES + address.key.len()) + row.stored_bytes()) as u64
 }

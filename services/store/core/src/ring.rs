@@ -6,6 +6,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,7 @@ use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_engine::NodeId;
 
 use crate::MAX_N;
+use crate::expiry::check_ttl;
 
 /// The keyspace that is there from the start: three copies, and siblings.
 pub const DEFAULT_KEYSPACE: &str = "default";
@@ -102,6 +104,8 @@ pub enum RingChange {
     Create(Keyspace),
     /// Drops the keyspace of this name with all its keys. Needs feature level 1.
     Drop(String),
+    /// Like `Create`, with a default time to live in milliseconds. Needs feature level 5.
+    CreateExpiring(Keyspace, u64),
 }
 
 impl From<Command> for RingChange {
@@ -181,7 +185,11 @@ impl Ring {
                 Ok(())
             }
             RingChange::Follow(_) => Err("another ring was committed first".into()),
-            RingChange::Create(keyspace) => self.create(keyspace),
+            RingChange::Create(keyspace) => self.create(keyspace, None),
+            RingChange::CreateExpiring(keyspace, ttl_ms) => {
+                check_ttl(Duration::from_millis(ttl_ms))?;
+                self.create(keyspace, Some(ttl_ms))
+            }
             RingChange::Drop(name) => self.drop_keyspace(&name),
         }
     }
@@ -194,11 +202,12 @@ impl Ring {
             self.keyspace(name).ok_or_else(|| format!("there is no keyspace {name:?}"))?;
         let keyspace = &mut self.keyspaces[usize::from(slot)];
         (keyspace.name, keyspace.n) = (self.round.to_string(), 0);
+        self.set_default_ttl(slot, None);
         self.epoch += 1;
         Ok(())
     }
 
-    fn create(&mut self, keyspace: Keyspace) -> Result<(), String> {
+    fn create(&mut self, keyspace: Keyspace, ttl_ms: Option<u64>) -> Result<(), String> {
         let Keyspace { name, n, .. } = &keyspace;
         let is_plain = |letter: u8| letter.is_ascii_alphanumeric() || b"-_".contains(&letter);
         if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_plain) {
@@ -208,7 +217,7 @@ impl Ring {
             return Err(format!("N is between 1 and {MAX_N}"));
         }
         match self.keyspace(name) {
-            Some((_, there)) if *there == keyspace => Ok(()),
+            Some((_, there)) if *there == keyspace && self.default_ttl_ms(name) == ttl_ms => Ok(()),
             Some(_) => Err(format!("the keyspace {name} exists, with other settings")),
             None if self.epoch == 0 => Err("the store has not begun yet".into()),
             None if self.live_keyspaces().count() == MAX_KEYSPACES => {
@@ -216,7 +225,9 @@ impl Ring {
             }
             None => {
                 let is_free = |slot: &Keyspace| slot.is_free_for(&keyspace, self.round);
-                match self.keyspaces.iter().position(is_free) {
+                let free = self.keyspaces.iter().position(is_free);
+                let slot = free.unwrap_or(self.keyspaces.len());
+                match free {
                     Some(slot) => self.keyspaces[slot] = keyspace,
                     None if self.keyspaces.len() < MAX_SLOTS => self.keyspaces.push(keyspace),
                     None => {
@@ -225,6 +236,7 @@ impl Ring {
                             .into());
                     }
                 }
+                self.set_default_ttl(slot as u8, ttl_ms);
                 self.epoch += 1;
                 Ok(())
             }

@@ -8,6 +8,9 @@
 //! A clock may also hold a *cutoff*, a wall-clock time. Versions with an earlier timestamp are
 //! deleted, seen or not. A weak deletion that cannot read every owner sets a cutoff, and so does a
 //! write without a context after a recovery.
+//!
+//! A value may have a *deadline*. Once that has passed, a replica turns the version into a tombstone
+//! with the same dot. In a merge the tombstone wins, so an expiry spreads like a deletion.
 
 use alloc::format;
 use alloc::string::String;
@@ -55,15 +58,42 @@ struct Version {
     /// A hybrid logical clock: the time of day, but above the stamp of everything that the row had.
     stamp_us: u64,
     dot: Dot,
+    /// The round in which the version was written, or in which it expired.
     round: u64,
-    /// `None` is a deletion.
-    value: Option<Bytes>,
+    content: Content,
+}
+
+/// The content of a version. The first two variants have the encoding of an `Option<Bytes>`, which
+/// is all that programs below feature level 5 can read.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub(crate) enum Content {
+    Deleted,
+    Value(Bytes),
+    /// A value with a deadline, in milliseconds since 1970.
+    Expiring(Bytes, u64),
+    Expired,
+}
+
+impl Content {
+    pub(crate) fn value(&self) -> Option<&Bytes> {
+        match self {
+            Self::Value(value) | Self::Expiring(value, _) => Some(value),
+            Self::Deleted | Self::Expired => None,
+        }
+    }
+
+    pub(crate) fn deadline_ms(&self) -> Option<u64> {
+        match self {
+            Self::Expiring(_, deadline_ms) => Some(*deadline_ms),
+            Self::Deleted | Self::Value(_) | Self::Expired => None,
+        }
+    }
 }
 
 /// A write that has no dot yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Write {
-    pub(crate) value: Option<Bytes>,
+    pub(crate) content: Content,
     pub(crate) replaces: Clock,
     /// Whether it also replaces whatever the row has.
     pub(crate) is_blind: bool,
@@ -127,6 +157,16 @@ impl Row {
     pub(crate) fn merge(&mut self, other: &Self, rules: impl Rules) {
         let has = |dot| other.versions.iter().any(|version| version.dot == dot);
         self.versions.retain(|version| has(version.dot) || !other.seen.covers(version.dot));
+        for expired in other.versions.iter().filter(|version| version.content == Content::Expired) {
+            if let Some(own) = self.versions.iter_mut().find(|own| own.dot == expired.dot) {
+                // Of two rounds of expiry, the later one keeps the tombstone for long enough.
+                own.round = match own.content {
+                    Content::Expired => own.round.max(expired.round),
+                    Content::Deleted | Content::Value(_) | Content::Expiring(..) => expired.round,
+                };
+                own.content = Content::Expired;
+            }
+        }
         let news = other.versions.iter().filter(|version| !self.seen.covers(version.dot));
         self.versions.extend(news.cloned());
         self.versions.sort_by_key(|version| (version.stamp_us, version.dot));
@@ -140,16 +180,41 @@ impl Row {
     /// Adds a version with this dot, or with the next unseen one. The row must have seen every
     /// earlier dot of that incarnation, because its clock will cover them.
     pub(crate) fn write(&mut self, write: Write, dot: Dot, round: u64) {
-        let Write { value, replaces, is_blind, wall_us } = write;
+        let Write { content, replaces, is_blind, wall_us } = write;
         self.seen.join(&replaces);
         let dot = Dot { number: dot.number.max(self.seen.of(dot.incarnation) + 1), ..dot };
         self.seen.see(dot);
         let stamp_us =
             self.versions.last().map_or(wall_us, |version| wall_us.max(version.stamp_us + 1));
         self.versions.retain(|version| !is_blind && !replaces.covers(version.dot));
+        // Expired siblings must not crowd the row. The new version takes over their job of keeping
+        // the row's clock alive.
+        self.versions.retain(|version| version.content != Content::Expired);
         self.apply_cutoff();
         let stamp_us = stamp_us.max(self.seen.of(CUTOFF));
-        self.versions.push(Version { stamp_us, dot, round, value });
+        self.versions.push(Version { stamp_us, dot, round, content });
+    }
+
+    /// Turns the values whose deadlines have passed into tombstones of this round.
+    pub(crate) fn expire(&mut self, now_ms: u64, round: u64) {
+        for version in &mut self.versions {
+            if version.content.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
+                version.content = Content::Expired;
+                version.round = version.round.max(round);
+            }
+        }
+    }
+
+    /// The earliest deadline of any value, also of one that a later write hides.
+    pub(crate) fn next_deadline_ms(&self) -> Option<u64> {
+        self.versions.iter().filter_map(|version| version.content.deadline_ms()).min()
+    }
+
+    /// Whether programs without expiry cannot read this row.
+    pub(crate) fn uses_expiry(&self) -> bool {
+        self.versions
+            .iter()
+            .any(|version| matches!(version.content, Content::Expiring(..) | Content::Expired))
     }
 
     fn apply_cutoff(&mut self) {
@@ -162,13 +227,22 @@ impl Row {
         self.values(Conflicts::Siblings)
     }
 
-    /// The values visible to a reader, oldest first.
-    pub(crate) fn values(&self, conflicts: Conflicts) -> impl Iterator<Item = &Bytes> {
+    fn values(&self, conflicts: Conflicts) -> impl Iterator<Item = &Bytes> {
+        self.timed_values(conflicts).map(|(value, _)| value)
+    }
+
+    /// The values that a reader gets before their deadlines, each with its deadline, oldest first.
+    pub(crate) fn timed_values(
+        &self,
+        conflicts: Conflicts,
+    ) -> impl Iterator<Item = (&Bytes, Option<u64>)> {
+        // The last writer wins even after it has expired, or the value before it would return.
         let losers = match conflicts {
             Conflicts::Siblings => 0,
             Conflicts::LastWriterWins => self.versions.len().saturating_sub(1),
         };
-        self.versions[losers..].iter().filter_map(|version| version.value.as_ref())
+        let contents = self.versions[losers..].iter().map(|version| &version.content);
+        contents.filter_map(|content| Some((content.value()?, content.deadline_ms())))
     }
 
     /// The round in which the row was deleted; `None` if it has a visible value.
@@ -197,9 +271,18 @@ impl Row {
     /// Equal for equal rows of a key. A dot stands for its value, which need not be read.
     pub(crate) fn checksum(&self) -> u64 {
         let dots = self.seen.0.iter().chain(self.versions.iter().map(|version| &version.dot));
-        dots.fold(self.versions.len() as u64, |sum, dot| {
+        let sum = dots.fold(self.versions.len() as u64, |sum, dot| {
             let dot = u128::from(dot.incarnation.0) << 64 | u128::from(dot.number);
             synod_codec::hash_chained(sum, &dot.to_le_bytes())
+        });
+
+        // Replicas that expire a value on their own reach the same sum. One that has not done so
+        // differs, and gets the tombstone by repair before the others forget it.
+        let places = (0_u64..).zip(&self.versions);
+        let expired = places.filter(|(_, version)| version.content == Content::Expired);
+        expired.fold(sum, |sum, (place, version)| {
+            let expiry = u128::from(place) << 64 | u128::from(version.round);
+            synod_codec::hash_chained(sum, &expiry.to_le_bytes())
         })
     }
 }
@@ -211,8 +294,12 @@ mod tests {
     use super::*;
 
     fn write(row: &mut Row, (incarnation, number): (u64, u64), replaces: &Clock, wall_us: u64) {
-        let value = Some(format!("{number}").into());
-        let write = Write { value, replaces: replaces.clone(), is_blind: false, wall_us };
+        // Every fourth value has a deadline.
+        let content = match format!("{number}").into() {
+            value if number.is_multiple_of(4) => Content::Expiring(value, number),
+            value => Content::Value(value),
+        };
+        let write = Write { content, replaces: replaces.clone(), is_blind: false, wall_us };
         row.write(write, Dot { incarnation: DiskIncarnation(incarnation), number }, 0);
     }
 
@@ -231,6 +318,9 @@ mod tests {
             if random.chance(50_000) {
                 read.seen.cut_off(random.below(number));
                 read.apply_cutoff();
+            }
+            if random.chance(300_000) {
+                rows[other].expire(number - random.below(5).min(number), random.below(3));
             }
             match random.chance(500_000) {
                 true => write(&mut rows[one], (one as u64, number), &read.seen, random.below(99)),
@@ -261,6 +351,19 @@ mod tests {
     }
 
     #[test]
+    fn an_expired_last_writer_still_hides_the_value_that_it_beat() {
+        let (mut loser, mut winner) = (Row::default(), Row::default());
+        write(&mut loser, (1, 1), &Clock::default(), 100);
+        write(&mut winner, (2, 4), &Clock::default(), 200);
+        let unexpired = winner.clone();
+        winner.expire(4, 7);
+
+        let row = merged(&merged(&unexpired, &loser), &winner);
+        assert_eq!(row.deleted_in(Conflicts::LastWriterWins), Some(7));
+        assert!(row.values(Conflicts::Siblings).eq(["1"]));
+    }
+
+    #[test]
     fn a_context_is_good_for_its_own_row_and_only_whole() {
         let mut row = Row::default();
         write(&mut row, (7, 1), &Clock::default(), 0);
@@ -276,5 +379,15 @@ mod tests {
         write(&mut row, (7, 3), &Clock::default(), 9);
         synod_codec::encode(&row, &mut bytes);
         assert_eq!(bytes, [1, 7, 3, 1, 9, 7, 3, 0, 1, 1, b'3']);
+
+        let deletion = Write {
+            content: Content::Deleted,
+            replaces: row.seen.clone(),
+            is_blind: true,
+            wall_us: 9,
+        };
+        bytes.clear();
+        synod_codec::encode(&deletion, &mut bytes);
+        assert_eq!(bytes, [0, 1, 7, 3, 1, 9]);
     }
 }

@@ -15,5 +15,7 @@ synod_engine::rules! {
         fn reply_is_durable;
         /// A write without a context first asks R owners what there is to replace.
         fn blind_write_reads_first;
+        /// An expired value leaves a tombstone, which is remembered like that of a deletion.
+        fn expiry_leaves_tombstone;
     }
 }

@@ -1,10 +1,12 @@
 //! The requests and events between the engine and its host node.
 
+use alloc::vec::Vec;
+use core::borrow::Borrow;
 use core::fmt;
 
 use synod_engine::Token;
 
-use crate::{Answer, Call, Error, Members, Ring, View};
+use crate::{Answer, Call, Deadline, Error, Expiry, Members, Ring, TimedAnswer, TimedCall, View};
 
 /// A request to the engine.
 #[derive(Clone, Debug)]
@@ -47,5 +49,79 @@ impl fmt::Display for Event {
             Self::Status(token, view) => write!(f, "{token} is shown {view}"),
             Self::Propose(ring) => write!(f, "propose {ring:?}"),
         }
+    }
+}
+
+/// A request to a [`TimedStore`](crate::TimedStore). Made from a [`Request`] or a [`TimedCall`].
+#[derive(Clone, Debug)]
+pub struct TimedRequest {
+    pub(crate) request: Request,
+    pub(crate) expiry: Expiry,
+}
+
+impl From<Request> for TimedRequest {
+    fn from(request: Request) -> Self {
+        Self { request, expiry: Expiry::KeyspaceDefault }
+    }
+}
+
+impl From<TimedCall> for TimedRequest {
+    fn from(timed: TimedCall) -> Self {
+        Self { request: Request::Call(timed.call), expiry: timed.expiry }
+    }
+}
+
+impl Borrow<Request> for TimedRequest {
+    fn borrow(&self) -> &Request {
+        &self.request
+    }
+}
+
+/// An event from a [`TimedStore`](crate::TimedStore).
+#[derive(Clone, Debug)]
+pub struct TimedEvent {
+    /// The event, without deadlines.
+    pub event: Event,
+    /// The deadlines of the values, if the event is an answer.
+    deadlines: Vec<Vec<Option<Deadline>>>,
+}
+
+impl TimedEvent {
+    pub(crate) fn answered(token: Token, result: Result<TimedAnswer, Error>) -> Self {
+        match result {
+            Ok(TimedAnswer { answer, deadlines }) => {
+                Self { event: Event::Answered(token, Ok(answer)), deadlines }
+            }
+            Err(error) => Self::plain(Event::Answered(token, Err(error))),
+        }
+    }
+
+    pub(crate) fn plain(event: Event) -> Self {
+        Self { event, deadlines: Vec::new() }
+    }
+
+    /// The result of a call, if the event is one.
+    #[must_use]
+    pub fn into_result(self) -> Option<Result<TimedAnswer, Error>> {
+        let Event::Answered(_, result) = self.event else { return None };
+        Some(result.map(|answer| TimedAnswer { answer, deadlines: self.deadlines }))
+    }
+}
+
+impl From<TimedEvent> for Event {
+    fn from(timed: TimedEvent) -> Self {
+        timed.event
+    }
+}
+
+impl Borrow<Event> for TimedEvent {
+    fn borrow(&self) -> &Event {
+        &self.event
+    }
+}
+
+impl fmt::Display for TimedEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.event.fmt(f)
     }
 }

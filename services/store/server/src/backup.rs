@@ -1,4 +1,8 @@
 //! The tunable store's part in a backup: a scan of each keyspace, with all siblings.
+//!
+//! A backup holds deadlines and not remaining times, so a restore does not extend any value's life.
+
+mod page;
 
 use std::cmp::max_by_key;
 use std::path::Path;
@@ -7,23 +11,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use serde::{Deserialize, Serialize};
 use synod_http::backup::external::{ExternalData, Sink, Source, Step, Transfer};
 use synod_runtime::Frozen;
-use synod_store_client::{Client, Error, Keyspace};
+use synod_store_client::{Client, Error, Expiry, Keyspace, Operation, TimedAnswer};
 use synod_store_core::Ring;
-use synod_store_core::export::Share;
+use synod_store_core::export::{self, Share};
 use synod_tls::DENIED;
 
 use crate::survivors::Survivors;
 use crate::tables::Tables;
+use page::Page;
 
 /// The functions that back up and restore rows.
 pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
     items: "keys",
     count: |chunk| {
         let Page { rows, .. } = Page::decode(chunk)?;
-        let bytes: usize = rows.iter().flat_map(|(_, values)| values).map(Bytes::len).sum();
+        let bytes: usize =
+            rows.iter().flat_map(|(_, values)| values).map(|(value, _)| value.len()).sum();
         Ok((rows.len() as u64, bytes as u64))
     },
     connect: |nodes, timeout| Box::new(Rows::new(nodes, timeout)),
@@ -33,43 +38,6 @@ pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
 const PARALLEL: usize = 256;
 /// Maximum retries of a write whose outcome is unknown, as after one slow sync.
 const REPEATS: usize = 5;
-/// Average size of the runs of rows that a folder of backups stores again if one row has changed.
-const PART_BYTES: u64 = 4 << 10;
-
-/// One chunk of a backup: some keys of one keyspace, each with its values. The fields are part of the
-/// backup format.
-#[derive(Serialize, Deserialize)]
-struct Page {
-    keyspace: Keyspace,
-    rows: Vec<(Bytes, Vec<Bytes>)>,
-}
-
-impl Page {
-    fn decode(chunk: &[u8]) -> Result<Self, String> {
-        synod_codec::decode(chunk).map_err(|error| error.to_string())
-    }
-
-    fn save(&self, sink: &mut dyn Sink) -> Result<(), String> {
-        let mut chunk = Vec::new();
-        synod_codec::encode(self, &mut chunk);
-
-        // The rows are the end of the chunk. Each decides alone whether a part begins with it, so
-        // an added or deleted row leaves the other parts unchanged.
-        let mut cuts = Vec::new();
-        let mut offset = chunk.len();
-        let mut encoded = Vec::new();
-        for row in self.rows.iter().rev() {
-            encoded.clear();
-            synod_codec::encode(row, &mut encoded);
-            offset -= encoded.len();
-            if synod_codec::hash(&row.0) % PART_BYTES < encoded.len() as u64 {
-                cuts.push(offset);
-            }
-        }
-        cuts.reverse();
-        sink.chunk_in_parts(&chunk, &cuts)
-    }
-}
 
 /// Copies the rows in the directory of a stopped node.
 pub(crate) fn save_stopped<'a>(
@@ -116,7 +84,10 @@ fn save_tables(dir: &Path, ring: &Ring, sink: &mut dyn Sink) -> Result<(), Strin
         }
         loop {
             match share.next_page(&tables) {
-                Ok(Some(rows)) => Page { keyspace: share.keyspace.clone(), rows }.save(sink)?,
+                Ok(Some(rows)) => {
+                    let keyspace = share.keyspace.clone();
+                    Page { keyspace, default_ttl_ms: share.default_ttl_ms, rows }.save(sink)?;
+                }
                 Ok(None) => break,
                 Err(fault) => {
                     sink.missing(&name, &fault.to_string())?;
@@ -145,8 +116,10 @@ impl Transfer for Rows {
             for awaited in answers.into_iter().flatten() {
                 report_awaited(&awaited, sink)?;
             }
-            for keyspace in keyspaces {
-                self.save_keyspace(keyspace, sink).await?;
+            for (keyspace, default_ttl) in keyspaces {
+                let default_ttl_ms = default_ttl.map(|ttl| ttl.as_millis() as u64);
+                self.save_keyspace(Page { keyspace, default_ttl_ms, rows: Vec::new() }, sink)
+                    .await?;
             }
             Ok(())
         })
@@ -159,7 +132,7 @@ impl Transfer for Rows {
 
     fn is_empty(&self) -> Step<'_, bool> {
         Box::pin(async {
-            for Keyspace { name, .. } in self.keyspaces().await? {
+            for (Keyspace { name, .. }, _) in self.keyspaces().await? {
                 let mut next = Some(0);
                 while let Some(cursor) = next {
                     let answer = self.client.keyspace(&name).scan("", cursor).await;
@@ -175,7 +148,7 @@ impl Transfer for Rows {
     }
 
     fn write_back<'a>(&'a self, source: Source<'a>) -> Step<'a> {
-        Box::pin(write_back(&self.client, source))
+        Box::pin(self.write_pages(source))
     }
 }
 
@@ -185,27 +158,30 @@ impl Rows {
         Self { client, nodes: nodes.iter().map(|node| Client::new([node])).collect() }
     }
 
-    /// A node that is cut off may not know the newest keyspace, so all are asked.
-    async fn keyspaces(&self) -> Result<Vec<Keyspace>, String> {
+    /// The keyspaces, each with its default time to live. A node that is cut off may not know the
+    /// newest one, so all are asked.
+    async fn keyspaces(&self) -> Result<Vec<(Keyspace, Option<Duration>)>, String> {
         let first = self.client.until(|view| view.ring.epoch > 0).await;
         let first = first.map_err(|error| error.to_string())?;
         let views = join_all(self.nodes.iter().map(Client::status)).await.into_iter().flatten();
         let newest = views.fold(first, |a, b| max_by_key(a, b, |view| view.ring.epoch));
-        Ok(newest.ring.keyspaces.clone())
+        let ttls = self.client.default_ttls(newest.ring.epoch).await;
+        let ttls = ttls.map_err(|error| error.to_string())?;
+        let with_ttl = |keyspace: &Keyspace| (keyspace.clone(), ttls.get(&keyspace.name).copied());
+        Ok(newest.ring.keyspaces.iter().map(with_ttl).collect())
     }
 
     /// Saves at least one page, so that an empty or unreadable keyspace is restored too.
-    async fn save_keyspace(&self, keyspace: Keyspace, sink: &mut dyn Sink) -> Result<(), String> {
-        let (client, name) =
-            (self.client.keyspace(&keyspace.name), format!("keyspace {}", keyspace.name));
-        let (mut page, mut next) = (Page { keyspace, rows: Vec::new() }, Some(0));
+    async fn save_keyspace(&self, mut page: Page, sink: &mut dyn Sink) -> Result<(), String> {
+        let client = self.client.keyspace(&page.keyspace.name);
+        let name = format!("keyspace {}", page.keyspace.name);
+        let mut next = Some(0);
         while let Some(cursor) = next.take() {
             page.rows.clear();
-            match client.scan("", cursor).await {
-                Ok(answer) => {
-                    next = answer.cursor;
-                    page.rows
-                        .extend(answer.entries.into_iter().map(|entry| (entry.key, entry.values)));
+            match client.perform_timed(Operation::Scan { prefix: Bytes::new(), cursor }).await {
+                Ok(timed) => {
+                    next = timed.answer.cursor;
+                    page.rows = rows(&timed);
                 }
                 Err(Error::Unavailable(why)) => sink.missing(&name, &why)?,
                 // The keyspace was dropped during the scan.
@@ -216,46 +192,80 @@ impl Rows {
         }
         Ok(())
     }
-}
 
-/// Rows are independent of each other, so those of a partly saved keyspace are written too.
-async fn write_back(client: &Client, source: Source<'_>) -> Result<(), String> {
-    let Source { chunks, refused, .. } = source;
-    let check = |what: &str, done| match done {
-        Err(Error::Invalid(why)) if !why.contains(DENIED) => {
-            refused(what, &why);
-            Ok(())
-        }
-        done => done.map_err(|error| format!("{what:?}: {error}")),
-    };
-    let mut created = None;
-    for chunk in chunks {
-        let Page { keyspace, rows } = Page::decode(&chunk)?;
-        if created.as_ref() != Some(&keyspace) {
-            check(&keyspace.name, client.create(&keyspace).await)?;
-        }
-        let name = &created.insert(keyspace).name;
-        let client = client.keyspace(name);
-        let write = async |(key, values): (Bytes, Vec<Bytes>)| {
-            let (mut done, mut repeats) = (put(&client, key.clone(), &values).await, 0..REPEATS);
-            while matches!(done, Err(Error::Unknown(_))) && repeats.next().is_some() {
-                done = put(&client, key.clone(), &values).await;
+    /// Rows are independent of each other, so those of a partly saved keyspace are written too.
+    async fn write_pages(&self, source: Source<'_>) -> Result<(), String> {
+        let Source { chunks, refused, .. } = source;
+        let check = |what: &str, done| match done {
+            Err(Error::Invalid(why)) if !why.contains(DENIED) => {
+                refused(what, &why);
+                Ok(())
             }
-            check(&format!("{name}/{}", String::from_utf8_lossy(&key)), done)
+            done => done.map_err(|error| format!("{what:?}: {error}")),
         };
-        stream::iter(rows).map(Ok).try_for_each_concurrent(PARALLEL, |row| write(row)).await?;
+        let mut created = None;
+        let mut client = self.client.clone();
+        for chunk in chunks {
+            let Page { keyspace, default_ttl_ms, rows } = Page::decode(&chunk)?;
+            if created.as_ref() != Some(&keyspace) {
+                let done = match default_ttl_ms.map(Duration::from_millis) {
+                    Some(ttl) => self.client.create_expiring(&keyspace, ttl).await,
+                    None => self.client.create(&keyspace).await,
+                };
+                // A keyspace that exists with other settings may have a default too.
+                let has_default = match done {
+                    Err(Error::Invalid(_)) => self.has_default_ttl(&keyspace.name).await?,
+                    _ => default_ttl_ms.is_some(),
+                };
+                check(&keyspace.name, done)?;
+
+                // Clusters below feature level 5 do not know `Never`, and have no need for it.
+                let lasting = if has_default { Expiry::Never } else { Expiry::KeyspaceDefault };
+                client = self.client.keyspace(&keyspace.name).expiring(lasting);
+            }
+            let name = &created.insert(keyspace).name;
+            let write = async |(key, values): (Bytes, Vec<_>)| {
+                let (mut done, mut repeats) =
+                    (put(&client, key.clone(), &values).await, 0..REPEATS);
+                while matches!(done, Err(Error::Unknown(_))) && repeats.next().is_some() {
+                    done = put(&client, key.clone(), &values).await;
+                }
+                check(&format!("{name}/{}", String::from_utf8_lossy(&key)), done)
+            };
+            stream::iter(rows).map(Ok).try_for_each_concurrent(PARALLEL, |row| write(row)).await?;
+        }
+        Ok(())
     }
-    Ok(())
+
+    async fn has_default_ttl(&self, name: &str) -> Result<bool, String> {
+        let keyspaces = self.keyspaces().await?;
+        Ok(keyspaces.iter().any(|(keyspace, ttl)| keyspace.name == name && ttl.is_some()))
+    }
 }
 
-async fn put(client: &Client, key: Bytes, values: &[Bytes]) -> Result<(), Error> {
-    if let [value] = values {
-        return client.put(key, value.clone()).await.map(drop);
+/// The rows of a scan, as a page holds them.
+fn rows(timed: &TimedAnswer) -> export::Rows {
+    let rows = timed.entries().map(|(entry, deadlines)| {
+        let deadlines_ms = deadlines.iter().map(|deadline| deadline.map(|at| at.unix_ms));
+        (entry.key.clone(), entry.values.iter().cloned().zip(deadlines_ms).collect())
+    });
+    rows.collect()
+}
+
+/// Writes a row. A value that has expired since the backup is written too, because it must replace
+/// any earlier value that the cluster holds. No read shows it.
+async fn put(client: &Client, key: Bytes, values: &[(Bytes, Option<u64>)]) -> Result<(), Error> {
+    let until = |deadline_ms: Option<u64>| match deadline_ms {
+        Some(unix_ms) => client.expiring(Expiry::AtUnixMs(unix_ms)),
+        None => client.clone(),
+    };
+    if let [(value, deadline_ms)] = values {
+        return until(*deadline_ms).put(key, value.clone()).await.map(drop);
     }
     // Writes that replace the same read become siblings.
     let read = client.get(key).await?;
-    for value in values {
-        client.replace(&read, value.clone()).await?;
+    for (value, deadline_ms) in values {
+        until(*deadline_ms).replace(&read, value.clone()).await?;
     }
     Ok(())
 }

@@ -9,33 +9,49 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use synod_auth_core::{Kind, Names};
 use synod_http::{Caller, Calls, Denial, Hosted, JsonService, Needs, refuse};
 use synod_lifecycle::FeatureLevel;
 use synod_store_core::{
-    Answer, Call, Command, Entry, Error, MAX_VALUE_BYTES, Operation, RingChange,
+    Answer, Call, Command, Conflicts, Deadline, Entry, Error, Keyspace, MAX_VALUE_BYTES, Operation,
+    RingChange, TimedAnswer, TimedCall,
 };
 
-use crate::query;
 use crate::server::{Rings, Server};
+use crate::{level, query};
 
 pub(crate) fn shown(server: &Server, rings: Rings) -> Hosted {
     let routes = [
         ("/keys/{keyspace}", get(one)),
         ("/keys/{keyspace}/{*key}", get(one).put(one).delete(one)),
-        ("/v1/calls", post(many)),
+        ("/v1/calls", post(many::<Call>)),
+        ("/v2/calls", post(many::<TimedCall>)),
         ("/status", get(status).layer(Extension(rings.clone()))),
     ];
     let calls = Calls::new(rings.clone());
     let drop = calls.write(|Named { name }| RingChange::Drop(name));
+    let create_expiring = calls.write(|Expiring { name, n, conflicts, ttl_ms }| {
+        RingChange::CreateExpiring(Keyspace { name, n, conflicts }, ttl_ms)
+    });
+    let from_level =
+        |level, feature| from_fn_with_state((server.clone(), level, feature), upgraded);
     let service = JsonService::new("store", rings, ())
         .shows(|ring| json!({ "round": ring.round, "moving": ring.is_moving() }))
         .route("/keyspaces", calls.write(Command::Create))
-        .route("/keyspaces/drop", drop.route_layer(from_fn_with_state(server.clone(), upgraded)))
+        .route(
+            "/keyspaces/drop",
+            drop.route_layer(from_level(FeatureLevel::LIFECYCLE, "dropping a keyspace")),
+        )
+        .route(
+            "/keyspaces/expiring",
+            create_expiring.route_layer(from_level(level::EXPIRY, "expiry")),
+        )
         .needs("/store/keyspaces", Needs::Right(Kind::Admin))
         .needs("/store/keys", Needs::User)
         .needs("/store/v1/calls", Needs::User)
+        .needs("/store/v2/calls", Needs::User)
         .needs("/store/status", Needs::User);
     let routes = routes.into_iter().map(|(path, route)| (path, route.with_state(server.clone())));
     Hosted::new(routes.fold(service, |service, (path, route)| service.route(path, route)))
@@ -48,15 +64,27 @@ struct Named {
     name: String,
 }
 
-/// Refuses the request until every node can read the command that drops a keyspace.
-async fn upgraded(State(server): State<Server>, request: Request, next: Next) -> Response {
-    let cluster = server.mail.cluster();
-    let why = match cluster.map(|cluster| cluster.require(FeatureLevel::LIFECYCLE)) {
-        Some(Ok(())) => return next.run(request).await,
-        Some(Err(not_upgraded)) => not_upgraded.to_string(),
-        None => "this node has not caught up with the cluster yet".into(),
-    };
-    Refused(Error::Unavailable(why)).into_response()
+/// The body of a request that creates a keyspace with a default time to live.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Expiring {
+    name: String,
+    n: u8,
+    #[serde(default)]
+    conflicts: Conflicts,
+    ttl_ms: u64,
+}
+
+/// Refuses the request until every node can read its command.
+async fn upgraded(
+    State((server, level, feature)): State<(Server, FeatureLevel, &'static str)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    match server.mail.require(level, feature) {
+        Ok(()) => next.run(request).await,
+        Err(error) => Refused(error).into_response(),
+    }
 }
 
 struct Refused(Error);
@@ -98,63 +126,90 @@ async fn one(
     let body = body.map_err(|_| {
         invalid(format!("the value was cut off, or has more than {MAX_VALUE_BYTES} bytes"))
     })?;
-    let mut call = query::call(&method, &uri, body).map_err(invalid)?;
-    query::apply_headers(&mut call, &headers).map_err(invalid)?;
-    if let Err(denial) = permit(&caller, &call) {
+    let mut timed = query::call(&method, &uri, body).map_err(invalid)?;
+    query::apply_headers(&mut timed.call, &headers).map_err(invalid)?;
+    if let Err(denial) = permit(&caller, &timed.call) {
         return Ok(denial.into_response());
     }
-    let is_scan = matches!(call.operation, Operation::Scan { .. });
-    let Answer { entries, cursor, guarantee } = server.call(call).await.map_err(Refused)?;
+    let is_scan = matches!(timed.call.operation, Operation::Scan { .. });
+    let timed = server.call(timed).await.map_err(Refused)?;
+    let Answer { cursor, guarantee, .. } = timed.answer;
     let mut headers = HeaderMap::new();
     let mut set_header = |name, text: &str| {
         headers.insert(name, HeaderValue::from_str(text).expect("these are our own words"));
     };
     set_header("synod-guarantee", &guarantee.to_string());
     guarantee.caveat().into_iter().for_each(|caveat| set_header("synod-caveat", caveat));
-    let response = match entries.first() {
+    let response = match timed.entries().next() {
         _ if is_scan => {
-            let entries: Value = entries.iter().map(entry).collect();
+            let entries: Value =
+                timed.entries().map(|(read, deadlines)| entry(read, deadlines)).collect();
             page(&json!({ "entries": entries, "cursor": cursor.map(|cursor| cursor.to_string()) }))
         }
         None => StatusCode::NO_CONTENT.into_response(),
-        Some(read) => {
+        Some((read, deadlines)) => {
+            if let [Some(deadline)] = deadlines {
+                set_header(query::TTL_HEADER, &deadline.remaining_ms.to_string());
+                set_header(query::DEADLINE_HEADER, &deadline.unix_ms.to_string());
+            }
             set_header("synod-context", &read.context);
             // A browser must not execute stored content.
             set_header("x-content-type-options", "nosniff");
             match &read.values[..] {
                 [] => refuse(StatusCode::NOT_FOUND, "there is no such key"),
                 [value] => value.clone().into_response(),
-                _ => (StatusCode::MULTIPLE_CHOICES, page(&entry(read))).into_response(),
+                _ => (StatusCode::MULTIPLE_CHOICES, page(&entry(read, deadlines))).into_response(),
             }
         }
     };
     Ok((headers, response).into_response())
 }
 
-/// Serves a batch of independent calls from the Rust client. The answers are in the same order.
-async fn many(
+/// Serves a batch of independent calls from the Rust client. The answers are in the same order, and
+/// have deadlines if the client accepts them.
+async fn many<C: DeserializeOwned + Into<TimedCall>>(
     State(server): State<Server>,
     Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
     body: Bytes,
-) -> Result<Vec<u8>, Refused> {
+) -> Result<Response, Refused> {
     // A list starts with its length, which takes one byte below 128. A long one is never decoded.
     const { assert!(Call::MAX_AT_ONCE < 128) };
     let length = body.first().filter(|length| usize::from(**length) <= Call::MAX_AT_ONCE);
-    let calls = length.and_then(|_| synod_codec::decode::<Vec<Call>>(&body).ok());
+    let calls = length.and_then(|_| synod_codec::decode::<Vec<C>>(&body).ok());
     let calls = calls.ok_or_else(|| {
         invalid(format!("the body is not a list of at most {} calls", Call::MAX_AT_ONCE))
     })?;
-    let begin = |call| permit(&caller, &call).map(|()| server.call(call));
-    let begun: Vec<_> = calls.into_iter().map(begin).collect();
+    let begin = |timed: TimedCall| {
+        let is_scan = matches!(timed.call.operation, Operation::Scan { .. });
+        (is_scan, permit(&caller, &timed.call).map(|()| server.call(timed)))
+    };
+    let begun: Vec<_> = calls.into_iter().map(Into::into).map(begin).collect();
+    let takes_deadlines =
+        headers.get(header::ACCEPT).is_some_and(|accepted| accepted == TimedAnswer::MEDIA_TYPE);
+
     let (mut answers, mut bytes) = (Vec::with_capacity(begun.len()), Vec::new());
-    for call in begun {
-        answers.push(match call {
+    for (is_scan, call) in begun {
+        let answer = match call {
             Ok(call) => call.await,
             Err(denial) => Err(Error::Invalid(denial.to_string())),
-        });
+        };
+        answers.push(answer.and_then(|timed| match is_scan && !takes_deadlines && timed.has_deadlines() {
+            // An older `synod backup` would save these values as if they never expired.
+            true => Err(Error::Invalid(
+                "this keyspace has values with an expiry, which this client would lose: upgrade it".into(),
+            )),
+            false => Ok(timed),
+        }));
     }
-    synod_codec::encode(&answers, &mut bytes);
-    Ok(bytes)
+
+    if takes_deadlines {
+        synod_codec::encode(&answers, &mut bytes);
+        return Ok(([(header::CONTENT_TYPE, TimedAnswer::MEDIA_TYPE)], bytes).into_response());
+    }
+    let answers = answers.into_iter().map(|answer| answer.map(|timed| timed.answer));
+    synod_codec::encode(&Vec::from_iter(answers), &mut bytes);
+    Ok(bytes.into_response())
 }
 
 async fn status(
@@ -162,12 +217,17 @@ async fn status(
     Extension(rings): Extension<Rings>,
 ) -> Result<Response, Refused> {
     let mut view = server.view().await.map_err(Refused)?;
+    let default_ttls = view.ring.keyspaces.iter().filter_map(|keyspace| {
+        Some((keyspace.name.clone(), view.ring.default_ttl_ms(&keyspace.name)?))
+    });
+    let default_ttls = Value::from_iter(default_ttls);
     view.ring.keyspaces.retain(|keyspace| !keyspace.is_dropped());
 
     // A client that sees the merged ring must not find its survivors awaited.
     server.survivors.observe(&view.ring, &rings);
     let mut status = json!(view);
     status["awaited_survivors"] = json!(server.survivors.awaited());
+    status["default_ttl_ms"] = default_ttls;
     Ok(page(&status))
 }
 
@@ -176,9 +236,16 @@ fn page(value: &Value) -> Response {
 }
 
 /// Bytes that are no text are shown as the command line shows them.
-fn entry(Entry { key, values, context }: &Entry) -> Value {
+fn entry(Entry { key, values, context }: &Entry, deadlines: &[Option<Deadline>]) -> Value {
     let shown = |bytes: &Bytes| {
         str::from_utf8(bytes).map_or_else(|_| json!({ "hex": format!("{bytes:x}") }), Value::from)
     };
-    json!({ "key": shown(key), "values": Value::from_iter(values.iter().map(shown)), "context": context })
+    let mut entry = json!({ "key": shown(key), "values": Value::from_iter(values.iter().map(shown)), "context": context });
+    if deadlines.iter().any(Option::is_some) {
+        entry["ttl_ms"] =
+            deadlines.iter().map(|deadline| deadline.map(|at| at.remaining_ms)).collect();
+        entry["expires_ms"] =
+            deadlines.iter().map(|deadline| deadline.map(|at| at.unix_ms)).collect();
+    }
+    entry
 }

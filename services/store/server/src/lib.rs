@@ -13,6 +13,7 @@
 mod backup;
 mod http;
 mod keyspaces;
+mod level;
 mod lifecycle;
 mod metrics;
 mod monitor;

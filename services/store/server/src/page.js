@@ -3,11 +3,12 @@
 import { badge, button, card, crumbs, dialog, empty, encodeKey, failure, field, formatBytes, h } from "/console/kit.js";
 import { header, hint, icon, keyOf, keyParams, meter, notice, pager, plural, prefixSearch } from "/console/kit.js";
 import { shellQuote, sizeCell, table, toBytes, toast, valueCell, valueEditor, valueInput } from "/console/kit.js";
-import { visible } from "/console/kit.js";
+import { formatDuration, visible } from "/console/kit.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {import("/console/kit.js").Datum} Datum */
-/** @typedef {{key: Datum, values: Datum[]}} Row */
+/** @typedef {{key: Datum, values: Datum[], ttl_ms?: Times, expires_ms?: Times}} Row */
+/** @typedef {(number | null)[]} Times One for each value; null if that never expires. */
 /** @typedef {{name: string, n: number, conflicts: string}} Keyspace */
 
 const PAGE_ROWS = 50;
@@ -61,8 +62,9 @@ async function scan(page, path, onProgress) {
 
 /** @param {Page} page @param {string} keyspace @param {string} prefix */
 async function showScan(page, keyspace, prefix) {
-  /** @type {{ring: {keyspaces: Keyspace[]}}} */
-  const { ring } = await page.json("/store/status");
+  /** @type {{ring: {keyspaces: Keyspace[]}, default_ttl_ms?: Record<string, number>}} */
+  const { ring, default_ttl_ms = {} } = await page.json("/store/status");
+  const defaultTtlMs = new Map(Object.entries(default_ttl_ms)).get(keyspace);
   const settings = ring.keyspaces.find(({ name }) => name === keyspace);
   const onchange = (/** @type {Event} */ event) =>
     page.go({ keyspace: /** @type {HTMLSelectElement} */ (event.target).value });
@@ -83,11 +85,12 @@ async function showScan(page, keyspace, prefix) {
       ),
       ...body,
     );
-  const columns = ["Key", "Value", { title: "Size", numeric: true, wide: true }];
-  const toCells = (/** @type {Row} */ { key, values }) => [
+  const columns = ["Key", "Value", { title: "Size", numeric: true, wide: true }, { title: "Expires", wide: true }];
+  const toCells = (/** @type {Row} */ { key, values, ttl_ms }) => [
     h("a", { class: "mono", href: page.link({ keyspace, ...keyParams(key) }) }, visible(key)),
     values.length > 1 ? badge(plural(values.length, "sibling"), "warn") : valueCell(values[0] ?? ""),
     values.length > 1 ? "–" : sizeCell(values[0] ?? ""),
+    (ttl_ms ?? [null]).map((ms) => (ms === null ? "never" : `in ${formatDuration(ms)}`)).join(", "),
   ];
   /** @param {Row[]} rows @param {number} fraction */
   const drawProgress = (rows, fraction) => {
@@ -115,8 +118,9 @@ async function showScan(page, keyspace, prefix) {
             `synod store put cart milk${keyspaceFlag(keyspace)}`,
           );
     const about = settings ? ` · ${plural(settings.n, "copy", "copies")} · conflicts: ${settings.conflicts}` : "";
+    const expiry = defaultTtlMs ? ` · time to live: ${formatDuration(defaultTtlMs)}` : "";
     const links = pager(
-      `${plural(rows.length, "row")} in hash order${about}`,
+      `${plural(rows.length, "row")} in hash order${about}${expiry}`,
       first,
       next && page.link({ keyspace, prefix, ...next }),
     );
@@ -129,7 +133,7 @@ async function showScan(page, keyspace, prefix) {
 }
 
 /**
- * Reads a row, and returns its values with the path for a write that replaces exactly those.
+ * Reads a row, and returns its values and their expiry, with the path for a write that replaces exactly those.
  * @param {Page} page
  * @param {string} keyspace
  * @param {Datum} key
@@ -140,9 +144,19 @@ async function read(page, keyspace, key) {
   const context = response.headers.get("synod-context") ?? "";
   /** @type {Uint8Array<ArrayBuffer>[]} */
   let values = [];
+  /** @type {Times} */
+  let ttlMs = [Number(response.headers.get("synod-ttl-ms"))];
+  /** @type {Times} */
+  let expiresMs = [Number(response.headers.get("synod-expires-ms"))];
   if (response.ok) values = [new Uint8Array(await response.arrayBuffer())];
-  if (response.status === 300) values = /** @type {Row} */ (await response.json()).values.map(toBytes);
-  return { values, replacing: context ? `${path}?context=${encodeKey(context)}` : path };
+  if (response.status === 300) {
+    /** @type {Row} */
+    const row = await response.json();
+    values = row.values.map(toBytes);
+    ttlMs = row.ttl_ms ?? [];
+    expiresMs = row.expires_ms ?? [];
+  }
+  return { values, ttlMs, expiresMs, replacing: `${path}?${context && `context=${encodeKey(context)}`}` };
 }
 
 /** @param {Page} page @param {string} keyspace @param {string} prefix */
@@ -151,7 +165,9 @@ function create(page, keyspace, prefix) {
     const key = String(data.get("key"));
     const { values, replacing } = await read(page, keyspace, key);
     if (values.length > 0) throw new Error("this row exists already; nothing was changed");
-    await page.request(replacing, { method: "PUT", body: String(data.get("value")) });
+    const ttl = String(data.get("ttl")).trim();
+    const path = ttl ? `${replacing}&ttl=${encodeKey(ttl)}` : replacing;
+    await page.request(path, { method: "PUT", body: String(data.get("value")) });
     toast("Row created");
     page.go({ keyspace, key });
   };
@@ -167,18 +183,25 @@ function create(page, keyspace, prefix) {
     { title: `New row in ${keyspace}`, action: "Create", submit },
     field("Key", name),
     field("Value", valueInput("")),
+    field(
+      "Time to live",
+      h("input", { name: "ttl", autocomplete: "off", autocapitalize: "off" }),
+      "Such as 90s, 7d or never. Leave it empty for the keyspace's default.",
+    ),
   );
 }
 
 /** @param {Page} page @param {string} keyspace @param {Datum} key */
 async function showRow(page, keyspace, key) {
   const title = crumbs([["Store", page.link()], [keyspace, page.link({ keyspace })], [visible(key)]]);
-  const { values, replacing } = await read(page, keyspace, key);
+  const { values, ttlMs, expiresMs, replacing } = await read(page, keyspace, key);
   if (values.length === 0)
-    return page.show(header(title), card(null, empty("No such row", "It may have been deleted.")));
-  const save = async (/** @type {Blob} */ body) => {
+    return page.show(header(title), card(null, empty("No such row", "It was deleted, or has expired.")));
+  const save = async (/** @type {Blob} */ body, /** @type {number} */ index) => {
     if (body.size > MAX_VALUE_BYTES) throw new Error("a value may have at most 512 KiB; nothing was changed");
-    await page.request(replacing, { method: "PUT", body });
+    // An edit keeps the value's deadline. Without a parameter, it would get the keyspace's default.
+    const expiry = expiresMs[index] ? `expires_ms=${expiresMs[index]}` : "ttl=never";
+    await page.request(`${replacing}&${expiry}`, { method: "PUT", body });
     toast("Saved");
     if (!page.signal.aborted) page.reload();
   };
@@ -192,10 +215,12 @@ async function showRow(page, keyspace, key) {
       { title: "Delete this row?", action: "Delete", kind: "danger", submit: remove },
       h("code", null, visible(key)),
     );
+  const about = (/** @type {Uint8Array} */ bytes, /** @type {number | null | undefined} */ leftMs) =>
+    formatBytes(bytes.length) + (leftMs ? ` · expires in ${formatDuration(leftMs)}` : "");
   const editors = values.map((bytes, index) =>
     card(
-      [values.length > 1 ? `Sibling ${index + 1}` : "Value", h("small", null, formatBytes(bytes.length))],
-      valueEditor({ name: visible(key), version: replacing, bytes, save }),
+      [values.length > 1 ? `Sibling ${index + 1}` : "Value", h("small", null, about(bytes, ttlMs[index]))],
+      valueEditor({ name: visible(key), version: replacing, bytes, save: (body) => save(body, index) }),
     ),
   );
   page.show(

@@ -6,11 +6,12 @@ use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use synod_engine::{GroupId, Sound, TaskId, Token};
 use synod_http::Hosted;
 use synod_io::sync::lock;
-use synod_lifecycle::ClusterState;
+use synod_lifecycle::{ClusterState, FeatureLevel};
 use synod_runtime::solo::User;
 use synod_runtime::{AnyNode, AnySeed, EngineHandle, Handle, NodeConfig, Oneshot};
 use synod_store_core::{
-    Answer, Batch, Call, Config, Error, Event, Request, Ring, RingProposer, Store, View,
+    Batch, Config, Error, Event, Expiry, Request, Ring, RingProposer, TimedAnswer, TimedCall,
+    TimedEvent, TimedRequest, TimedStore, View,
 };
 use tokio::sync::{Notify, oneshot};
 
@@ -20,7 +21,7 @@ use crate::relay::{self, ProposerHandle};
 use crate::space::Volume;
 use crate::survivors::Survivors;
 use crate::worker::{Condition, Worker};
-use crate::{http, monitor};
+use crate::{http, level, monitor};
 
 /// The log of rings.
 pub(crate) type Rings = Handle<Ring, Oneshot<Ring>>;
@@ -31,12 +32,15 @@ pub(crate) type Rings = Handle<Ring, Oneshot<Ring>>;
 pub fn seed(node: &NodeConfig, rings: GroupId, group: GroupId) -> (AnySeed, Dormant) {
     let (config, mail) = (Config::new(node.node, Sound), Mail::default());
     mail.lock().cluster = Some(ClusterState::default());
+    let volume = Volume::of(node);
+    mail.lock().recorded_level = level::recorded(&volume.store_dir());
     let (worker, batches) = mpsc::channel();
-    let seed = AnySeed::engine::<Store, _>(group, config, Listener { mail: mail.clone(), worker });
+    let seed =
+        AnySeed::engine::<TimedStore, _>(group, config, Listener { mail: mail.clone(), worker });
     (
         seed.follows(rings),
         Dormant {
-            volume: Volume::of(node),
+            volume,
             survivors: Survivors::read(&node.dir),
             config,
             groups: (rings, group),
@@ -120,7 +124,7 @@ pub(crate) struct Mail(Arc<Mutex<Shared>>);
 pub(crate) struct Shared {
     last_token: u64,
     /// The waiting callers. The engine answers every request, so entries do not leak.
-    callers: HashMap<Token, oneshot::Sender<Event>>,
+    callers: HashMap<Token, oneshot::Sender<TimedEvent>>,
     /// The newest ring that the engine was given.
     pub(crate) ring: Ring,
     /// The newest ring that the engine has proposed, and the signal that there is one.
@@ -129,6 +133,8 @@ pub(crate) struct Shared {
     metrics: Metrics,
     /// `None` until the node has caught up with the cluster's state.
     pub(crate) cluster: Option<ClusterState>,
+    /// The feature level that the store's directory records.
+    pub(crate) recorded_level: FeatureLevel,
     /// Whether the node knows that it is no member.
     pub(crate) is_removed: bool,
     pub(crate) condition: Condition,
@@ -152,10 +158,10 @@ struct Listener {
     worker: mpsc::Sender<(TaskId, Batch)>,
 }
 
-impl User<Store> for Listener {
-    fn told(&mut self, event: Event) {
+impl User<TimedStore> for Listener {
+    fn told(&mut self, timed: TimedEvent) {
         let mut waiting = self.mail.lock();
-        let token = match event {
+        let token = match timed.event {
             Event::Propose(ring) => {
                 waiting.proposal = Some(ring);
                 return waiting.proposed.notify_one();
@@ -172,7 +178,7 @@ impl User<Store> for Listener {
         let caller = waiting.callers.remove(&token);
         drop(waiting);
         // The client may have gone.
-        caller.and_then(|caller| caller.send(event).ok());
+        caller.and_then(|caller| caller.send(timed).ok());
     }
 
     fn start_task(&mut self, id: TaskId, batch: Batch) {
@@ -184,7 +190,7 @@ impl User<Store> for Listener {
 /// A handle to the running store.
 #[derive(Clone)]
 pub(crate) struct Server {
-    engine: EngineHandle<Store>,
+    engine: EngineHandle<TimedStore>,
     pub(crate) rings: Rings,
     pub(crate) mail: Mail,
     pub(crate) survivors: Arc<Survivors>,
@@ -192,7 +198,7 @@ pub(crate) struct Server {
 
 impl Server {
     /// The answer is dropped if too many requests wait.
-    fn ask(&self, request: Request) -> oneshot::Receiver<Event> {
+    fn ask(&self, request: TimedRequest) -> oneshot::Receiver<TimedEvent> {
         let ((caller, answer), mut waiting) = (oneshot::channel(), self.mail.lock());
         waiting.last_token += 1;
         let token = Token(waiting.last_token);
@@ -205,38 +211,52 @@ impl Server {
     }
 
     /// The call begins at once, before its answer is awaited.
-    pub(crate) fn call(&self, call: Call) -> impl Future<Output = Result<Answer, Error>> + use<> {
-        let is_known = self.mail.lock().ring.keyspace(&call.keyspace).is_some();
-        let retry = (!is_known).then(|| (self.clone(), call.clone()));
-        let answer = self.call_once(call);
+    pub(crate) fn call(
+        &self,
+        timed: TimedCall,
+    ) -> impl Future<Output = Result<TimedAnswer, Error>> + use<> {
+        let is_known = self.mail.lock().ring.keyspace(&timed.call.keyspace).is_some();
+        let retry = (!is_known).then(|| (self.clone(), timed.clone()));
+        let answer = self.call_once(timed);
         async {
             match (answer.await, retry) {
                 // The keyspace may be so new that this node has not heard of it. Nothing has changed yet.
-                (Err(Error::Invalid(_)), Some((server, call)))
-                    if server.learn_keyspace(&call.keyspace).await =>
+                (Err(Error::Invalid(_)), Some((server, timed)))
+                    if server.learn_keyspace(&timed.call.keyspace).await =>
                 {
-                    server.call_once(call).await
+                    server.call_once(timed).await
                 }
                 (answer, _) => answer,
             }
         }
     }
 
-    fn call_once(&self, call: Call) -> impl Future<Output = Result<Answer, Error>> + use<> {
-        // No member would ever read a write to a removed node, or update its rows.
-        let is_removed = self.mail.lock().is_removed;
-        let answer = (!is_removed).then(|| self.ask(Request::Call(call)));
+    fn call_once(
+        &self,
+        timed: TimedCall,
+    ) -> impl Future<Output = Result<TimedAnswer, Error>> + use<> {
+        let answer = self.admit(timed.expiry).map(|()| self.ask(timed.into()));
         async {
-            let Some(answer) = answer else {
-                return Err(Error::Unavailable("this node is no member of the cluster".into()));
-            };
-            let Ok(Event::Answered(_, answer)) = answer.await else { return Err(overloaded()) };
-            answer
+            let event = answer?.await.ok();
+            event.and_then(TimedEvent::into_result).unwrap_or_else(|| Err(overloaded()))
+        }
+    }
+
+    fn admit(&self, expiry: Expiry) -> Result<(), Error> {
+        // No member would ever read a write to a removed node, or update its rows.
+        if self.mail.lock().is_removed {
+            return Err(Error::Unavailable("this node is no member of the cluster".into()));
+        }
+        match expiry {
+            // A keyspace can have a default only once the level allows it.
+            Expiry::KeyspaceDefault | Expiry::Never => Ok(()),
+            _ => self.mail.require(level::EXPIRY, "expiry"),
         }
     }
 
     pub(crate) async fn view(&self) -> Result<View, Error> {
-        let Ok(Event::Status(_, view)) = self.ask(Request::Status).await else {
+        let answer = self.ask(Request::Status.into()).await;
+        let Ok(Event::Status(_, view)) = answer.map(Event::from) else {
             return Err(overloaded());
         };
         Ok(view)
@@ -244,7 +264,7 @@ impl Server {
 
     /// Sends the engine a request that has no answer. Returns false if too many requests wait.
     pub(crate) fn notify(&self, request: Request) -> bool {
-        self.engine.request(Token(0), request).is_ok()
+        self.engine.request(Token(0), request.into()).is_ok()
     }
 
     /// Discards the ring that the engine has proposed, if any.

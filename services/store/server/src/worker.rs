@@ -7,7 +7,7 @@ use synod_engine::TaskId;
 use synod_lifecycle::DiskUsage;
 use synod_runtime::EngineHandle;
 use synod_store_core::{
-    Backlog, Batch, Config, Disk, DiskIncarnation, Done, Fault, Replica, Store,
+    Backlog, Batch, Config, Disk, DiskIncarnation, Done, Fault, Replica, TimedStore,
 };
 
 use crate::server::Mail;
@@ -53,7 +53,11 @@ impl Worker {
 
     /// Works until the engine is gone. A failing disk takes only this node's copies out of service:
     /// the node still coordinates calls and hosts its other services.
-    pub(crate) fn run(mut self, batches: &Receiver<(TaskId, Batch)>, engine: &EngineHandle<Store>) {
+    pub(crate) fn run(
+        mut self,
+        batches: &Receiver<(TaskId, Batch)>,
+        engine: &EngineHandle<TimedStore>,
+    ) {
         let mut maintain_at = Instant::now();
         loop {
             match batches.recv_timeout(maintain_at.saturating_duration_since(Instant::now())) {
@@ -93,6 +97,7 @@ impl Worker {
     fn maintain(&mut self) -> Result<(), Fault> {
         let allowance = self.allowance();
         let Some(replica) = &mut self.replica else { return Ok(()) };
+        self.mail.record_level(&self.volume.store_dir());
         let (live_bytes, tables) = (replica.live_bytes(), replica.disk_mut());
         if let Some(live_bytes) = live_bytes {
             self.reclaimer.step(tables, live_bytes, allowance)?;

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_check::regular::{Recorded, check};
+use synod_check::regular::{Act, Recorded, check};
 use synod_check::{Operation, Return};
 use synod_engine::{Engine, NodeId, Unchecked, Violation, Without};
 use synod_sim::{ClientId, Outside, Plan, Sim, Verdict, Workload};
-use synod_store_core::{Answer, Call, Config, Error, Guarantee, Members};
+use synod_store_core::{
+    Answer, Call, Config, Error, Expiry, Guarantee, Members, TimedAnswer, TimedCall,
+};
 
+use crate::expiry::{self, Expiries};
 use crate::machine::{Machine, Node, Shared, World};
 use crate::{Client, deletions, shown};
 
@@ -35,7 +38,10 @@ pub(crate) struct Clients {
     pub(crate) history: BTreeMap<u64, Recorded>,
     /// The guarantee of each call in `history` that was acknowledged.
     guarantees: BTreeMap<u64, Guarantee>,
-    narrated: Option<Result<Answer, Error>>,
+    /// Whether some writes get an expiry.
+    pub(crate) use_expiry: bool,
+    expiries: Expiries,
+    narrated: Option<Result<TimedAnswer, Error>>,
 }
 
 impl Cluster {
@@ -55,6 +61,10 @@ impl Cluster {
 
     /// Makes a call, and waits for its answer.
     pub(crate) fn call(&mut self, node: u64, call: Call) -> Result<Answer, Error> {
+        self.call_timed(node, call.into()).map(|timed| timed.answer)
+    }
+
+    pub(crate) fn call_timed(&mut self, node: u64, call: TimedCall) -> Result<TimedAnswer, Error> {
         self.sim.call(NARRATOR, NodeId(node), call);
         self.sim.run_until(PATIENCE, |sim| sim.workload().narrated.is_some());
         self.sim.workload_mut().narrated.take().unwrap_or(Err(Error::Unknown("no answer".into())))
@@ -111,8 +121,18 @@ impl Workload<Node, Machine> for Clients {
         let (call, input) = self.all[id.0 as usize].draw(key, outside.rng());
         let nodes = outside.nodes().len() as u64;
         let node = NodeId(outside.rng().between(1, nodes));
+        let expiry = match input.act {
+            Act::Write { value: Some(_), .. } if self.use_expiry => {
+                expiry::draw(outside.now(), outside.rng())
+            }
+            Act::Write { .. } | Act::Read | Act::LastRead => Expiry::KeyspaceDefault,
+        };
         let operation = Operation::unknown(id.0.into(), outside.now().as_nanos() as u64, input);
-        self.history.insert(outside.call(id, node, call), operation);
+        let call = outside.call(id, node, TimedCall::new(call, expiry));
+        self.history.insert(call, operation);
+        if expiry != Expiry::KeyspaceDefault {
+            self.expiries.insert(call, expiry);
+        }
         let rest = outside.rng().duration(Duration::from_millis(1), Duration::from_millis(300));
         outside.wake(id, rest);
     }
@@ -122,11 +142,15 @@ impl Workload<Node, Machine> for Clients {
         outside: &mut Outside<'_, Node, Machine>,
         id: ClientId,
         call: u64,
-        answer: Result<Answer, Error>,
+        answer: Result<TimedAnswer, Error>,
     ) {
         match (self.history.get_mut(&call), answer) {
             (None, answer) => self.narrated = Some(answer),
-            (Some(operation), Ok(answer)) => {
+            (Some(operation), Ok(timed)) => {
+                if timed.has_deadlines() {
+                    outside.reached("a value was read before its deadline");
+                }
+                let answer = timed.answer;
                 let output = shown(&answer);
                 self.guarantees.insert(call, answer.guarantee);
                 if output.0.len() > 1 {
@@ -144,10 +168,14 @@ impl Workload<Node, Machine> for Clients {
     }
 
     fn finish(&mut self) -> Verdict {
-        let regular = check(&Vec::from_iter(self.history.values().cloned()))
+        let regular = check(&expiry::with_deletions(&self.history, &self.expiries))
             .map_err(|detail| Violation { invariant: "reads are regular", detail });
         let deleted = deletions::check(&self.history, &self.guarantees)
             .map_err(|detail| Violation { invariant: "weak deletions take effect", detail });
-        regular.and(deleted).map_or_else(Verdict::Violated, |()| Verdict::Sound)
+        let as_deletions = expiry::as_deletions(&self.history, &self.expiries);
+        let expired = expiry::check(&self.history, &self.expiries)
+            .and_then(|()| deletions::check(&as_deletions, &self.guarantees))
+            .map_err(|detail| Violation { invariant: "expired values stay gone", detail });
+        regular.and(deleted).and(expired).map_or_else(Verdict::Violated, |()| Verdict::Sound)
     }
 }

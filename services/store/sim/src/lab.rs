@@ -78,7 +78,11 @@ impl Quorums {
         let quorum = if kind == Kind::Read { self.r } else { w };
         let (index, operation) = self.history.borrow_mut().begin(node, kind, quorum)?;
         let tuning = Tuning { w: Level::Count(w), r: Level::Count(self.r), is_sloppy: false };
-        sim.call(ClientId(index), node, Call { keyspace: KEYSPACE.into(), operation, tuning });
+        sim.call(
+            ClientId(index),
+            node,
+            Call { keyspace: KEYSPACE.into(), operation, tuning }.into(),
+        );
         Ok(())
     }
 

@@ -14,6 +14,7 @@
 mod client;
 mod cluster;
 mod deletions;
+mod expiry;
 mod lab;
 mod machine;
 pub mod staleness;

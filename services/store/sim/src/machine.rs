@@ -1,6 +1,6 @@
 //! A simulated node around the engine: its disk, its clock, and its access to the log of rings.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
@@ -9,12 +9,12 @@ use std::time::Duration;
 use synod_engine::{Input, NodeId, TaskId, Token, Without};
 use synod_sim::{App, AppContext, Caller, ClientId};
 use synod_store_core::{
-    Answer, Backlog, Batch, Call, Command, Config, Disk, DiskIncarnation, Error, Event, Fault,
-    Members, Replica, Request, Ring, Space, Store, Visitor,
+    Backlog, Batch, Command, Config, Disk, DiskIncarnation, Error, Event, Fault, Members, Replica,
+    Request, Ring, Space, TimedAnswer, TimedCall, TimedEvent, TimedStore, Visitor,
 };
 
 /// The engine, with all rules or without some: one type for both is compiled once.
-pub(crate) type Node = Store<Without>;
+pub(crate) type Node = TimedStore<Without>;
 
 /// The state that survives crashes, and the settings that a scenario may change at any time.
 pub(crate) struct World {
@@ -65,6 +65,8 @@ struct DiskState {
     fails: bool,
     backlog: Backlog,
     room_bytes: Option<u64>,
+    /// The number of entries that were looked up or visited by a scan.
+    entries_read: Cell<u64>,
 }
 
 impl DiskState {
@@ -84,6 +86,20 @@ impl Memory {
     #[cfg(test)]
     pub(crate) fn size_bytes(&self) -> usize {
         self.0.borrow().map.iter().map(|(key, value)| key.len() + value.len()).sum()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn format(&self) -> u8 {
+        self.0.borrow().map[&b"f"[..]][0]
+    }
+
+    #[cfg(test)]
+    pub(crate) fn entries_read(&self) -> u64 {
+        self.0.borrow().entries_read.get()
+    }
+
+    fn count_read(&self) {
+        self.0.borrow().entries_read.update(|count| count + 1);
     }
 
     #[cfg(test)]
@@ -109,11 +125,13 @@ impl Memory {
 
 impl Disk for Memory {
     fn get(&self, key: &[u8]) -> Result<Option<impl AsRef<[u8]>>, Fault> {
+        self.count_read();
         Ok(self.0.borrow().map.get(key).cloned())
     }
 
     fn scan(&self, range: Range<Vec<u8>>, visit: &mut Visitor<'_>) -> Result<(), Fault> {
         for (key, value) in self.0.borrow().map.range(range) {
+            self.count_read();
             if !visit(key, value)? {
                 break;
             }
@@ -160,12 +178,12 @@ impl Machine {
         let wall =
             context.now() + world.clocks_ahead.get(&context.node()).copied().unwrap_or_default();
         let (wall_us, is_disk_low) = (wall.as_micros() as u64, context.disk_is_full());
-        context.request(Token(0), Request::Surroundings { wall_us, is_disk_low });
+        context.request(Token(0), Request::Surroundings { wall_us, is_disk_low }.into());
         // The ring arrives late, and any nodes may believe that they lead at the same time.
         if let Some(members) = &world.members {
             match context.rng().below(3) {
-                0 => context.request(Token(0), Request::Ring(world.ring.clone())),
-                1 => context.request(Token(0), Request::Lead(members.clone())),
+                0 => context.request(Token(0), Request::Ring(world.ring.clone()).into()),
+                1 => context.request(Token(0), Request::Lead(members.clone()).into()),
                 _ => {}
             }
         }
@@ -197,17 +215,18 @@ impl Machine {
 
 impl App<Node> for Machine {
     type Config = Shared;
-    type Call = Call;
-    type Answer = Result<Answer, Error>;
+    type Call = TimedCall;
+    type Answer = Result<TimedAnswer, Error>;
 
     fn start(world: &Shared, context: &mut Context<'_>) -> Self {
         context.alarm(Duration::ZERO, REPORT);
         Self { world: world.clone(), replica: None, batch: None }
     }
 
-    fn event(&mut self, context: &mut Context<'_>, event: Event) {
-        match event {
-            Event::Answered(Token(token), answer) => {
+    fn event(&mut self, context: &mut Context<'_>, timed: TimedEvent) {
+        match timed.event {
+            Event::Answered(Token(token), _) => {
+                let answer = timed.into_result().expect("the event is an answer");
                 context
                     .answer(Caller { client: ClientId(token as u32), call: token >> 32 }, answer);
             }
@@ -232,8 +251,8 @@ impl App<Node> for Machine {
         context.alarm(wait, WORK);
     }
 
-    fn call(&mut self, context: &mut Context<'_>, caller: Caller, call: Call) {
-        context.request(Token(caller.call << 32 | u64::from(caller.client.0)), Request::Call(call));
+    fn call(&mut self, context: &mut Context<'_>, caller: Caller, call: TimedCall) {
+        context.request(Token(caller.call << 32 | u64::from(caller.client.0)), call.into());
     }
 
     fn alarm(&mut self, context: &mut Context<'_>, tag: u64) {

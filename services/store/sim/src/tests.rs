@@ -1,5 +1,6 @@
 //! Random runs, injected bugs, and scripted cluster scenarios.
 
+mod expiry;
 mod lab;
 mod operations;
 mod recovery;

@@ -3,7 +3,7 @@
 //!
 //! In half of the runs, every write has at least two copies, and nodes lose their disks one at a
 //! time. In the others, some writes have W = 1 or sloppy quorums. In the end, all owners must agree
-//! on everything that was acknowledged.
+//! on everything that was acknowledged. In a third of the runs, most values expire.
 
 use std::time::Duration;
 
@@ -30,6 +30,7 @@ pub const POINTS: &[&str] = &[
     "a batch was torn",
     "a hint waited",
     "a deletion was forgotten",
+    "a value was read before its deadline",
     "a disk was lost",
     "data moved",
     "partition",
@@ -55,7 +56,9 @@ pub fn run(plan: Plan, rules: Without) -> Run {
     let (nodes, loses_disks) = (random.between(3, 6), random.chance(500_000));
     let least = if loses_disks { 3 } else { 1 };
     let clients = clients(&mut random, loses_disks);
+    let use_expiry = plan.seed % 3 == 1;
     let mut cluster = Cluster::new(plan, config, nodes, random.between(3, nodes), clients);
+    cluster.sim.workload_mut().use_expiry = use_expiry;
     cluster.world.borrow_mut().sync = Duration::from_micros(100 << random.below(8));
     cluster.world.borrow_mut().failing_ppm = [0, 5_000][random.below(2) as usize];
     let (churn_ppm, mut wiped) = ([0, 100_000, 400_000][random.below(3) as usize], None);

@@ -75,6 +75,7 @@ const ROWS: &[(&str, &str)] = &[
     ("GET /cache/status", ""),
     (r#"POST /store/keyspaces {"name":"k","n":1}"#, "admin store"),
     (r#"POST /store/keyspaces/drop {"name":"none"}"#, "admin store"),
+    (r#"POST /store/keyspaces/expiring {"name":"e","n":1,"ttl_ms":1}"#, "admin store"),
     ("store put", "write store default/a/"),
     ("store get", "read store default/a/"),
     ("store scan", "read store default/a/"),

@@ -14,11 +14,11 @@ use synod_engine::{Instant, NodeId, Random, Token};
 
 use super::cluster::Cluster;
 use super::read::Reading;
-use super::write::Writing;
+use super::write::{Writing, content};
 use crate::job::OVERHEAD_BYTES;
 use crate::{
-    Address, Answer, Call, DiskIncarnation, Entry, Error, Layout, Operation, Outcome, Refusal,
-    Ring, Rules, Tuning,
+    Address, Answer, Call, Deadline, DiskIncarnation, Entry, Error, Layout, Operation, Outcome,
+    Refusal, Ring, Rules, TimedAnswer, TimedCall, Tuning,
 };
 
 /// Memory limit for calls. Beyond it, answered calls are ended first, and then new calls are
@@ -68,7 +68,7 @@ impl Caller {
     pub(super) fn answer<R: Rules>(
         &mut self,
         cluster: &mut Cluster<R>,
-        entries: Vec<Entry>,
+        entries: Vec<(Entry, Vec<Option<Deadline>>)>,
         cursor: Option<u64>,
     ) {
         if let Some(token) = self.token.take() {
@@ -76,7 +76,9 @@ impl Caller {
             let guarantee = self
                 .tuning
                 .guarantee(layout.copies(self.keyspace), layout.conflicts(self.keyspace));
-            cluster.answer(token, Ok(Answer { entries, cursor, guarantee }));
+            let (entries, deadlines) = entries.into_iter().unzip();
+            let answer = Answer { entries, cursor, guarantee };
+            cluster.answer(token, Ok(TimedAnswer { answer, deadlines }));
         }
     }
 
@@ -99,7 +101,7 @@ impl Calls {
         &mut self,
         cluster: &mut Cluster<R>,
         token: Token,
-        call: Call,
+        call: TimedCall,
         random: &mut Random,
     ) {
         while self.size_bytes > MAX_BYTES
@@ -117,10 +119,10 @@ impl Calls {
         &self,
         cluster: &mut Cluster<R>,
         token: Token,
-        call: Call,
+        timed: TimedCall,
         random: &mut Random,
     ) -> Result<Pending, Error> {
-        let size_bytes = call.check()? + OVERHEAD_BYTES;
+        let size_bytes = timed.check()? + OVERHEAD_BYTES;
         let (me, ring) = (cluster.config.node.0, &cluster.layout.ring);
         if cluster.is_astray || self.size_bytes > MAX_BYTES {
             let why = if cluster.is_astray { Refusal::OtherRing } else { Refusal::Busy };
@@ -130,7 +132,7 @@ impl Calls {
             let why = "the store begins once every voter of the cluster runs it";
             return Err(Error::Unavailable(format!("node {me} has no ring yet: {why}")));
         }
-        let Call { keyspace: name, operation, tuning } = call;
+        let Call { keyspace: name, operation, tuning } = timed.call;
         let missing = || Error::Invalid(format!("there is no keyspace {name:?}"));
         let (keyspace, round) = (ring.keyspace(&name).ok_or_else(missing)?.0, ring.round);
         let [old, new] = cluster.layout.copies(keyspace);
@@ -145,7 +147,8 @@ impl Calls {
             }
             Operation::Put { key, value, context } => {
                 let (address, spare) = (Address::of(keyspace, key), DiskIncarnation(random.bits()));
-                Work::Write(Writing::new(cluster, address, value, context.as_deref(), spare)?)
+                let content = content(cluster, keyspace, value, timed.expiry)?;
+                Work::Write(Writing::new(cluster, address, content, context.as_deref(), spare)?)
             }
         };
         let caller =

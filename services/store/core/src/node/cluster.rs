@@ -11,15 +11,14 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use synod_engine::{Instant, NodeId, Random, Token};
+use synod_engine::{Context, Engine, Instant, NodeId, Random, Token};
 
-use super::Step;
 use super::lag::Lag;
 use super::queue::Queue;
 use crate::layout::Nodes;
 use crate::{
-    Answer, Backlog, Config, Error, Event, Hello, Holdings, Job, Layout, Message, NodeView,
-    Outcome, Refusal, Rules, View,
+    Backlog, Config, Error, Hello, Holdings, Job, Layout, Message, NodeView, Outcome, Refusal,
+    Rules, TimedAnswer, TimedEvent, View,
 };
 
 /// A node counts as lagging if it answers this much later than the fastest of its rivals. Smaller
@@ -51,7 +50,7 @@ pub(super) struct Cluster<R> {
     last_id: u64,
     /// The outgoing messages and answers of this step.
     messages: Vec<(NodeId, Message)>,
-    answers: Vec<Event>,
+    answers: Vec<TimedEvent>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -148,13 +147,16 @@ impl<R: Rules> Cluster<R> {
         self.messages.push((to, Message::Reply(id, outcome)));
     }
 
-    pub(super) fn answer(&mut self, token: Token, answer: Result<Answer, Error>) {
-        self.answers.push(Event::Answered(token, answer));
+    pub(super) fn answer(&mut self, token: Token, answer: Result<TimedAnswer, Error>) {
+        self.answers.push(TimedEvent::answered(token, answer));
     }
 
-    pub(super) fn flush_outputs(&mut self, step: &mut Step<'_, R>) {
+    pub(super) fn flush_outputs<E>(&mut self, step: &mut Context<'_, E>)
+    where
+        E: Engine<Message = Message, Event: From<TimedEvent>>,
+    {
         self.messages.drain(..).for_each(|(to, message)| step.send(to, message));
-        self.answers.drain(..).for_each(|answer| step.emit(answer));
+        self.answers.drain(..).for_each(|answer| step.emit(answer.into()));
     }
 
     pub(super) fn adopt(&mut self, layout: Arc<Layout>) {
@@ -176,6 +178,29 @@ impl<R: Rules> Cluster<R> {
 
     pub(super) fn wall_us(&self) -> Option<u64> {
         self.wall.map(|(wall_us, at)| wall_us + self.now.since(at).as_micros() as u64)
+    }
+
+    /// The latest time that the clocks of a majority of the ring are known to have reached. An
+    /// expiry on disk cannot be undone and spreads, so one wrong clock must not cause it.
+    pub(super) fn agreed_ms(&self) -> Option<u64> {
+        let nodes = self.layout.everybody.all();
+        let clock_us = |node| match node == self.config.node {
+            true => self.wall_us(),
+            false => self.hello(node)?.wall_us,
+        };
+        let mut clocks_us: Vec<u64> = self.layout.each(nodes).filter_map(clock_us).collect();
+        clocks_us.sort_unstable();
+        clocks_us.iter().rev().nth(nodes.len() / 2).map(|clock_us| clock_us / 1_000)
+    }
+
+    /// The time by which a read hides values. The clocks of peers are known only as of their last
+    /// hellos, so this node prefers its own unless that is known to be wrong.
+    pub(super) fn read_time_ms(&self) -> Option<u64> {
+        let own_ms = self.wall_us().map(|wall_us| wall_us / 1_000);
+        match own_ms.is_some() && self.skew(self.config.node).is_none() {
+            true => own_ms,
+            false => self.agreed_ms().or(own_ms),
+        }
     }
 
     pub(super) fn link(&mut self, peer: NodeId, greets: bool) {

@@ -3,17 +3,23 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::borrow::Borrow;
 
 use bytes::Bytes;
-
-use synod_engine::{Effect, Input, Narrative, NodeId, Scene, To, all};
+use synod_engine::{Effect, Engine, Input, Narrative, NodeId, Scene, To, all};
 
 use crate::{
-    Address, Answer, Call, Event, Job, Level, Message, Operation, Outcome, Request, Row, Rules,
-    Store,
+    Address, Answer, Batch, Call, Event, Job, Level, Message, Operation, Outcome, Request, Row,
+    Rules, StoreEngine,
 };
 
-pub(super) fn narrate<R: Rules>(scene: &Scene<'_, Store<R>>, narrative: &mut Narrative) {
+pub(super) fn narrate<R: Rules, Q, E>(
+    scene: &Scene<'_, StoreEngine<R, Q, E>>,
+    narrative: &mut Narrative,
+) where
+    StoreEngine<R, Q, E>:
+        Engine<Message = Message, Task = Batch, Request: Borrow<Request>, Event: Borrow<Event>>,
+{
     let mut clauses = Vec::from_iter(received(scene));
     clauses.extend(asked(scene));
     for effect in scene.effects {
@@ -21,9 +27,12 @@ pub(super) fn narrate<R: Rules>(scene: &Scene<'_, Store<R>>, narrative: &mut Nar
             Effect::StartTask { task, .. } => {
                 clauses.extend(task.jobs.iter().filter_map(|(_, job)| stored(job)));
             }
-            Effect::Emit { event: Event::Answered(_, answer), .. } => clauses.push(match answer {
-                Ok(answer) => answered(answer),
-                Err(error) => format!("gave the client an error ({error})"),
+            Effect::Emit { event, .. } => clauses.extend(match event.borrow() {
+                Event::Answered(_, Ok(answer)) => Some(answered(answer)),
+                Event::Answered(_, Err(error)) => {
+                    Some(format!("gave the client an error ({error})"))
+                }
+                Event::Status(..) | Event::Propose(_) => None,
             }),
             _ => {}
         }
@@ -38,9 +47,15 @@ pub(super) fn narrate<R: Rules>(scene: &Scene<'_, Store<R>>, narrative: &mut Nar
 }
 
 /// Describes the input, if it is a call or a reply to one.
-fn received<R: Rules>(scene: &Scene<'_, Store<R>>) -> Option<String> {
+fn received<E>(scene: &Scene<'_, E>) -> Option<String>
+where
+    E: Engine<Message = Message, Request: Borrow<Request>>,
+{
     match scene.input {
-        Input::Request { request: Request::Call(call), .. } => Some(began(call)),
+        Input::Request { request, .. } => match request.borrow() {
+            Request::Call(call) => Some(began(call)),
+            _ => None,
+        },
         Input::Message { from, message: Message::Reply(_, outcome) } => match outcome {
             Outcome::Row(row) => Some(format!("received the copy of {from} ({})", values(row))),
             Outcome::Stored => Some(format!("learned that {from} has the write on its disk")),
@@ -68,7 +83,7 @@ fn began(Call { operation, tuning, .. }: &Call) -> String {
 }
 
 /// Describes the jobs that the step sent to other nodes. Equal jobs share a clause.
-fn asked<R: Rules>(scene: &Scene<'_, Store<R>>) -> impl Iterator<Item = String> {
+fn asked<E: Engine<Message = Message>>(scene: &Scene<'_, E>) -> impl Iterator<Item = String> {
     let mut groups: Vec<(String, Vec<NodeId>)> = Vec::new();
     for (to, message) in scene.sent() {
         let (To::Node(to), Message::Ask { job, .. }) = (to, message) else { continue };
@@ -92,7 +107,7 @@ fn asked<R: Rules>(scene: &Scene<'_, Store<R>>) -> impl Iterator<Item = String> 
 fn stored(job: &Job) -> Option<String> {
     match job {
         Job::Write(address, write) | Job::WriteHint(address, write, _) => {
-            Some(match &write.value {
+            Some(match write.content.value() {
                 Some(value) => format!("stored {} = {}", text(&address.key), text(value)),
                 None => format!("stored the deletion of {}", text(&address.key)),
             })

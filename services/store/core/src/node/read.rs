@@ -2,6 +2,7 @@
 //! then repairs stale owners.
 
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use super::calls::{Caller, seal};
 use super::cluster::Cluster;
 use super::poll::Poll;
 use crate::layout::Nodes;
-use crate::{Address, Entry, Error, Job, Layout, Outcome, Range, Row, Rules};
+use crate::{Address, Deadline, Entry, Error, Job, Layout, Outcome, Range, Row, Rules};
 
 #[derive(Clone, Debug)]
 pub(super) struct Reading {
@@ -35,6 +36,9 @@ enum Subject {
         rows: BTreeMap<Address, Row>,
     },
 }
+
+/// An entry, with the deadline of each of its values.
+type TimedEntry = (Entry, Vec<Option<Deadline>>);
 
 impl Reading {
     pub(super) fn get(address: Address) -> Self {
@@ -98,8 +102,10 @@ impl Reading {
         poll.ask(cluster, caller.id, owners & up, |_| subject.job());
         if caller.waits() {
             if subject.shortfall(&cluster.layout, caller, poll.done).is_none() {
-                let (entries, cursor) = subject.entries(&cluster.layout);
-                caller.answer(cluster, entries, cursor);
+                match subject.entries(cluster) {
+                    Ok(entries) => caller.answer(cluster, entries, subject.cursor()),
+                    Err(error) => caller.fail(cluster, error),
+                }
             } else if let Some(short) = subject.shortfall(&cluster.layout, caller, poll.hopeful()) {
                 let why = poll.explain(cluster, ('R', short), owners - poll.hopeful());
                 caller.fail(cluster, Error::Unavailable(why));
@@ -141,18 +147,47 @@ impl Subject {
         }
     }
 
-    fn entries(&self, layout: &Layout) -> (Vec<Entry>, Option<u64>) {
-        let entry = |(address, row): (&Address, &Row)| Entry {
-            key: address.key.clone(),
-            values: row.values(layout.conflicts(address.keyspace)).cloned().collect(),
-            context: row.seen.context(seal(layout, address)),
-        };
+    fn entries<R: Rules>(&self, cluster: &Cluster<R>) -> Result<Vec<TimedEntry>, Error> {
         match self {
-            Self::Key { address, row, .. } => ([entry((address, row))].into(), None),
-            Self::Page { range: Range { start, end }, rows, .. } => {
-                let entries = rows.iter().map(entry).filter(|entry| !entry.values.is_empty());
-                (entries.collect(), (end.keyspace == start.keyspace).then_some(end.hash))
+            Self::Key { address, row, .. } => Ok([entry(cluster, address, row)?].into()),
+            Self::Page { rows, .. } => {
+                let entries = rows.iter().map(|(address, row)| entry(cluster, address, row));
+                let mut entries = entries.collect::<Result<Vec<_>, _>>()?;
+                entries.retain(|(entry, _)| !entry.values.is_empty());
+                Ok(entries)
             }
         }
     }
+
+    fn cursor(&self) -> Option<u64> {
+        let Self::Page { range: Range { start, end }, .. } = self else { return None };
+        (end.keyspace == start.keyspace).then_some(end.hash)
+    }
+}
+
+/// The part of a merged row that a client sees. Replicas expire values a little late, or not at all
+/// without a majority, so the values that are past their deadlines are hidden here.
+fn entry<R: Rules>(
+    cluster: &Cluster<R>,
+    address: &Address,
+    row: &Row,
+) -> Result<TimedEntry, Error> {
+    let mut values = Vec::new();
+    let mut deadlines = Vec::new();
+    for (value, deadline_ms) in row.timed_values(cluster.layout.conflicts(address.keyspace)) {
+        let deadline = deadline_ms.map(|unix_ms| deadline(cluster, unix_ms)).transpose()?;
+        if deadline.is_none_or(|deadline| deadline.remaining_ms > 0) {
+            values.push(value.clone());
+            deadlines.push(deadline);
+        }
+    }
+    let context = row.seen.context(seal(&cluster.layout, address));
+    Ok((Entry { key: address.key.clone(), values, context }, deadlines))
+}
+
+fn deadline<R: Rules>(cluster: &Cluster<R>, unix_ms: u64) -> Result<Deadline, Error> {
+    let now_ms = cluster.read_time_ms().ok_or_else(|| {
+        Error::Unavailable(format!("node {} has not read its clock yet", cluster.config.node.0))
+    })?;
+    Ok(Deadline { unix_ms, remaining_ms: unix_ms.saturating_sub(now_ms) })
 }

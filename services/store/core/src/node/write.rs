@@ -8,6 +8,9 @@
 //! A *weak deletion* has no context, and its quorums need not overlap with earlier writes. A value
 //! that it missed would survive. It therefore reads every owner that is up in phase 1. If that may
 //! miss values, it also deletes all versions with an earlier timestamp.
+//!
+//! A weak write with a deadline is a deletion that takes effect later. A value that it missed would
+//! be all that is left after the deadline, so it also deletes by timestamp.
 
 use alloc::format;
 use alloc::string::String;
@@ -18,10 +21,12 @@ use synod_engine::NodeId;
 use super::calls::{Caller, seal};
 use super::cluster::Cluster;
 use super::poll::Poll;
+use crate::expiry::check_ttl;
 use crate::layout::{Nodes, Owners};
+use crate::row::Content;
 use crate::{
-    Address, Clock, Conflicts, DiskIncarnation, Error, Guarantee, Job, Outcome, Refusal, Row,
-    Rules, Write,
+    Address, Clock, Conflicts, DiskIncarnation, Error, Expiry, Guarantee, Job, Outcome, Refusal,
+    Row, Rules, Write,
 };
 
 #[derive(Clone, Debug)]
@@ -56,11 +61,35 @@ fn clock_trouble<R: Rules>(cluster: &Cluster<R>) -> Option<String> {
     Some(format!("node {} {why}", me.0))
 }
 
+/// The content that a put stores. The deadline is fixed here, so all copies have the same.
+pub(super) fn content<R: Rules>(
+    cluster: &Cluster<R>,
+    keyspace: u8,
+    value: Option<Bytes>,
+    expiry: Expiry,
+) -> Result<Content, Error> {
+    let Some(value) = value else { return Ok(Content::Deleted) };
+    let ttl_ms = match expiry {
+        Expiry::KeyspaceDefault => cluster.layout.ring.default_ttl_ms_of(keyspace),
+        Expiry::Never => None,
+        Expiry::After(ttl) => Some(check_ttl(ttl).map_err(Error::Invalid)?),
+        Expiry::AtUnixMs(deadline_ms) => return Ok(Content::Expiring(value, deadline_ms)),
+    };
+    let Some(ttl_ms) = ttl_ms else { return Ok(Content::Value(value)) };
+
+    // A clock that is behind would acknowledge a value that has already expired.
+    if let Some(why) = clock_trouble(cluster) {
+        return Err(Error::Unavailable(format!("the clock sets this value's deadline, and {why}")));
+    }
+    let now_ms = cluster.wall_us().expect("a missing clock is trouble") / 1_000;
+    Ok(Content::Expiring(value, now_ms + ttl_ms))
+}
+
 impl Writing {
     pub(super) fn new<R: Rules>(
         cluster: &Cluster<R>,
         address: Address,
-        value: Option<Bytes>,
+        content: Content,
         context: Option<&str>,
         spare: DiskIncarnation,
     ) -> Result<Self, Error> {
@@ -83,7 +112,7 @@ impl Writing {
             // Phase 1 cannot read the versions on survivors that have yet to join.
             replaces.cut_off(recovery.wall_us.min(wall_us));
         }
-        let write = Write { value, replaces, is_blind, wall_us };
+        let write = Write { content, replaces, is_blind, wall_us };
         Ok(Self { address, write, spare, phase: Phase::Peek, poll: Poll::default() })
     }
 
@@ -177,19 +206,19 @@ impl Writing {
         (owners, Owners { old: owners.old | stand_ins, new: owners.new | stand_ins })
     }
 
-    /// With last-writer-wins, the stamp of any deletion already hides the values that it missed.
-    fn is_weak_deletion<R: Rules>(&self, cluster: &Cluster<R>, caller: &Caller) -> bool {
+    /// Whether the write may miss a value that it is meant to replace. With last-writer-wins, its
+    /// stamp already hides such values.
+    fn is_weak<R: Rules>(&self, cluster: &Cluster<R>, caller: &Caller) -> bool {
         let conflicts = cluster.layout.conflicts(caller.keyspace);
         let guarantee = caller.tuning.guarantee(cluster.layout.copies(caller.keyspace), conflicts);
-        self.write.value.is_none()
-            && self.write.is_blind
+        self.write.is_blind
             && conflicts == Conflicts::Siblings
             && matches!(guarantee, Guarantee::Eventual | Guarantee::Sloppy)
     }
 
     /// The nodes that may accept this write. A nearly full disk still takes deletions.
     fn acceptors<R: Rules>(&self, cluster: &Cluster<R>) -> Nodes {
-        if self.write.value.is_some() { cluster.writable } else { cluster.up }
+        if self.write.content.value().is_some() { cluster.writable } else { cluster.up }
     }
 
     /// Chooses one of `nodes`: this node if possible, which saves a round trip, otherwise by the
@@ -222,7 +251,8 @@ impl Writing {
             cluster.layout.shortfall(keyspace, tuning.r, owners, nodes | author)
         };
         let peeks = self.write.is_blind && cluster.config.rules.blind_write_reads_first();
-        let is_weak_deletion = peeks && self.is_weak_deletion(cluster, caller);
+        let is_weak = peeks && self.is_weak(cluster, caller);
+        let is_weak_deletion = is_weak && self.write.content == Content::Deleted;
         if is_weak_deletion || peeks && lacks(cluster, self.poll.done).is_some() {
             if !caller.is_overdue {
                 let others = (owners.all() & cluster.up) - author;
@@ -246,10 +276,12 @@ impl Writing {
         let has_read_all = (owners.all() - self.poll.done - author).is_empty()
             && !tuning.is_sloppy
             && !cluster.layout.ring.is_moving();
-        if is_weak_deletion && !has_read_all {
+        let is_weak_expiry = is_weak && write.content.deadline_ms().is_some();
+        if (is_weak_deletion || is_weak_expiry) && !has_read_all {
             let was_unread = || (write.wall_us == 0).then(|| "the clock was not read yet".into());
             if let Some(why) = clock_trouble(cluster).or_else(was_unread) {
-                return Err(format!("this deletion cannot read every copy, and {why}"));
+                let what = if is_weak_deletion { "deletion" } else { "expiring write" };
+                return Err(format!("this {what} cannot read every copy, and {why}"));
             }
             write.replaces.cut_off(write.wall_us);
         }

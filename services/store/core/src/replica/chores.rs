@@ -16,7 +16,7 @@ const ROW_BYTES: usize = 4 << 10;
 
 impl<D: Disk, R: Rules> Replica<D, R> {
     /// Does one page of the most urgent background work. Returns false if there is none.
-    pub(super) fn chore(&mut self) -> Result<bool, Fault> {
+    pub(super) fn chore(&mut self, agreed_ms: Option<u64>) -> Result<bool, Fault> {
         // A node that was taken out of the ring keeps its data until it is added again, because the
         // removal may have been a mistake.
         if !self.meta.stale.is_empty() && !self.me().is_empty() {
@@ -28,7 +28,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
         } else if let Some(from) = self.graves.take() {
             self.forget(from)?;
         } else {
-            return Ok(false);
+            return agreed_ms.map_or(Ok(false), |now_ms| self.expire(now_ms));
         }
         Ok(true)
     }

@@ -2,11 +2,12 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | `f` | the number of this format, 1 |
+//! | `f` | the number of this format: 1, or 2 from the first value with a deadline on |
 //! | `m` | metadata: the node that owns these rows, and its ring |
 //! | `r`, address | a row |
 //! | `h`, address | a hint; an empty one stands for the row at this address |
-//! | `g`, round, address | empty: the row was deleted in that round, and its tombstone can expire |
+//! | `g`, round, address | empty: the row was deleted in that round, and its tombstone can be dropped later |
+//! | `e`, deadline, address | empty: the earliest deadline of the row's values |
 
 use alloc::format;
 use alloc::string::String;
@@ -23,6 +24,10 @@ pub(super) const META: &[u8] = b"m";
 pub(super) const ROWS: &[u8] = b"r";
 pub(super) const HINTS: &[u8] = b"h";
 pub(super) const GRAVES: &[u8] = b"g";
+pub(super) const DEADLINES: &[u8] = b"e";
+
+pub(super) const FORMAT_WITHOUT_EXPIRY: u32 = 1;
+pub(super) const FORMAT_WITH_EXPIRY: u32 = 2;
 
 /// Size at which a page ends, regardless of its number of rows.
 pub(super) const PAGE_BYTES: usize = 512 << 10;
@@ -115,6 +120,14 @@ pub(super) fn address(bytes: Option<&[u8]>) -> Result<Address, Fault> {
 
 pub(super) fn load<T: DeserializeOwned>(disk: &impl Disk, key: &[u8]) -> Result<Option<T>, Fault> {
     disk.get(key)?.map(|bytes| decode(bytes.as_ref())).transpose()
+}
+
+/// The format of the disk; `None` if the disk is empty.
+pub(super) fn known_format(disk: &impl Disk) -> Result<Option<u32>, Fault> {
+    match load(disk, FORMAT)? {
+        known @ (None | Some(FORMAT_WITHOUT_EXPIRY | FORMAT_WITH_EXPIRY)) => Ok(known),
+        Some(other) => Err(Fault::Broken(format!("its format {other} is of a newer program"))),
+    }
 }
 
 pub(super) fn save(disk: &mut impl Disk, key: &[u8], value: &impl Serialize) -> Result<(), Fault> {

@@ -6,19 +6,22 @@ use bytes::Bytes;
 use synod_gossip::tree::Span;
 
 use super::Meta;
-use super::disk::{FORMAT, META, ROWS, load, page};
+use super::disk::{META, ROWS, known_format, load, page};
 use crate::{Address, Disk, Fault, Keyspace, Layout, Range, Row};
 
 /// Maximum number of rows that are read at a time.
 const PAGE_ROWS: usize = 1_000;
 
-/// Keys, each with the values that a reader would get.
-pub type Rows = Vec<(Bytes, Vec<Bytes>)>;
+/// Keys, each with the values that a reader would get before their deadlines. A deadline is in
+/// milliseconds since 1970.
+pub type Rows = Vec<(Bytes, Vec<(Bytes, Option<u64>)>)>;
 
 /// A replica's share of one keyspace.
 pub struct Share {
     /// The keyspace.
     pub keyspace: Keyspace,
+    /// The keyspace's default time to live.
+    pub default_ttl_ms: Option<u64>,
     /// Whether the replica has every partition.
     pub is_whole: bool,
     unread: Vec<Range>,
@@ -30,9 +33,7 @@ impl Share {
     /// # Errors
     /// If the disk fails, or has another format.
     pub fn all(disk: &impl Disk) -> Result<Vec<Self>, Fault> {
-        if load::<u32>(disk, FORMAT)?.is_some_and(|format| format != 1) {
-            return Err(Fault::Broken("its format is of a newer program".into()));
-        }
+        known_format(disk)?;
         let Some(meta) = load::<Meta>(disk, META)? else { return Ok(Vec::new()) };
         let layout = Layout::of(meta.ring.clone());
         let me = layout.one(meta.node);
@@ -52,7 +53,8 @@ impl Share {
             let is_whole = is_filled
                 && usize::from(keyspace.n) >= meta.ring.nodes.len()
                 && unread.len() == layout.partitions().count();
-            shares.push(Self { keyspace: keyspace.clone(), is_whole, unread });
+            let default_ttl_ms = meta.ring.default_ttl_ms_of(number);
+            shares.push(Self { keyspace: keyspace.clone(), default_ttl_ms, is_whole, unread });
         }
         Ok(shares)
     }
@@ -72,7 +74,8 @@ impl Share {
         }
 
         let rows = rows.into_iter().map(|(address, row)| {
-            (address.key, Vec::from_iter(row.values(self.keyspace.conflicts).cloned()))
+            let values = row.timed_values(self.keyspace.conflicts);
+            (address.key, Vec::from_iter(values.map(|(value, deadline)| (value.clone(), deadline))))
         });
         Ok(Some(rows.filter(|(_, values)| !values.is_empty()).collect()))
     }

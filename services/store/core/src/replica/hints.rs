@@ -144,6 +144,7 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             self.hint_bytes -= (key.len() + old_bytes) as u64;
         }
         let Some(hint) = hint else { return self.disk.set(&key, None) };
+        self.raise_format_for(&hint.row)?;
         let mut value = Vec::new();
         let round = hint.round.max(self.meta.ring.round);
         synod_codec::encode(&Hint { round, ..hint }, &mut value);

@@ -10,7 +10,7 @@ use synod_check::Return;
 use synod_check::regular::{Act, Input, Output, Recorded, check};
 use synod_engine::{NodeId, Token, Violation};
 use synod_sim::{ClientId, Entry, Outside, Workload};
-use synod_store_core::{Answer, Error, Event, Job, Message, Operation, Outcome};
+use synod_store_core::{Error, Event, Job, Message, Operation, Outcome, TimedAnswer, TimedEvent};
 
 use crate::machine::{Machine, Node};
 
@@ -158,7 +158,10 @@ impl History {
                     request.counted.insert(*from);
                 }
             }
-            Entry::Emitted { event: Event::Answered(Token(token), answer), .. } => {
+            Entry::Emitted {
+                event: TimedEvent { event: Event::Answered(Token(token), answer), .. },
+                ..
+            } => {
                 let request = &mut self.requests[*token as u32 as usize];
                 request.is_answered = true;
                 // The coordinator asks its own disk without a message.
@@ -212,12 +215,12 @@ impl Workload<Node, Machine> for Client {
         outside: &mut Outside<'_, Node, Machine>,
         client: ClientId,
         _: u64,
-        answer: Result<Answer, Error>,
+        answer: Result<TimedAnswer, Error>,
     ) {
         let (history, index) = (&mut *self.0.borrow_mut(), client.0 as usize);
         let request = &mut history.requests[index];
         let entry = match answer {
-            Ok(answer) => answer.entries.into_iter().next(),
+            Ok(timed) => timed.answer.entries.into_iter().next(),
             Err(error) => {
                 outside.narrate(format_args!("The client received an error"));
                 return request.error = Some(error);

@@ -1,0 +1,80 @@
+//! Expiry from the upgrade that allows it to the restore of a backup.
+
+use synod_store_client::{Call, Expiry, Operation, Tuning};
+
+use super::*;
+
+/// Waits until the key is absent at a quorum.
+async fn expired(store: &Client, key: &'static str) {
+    let is_gone = async || store.get(key).await.ok().filter(|entry| entry.values.is_empty());
+    until(&format!("{key} has expired"), is_gone).await;
+}
+
+/// A scan as a client without expiry sends it. Returns the whole response.
+fn scan_as_older_client(address: &str) -> String {
+    let operation = Operation::Scan { prefix: "".into(), cursor: 0 };
+    let call = Call { keyspace: "sessions".into(), operation, tuning: Tuning::default() };
+    let mut body = Vec::new();
+    synod_codec::encode(&vec![call], &mut body);
+    request(address, "POST", "store/v1/calls", str::from_utf8(&body).unwrap())
+}
+
+#[tokio::test]
+async fn expiry_waits_for_the_upgrade_and_is_undone_by_no_absent_node_and_no_restore() {
+    let mut cluster = Cluster::make(3, "services = [\"kv\", \"store\"]\n[limits]");
+    let config = std::fs::read_to_string(cluster.config(3)).unwrap();
+    let held_back = config.replacen("[limits]", "[limits]\npeer_version = 8", 1);
+    std::fs::write(cluster.config(3), held_back).unwrap();
+    cluster.run_all();
+    let store = Client::new(&cluster.https).within(Duration::from_secs(60));
+    expect_output(&cluster, "store put k before --w all --timeout-ms 60000", 0, "written").await;
+    for (method, path, body) in [
+        ("PUT", "store/keys/default/k?ttl=1", "early"),
+        ("POST", "store/keyspaces/expiring", r#"{"name":"early","n":3,"ttl_ms":1}"#),
+    ] {
+        let answer = request(&cluster.https[0], method, path, body);
+        assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("expiry is not"), "{answer}");
+    }
+
+    cluster.kill(3);
+    std::fs::write(cluster.config(3), config).unwrap();
+    cluster.run(3);
+    let create = "store keyspace create sessions --ttl 1d --timeout-ms 60000";
+    expect_output(&cluster, create, 0, "24h00m00s").await;
+    let sessions = store.keyspace("sessions");
+    surely(async || sessions.put("usual", "v").await).await;
+    let deadline = sessions.get_timed("usual").await.unwrap().1[0].unwrap();
+    let put = "store put kept v -k sessions --ttl never --timeout-ms 60000";
+    expect_output(&cluster, put, 0, "written").await;
+    until("an older client is refused", async || {
+        scan_as_older_client(&cluster.https[0]).contains("would lose").then_some(())
+    })
+    .await;
+
+    // Node 3 keeps the value before the one that expires.
+    cluster.kill(3);
+    let brief = store.expiring(Expiry::After(Duration::from_secs(3)));
+    surely(async || brief.put("k", "brief").await).await;
+    let saved = cluster.synod_with_long_timeout(&["backup", "saved", "--json"]);
+    assert_eq!(saved.code, Some(0), "{saved:?}");
+    expired(&store, "k").await;
+    cluster.run(3);
+    expect_output(&cluster, "store get k --r all --timeout-ms 60000", 1, "no such key").await;
+    // Each node frees the value on its own, and keeps the two keys of `sessions`.
+    store.until(|view| view.is_settled() && keys(view) == 3 * 2).await.unwrap();
+
+    expect_output(&cluster, "store keyspace drop sessions --timeout-ms 60000", 0, "default").await;
+    let restore = "restore saved --into cluster.toml --overwrite --timeout-ms 60000";
+    expect_output(&cluster, restore, 0, "").await;
+    assert!(store.get("k").await.unwrap().values.is_empty());
+    let restored = sessions.get_timed("usual").await.unwrap().1[0].unwrap();
+    assert_eq!(restored.unix_ms, deadline.unix_ms);
+    expect_output(&cluster, "store ttl usual -k sessions --timeout-ms 60000", 0, "23h5").await;
+    expect_output(&cluster, "store ttl kept -k sessions --timeout-ms 60000", 0, "never").await;
+
+    // Without a majority, a restarted node still knows that the cluster allows expiry.
+    cluster.kill_all();
+    cluster.run(1);
+    expect_output(&cluster, "store put k alone --ttl 1h --w 1 --timeout-ms 60000", 0, "written")
+        .await;
+}

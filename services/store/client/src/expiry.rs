@@ -1,0 +1,73 @@
+//! The client's calls for values that expire.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+
+use crate::node::CREATE_EXPIRING_PATH;
+use crate::{Client, Deadline, Entry, Error, Expiry, Keyspace, Operation};
+
+/// Parses a time to live as users write it: `90s`, `1h30m`, a number of seconds, or `never`.
+///
+/// # Errors
+/// A message for the user.
+pub fn parse_ttl(text: &str) -> Result<Expiry, String> {
+    if text.eq_ignore_ascii_case("never") {
+        return Ok(Expiry::Never);
+    }
+    let unit = if text.bytes().all(|byte| byte.is_ascii_digit()) { "s" } else { "" };
+    let ttl = synod_io::duration::parse(&format!("{text}{unit}"))?;
+    // Zero means "never" to some stores and "at once" to others, so it is refused.
+    if ttl.is_zero() {
+        return Err("a time to live is greater than zero; `never` keeps a value for ever".into());
+    }
+    match Expiry::After(ttl).check() {
+        Ok(()) => Ok(Expiry::After(ttl)),
+        Err(Error::Invalid(why) | Error::Unavailable(why) | Error::Unknown(why)) => Err(why),
+    }
+}
+
+impl Client {
+    /// Clones the client with another expiry for the values that it writes. Needs feature level 5.
+    #[must_use]
+    pub fn expiring(&self, expiry: Expiry) -> Self {
+        Self { expiry, ..self.clone() }
+    }
+
+    /// Like [`get`](Self::get), with the deadline of each value; `None` if it never expires.
+    pub async fn get_timed(
+        &self,
+        key: impl Into<Bytes>,
+    ) -> Result<(Entry, Vec<Option<Deadline>>), Error> {
+        let mut timed = self.perform_timed(Operation::Get(key.into())).await?;
+        let entry = timed.answer.entries.pop().zip(timed.deadlines.pop());
+        entry.ok_or_else(|| Error::Unavailable("the answer is empty".into()))
+    }
+
+    /// Like [`create`](Self::create). Values of this keyspace expire after `ttl`, unless their
+    /// writes choose another [`Expiry`]. Needs feature level 5.
+    pub async fn create_expiring(&self, keyspace: &Keyspace, ttl: Duration) -> Result<(), Error> {
+        Expiry::After(ttl).check()?;
+        let mut body = json!(keyspace);
+        body["ttl_ms"] = json!(ttl.as_millis() as u64);
+        self.post_keyspace(CREATE_EXPIRING_PATH, &body, &keyspace.name).await
+    }
+
+    /// The default time to live of each keyspace that has one, according to the first node that
+    /// knows the ring of `epoch` or a later one.
+    pub async fn default_ttls(&self, epoch: u64) -> Result<BTreeMap<String, Duration>, Error> {
+        let status = self.try_nodes(true, |node| async move {
+            let status: Value = node.json("/store/status", None).await?;
+            match status["ring"]["epoch"].as_u64() >= Some(epoch) {
+                true => Ok(status),
+                false => Err(Error::Unavailable(format!("no node has the ring of epoch {epoch}"))),
+            }
+        });
+        let status = status.await?;
+        let ttls = status["default_ttl_ms"].as_object().into_iter().flatten();
+        let ttls = ttls.filter_map(|(name, ttl_ms)| Some((name.clone(), ttl_ms.as_u64()?)));
+        Ok(ttls.map(|(name, ttl_ms)| (name, Duration::from_millis(ttl_ms))).collect())
+    }
+}
