@@ -27,6 +27,19 @@ export default async function ({ page, cluster }) {
   await page.getByRole("button", { name: "New row" }).waitFor();
   assert.equal((await fetch(`${keys}/carts/ann`)).status, 404);
 
+  await press(page, "New row");
+  await page.getByRole("textbox", { name: "Key", exact: true }).fill("session");
+  await page.getByRole("textbox", { name: "Time to live" }).fill("2h");
+  await press(page, "Create");
+  await page.getByText("expires in 1 h").waitFor();
+  const deadline = async () => (await fetch(`${keys}/session`)).headers.get("synod-expires-ms");
+  const before = await deadline();
+  await page.getByRole("textbox", { name: "Value" }).fill("edited");
+  await press(page, "Save");
+  await page.getByText("6 B · expires in").waitFor();
+  assert.equal(await deadline(), before);
+  await page.goto(`${cluster.url}/#/store`);
+
   const names = Array.from({ length: 70 }, (_, index) => `many/${index}`);
   for (const name of names) await fetch(`${keys}/${name}`, { method: "PUT", body: "v" });
   await page.getByRole("searchbox").fill("many/");

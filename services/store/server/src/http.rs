@@ -194,13 +194,12 @@ async fn many<C: DeserializeOwned + Into<TimedCall>>(
             Ok(call) => call.await,
             Err(denial) => Err(Error::Invalid(denial.to_string())),
         };
-        answers.push(answer.and_then(|timed| match is_scan && !takes_deadlines && timed.has_deadlines() {
-            // An older `synod backup` would save these values as if they never expired.
-            true => Err(Error::Invalid(
-                "this keyspace has values with an expiry, which this client would lose: upgrade it".into(),
-            )),
-            false => Ok(timed),
-        }));
+        // An older `synod backup` would save these values as if they never expired.
+        let loses_deadlines =
+            is_scan && !takes_deadlines && answer.as_ref().is_ok_and(TimedAnswer::has_deadlines);
+        let why =
+            "this keyspace has values with an expiry, which this client would lose: upgrade it";
+        answers.push(if loses_deadlines { Err(Error::Invalid(why.into())) } else { answer });
     }
 
     if takes_deadlines {

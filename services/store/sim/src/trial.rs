@@ -3,7 +3,7 @@
 //!
 //! In half of the runs, every write has at least two copies, and nodes lose their disks one at a
 //! time. In the others, some writes have W = 1 or sloppy quorums. In the end, all owners must agree
-//! on everything that was acknowledged. In a third of the runs, most values expire.
+//! on everything that was acknowledged. In some runs, most values expire.
 
 use std::time::Duration;
 
@@ -56,7 +56,8 @@ pub fn run(plan: Plan, rules: Without) -> Run {
     let (nodes, loses_disks) = (random.between(3, 6), random.chance(500_000));
     let least = if loses_disks { 3 } else { 1 };
     let clients = clients(&mut random, loses_disks);
-    let use_expiry = plan.seed % 3 == 1;
+    // A node misjudges deadlines until it notices that its clock has jumped. Scenarios test jumps.
+    let use_expiry = plan.seed % 3 == 1 && plan.mix.step.runs_ppm == 0;
     let mut cluster = Cluster::new(plan, config, nodes, random.between(3, nodes), clients);
     cluster.sim.workload_mut().use_expiry = use_expiry;
     cluster.world.borrow_mut().sync = Duration::from_micros(100 << random.below(8));
