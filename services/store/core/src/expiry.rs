@@ -22,7 +22,7 @@ pub enum Expiry {
     /// The value gets the time to live of its keyspace, if that has one.
     #[default]
     KeyspaceDefault,
-    /// The value never expires, whatever its keyspace says.
+    /// The value never expires, even in a keyspace with a default.
     Never,
     /// The value expires this long after a node receives the write: 1 ms to 100 years.
     After(Duration),

@@ -37,10 +37,10 @@ use cluster::Cluster;
 use handoff::Handoff;
 use repair::Repair;
 
-/// One node of the store. Its writes get the default expiry of their keyspace.
+/// One node of the store, whose writes get the default expiry of their keyspace.
 pub type Store<R = Sound> = StoreEngine<R, Request, Event>;
 
-/// One node of the store. Its writes choose their expiry, and its answers have deadlines.
+/// One node of the store, whose writes choose their expiry and whose answers have deadlines.
 pub type TimedStore<R = Sound> = StoreEngine<R, TimedRequest, TimedEvent>;
 
 /// The engine behind [`Store`] and [`TimedStore`], with requests `Q` and events `E`. The two differ

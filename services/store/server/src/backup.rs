@@ -1,6 +1,6 @@
 //! The tunable store's part in a backup: a scan of each keyspace, with all siblings.
 //!
-//! A backup holds deadlines and not remaining times, so a restore does not extend any value's life.
+//! A backup holds deadlines and not remaining times, so a restore postpones no expiry.
 
 mod page;
 
