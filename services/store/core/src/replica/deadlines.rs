@@ -115,11 +115,11 @@ impl<D: Disk, R: Rules> Replica<D, R> {
             return self.disk.set(&position.key(), None);
         }
 
+        let mut new = old.clone().expect("the entry has a row");
+        new.expire(now_ms, self.meta.ring.round);
+
         // Without a tombstone, an owner that missed the write would spread the value before it.
-        let mut new = old.clone().filter(|_| self.config.rules.expiry_leaves_tombstone());
-        if let Some(row) = &mut new {
-            row.expire(now_ms, self.meta.ring.round);
-        }
-        self.replace(&position.address, old.as_ref(), new.as_ref())
+        let is_kept = new.has_values() || self.config.rules.expiry_leaves_tombstone();
+        self.replace(&position.address, old.as_ref(), is_kept.then_some(&new))
     }
 }

@@ -58,6 +58,14 @@ fn a_node_that_was_away_during_the_expiry_does_not_bring_the_value_before_it_bac
 }
 
 #[test]
+fn the_swarm_finds_the_earlier_value_that_returns_if_an_expired_row_is_simply_dropped() {
+    let rules = Without::named(RULES, &["expiry_leaves_tombstone"]).unwrap();
+    // Only these seeds use expiry.
+    let mut reports = (1..3_000).step_by(3).map(|seed| run(plan(seed), rules).report);
+    assert!(reports.any(|report| report.to_string().contains("reappeared")));
+}
+
+#[test]
 fn a_hint_that_is_delivered_after_its_deadline_removes_the_value_before_it() {
     let mut scenario = scenario(5, config(), 1);
     scenario.call(1, put("k", Some("before"), 3)).unwrap();
