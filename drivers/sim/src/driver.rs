@@ -133,6 +133,7 @@ pub(crate) trait Subject {
     fn list_flight(&mut self, position: usize, flight: &ManualFlight);
     fn unlist_flight(&mut self, position: usize);
 
+    fn message_bytes(&self, message: Slot) -> usize;
     fn message_text(&self, message: Slot) -> &dyn std::fmt::Display;
     fn note_text(&mut self, note: Note) -> TextEntry;
     fn frame(&self, node: &Node) -> NodeFrame;

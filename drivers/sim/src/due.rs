@@ -6,6 +6,7 @@ use crate::driver::{AnyInput, Driver, ToApp, ToWorkload};
 use crate::journal::Note;
 use crate::links::Route;
 use crate::queue::Due;
+use crate::slow_links::LinkDirection;
 use crate::workload::ClientId;
 use crate::world::{Flight, Later};
 
@@ -18,10 +19,12 @@ const MAX_INBOX: usize = 10_000;
 impl Driver<'_> {
     pub(crate) fn see_to(&mut self, due: Due) {
         match due {
-            Due::Deliver(slot) => {
-                let (id, flight) = self.world.flights.take(slot);
-                self.deliver(id, flight);
+            Due::Deliver(flight) if self.world.slow_links.is_enabled() => {
+                self.enter_bottleneck(flight, LinkDirection::Outbound);
             }
+            Due::Deliver(flight) => self.deliver(flight),
+            Due::PacketSent { node, direction } => self.packet_sent(node, direction),
+            Due::RestoreLink => self.restore_link(),
             Due::Wake(node) => self.wake(node),
             Due::Synced { node, sync } => self.synced(node, sync),
             Due::Later(slot) => {
@@ -43,7 +46,9 @@ impl Driver<'_> {
         }
     }
 
-    fn deliver(&mut self, id: u64, flight: Flight) {
+    /// Passes the flight with this number to its receiver.
+    pub(crate) fn deliver(&mut self, number: u32) {
+        let (id, flight) = self.world.flights.take(number);
         let Flight { from, to, route, generation, message, attachment } = flight;
         let node = &mut self.nodes[to as usize];
         let arrives = match route {
@@ -73,7 +78,8 @@ impl Driver<'_> {
         }
         if node.inbox.len() >= MAX_INBOX {
             self.discard_lost(id, sender, receiver, message);
-            return self.turn_away(from, to, route);
+            self.world.sometimes.reached("inbox full");
+            return self.end_at_receiver(from, to, route);
         }
 
         self.world.counts.delivered += 1;
@@ -84,9 +90,9 @@ impl Driver<'_> {
         self.give(to, AnyInput::Message { from: sender, message });
     }
 
-    /// Reports that a full inbox dropped a message. For an ordered message, this ends the session.
-    fn turn_away(&mut self, from: u32, to: u32, route: Route) {
-        self.world.sometimes.reached("inbox full");
+    /// Ends the session of a message that a full queue dropped, if it was ordered. The receiver's
+    /// end closes at once, so that no later message arrives behind the gap.
+    pub(crate) fn end_at_receiver(&mut self, from: u32, to: u32, route: Route) {
         match route {
             Route::Datagram => {}
             Route::Ordered { .. } => {

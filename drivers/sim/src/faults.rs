@@ -192,6 +192,7 @@ impl Mix {
             failing_sync_ppm: self.failing_sync.draw(rng),
             lie_ppm: self.lie.draw(rng),
             full: self.full.draw(rng),
+            slow_link: None,
         }
     }
 }
@@ -224,6 +225,7 @@ pub(crate) struct Faults {
     pub(crate) sync: Span,
     pub(crate) stall: Option<Recurring>,
     pub(crate) full: Option<Recurring>,
+    pub(crate) slow_link: Option<Recurring>,
     pub(crate) failing_sync_ppm: u32,
     pub(crate) lie_ppm: u32,
 }
@@ -243,6 +245,7 @@ impl Faults {
         self.pause = None;
         self.stall = None;
         self.full = None;
+        self.slow_link = None;
         self.failing_sync_ppm = 0;
         self.lie_ppm = 0;
     }

@@ -295,7 +295,7 @@ impl Driver<'_> {
 
     /// Schedules the next fault of this kind. Returns the duration of the current one, in
     /// nanoseconds.
-    fn schedule_fault(&mut self, kind: FaultKind) -> Option<u64> {
+    pub(crate) fn schedule_fault(&mut self, kind: FaultKind) -> Option<u64> {
         let (faults, rng) = (&self.world.faults, &mut self.world.rng);
         let (fault, rng) = match kind {
             FaultKind::Crash => (faults.crash, &mut rng.process),
@@ -304,6 +304,7 @@ impl Driver<'_> {
             FaultKind::Partition => (faults.partition, &mut rng.network),
             FaultKind::Clog => (faults.clog, &mut rng.network),
             FaultKind::Swizzle => (faults.swizzle, &mut rng.network),
+            FaultKind::SlowLink => (faults.slow_link, &mut rng.network),
             FaultKind::Stall => (faults.stall, &mut rng.disk),
             FaultKind::Full => (faults.full, &mut rng.disk),
         };
@@ -322,7 +323,9 @@ impl Driver<'_> {
         let rng = &mut self.world.rng;
         let rng = match kind {
             FaultKind::Crash | FaultKind::Pause | FaultKind::Step => &mut rng.process,
-            FaultKind::Partition | FaultKind::Clog | FaultKind::Swizzle => &mut rng.network,
+            FaultKind::Partition | FaultKind::Clog | FaultKind::Swizzle | FaultKind::SlowLink => {
+                &mut rng.network
+            }
             FaultKind::Stall | FaultKind::Full => &mut rng.disk,
         };
         let anyone = rng.below(count) as u32;
@@ -348,6 +351,7 @@ impl Driver<'_> {
                 self.world.sometimes.reached("clogged link");
             }
             FaultKind::Swizzle => self.swizzle(length),
+            FaultKind::SlowLink => self.limit_by_chance(victim, length),
             FaultKind::Step => self.step_clock(victim, length),
             FaultKind::Partition => self.part_by_chance(victim, length),
         }

@@ -102,6 +102,9 @@
 //!   the session, and later messages are lost too. Each end notices after its own delay, and only
 //!   then does a new session begin. Datagrams may be lost, duplicated or reordered. With
 //!   [`Transport::Datagrams`] every message is a datagram.
+//! - **Slow links** have a [rate, a queue and a limit on datagrams](LinkLimits), in each direction
+//!   of a node's link. Datagrams that do not fit are dropped. Ordered messages wait, until a full
+//!   send buffer ends their session. Slow links need [`Sim::with_message_sizes`].
 //! - **Randomness** comes in independent streams ([`Rng`]) that can be recorded and replayed:
 //!   [`Decisions`].
 //! - **Blobs** are durable once [`App::written`] is called. An attachment is read from the sender's
@@ -115,6 +118,7 @@
 
 mod app;
 mod blobs;
+mod bottleneck;
 mod clock;
 mod decisions;
 mod deprecated;
@@ -145,6 +149,7 @@ mod shapes;
 mod shrink;
 mod sim;
 mod slab;
+mod slow_links;
 mod step;
 mod swarm;
 mod tally;
@@ -170,6 +175,7 @@ pub use rng::Rng;
 pub use run::Run;
 pub use shrink::{Attempt, shrink};
 pub use sim::{Marks, Narrator, Newborn, Sim};
+pub use slow_links::{LinkDirection, LinkLimits, encoded_bytes};
 pub use swarm::{Summary, Swarm};
 pub use tally::{Spread, Tally};
 pub use trace::{Step, parting};

@@ -196,7 +196,31 @@ impl Mix {
         ..Self::DRIFTING
     };
 
-    /// All predefined mixes.
+    /// The faults of [`DEFAULT`](Self::DEFAULT), and one random link at a time with a low rate, a
+    /// short queue and sometimes a limit on datagrams. Needs
+    /// [message sizes](crate::Sim::with_message_sizes).
+    pub const CONGESTED: Self = Self { name: "congested", ..Self::DEFAULT };
+
+    /// No random faults. A trial that lists this mix [limits](crate::Sim::limit_link) the link of
+    /// one node, and checks that the other nodes keep working meanwhile.
+    pub const SLOW_MEMBER: Self = Self { name: "slow-member", ..Self::CALM };
+
+    /// Twelve turns for a trial with slow links: ten for the `usual` mixes, then
+    /// [`CONGESTED`](Self::CONGESTED) and [`SLOW_MEMBER`](Self::SLOW_MEMBER). With three or four
+    /// usual mixes, ten seeds of twelve get the same mix as without slow links.
+    #[must_use]
+    pub const fn with_slow_links(usual: &[Self]) -> [Self; 12] {
+        let mut turns = [Self::CONGESTED; 12];
+        let mut turn = 0;
+        while turn < 10 {
+            turns[turn] = Self { ..usual[turn % usual.len()] };
+            turn += 1;
+        }
+        turns[11] = Self::SLOW_MEMBER;
+        turns
+    }
+
+    /// The predefined mixes that suit every engine.
     pub const NAMED: [Self; 9] = [
         Self::CALM,
         Self::DEFAULT,

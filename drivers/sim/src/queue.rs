@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
 use crate::restart::Wipe;
+use crate::slow_links::LinkDirection;
 
 /// A scheduled event. Kept small so that heap operations are cheap.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,6 +29,10 @@ pub(crate) enum Due {
     Turn { partition: u32, hub: u32 },
     /// A partition that follows the leaders takes its next shape.
     Follow(u32),
+    /// A slow link has sent a packet.
+    PacketSent { node: u32, direction: LinkDirection },
+    /// A link that was slow at random returns to full speed.
+    RestoreLink,
     /// A node loses all its data.
     Wipe(u32, Wipe),
     /// A fault of this kind is due.
@@ -47,6 +52,7 @@ pub(crate) enum FaultKind {
     Stall,
     Full,
     Step,
+    SlowLink,
 }
 
 /// A heap ordered by time, then by insertion order.

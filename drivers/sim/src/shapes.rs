@@ -58,7 +58,7 @@ where
         }
     }
 
-    /// Ends partitions and clogs.
+    /// Ends partitions and clogs, and restores the speed of slow links.
     pub fn heal(&mut self) {
         self.driver().heal();
     }
@@ -67,6 +67,7 @@ where
 impl Driver<'_> {
     pub(crate) fn heal(&mut self) {
         self.world.network.heal_all();
+        self.world.slow_links.restore_all();
         self.heal_manual_faults();
     }
 

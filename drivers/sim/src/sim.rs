@@ -83,6 +83,7 @@ where
             in_flight: Vec::new(),
             newborn: None,
             marks: None,
+            size_bytes: None,
             narrator,
             details: None,
         };

@@ -35,6 +35,8 @@ pub(crate) struct Typed<E: Engine, A: App<E>, I, W> {
     /// Builds the configuration of a node that restarts after a wipe.
     pub(crate) newborn: Option<Newborn<E::Config>>,
     pub(crate) marks: Option<Marks<E>>,
+    /// Measures a message, if slow links are enabled.
+    pub(crate) size_bytes: Option<fn(&E::Message) -> usize>,
     /// Describes a step, if the run is narrated.
     pub(crate) narrator: Option<Narrator<E>>,
     /// Describes an engine for a recording.
@@ -301,6 +303,10 @@ where
 
     fn unlist_flight(&mut self, position: usize) {
         self.in_flight.remove(position);
+    }
+
+    fn message_bytes(&self, message: Slot) -> usize {
+        self.size_bytes.expect("slow links are enabled")(self.payloads.message(message))
     }
 
     fn message_text(&self, message: Slot) -> &dyn std::fmt::Display {

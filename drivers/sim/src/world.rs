@@ -17,6 +17,7 @@ use crate::queue::{Due, Queue};
 use crate::report::{Counts, Verdict};
 use crate::rng::Streams;
 use crate::slab::Slab;
+use crate::slow_links::SlowLinks;
 use crate::trace::Trace;
 use crate::workload::ClientId;
 
@@ -43,6 +44,7 @@ pub(crate) struct World {
     pub(crate) rng: Streams,
     pub(crate) network: Network,
     pub(crate) links: Links,
+    pub(crate) slow_links: SlowLinks,
     /// The messages in flight of a seeded run, each with its id in the journal.
     pub(crate) flights: Slab<(u64, Flight)>,
     pub(crate) laters: Slab<Later>,
@@ -124,6 +126,7 @@ impl World {
             rng,
             network: Network::default(),
             links,
+            slow_links: SlowLinks::default(),
             flights: Slab::default(),
             laters: Slab::default(),
             trace,

@@ -4,5 +4,6 @@ mod contract;
 mod determinism;
 mod faults;
 mod replicated;
+mod slow_links;
 mod solo;
 mod toy;
