@@ -3,3 +3,4 @@
 mod paper;
 mod scenarios;
 mod simulation;
+mod slow_member;

@@ -3,5 +3,6 @@
 mod anti_entropy;
 mod paper;
 mod simulation;
+mod slow_member;
 mod tables;
 mod tree;

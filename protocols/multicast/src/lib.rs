@@ -31,7 +31,8 @@
 //! packet, and any member that has it can reply. Each member acknowledges the packets of every
 //! other. A packet that all members have is *stable* and is discarded, and a member sends at most
 //! one window beyond its stable packets. Memory is therefore bounded, and a member that holds up
-//! the others is reported ([`Event::Slow`]).
+//! the others is reported ([`Event::Slow`]). A member whose requests mostly go unanswered, as behind
+//! a slow link, requests fewer packets at a time.
 //!
 //! # Views
 //!

@@ -18,7 +18,7 @@ use crate::detector::Detector;
 use crate::group::Group;
 use crate::parity::Loss;
 use crate::past::Past;
-use crate::repair::{RepairRequest, RoundTrip, Source};
+use crate::repair::{RepairRequest, RepairWindow, RoundTrip, Source};
 use crate::stream::Stream;
 use crate::{Config, Counts, Event, Member, Message, Refusal, Request, Rules, Timer, View, ViewId};
 
@@ -52,6 +52,7 @@ pub struct Multicast<R = Sound> {
     pub(crate) backlog: Backlog,
     pub(crate) past: Past,
     pub(crate) round_trip: RoundTrip,
+    pub(crate) repair_window: RepairWindow,
     pub(crate) loss: Loss,
     pub(crate) counts: Counts,
     pub(crate) stage: Stage,
@@ -98,6 +99,7 @@ impl<R: Rules> Engine for Multicast<R> {
             backlog: Backlog::default(),
             past: Past::default(),
             round_trip: RoundTrip::default(),
+            repair_window: RepairWindow::INITIAL,
             loss: Loss::default(),
             counts: Counts::default(),
             stage: Stage::Member,
@@ -137,7 +139,7 @@ impl<R: Rules> Engine for Multicast<R> {
         self.backlog.hash(hasher);
         self.past.hash(hasher);
         (self.me, self.highest, self.round_trip, self.loss, self.stage).hash(hasher);
-        (self.min_silent_heartbeats, self.linger).hash(hasher);
+        (self.min_silent_heartbeats, self.linger, self.repair_window).hash(hasher);
     }
 
     fn view(&self) -> View {

@@ -79,6 +79,33 @@ impl RoundTrip {
     }
 }
 
+/// The number of each sender's missing packets that a member may have requested at one time.
+///
+/// A holder sends all requested packets at once, and a slow link drops those that exceed its queue.
+/// The window grows by one for each repair and shrinks by one for each request that timed out. It
+/// therefore stays open under random loss, and closes only if most requests fail.
+#[derive(Clone, Copy, Hash, Debug)]
+pub(crate) struct RepairWindow(u64);
+
+impl RepairWindow {
+    pub(crate) const INITIAL: Self = Self(32);
+    const UNLIMITED: Self = Self(u64::MAX);
+    /// With two, one packet that is lost again does not stop all repairs.
+    const MIN_PACKETS: u64 = 2;
+
+    pub(crate) fn packets(self) -> u64 {
+        self.0
+    }
+
+    fn grow(&mut self, max_packets: u64) {
+        self.0 = (self.0 + 1).min(max_packets);
+    }
+
+    pub(crate) fn shrink(&mut self) {
+        self.0 = (self.0 - 1).max(Self::MIN_PACKETS);
+    }
+}
+
 /// A wrapping timestamp in microseconds, for measuring one round trip.
 fn micros(now: Instant) -> u32 {
     (now.as_nanos() / 1000) as u32
@@ -131,6 +158,9 @@ impl<R: Rules> Multicast<R> {
         }
         let taken = stream.take(packet, bounds, ask_at);
         self.loss.count(source, taken == Taken::New);
+        if taken == Taken::New && matches!(source, Source::Answer { .. }) {
+            self.repair_window.grow(self.config.window_packets);
+        }
         match taken {
             Taken::New => self.counts.repaired += u64::from(source != Source::Original),
             Taken::Known => self.counts.duplicates += 1,
@@ -147,12 +177,15 @@ impl<R: Rules> Multicast<R> {
         let (now, round_trip) = (context.now(), self.round_trip);
         let most = self.config.max_runs();
         let mut next: Option<Instant> = None;
+        let mut unlimited = RepairWindow::UNLIMITED;
         for of in 0..self.group.members.len() {
             let stream = &mut self.group.streams[of];
             if stream.end() == stream.have() {
                 continue;
             }
-            let (missing, again) = stream.ask(now, |asked| round_trip.timeout(asked), most);
+            let is_paced = self.config.rules.repairs_are_paced();
+            let window = if is_paced { &mut self.repair_window } else { &mut unlimited };
+            let (missing, again) = stream.ask(now, |asked| round_trip.timeout(asked), most, window);
             next = next.into_iter().chain(again).min();
             let Some(first) = missing.iter().next() else { continue };
             let turn = self.group.turn(of);

@@ -48,4 +48,6 @@ rules! {
     fn catch_up_fills_gaps;
     /// A catch-up that a view change interrupted is repeated in the next view.
     fn catch_up_is_repeated;
+    /// A member requests fewer packets at a time while most of its requests go unanswered.
+    fn repairs_are_paced;
 }

@@ -9,6 +9,7 @@ use core::time::Duration;
 use synod_engine::{Instant, NodeId};
 
 use crate::packet::split;
+use crate::repair::RepairWindow;
 use crate::{Event, Order, Packet, Part, Runs};
 
 /// The packets of one member, as far as this node knows them.
@@ -218,21 +219,32 @@ impl Stream {
     }
 
     /// Returns the packets due for a request, in at most `most` runs, and the time of the next
-    /// check.
+    /// check. Only the first missing packets are considered, as many as `window` allows.
     pub(crate) fn ask(
         &mut self,
         now: Instant,
         timeout: impl Fn(u32) -> Duration,
         most: usize,
+        window: &mut RepairWindow,
     ) -> (Runs, Option<Instant>) {
         let (mut runs, mut soonest) = (Runs::after(self.have), None);
+        let mut considered = 0;
         for number in self.have + 1..=self.end() {
             let Some(Slot::Missing { at, asked }) = self.slot_mut(number) else { continue };
+            // The earliest gaps come first, because all later packets wait for them.
+            if considered >= window.packets() {
+                break;
+            }
+            considered += 1;
+
             let mut due = if *asked == 0 { *at } else { *at + timeout(*asked) };
             if due <= now {
                 if runs.runs.len() >= most && runs.last() + 1 < number {
                     soonest = Some(now);
                     break;
+                }
+                if *asked > 0 {
+                    window.shrink();
                 }
                 runs.push(number);
                 (*at, *asked) = (now, *asked + 1);

@@ -5,4 +5,5 @@ mod parity;
 mod policies;
 mod regressions;
 mod simulation;
+mod slow_member;
 mod splits;

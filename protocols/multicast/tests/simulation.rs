@@ -23,7 +23,7 @@ fn all_orders_hold_under_faults() {
 }
 
 /// Each rule, and a number of seeds that is enough to detect its removal.
-const MISSED: [(&str, u64); 10] = [
+const MISSED: [(&str, u64); 11] = [
     ("flush_before_view", 100),
     ("asked_again_answered_again", 100),
     ("last_ranges_count", 1000),
@@ -34,6 +34,7 @@ const MISSED: [(&str, u64); 10] = [
     ("total_keeps_causes", 2000),
     ("catch_up_fills_gaps", 500),
     ("catch_up_is_repeated", 2000),
+    ("repairs_are_paced", 100),
 ];
 
 #[test]

@@ -1,6 +1,8 @@
 //! A replicated table under every fault, in some variant. In the end all copies must agree; then a key is deleted while
 //! one node is away for longer than the certificate is active, and it must stay deleted.
 
+mod slow_member;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,7 +11,7 @@ use synod_gossip::Direction;
 use synod_gossip::anti_entropy::{
     Compare, Config, MEANINGS, Partner, RULES, Replica, Request, Rules, Sanity,
 };
-use synod_sim::{Mix, Plan, Run, Sim, Transport};
+use synod_sim::{Mix, Plan, Run, Sim, Transport, encoded_bytes};
 
 use crate::Trial;
 
@@ -19,9 +21,16 @@ pub const TRIAL: Trial = Trial {
     about: "A table kept equal by direct mail, anti-entropy and death certificates",
     rules: RULES,
     meanings: MEANINGS,
-    mixes: &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY],
+    mixes: &Mix::with_slow_links(&[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY]),
     transports: &[Transport::Datagrams],
-    points: &["an entry was learned", "a certificate expired", "duplicate delivered", "partition"],
+    points: &[
+        "datagram dropped by a full queue",
+        "datagram too large for a link",
+        "an entry was learned",
+        "a certificate expired",
+        "duplicate delivered",
+        "partition",
+    ],
     sound: |plan, _| run_without(plan, Without::default()),
     without: run_without,
 };
@@ -59,10 +68,14 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
 
 /// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
+    if plan.mix.name == Mix::SLOW_MEMBER.name {
+        return slow_member::run(plan, rules);
+    }
     let mut random = Random::new(plan.seed);
     let config = config(&mut random, rules);
     let engines = config.peers.iter().map(|&node| (node, Config { node, ..config.clone() }));
-    let mut sim = Group::new(plan, engines, (), Sanity::default(), ());
+    let mut sim =
+        Group::new(plan, engines, (), Sanity::default(), ()).with_message_sizes(encoded_bytes);
     let keys = random.between(1, 40);
     for number in 0..random.between(1, 100) {
         sim.run_for(random.duration(Duration::ZERO, 2 * ROUND));

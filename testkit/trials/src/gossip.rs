@@ -1,6 +1,8 @@
 //! Rumors under every fault: nodes of some variant start them at any time, with bounds that are tight in some
 //! runs.
 
+mod slow_member;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,7 +10,7 @@ use synod_engine::{NodeId, Random, Token, Without};
 use synod_gossip::{
     Config, Direction, Gossip, Judgement, MEANINGS, RULES, Request, Rules, Sanity, Stop,
 };
-use synod_sim::{Mix, Plan, Run, Sim, Transport};
+use synod_sim::{Mix, Plan, Run, Sim, Transport, encoded_bytes};
 
 use crate::Trial;
 
@@ -17,9 +19,16 @@ pub(crate) const TRIAL: Trial = Trial {
     about: "Rumors that spread from node to node (Demers et al., 1987)",
     rules: RULES,
     meanings: MEANINGS,
-    mixes: &[Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY],
+    mixes: &Mix::with_slow_links(&[Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY]),
     transports: &[Transport::Datagrams],
-    points: &["a rumor was heard", "a rumor was forgotten", "duplicate delivered", "partition"],
+    points: &[
+        "datagram dropped by a full queue",
+        "datagram too large for a link",
+        "a rumor was heard",
+        "a rumor was forgotten",
+        "duplicate delivered",
+        "partition",
+    ],
     sound: |plan, _| run_without(plan, Without::default()),
     without: run_without,
 };
@@ -49,12 +58,16 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
 
 /// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
+    if plan.mix.name == Mix::SLOW_MEMBER.name {
+        return slow_member::run(plan, rules);
+    }
     let mut random = Random::new(plan.seed);
     let config = config(&mut random, rules);
     let nodes = config.members.len() as u64;
     let sanity = Sanity::new(config.max_rumors, config.max_packet_bytes);
     let engines = (1..=nodes).map(|id| (NodeId(id), Config { node: NodeId(id), ..config.clone() }));
-    let mut sim = Sim::<Gossip<R>, (), _, ()>::new(plan, engines, (), sanity, ());
+    let mut sim = Sim::<Gossip<R>, (), _, ()>::new(plan, engines, (), sanity, ())
+        .with_message_sizes(encoded_bytes);
     sim.run_for(Duration::from_millis(10));
     for number in 0..random.between(1, 30) {
         let content = vec![number as u8; random.between(0, 64) as usize];

@@ -28,6 +28,7 @@ pub mod models;
 pub mod multicast;
 mod one_leader;
 pub mod ring;
+mod slow_link;
 pub mod swim;
 mod trial;
 

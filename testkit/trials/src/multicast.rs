@@ -7,12 +7,13 @@
 
 mod catch_up;
 mod checker;
+mod slow_member;
 
 use std::time::Duration;
 
 use synod_engine::{Engine, NodeId, Random, Token, Without};
 use synod_multicast::{Bounded, Config, MEANINGS, Multicast, Order, RULES, Request, Rules};
-use synod_sim::{Mix, Plan, Run, Sim, Transport};
+use synod_sim::{Mix, Plan, Run, Sim, Transport, encoded_bytes};
 
 use crate::Trial;
 use catch_up::Promise;
@@ -23,9 +24,11 @@ pub(crate) const TRIAL: Trial = Trial {
     about: "Reliable multicast: unordered, FIFO, causal or total, in turn",
     rules: RULES,
     meanings: MEANINGS,
-    mixes: &[Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY],
+    mixes: &Mix::with_slow_links(&[Mix::CALM, Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY]),
     transports: &[Transport::Datagrams],
     points: &[
+        "datagram dropped by a full queue",
+        "datagram too large for a link",
         "delivered unordered",
         "delivered fifo",
         "delivered causal",
@@ -118,6 +121,9 @@ impl Workload {
 
 /// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
+    if plan.mix.name == Mix::SLOW_MEMBER.name {
+        return slow_member::run(plan, rules);
+    }
     let mut random = Random::new(plan.seed);
     let mut config = config(&mut random, rules);
     let mut workload = Workload::draw(plan.seed, &mut random);
@@ -143,7 +149,8 @@ pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
     // Everything is judged once, at the end.
     let plan = Plan { checkpoint_every: u64::MAX, ..plan };
     let checker = Checker::of(Bounded::of(&config), promise);
-    let mut sim = Cluster::<R>::new(plan, engines, (), checker, ());
+    let mut sim =
+        Cluster::<R>::new(plan, engines, (), checker, ()).with_message_sizes(encoded_bytes);
     let heartbeat = Duration::from_millis(config.heartbeat_ms);
     let (interval, turns) = if is_pausing {
         (heartbeat, 150)

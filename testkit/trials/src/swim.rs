@@ -1,11 +1,13 @@
 //! Membership under every fault. Nodes also leave and return; in the end all must see each other alive, and then all
 //! must notice a crash.
 
+mod slow_member;
+
 use std::time::Duration;
 
 use synod_detector::{Config, Health, MEANINGS, Member, RULES, Request, Rules, Sanity, Swim};
 use synod_engine::{Engine, NodeId, Random, Token, Without};
-use synod_sim::{Mix, Plan, Run, Sim, Transport};
+use synod_sim::{Mix, Plan, Run, Sim, Transport, encoded_bytes};
 
 use crate::Trial;
 
@@ -15,9 +17,11 @@ pub const TRIAL: Trial = Trial {
     about: "Membership and failure detection: SWIM with Lifeguard",
     rules: RULES,
     meanings: MEANINGS,
-    mixes: &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::STEPPING],
+    mixes: &Mix::with_slow_links(&[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::STEPPING]),
     transports: &[Transport::Datagrams],
     points: &[
+        "datagram dropped by a full queue",
+        "datagram too large for a link",
         "a suspicion was refuted",
         "a member was declared dead",
         "a dead member returned",
@@ -51,10 +55,14 @@ fn config<R: Rules>(random: &mut Random, rules: R) -> Config<R> {
 
 /// Simulates the run that the plan's seed determines.
 pub fn run<R: Rules>(plan: Plan, rules: R) -> Run {
+    if plan.mix.name == Mix::SLOW_MEMBER.name {
+        return slow_member::run(plan, rules);
+    }
     let mut random = Random::new(plan.seed);
     let (config, size) = (config(&mut random, rules), random.between(2, 12));
     let engines = (1..=size).map(NodeId).map(|node| (node, Config { node, ..config.clone() }));
-    let mut sim = Sim::<Swim<R>, (), _, ()>::new(plan, engines, (), Sanity::default(), ());
+    let mut sim = Sim::<Swim<R>, (), _, ()>::new(plan, engines, (), Sanity::default(), ())
+        .with_message_sizes(encoded_bytes);
     for _ in 0..3 {
         sim.run_for(random.duration(SECOND, 8 * SECOND));
         let node = NodeId(random.between(1, size));
