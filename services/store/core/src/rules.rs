@@ -7,6 +7,8 @@ synod_engine::rules! {
         fn deletion_outlives_repair;
         /// A hint survives a restart: it may be the only copy of a sloppy write.
         fn hint_is_durable;
+        /// A write does not wait for an owner that answers much later than the others.
+        fn lagging_owners_are_avoided;
         /// A merge keeps every version that the other side has not seen.
         fn merge_keeps_siblings;
         /// New owners take over only once they have pulled from all old ones.

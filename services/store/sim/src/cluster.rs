@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_check::regular::{Recorded, check};
 use synod_check::{Operation, Return};
 use synod_engine::{Engine, NodeId, Unchecked, Violation, Without};
-use synod_sim::{ClientId, Outside, Plan, Sim, Verdict, Workload};
+use synod_sim::{ClientId, Outside, Plan, Sim, Verdict, Workload, encoded_bytes};
 use synod_store_core::{Answer, Call, Config, Error, Guarantee, Members};
 
 use crate::machine::{Machine, Node, Shared, World};
@@ -50,7 +50,8 @@ impl Cluster {
         let world = World::shared(config, nodes, holders);
         let engines = (1..=nodes).map(NodeId).map(|node| (node, Config { node, ..config }));
         let clients = Clients { all: clients, ..Clients::default() };
-        Self { sim: Sim::new(plan, engines, world.clone(), Unchecked, clients), world }
+        let sim = Sim::new(plan, engines, world.clone(), Unchecked, clients);
+        Self { sim: sim.with_message_sizes(encoded_bytes), world }
     }
 
     /// Makes a call, and waits for its answer.

@@ -16,6 +16,7 @@ mod cluster;
 mod deletions;
 mod lab;
 mod machine;
+mod slow_member;
 pub mod staleness;
 #[cfg(test)]
 mod tests;

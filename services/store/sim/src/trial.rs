@@ -15,10 +15,11 @@ use synod_store_core::{
 };
 
 use crate::cluster::{Cluster, Nodes, PATIENCE};
-use crate::{Client, shown};
+use crate::{Client, shown, slow_member};
 
 /// The mixes of faults that the store survives.
-pub const MIXES: &[Mix] = &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::STEPPING];
+pub const MIXES: &[Mix] =
+    &Mix::with_slow_links(&[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::STEPPING]);
 
 /// The transports that the store supports.
 pub const TRANSPORTS: &[Transport] = &[Transport::Sessions];
@@ -33,6 +34,9 @@ pub const POINTS: &[&str] = &[
     "a disk was lost",
     "data moved",
     "partition",
+    "message waited for a slow link",
+    "send buffer full",
+    "writes went around a slow owner",
 ];
 
 const KEYSPACE: &str = "trial";
@@ -42,6 +46,9 @@ const KEYSPACE: &str = "trial";
 pub fn run(plan: Plan, rules: Without) -> Run {
     // Nodes count on the order of their links.
     let plan = Plan { transport: Transport::Sessions, ..plan };
+    if plan.mix.name == Mix::SLOW_MEMBER.name {
+        return slow_member::run(plan, rules);
+    }
     let mut random = Random::new(plan.seed);
     let config = Config {
         tick_ms: random.between(80, 250),

@@ -14,17 +14,13 @@ use core::time::Duration;
 use synod_engine::{Instant, NodeId, Random, Token};
 
 use super::Step;
-use super::lag::Lag;
+use super::lag::{Horizon, Lag, tolerated};
 use super::queue::Queue;
 use crate::layout::Nodes;
 use crate::{
     Answer, Backlog, Config, Error, Event, Hello, Holdings, Job, Layout, Message, NodeView,
     Outcome, Refusal, Rules, View,
 };
-
-/// A node counts as lagging if it answers this much later than the fastest of its rivals. Smaller
-/// differences come from syncs, and must not move the load.
-const LAG_MARGIN: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug)]
 pub(super) struct Cluster<R> {
@@ -126,10 +122,17 @@ impl<R: Rules> Cluster<R> {
 
     /// Removes the lagging nodes from `nodes`. The fastest one always remains.
     pub(super) fn without_lagging(&self, nodes: Nodes) -> Nodes {
-        let lag = |node| self.lags.get(&node).map_or(Duration::ZERO, |lag| lag.estimate(self.now));
-        let limit = self.layout.each(nodes).map(lag).min().unwrap_or_default() + LAG_MARGIN;
-        let lagging = self.layout.each(nodes).filter(|node| lag(*node) > limit);
-        lagging.fold(nodes, |rest, node| rest - self.layout.one(node))
+        if !self.config.rules.lagging_owners_are_avoided() {
+            return nodes;
+        }
+        Horizon::ALL.into_iter().fold(nodes, |nodes, horizon| {
+            let lag = |node| {
+                self.lags.get(&node).map_or(Duration::ZERO, |lag| lag.estimate(horizon, self.now))
+            };
+            let limit = tolerated(self.layout.each(nodes).map(lag).min().unwrap_or_default());
+            let lagging = self.layout.each(nodes).filter(|node| lag(*node) > limit);
+            lagging.fold(nodes, |rest, node| rest - self.layout.one(node))
+        })
     }
 
     /// Sends a job and ignores its outcome.
