@@ -5,7 +5,8 @@
 //!
 //! [`callers`], [`machines`] and [`limits`] ask each endpoint the same questions, and return their
 //! findings. [`omissions`] shows that they find a front end that leaves a rule out. [`firewall`]
-//! blocks every port, and [`jobs`] runs the programs of a user with narrow rights.
+//! blocks every port, [`slow_link`] puts one member behind a slow link, and [`jobs`] runs the
+//! programs of a user with narrow rights.
 
 mod callers;
 mod endpoints;
@@ -14,11 +15,13 @@ mod firewall;
 mod jobs;
 mod limits;
 mod machines;
+mod namespace;
 mod node;
 mod omissions;
 mod outside;
 mod payloads;
 mod reference;
+mod slow_link;
 
 use synod_cluster::config::{OwnPort, Profile};
 
@@ -104,6 +107,11 @@ async fn every_endpoint_treats_its_callers_alike() {
 #[tokio::test]
 async fn doctor_finds_every_blocked_port() {
     firewall::blocked_ports().await;
+}
+
+#[tokio::test]
+async fn every_service_works_with_one_member_behind_a_slow_link() {
+    slow_link::one_slow_member().await;
 }
 
 #[tokio::test]

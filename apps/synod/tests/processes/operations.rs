@@ -4,7 +4,7 @@
 
 pub(crate) mod app;
 pub(crate) mod data;
-mod records;
+pub(crate) mod records;
 pub(crate) mod site;
 mod small_disk;
 

@@ -4,39 +4,15 @@
 
 use std::process::Command;
 
+use super::namespace::is_isolated;
 use super::outside::{Outside, open_ports};
 use super::{free_ports, profiles};
 use crate::cluster::{Cluster, run, until};
 use crate::operations::site::{Site, ensure, eventually};
 
-/// Set in the process that has a network of its own.
-const IS_ISOLATED: &str = "SYNOD_TEST_IS_ISOLATED";
-
-/// Lets routing rules precede the delivery to local addresses, and runs the arguments.
-const SETUP: &str = r#"ip link set lo up && ip rule add pref 9 lookup local && ip rule del pref 0 &&
-    ip rule add pref 1 dport 1 prohibit && exec "$@""#;
-
-/// Runs the calling test again in a new network namespace. Returns true only there.
-fn is_isolated() -> bool {
-    if std::env::var_os(IS_ISOLATED).is_some() {
-        return true;
-    }
-    let isolated = || {
-        let mut command = Command::new("unshare");
-        command.args((!rustix::process::geteuid().is_root()).then_some("--map-root-user"));
-        command.args(["--net", "sh", "-c", SETUP, "sh"]).env(IS_ISOLATED, "1");
-        command
-    };
-    if !isolated().arg("true").output().is_ok_and(|output| output.status.success()) {
-        synod_skip::skipped("a firewall needs a network namespace and `ip rule`");
-        return false;
-    }
-    let mut test = isolated();
-    test.arg(std::env::current_exe().unwrap());
-    let ran = run(test.args(["--exact", std::thread::current().name().unwrap()]));
-    assert!(ran.code == Some(0) && ran.out.contains(" 1 passed"), "{}\n{}", ran.out, ran.err);
-    false
-}
+/// Lets routing rules precede the delivery to local addresses.
+const SETUP: &str =
+    "ip rule add pref 9 lookup local && ip rule del pref 0 && ip rule add pref 1 dport 1 prohibit";
 
 /// Adds (`add`) or deletes (`del`) the rules that block these ports.
 fn change_rules(verb: &str, ports: &[u16]) {
@@ -65,7 +41,7 @@ async fn doctor_names(site: &Site, ports: &[u16]) {
 }
 
 pub(super) async fn blocked_ports() {
-    if !is_isolated() {
+    if !is_isolated(SETUP, "a firewall needs a network namespace and `ip rule`") {
         return;
     }
     // The users need TLS, and have no port of their own.

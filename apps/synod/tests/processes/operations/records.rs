@@ -16,14 +16,14 @@ const LOSSY_STEPS: [&str; 4] = ["losing a disk", "a full disk", "backup and rest
 /// Enough keys for every shard of the cache to have some.
 const CACHED_KEYS: usize = 16;
 
-pub(super) struct Records {
+pub(crate) struct Records {
     /// The names of the keys and roles that were written through the etcd API, and of ZooKeeper's nodes.
     names: Vec<String>,
 }
 
 impl Records {
     /// Runs a job, of which only the record stays.
-    pub(super) async fn create(site: &Site) -> Self {
+    pub(crate) async fn create(site: &Site) -> Self {
         std::fs::write(site.cluster.path("words"), "a b a\n").unwrap();
         site.synod("fs put words /job/in").await;
         job(site, "count synod:///job/in -o synod:///job/out").await.unwrap();
@@ -33,7 +33,7 @@ impl Records {
     }
 
     /// Checks the data after `step`, and writes more.
-    pub(super) async fn verify(&mut self, site: &Site, step: &str) {
+    pub(crate) async fn verify(&mut self, site: &Site, step: &str) {
         let name = format!("record{:02}", self.names.len());
         self.verify_cache(site, step, &name).await;
         self.names.push(name.clone());
