@@ -17,6 +17,7 @@ mod deletions;
 mod expiry;
 mod lab;
 mod machine;
+mod slow_member;
 pub mod staleness;
 #[cfg(test)]
 mod tests;
