@@ -20,10 +20,14 @@ mod link_tests;
 mod list;
 mod message;
 mod named;
+mod options;
 mod parts;
+mod port;
 mod receive;
+mod receiver;
 mod recipient;
 mod send;
+mod send_loop;
 mod sender;
 mod source;
 mod store;
@@ -38,8 +42,9 @@ use std::path::PathBuf;
 
 #[allow(deprecated)]
 pub use crate::deprecated::Place;
-pub use receive::{Arrival, Receiving, receive};
-pub use send::{Progress, Sending, Served, Summary, send};
+pub use options::{ReceiveOptions, SendOptions};
+pub use receive::{Arrival, Receiving, receive, receive_with};
+pub use send::{Progress, Sending, Served, Summary, send, send_with};
 
 /// The multicast group and network interface of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

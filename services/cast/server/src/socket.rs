@@ -109,17 +109,22 @@ impl Socket {
 
     /// Datagrams to a group leave by the interface that has the address `via`, and go no further than the next router.
     pub(crate) fn cast_via(&self, via: IpAddr) -> io::Result<()> {
+        self.cast_within(via, 1)
+    }
+
+    /// Like `cast_via`, but the datagrams may cross `hops - 1` routers.
+    pub(crate) fn cast_within(&self, via: IpAddr, hops: u8) -> io::Result<()> {
         let socket = socket2::SockRef::from(&self.socket);
         match via {
             IpAddr::V4(via) => {
                 socket.set_multicast_if_v4(&via)?;
                 socket.set_multicast_loop_v4(true)?;
-                socket.set_multicast_ttl_v4(1)
+                socket.set_multicast_ttl_v4(hops.into())
             }
             IpAddr::V6(via) => {
                 socket.set_multicast_if_v6(interface_of(via)?)?;
                 socket.set_multicast_loop_v6(true)?;
-                socket.set_multicast_hops_v6(1)
+                socket.set_multicast_hops_v6(hops.into())
             }
         }
     }

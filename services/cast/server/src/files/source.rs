@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::Error;
 use super::list::{self, Layout, Listed};
+use super::message::Offer;
 use super::store::checksum;
 
 /// Maximum number of open files.
@@ -46,6 +47,16 @@ impl Source {
         let bytes = files.iter().map(|file| file.size_bytes).sum();
         let (paths, open, read) = (paths.to_vec(), BTreeMap::new(), Vec::new());
         Ok(Self { list, files, bytes, blocks, block_bytes, paths, starts, open, read })
+    }
+
+    /// The dimensions of the transfer.
+    pub(crate) fn offer(&self) -> Offer {
+        Offer {
+            list_bytes: self.list.len() as u64,
+            list_checksum: synod_codec::hash(&self.list),
+            blocks: self.blocks,
+            block_bytes: self.block_bytes,
+        }
     }
 
     /// Reads from 1 to `count` consecutive blocks, stopping at the end of a file.

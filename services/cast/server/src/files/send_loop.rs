@@ -1,0 +1,291 @@
+//! The sender's I/O loop: sends one transfer to all receivers at the pace of the slowest.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use super::list::Layout;
+use super::message::{self, BLOCK_OVERHEAD_BYTES, Datagram, FromReceiver, FromSender, Offer};
+use super::named::Unanswered;
+use super::port::Port;
+use super::recipient::{End, Recipient};
+use super::sender::Sender;
+use super::source::Source;
+use super::{Error, Progress, SendOptions, Sending, Served, Summary};
+
+/// Interval between offers while searching for receivers. `LATE_OFFER_INTERVAL` applies after that.
+const OFFER_INTERVAL: Duration = Duration::from_millis(50);
+const LATE_OFFER_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A sender that does not know the number of its receivers offers the files for at least this long after the first one
+/// joined. A receiver is missed only if about 20 offers or answers in a row are lost.
+const SEARCH: Duration = Duration::from_secs(1);
+
+/// Interval between progress events.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The outcome for a receiver that answers but gets no blocks.
+const DEAF: &str = "answered, but no data reached it; if its MTU is below 1500, name it in --to";
+
+/// A running transfer.
+pub(crate) struct Run<'a> {
+    config: &'a Sending,
+    offer: Offer,
+    transfer: u64,
+    sender: Sender,
+    layout: Layout,
+    source: &'a mut Source,
+    port: &'a mut Port,
+    begin: Instant,
+    /// The id of every receiver process that has joined, including those that were replaced.
+    known: BTreeSet<u64>,
+    unanswered: Unanswered,
+    buffer: Vec<u8>,
+}
+
+impl<'a> Run<'a> {
+    pub(crate) fn new(
+        config: &'a Sending,
+        _options: &'a SendOptions,
+        transfer: u64,
+        source: &'a mut Source,
+        port: &'a mut Port,
+    ) -> Result<Self, Error> {
+        let offer = source.offer();
+        let layout = Layout::of(&offer).ok_or(Error::TooMuch)?;
+        Ok(Self {
+            config,
+            offer,
+            transfer,
+            sender: Sender::new(layout, config.patience, config.place.via.is_loopback()),
+            layout,
+            source,
+            port,
+            begin: Instant::now(),
+            known: BTreeSet::new(),
+            unanswered: Unanswered::new(&config.to),
+            buffer: Vec::new(),
+        })
+    }
+
+    /// Runs until every receiver has ended.
+    pub(crate) async fn run(&mut self, on_event: &mut impl FnMut(Progress)) -> Result<(), Error> {
+        let (mut offer_at, mut report_at, mut has_begun) = (Duration::ZERO, Duration::ZERO, false);
+        let offer = FromSender::Offer(self.offer);
+        let mut search_until = Duration::ZERO;
+        loop {
+            let now = self.begin.elapsed();
+            self.receive(now, on_event)?;
+            let count = self.sender.receivers.len();
+            if !has_begun && self.config.receivers == 0 {
+                search_until = now + SEARCH;
+            }
+            let is_searching = now < search_until
+                || now < self.config.wait && self.unanswered.addresses().len() > 0;
+            if now >= offer_at {
+                self.send_offer(&offer).await;
+                offer_at = now
+                    + if has_begun && !is_searching { LATE_OFFER_INTERVAL } else { OFFER_INTERVAL };
+            }
+            has_begun |= count >= self.config.receivers.max(1);
+            if !has_begun {
+                if now > self.config.wait {
+                    let refused = self.port.take_obstacle();
+                    return Err(Error::Nobody { found: count, refused });
+                }
+                self.rest(OFFER_INTERVAL).await;
+                continue;
+            }
+            if now >= report_at {
+                let each =
+                    self.sender.receivers.values().map(|receiver| self.sender.progress(receiver));
+                on_event(Progress::Sent { least: each.min().unwrap_or(0), receivers: count });
+                report_at = now + PROGRESS_INTERVAL;
+            }
+            if self.sender.is_done() && !is_searching {
+                return Ok(());
+            }
+            for (to, content) in self.sender.due_messages(now) {
+                self.send_control(to, &content).await;
+            }
+            for to in self.sender.due_probes(now) {
+                let probe = message::probe(self.transfer, self.block_bytes());
+                self.port.transmit(to, &probe, probe.len()).await;
+            }
+            let batch = self.port.batch(self.block_bytes() + BLOCK_OVERHEAD_BYTES);
+            let blocks = self.sender.take(now, batch);
+            if blocks.is_empty() {
+                let rest = self.sender.rest();
+                self.rest(rest).await;
+            } else {
+                self.send(&blocks).await?;
+                // Let other futures on this thread run, such as the stop signal.
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    fn block_bytes(&self) -> usize {
+        self.source.block_bytes.into()
+    }
+
+    /// Waits for an incoming datagram, for at most `most`.
+    async fn rest(&self, most: Duration) {
+        tokio::select! {
+            () = self.port.readable() => {}
+            () = sleep(most) => {}
+        }
+    }
+
+    fn receive(&mut self, now: Duration, on_event: &mut impl FnMut(Progress)) -> io::Result<()> {
+        let (sender, unanswered, mine) = (&mut self.sender, &mut self.unanswered, self.transfer);
+        let mut take = |from: SocketAddr, datagram: &[u8]| {
+            if let Some(Datagram::FromReceiver { transfer, receiver, counts, content }) =
+                message::read(datagram)
+                && transfer == mine
+            {
+                // A receiver whose `Join` was lost is not served yet.
+                if matches!(content, FromReceiver::Join { .. })
+                    || sender.receivers.contains_key(&receiver)
+                {
+                    unanswered.on_message(from, &content);
+                }
+                sender.on_message(now, from, receiver, counts, content);
+            }
+        };
+        while self.port.receive(&mut take)? {}
+        for (id, receiver) in &self.sender.receivers {
+            if self.known.insert(*id) {
+                let (name, address) = (receiver.name.clone(), receiver.address);
+                on_event(Progress::Joined { name, address });
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the offer to the group and to the named receivers.
+    async fn send_offer(&mut self, offer: &FromSender) {
+        self.port.follow_interface();
+
+        let datagram = message::from_sender(self.transfer, self.sender.stamp, offer);
+        let to = std::iter::once(self.config.place.group).chain(self.config.to.iter().copied());
+        for to in to.collect::<Vec<_>>() {
+            self.port.transmit(to, &datagram, datagram.len()).await;
+        }
+        for (to, query) in self.unanswered.queries() {
+            let datagram = message::from_sender(self.transfer, self.sender.stamp, &query);
+            self.port.transmit(to, &datagram, datagram.len()).await;
+        }
+    }
+
+    /// Notifies all receivers, including finished ones, that the transfer is over.
+    pub(crate) async fn send_end(&mut self) {
+        let datagram = message::from_sender(self.transfer, self.sender.stamp, &FromSender::End);
+        for to in self.destinations(|_| true) {
+            // Send several copies, since one may be lost.
+            for _ in 0..3 {
+                self.port.transmit(to, &datagram, datagram.len()).await;
+            }
+        }
+    }
+
+    /// Sends a control message to one receiver, or to all that get blocks if `to` is `None`.
+    async fn send_control(&mut self, to: Option<u64>, content: &FromSender) {
+        let datagram = message::from_sender(self.transfer, self.sender.stamp, content);
+        let to = match to {
+            None => self.destinations(Recipient::gets_blocks),
+            Some(id) => {
+                let receiver = self.sender.receivers.get(&id);
+                receiver.map(|receiver| receiver.address).into_iter().collect()
+            }
+        };
+        for to in to {
+            self.port.transmit(to, &datagram, datagram.len()).await;
+        }
+    }
+
+    /// The destinations that cover the chosen receivers: the group, if it reaches any, and each receiver
+    /// that it does not reach.
+    fn destinations(&self, is_chosen: fn(&Recipient) -> bool) -> BTreeSet<SocketAddr> {
+        let receivers = self.sender.receivers.values().filter(|receiver| is_chosen(receiver));
+        let group = self.config.place.group;
+        receivers
+            .map(|receiver| if receiver.gets_multicast() { group } else { receiver.address })
+            .collect()
+    }
+
+    /// Sends blocks to all.
+    async fn send(&mut self, blocks: &[u32]) -> Result<(), Error> {
+        let (destinations, block_bytes) =
+            (self.destinations(Recipient::gets_blocks), self.block_bytes());
+        let each = block_bytes + BLOCK_OVERHEAD_BYTES;
+        let mut stamp = self.sender.stamp - blocks.len() as u64;
+        let mut buffer = std::mem::take(&mut self.buffer);
+        let mut rest = blocks;
+        while let Some(first) = rest.first() {
+            let in_a_row = (*first..).zip(rest).take_while(|(next, block)| next == *block).count();
+            let run = self.source.read(self.layout, *first, in_a_row)?;
+            let count = run.len().div_ceil(block_bytes);
+            for (block, bytes) in (*first..).zip(run.chunks(block_bytes)) {
+                let fill = |out: &mut Vec<u8>| {
+                    out.extend_from_slice(bytes);
+                    Ok::<_, io::Error>(())
+                };
+                message::write_block(self.transfer, stamp, block, &mut buffer, fill)?;
+                stamp += 1;
+            }
+            let is_short = !run.len().is_multiple_of(block_bytes);
+            rest = &rest[count..];
+            // Only the last of a batch may be shorter than the others.
+            if rest.is_empty() || is_short {
+                for to in &destinations {
+                    self.port.transmit(*to, &buffer, each).await;
+                }
+                buffer.clear();
+            }
+        }
+        self.buffer = buffer;
+        Ok(())
+    }
+
+    pub(crate) fn summary(&self) -> Summary {
+        let served = |receiver: &Recipient| {
+            let (at, outcome) = match &receiver.end {
+                Some((at, End::Done { failed: 0, .. })) => (*at, Ok(())),
+                Some((at, End::Done { whole, failed, why })) => {
+                    (*at, Err(format!("{failed} of {} files failed: {why}", whole + failed)))
+                }
+                Some((at, End::Lost)) => (*at, Err("was silent for too long".to_owned())),
+                Some((at, End::Deaf)) => (*at, Err(DEAF.to_owned())),
+                None => (self.begin.elapsed(), Err("was not served to the end".to_owned())),
+            };
+            Served {
+                name: receiver.name.clone(),
+                address: receiver.address,
+                outcome,
+                elapsed: at.saturating_sub(receiver.joined_at),
+                repeated_bytes: receiver.missed * self.block_bytes() as u64,
+            }
+        };
+        let receivers = self.sender.receivers.values();
+        let first = receivers.clone().map(|receiver| receiver.joined_at).min().unwrap_or_default();
+        let ends = receivers.clone().filter_map(|receiver| Some(receiver.end.as_ref()?.0));
+        let absent = self.unanswered.addresses().map(|address| Served {
+            name: address.to_string(),
+            address,
+            outcome: Err("never answered".to_owned()),
+            elapsed: Duration::ZERO,
+            repeated_bytes: 0,
+        });
+        Summary {
+            files: self.source.files.len(),
+            bytes: self.source.bytes,
+            sent_bytes: self.sender.stamp * self.block_bytes() as u64,
+            elapsed: ends.max().unwrap_or(first).saturating_sub(first),
+            receivers: receivers.map(served).chain(absent).collect(),
+        }
+    }
+}
