@@ -6,9 +6,10 @@
 //!                        └────────── what is lacking ◀───────┘
 //! ```
 //!
-//! Blocks are written at their offsets in any order, so a lost block delays no other. A block that
-//! several receivers lack is retransmitted once for all. There is no rate setting: the slowest
-//! receiver sets the pace, and congestion reduces it.
+//! Blocks are written at their offsets in any order, so a lost block delays no other. Losses are
+//! repaired once for all receivers, with parity where they lack different blocks. The slowest
+//! receiver sets the pace, and congestion or a rate limit reduces it. A [`OneWay`] transfer needs no
+//! replies.
 //!
 //! There is no authentication. Any host that reaches a receiver's port can put files into its
 //! folder, but nowhere else.
@@ -20,12 +21,19 @@ mod link_tests;
 mod list;
 mod message;
 mod named;
+mod one_way;
 mod options;
+mod pacer;
+mod parity;
 mod parts;
 mod port;
 mod receive;
 mod receiver;
+mod reception;
 mod recipient;
+mod repair;
+mod rules;
+mod schedule;
 mod send;
 mod send_loop;
 mod sender;
@@ -35,6 +43,7 @@ mod store;
 mod tests;
 mod timing;
 mod transfer;
+mod writer;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -42,7 +51,7 @@ use std::path::PathBuf;
 
 #[allow(deprecated)]
 pub use crate::deprecated::Place;
-pub use options::{ReceiveOptions, SendOptions};
+pub use options::{OneWay, ReceiveOptions, SendOptions};
 pub use receive::{Arrival, Receiving, receive, receive_with};
 pub use send::{Progress, Sending, Served, Summary, send, send_with};
 

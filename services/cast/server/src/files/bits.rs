@@ -48,6 +48,23 @@ impl Bits {
         self.words.get(number / 64).is_some_and(|word| word >> (number % 64) & 1 == 1)
     }
 
+    /// Like `to_bytes`, but the empty set takes no bytes.
+    pub(crate) fn to_report(&self) -> Vec<u8> {
+        if self.count == 0 { Vec::new() } else { self.to_bytes() }
+    }
+
+    /// The numbers of the set that are in `range`, in ascending order.
+    pub(crate) fn within(&self, range: std::ops::Range<usize>) -> impl Iterator<Item = usize> {
+        range.filter(|number| self.has(*number))
+    }
+
+    /// Inserts several numbers.
+    pub(crate) fn extend(&mut self, numbers: impl Iterator<Item = usize>) {
+        for number in numbers {
+            self.put(number);
+        }
+    }
+
     /// Inserts a number. Returns whether it is new.
     pub(crate) fn put(&mut self, number: usize) -> bool {
         let word = &mut self.words[number / 64];

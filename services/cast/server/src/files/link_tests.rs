@@ -10,8 +10,10 @@ use synod_engine::Random;
 use super::bits::Bits;
 use super::list::Layout;
 use super::message::{
-    BlockCounts, FromReceiver, FromSender, MAX_BLOCK_BYTES, Offer, PROGRESS_BLOCKS, receiver_id,
+    FromReceiver, FromSender, MAX_BLOCK_BYTES, Offer, PROGRESS_BLOCKS, receiver_id,
 };
+use super::parity::Piece;
+use super::reception::Reception;
 use super::recipient::End;
 use super::sender::Sender;
 
@@ -28,7 +30,7 @@ const CONTROL_BYTES: u64 = 80;
 
 #[derive(Clone, Copy)]
 enum Packet {
-    Block(u32),
+    Piece(Piece),
     Probe,
     Control(FromSender),
     /// A segment of a TCP download that shares the link.
@@ -92,16 +94,23 @@ struct Host {
     download: Download,
     /// The receiver's blocks, while it has the transfer open.
     have: Option<Bits>,
-    counts: BlockCounts,
-    reported: u64,
+    reception: Reception,
     last_seen: Duration,
+}
+
+/// The state of a receiver whose blocks are empty and whose storage is ready.
+fn reception(layout: Layout) -> Reception {
+    let mut reception = Reception::new(layout, 0, true);
+    reception.open();
+    reception
 }
 
 impl Host {
     fn enqueue(&mut self, now: Duration, stamp: u64, packet: Packet, random: &mut Random) {
         let bytes = if matches!(packet, Packet::Control(_)) { CONTROL_BYTES } else { BLOCK_BYTES };
         // The file list is shorter than a block.
-        let is_full_size = matches!(packet, Packet::Block(1..) | Packet::Probe);
+        let is_full_size =
+            matches!(packet, Packet::Piece(Piece::Block(1..) | Piece::Parity(_)) | Packet::Probe);
         if self.link.down.contains(&now) || is_full_size && self.link.small_mtu.contains(&now) {
             return;
         }
@@ -135,23 +144,30 @@ impl Host {
             return Some(FromReceiver::Join { name: "".into(), room: 3_000, gets_multicast: true });
         }
         let have = self.have.as_mut()?;
-        self.counts.sent = self.counts.sent.max(stamp);
+        self.reception.saw(stamp);
         let has_list = have.has(0);
         match packet {
-            Packet::Block(_) | Packet::Probe => {
-                if let Packet::Block(block) = packet
-                    && (has_list || block == 0)
+            Packet::Piece(_) | Packet::Probe => {
+                let piece = match packet {
+                    Packet::Piece(piece) if has_list || piece == Piece::Block(0) => piece,
+                    _ => Piece::Block(u32::MAX),
+                };
+                // The parity of empty blocks is zero.
+                let bytes: &[u8] = if let Piece::Parity(_) = piece { &[0; 4] } else { &[] };
+                let restored = self.reception.on_piece(piece, bytes);
+                have.extend(restored.into_iter().map(|(block, _)| block as usize));
+                if let Piece::Block(block) = piece
+                    && block < layout.end
                 {
                     have.put(block as usize);
                 }
-                self.counts.arrived += 1;
-                let is_due = self.counts.sent >= self.reported + PROGRESS_BLOCKS;
+                let is_due = self.reception.owes_progress(PROGRESS_BLOCKS);
                 is_due.then_some(FromReceiver::Progress)
             }
             Packet::Control(FromSender::Query { section, round }) if has_list || section == 0 => {
                 let blocks = layout.blocks_of(section);
                 let lacking = have.lacking(blocks.start as usize..blocks.end as usize);
-                Some(FromReceiver::lack(section, round, &lacking))
+                Some(self.reception.answer(section, round, &lacking))
             }
             Packet::Control(FromSender::Keepalive)
                 if have.count() == (layout.end - layout.first + 1) as usize =>
@@ -193,8 +209,7 @@ impl Run {
             under_way: VecDeque::new(),
             download: Download { window: 40.0, ..Download::default() },
             have: None,
-            counts: BlockCounts::default(),
-            reported: 0,
+            reception: reception(layout),
             last_seen: Duration::ZERO,
         };
         let sender = Sender::new(layout, timeout, false);
@@ -233,8 +248,8 @@ impl Run {
             self.transmit(host.map(id), 0, Packet::Probe);
         }
         let stamps = self.sender.stamp + 1..;
-        for (block, stamp) in self.sender.take(self.now, STEP_BLOCKS).into_iter().zip(stamps) {
-            self.transmit(None, stamp, Packet::Block(block));
+        for (piece, stamp) in self.sender.take(self.now, STEP_BLOCKS).into_iter().zip(stamps) {
+            self.transmit(None, stamp, Packet::Piece(piece));
         }
     }
 
@@ -253,8 +268,8 @@ impl Run {
 
     fn receive(&mut self, number: usize) {
         let (now, host) = (self.now, &mut self.hosts[number]);
-        if now > host.last_seen + 10 * SECOND {
-            (host.have, host.counts, host.reported) = (None, BlockCounts::default(), 0);
+        if now > host.last_seen + 10 * SECOND && host.have.is_some() {
+            (host.have, host.reception) = (None, reception(self.layout));
         }
         while let Some((_, stamp, packet)) = host.under_way.pop_front_if(|(at, ..)| *at <= now) {
             if let Packet::Segment = packet {
@@ -263,9 +278,9 @@ impl Run {
             }
             host.last_seen = now;
             let Some(reply) = host.on_packet(self.layout, stamp.unwrap(), packet) else { continue };
-            host.reported = host.counts.sent;
+            let counts = host.reception.report();
             if !self.random.chance(host.link.loss_per_million) {
-                self.sender.on_message(now, address(number), id(number), host.counts, reply);
+                self.sender.on_message(now, address(number), id(number), counts, reply);
             }
         }
         while host.link.has_download && (host.download.in_flight as f64) < host.download.window {
@@ -342,6 +357,13 @@ fn random_loss_does_not_slow_the_sender() {
         let busy = run.share(0) * run.cost();
         assert!(busy >= 0.7, "{kbits} kbit/s, {delay:?}, {loss_per_million}: {busy}");
     }
+}
+
+#[test]
+fn parity_repairs_the_different_losses_of_twenty_receivers_at_once() {
+    let link = Link { loss_per_million: 50_000, queue_bytes: 256 << 10, ..Link::kbits(100_000) };
+    let run = Run::complete(20_000, 10 * SECOND, &vec![link; 20]);
+    assert!(run.cost() <= 1.1, "{}", run.cost());
 }
 
 #[test]

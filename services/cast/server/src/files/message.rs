@@ -1,17 +1,23 @@
 //! The messages between a file sender and its receivers, one frame per datagram.
 //!
 //! ```text
-//!   sender ──▶ Offer, Query, Keepalive, End, blocks ──▶ receivers (multicast, or a copy to each)
-//!   sender ◀── Join, Lack, Progress, Done ◀──────────── each receiver
+//!   sender ──▶ Offer, Query, Keepalive, End, blocks, parity ──▶ receivers (multicast, or a copy to each)
+//!   sender ◀── Join, Lack or Needs, Progress, Done ◀─────────── each receiver
+//!
+//!   sender ──▶ Announce, End, blocks, parity ─────────────────▶ receivers of a one-way transfer
 //! ```
 //!
 //! Peers are identified by ids in the message, not by source address, because there may be relays
 //! on the path.
+//!
+//! Earlier releases drop frame kinds and enum variants that they do not know, so new variants go at
+//! the end. They also ignore the frame's `group` field, in which control messages carry [`FEATURES`].
 
 use serde::{Deserialize, Serialize};
 use synod_codec::frame;
 
 use super::bits::Bits;
+use super::parity::Piece;
 
 /// The block size that fits Ethernet's 1,500 bytes with the headers of IPv6 and UDP.
 pub(crate) const MAX_BLOCK_BYTES: u16 = 1_412;
@@ -36,6 +42,13 @@ const PROBE_BLOCK: u32 = u32::MAX;
 const BLOCK: u8 = 20;
 const FROM_SENDER: u8 = 21;
 const FROM_RECEIVER: u8 = 22;
+const PARITY: u8 = 23;
+
+/// The feature bit of a sender that can send parity, and understands `Needs`.
+pub(crate) const HAS_PARITY: u32 = 1;
+
+/// The feature bits of this release.
+pub(crate) const FEATURES: u32 = HAS_PARITY;
 
 /// A control message from the sender, to all receivers or to one that did not answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -48,6 +61,8 @@ pub(crate) enum FromSender {
     Keepalive,
     /// The transfer is over.
     End,
+    /// Announces a one-way transfer, in which receivers send nothing.
+    Announce(Offer),
 }
 
 /// The dimensions of a transfer.
@@ -91,6 +106,9 @@ pub(crate) enum FromReceiver {
     /// The receiver has finished, with the numbers of complete and failed files and the first
     /// failure.
     Done { whole: u32, failed: u32, why: String },
+    /// Like `Lack`, from a receiver that decodes parity. `needs` has the number of further pieces
+    /// that complete each stripe of the section, or 0 if the receiver takes no parity for it.
+    Needs { section: u32, round: u32, missing: Vec<u8>, needs: Vec<u16> },
 }
 
 /// The id of a receiver process. The upper half identifies its folder and survives a restart. The lower half is random.
@@ -106,31 +124,53 @@ pub(crate) fn is_same_folder(one: u64, other: u64) -> bool {
 /// A decoded datagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Datagram<'a> {
-    Block { transfer: u64, stamp: u64, block: u32, bytes: &'a [u8] },
-    FromSender { transfer: u64, stamp: u64, content: FromSender },
-    FromReceiver { transfer: u64, receiver: u64, counts: BlockCounts, content: FromReceiver },
+    Piece {
+        transfer: u64,
+        stamp: u64,
+        piece: Piece,
+        bytes: &'a [u8],
+    },
+    FromSender {
+        transfer: u64,
+        stamp: u64,
+        features: u32,
+        content: FromSender,
+    },
+    FromReceiver {
+        transfer: u64,
+        receiver: u64,
+        counts: BlockCounts,
+        features: u32,
+        content: FromReceiver,
+    },
 }
 
 /// Decodes a datagram. `None` if it is not a valid file transfer message.
 pub(crate) fn read(datagram: &[u8]) -> Option<Datagram<'_>> {
-    let (kind, _, payload) = frame::exactly(datagram)?;
+    let (kind, group, payload) = frame::exactly(datagram)?;
     match kind {
         BLOCK => {
             let (transfer, rest) = payload.split_first_chunk()?;
             let (stamp, rest) = rest.split_first_chunk()?;
             let (block, bytes) = rest.split_first_chunk()?;
             let (transfer, stamp) = (u64::from_le_bytes(*transfer), u64::from_le_bytes(*stamp));
-            let block = u32::from_le_bytes(*block);
+            let piece = Piece::Block(u32::from_le_bytes(*block));
             let is_block = bytes.len() <= usize::from(MAX_BLOCK_BYTES);
-            is_block.then_some(Datagram::Block { transfer, stamp, block, bytes })
+            is_block.then_some(Datagram::Piece { transfer, stamp, piece, bytes })
+        }
+        PARITY => {
+            let (transfer, rest) = payload.split_first_chunk()?;
+            let (stamp, bytes) = rest.split_first_chunk()?;
+            let (transfer, stamp) = (u64::from_le_bytes(*transfer), u64::from_le_bytes(*stamp));
+            Some(Datagram::Piece { transfer, stamp, piece: Piece::Parity(group), bytes })
         }
         FROM_SENDER => {
             let (transfer, stamp, content) = synod_codec::decode(payload).ok()?;
-            Some(Datagram::FromSender { transfer, stamp, content })
+            Some(Datagram::FromSender { transfer, stamp, features: group, content })
         }
         FROM_RECEIVER => {
             let (transfer, receiver, counts, content) = synod_codec::decode(payload).ok()?;
-            Some(Datagram::FromReceiver { transfer, receiver, counts, content })
+            Some(Datagram::FromReceiver { transfer, receiver, counts, features: group, content })
         }
         _ => None,
     }
@@ -153,6 +193,22 @@ pub(crate) fn write_block<E>(
     Ok(())
 }
 
+/// Appends a datagram with a parity block to `out`. Its number goes into the frame's `group` field,
+/// so that the datagram is as long as one with a full block.
+pub(crate) fn write_parity(
+    transfer: u64,
+    stamp: u64,
+    number: u32,
+    shard: &[u8],
+    out: &mut Vec<u8>,
+) {
+    frame::write(PARITY, number, out, |out| {
+        out.extend_from_slice(&transfer.to_le_bytes());
+        out.extend_from_slice(&stamp.to_le_bytes());
+        out.extend_from_slice(shard);
+    });
+}
+
 /// Encodes a test block, which shows whether blocks of this size reach a receiver.
 pub(crate) fn probe(transfer: u64, block_bytes: usize) -> Vec<u8> {
     let mut out = Vec::new();
@@ -166,7 +222,7 @@ pub(crate) fn probe(transfer: u64, block_bytes: usize) -> Vec<u8> {
 /// Encodes a sender's message as a datagram. `stamp` is the number of blocks sent so far.
 pub(crate) fn from_sender(transfer: u64, stamp: u64, content: &FromSender) -> Vec<u8> {
     let mut out = Vec::new();
-    frame::write(FROM_SENDER, 0, &mut out, |out| {
+    frame::write(FROM_SENDER, FEATURES, &mut out, |out| {
         synod_codec::encode(&(transfer, stamp, content), out);
     });
     out
@@ -180,7 +236,7 @@ pub(crate) fn from_receiver(
     content: &FromReceiver,
 ) -> Vec<u8> {
     let mut out = Vec::new();
-    frame::write(FROM_RECEIVER, 0, &mut out, |out| {
+    frame::write(FROM_RECEIVER, FEATURES, &mut out, |out| {
         synod_codec::encode(&(transfer, receiver, counts, content), out);
     });
     out
@@ -189,14 +245,14 @@ pub(crate) fn from_receiver(
 impl FromReceiver {
     /// Builds the report of a section's missing blocks.
     pub(crate) fn lack(section: u32, round: u32, lacking: &Bits) -> Self {
-        let missing = if lacking.count() == 0 { Vec::new() } else { lacking.to_bytes() };
-        Self::Lack { section, round, missing }
+        Self::Lack { section, round, missing: lacking.to_report() }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::files::parity::{LENGTH_BYTES, STRIPE};
     use crate::socket::MAX_DATAGRAM_BYTES;
 
     #[test]
@@ -210,18 +266,35 @@ mod tests {
         assert_eq!(out.len(), bytes.len() + BLOCK_OVERHEAD_BYTES);
         assert!(out.len() <= 1_500 - 48);
         assert!(usize::from(SAFE_BLOCK_BYTES) + BLOCK_OVERHEAD_BYTES <= MAX_DATAGRAM_BYTES);
-        let (transfer, stamp, block) = (u64::MAX, 5, u32::MAX);
-        assert_eq!(read(&out), Some(Datagram::Block { transfer, stamp, block, bytes: &bytes }));
+        let (transfer, stamp, piece) = (u64::MAX, 5, Piece::Block(u32::MAX));
+        assert_eq!(read(&out), Some(Datagram::Piece { transfer, stamp, piece, bytes: &bytes }));
         assert_eq!(read(&out[..out.len() - 1]), None);
 
-        let content = FromReceiver::lack(u32::MAX, u32::MAX, &Bits::all(SECTION));
+        let (mut parity, shard) = (Vec::new(), [7; MAX_BLOCK_BYTES as usize + LENGTH_BYTES]);
+        write_parity(transfer, stamp, 9, &shard, &mut parity);
+        assert_eq!(parity.len(), out.len());
+        let piece = Piece::Parity(9);
+        assert_eq!(read(&parity), Some(Datagram::Piece { transfer, stamp, piece, bytes: &shard }));
+
+        let content = FromReceiver::Needs {
+            section: u32::MAX,
+            round: u32::MAX,
+            missing: Bits::all(SECTION).to_report(),
+            needs: vec![STRIPE as u16; SECTION / STRIPE],
+        };
         let counts = BlockCounts { sent: u64::MAX, arrived: u64::MAX };
         let datagram = from_receiver(u64::MAX, u64::MAX, counts, &content);
-        assert!(datagram.len() <= MAX_DATAGRAM_BYTES, "{}", datagram.len());
+        assert!(datagram.len() <= 1_200, "{}", datagram.len());
         let receiver = u64::MAX;
         assert_eq!(
             read(&datagram),
-            Some(Datagram::FromReceiver { transfer, receiver, counts, content })
+            Some(Datagram::FromReceiver {
+                transfer,
+                receiver,
+                counts,
+                features: FEATURES,
+                content
+            })
         );
     }
 }

@@ -35,7 +35,9 @@ impl Unanswered {
     /// Handles a message from a receiver that has joined.
     pub(crate) fn on_message(&mut self, from: SocketAddr, content: &FromReceiver) {
         match content {
-            FromReceiver::Lack { round, .. } => drop(self.0.remove(round)),
+            FromReceiver::Lack { round, .. } | FromReceiver::Needs { round, .. } => {
+                self.0.remove(round);
+            }
             FromReceiver::Join { .. } => self.0.retain(|_, address| *address != from),
             FromReceiver::Progress | FromReceiver::Done { .. } => {}
         }

@@ -1,7 +1,10 @@
 //! The options of senders and receivers beyond [`Sending`](super::Sending) and
 //! [`Receiving`](super::Receiving).
 
+use std::io;
 use std::num::NonZeroU8;
+
+use super::pacer::MIN_BITS_PER_SECOND;
 
 /// Further options of a sender. Begin with the default, and set fields.
 #[derive(Clone, Debug)]
@@ -11,15 +14,57 @@ pub struct SendOptions {
     pub port: u16,
     /// The hop limit (TTL) of multicast datagrams. With the default of 1, no router forwards them.
     pub hops: NonZeroU8,
+    /// The rate limit in bits per second, including IP and UDP headers and the copies for named
+    /// receivers. At least 10,000.
+    pub rate_bits_per_second: Option<u64>,
+    /// Sends without replies, which needs a rate limit. The sender learns nothing about receivers:
+    /// its summary lists none, and its progress is the share that was sent.
+    pub one_way: Option<OneWay>,
 }
 
 impl Default for SendOptions {
     fn default() -> Self {
-        Self { port: 0, hops: NonZeroU8::MIN }
+        Self { port: 0, hops: NonZeroU8::MIN, rate_bits_per_second: None, one_way: None }
+    }
+}
+
+impl SendOptions {
+    /// Refuses values that are out of range or contradict each other.
+    pub(crate) fn check(&self, config: &super::Sending) -> io::Result<()> {
+        let problem = match (self.rate_bits_per_second, self.one_way) {
+            (Some(..MIN_BITS_PER_SECOND), _) => "the rate must be at least 10 kbit/s",
+            (None, Some(_)) => "a one-way transfer needs a rate",
+            (_, Some(OneWay { parity_percent: 101.., .. })) => "the parity must be at most 100 %",
+            (_, Some(OneWay { rounds: 0, .. })) => "a one-way transfer needs at least one round",
+            (_, Some(_)) if config.receivers > 0 => "a one-way transfer cannot count receivers",
+            _ => return Ok(()),
+        };
+        Err(io::Error::new(io::ErrorKind::InvalidInput, problem))
+    }
+}
+
+/// The redundancy of a one-way transfer. Begin with the default, and set fields.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct OneWay {
+    /// The parity that is added to the data, from 0 to 100 per cent. The default of 20 repairs a
+    /// random loss of about 10 %.
+    pub parity_percent: u32,
+    /// The number of times that everything is sent; 1 by default. Further rounds serve receivers
+    /// that start late or have an outage.
+    pub rounds: u32,
+}
+
+impl Default for OneWay {
+    fn default() -> Self {
+        Self { parity_percent: 20, rounds: 1 }
     }
 }
 
 /// Further options of a receiver. Begin with the default, and set fields.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct ReceiveOptions {}
+pub struct ReceiveOptions {
+    /// Whether the receiver sends nothing at all. It then takes only one-way transfers.
+    pub is_silent: bool,
+}

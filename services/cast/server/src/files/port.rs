@@ -4,6 +4,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use super::message::{self, MAX_BLOCK_BYTES, SAFE_BLOCK_BYTES};
+use super::pacer::Pacer;
 use super::{Error, Network, SendOptions, Sending};
 use crate::socket::Socket;
 
@@ -47,6 +48,12 @@ impl Port {
         self.socket.batch(datagram_bytes)
     }
 
+    /// The pacer for the rate limit, if there is one. A full block takes `datagram_bytes`.
+    pub(crate) fn pacer(&self, options: &SendOptions, datagram_bytes: usize) -> Option<Pacer> {
+        let ip_and_udp_bytes = if self.via.is_ipv4() { 28 } else { 48 };
+        Some(Pacer::new(options.rate_bits_per_second?, datagram_bytes, ip_and_udp_bytes))
+    }
+
     /// Waits until a datagram arrives.
     pub(crate) async fn readable(&self) {
         // The next read reports the error.
@@ -71,6 +78,11 @@ impl Port {
                 }
             }
         }
+    }
+
+    /// The error of the last `transmit` that failed since the previous call.
+    pub(crate) fn take_send_error(&mut self) -> Option<io::Error> {
+        self.refused.take()
     }
 
     /// A known reason why receivers do not answer.

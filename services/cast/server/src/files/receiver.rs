@@ -8,7 +8,10 @@ use std::time::{Duration, Instant};
 use synod_engine::Random;
 use tokio::sync::mpsc;
 
-use super::message::{self, Datagram, FromReceiver, FromSender, Offer, PROGRESS_BLOCKS};
+use super::message::{
+    self, Datagram, FromReceiver, FromSender, HAS_PARITY, Offer, PROGRESS_BLOCKS,
+};
+use super::parity::{OwnedBlock, Piece};
 use super::store::{Finished, Store};
 use super::transfer::Transfer;
 use super::{Arrival, ReceiveOptions, Receiving, parts};
@@ -29,6 +32,9 @@ pub(crate) enum Work {
 
 pub(crate) struct Receiver<'a> {
     config: &'a Receiving,
+    /// Whether the receiver sends nothing, and the last transfer that it ignored for that reason.
+    is_silent: bool,
+    ignored: Option<u64>,
     me: u64,
     random: Random,
     room: u32,
@@ -44,13 +50,15 @@ impl<'a> Receiver<'a> {
     /// A receiver with the id `me`, whose sockets hold `room` datagrams.
     pub(crate) fn new(
         config: &'a Receiving,
-        _options: &'a ReceiveOptions,
+        options: &'a ReceiveOptions,
         me: u64,
         room: u32,
         finished: mpsc::UnboundedSender<Work>,
     ) -> Self {
         Self {
             config,
+            is_silent: options.is_silent,
+            ignored: None,
             me,
             random: Random::new(synod_io::random::u64()),
             room,
@@ -74,16 +82,20 @@ impl<'a> Receiver<'a> {
     pub(crate) fn on_datagrams(&mut self, from: SocketAddr, all: Chunks<'_, u8>, by_group: bool) {
         let mut run: Vec<&[u8]> = Vec::new();
         let mut first = (0, 0);
+        let mut latest = None;
         for datagram in all {
             if self.random.chance(self.config.drop_per_million) {
                 continue;
             }
             match message::read(datagram) {
-                Some(Datagram::Block { transfer, stamp, block, bytes }) => {
-                    if let Some(known) = self.transfers.get_mut(&transfer) {
-                        known.saw(from, stamp + 1);
-                        known.counts.arrived += 1;
-                    }
+                Some(Datagram::Piece { transfer, stamp, piece, bytes }) => {
+                    let Some(known) = self.transfers.get_mut(&transfer) else { continue };
+                    known.saw(from, stamp.saturating_add(1));
+                    let restored = known.reception.on_piece(piece, bytes);
+                    self.take_restored(transfer, &restored);
+                    latest = Some(transfer);
+
+                    let Piece::Block(block) = piece else { continue };
                     if first != (transfer, block.wrapping_sub(run.len() as u32)) {
                         self.take(first.0, first.1, &run);
                         run.clear();
@@ -91,27 +103,36 @@ impl<'a> Receiver<'a> {
                     }
                     run.push(bytes);
                 }
-                Some(Datagram::FromSender { transfer, stamp, content }) => {
+                Some(Datagram::FromSender { transfer, stamp, features, content }) => {
                     self.take(first.0, first.1, &run);
                     run.clear();
-                    self.on_control(from, by_group, transfer, stamp, content);
+                    self.on_control(from, by_group, transfer, stamp, features, content);
                 }
                 Some(Datagram::FromReceiver { .. }) | None => {}
             }
         }
         self.take(first.0, first.1, &run);
-        if let Some(transfer) = self.transfers.get_mut(&first.0)
-            && transfer.owes_progress(PROGRESS_BLOCKS)
+        if let Some(id) = latest
+            && self.transfers[&id].reception.owes_progress(PROGRESS_BLOCKS)
         {
-            self.reply(first.0, &FromReceiver::Progress);
+            self.reply(id, &FromReceiver::Progress);
         }
     }
 
     fn reply(&mut self, transfer: u64, content: &FromReceiver) {
-        if let Some(known) = self.transfers.get_mut(&transfer) {
-            known.mark_reported();
-            let datagram = message::from_receiver(transfer, self.me, known.counts, content);
+        if let Some(known) = self.transfers.get_mut(&transfer).filter(|known| !known.is_one_way) {
+            assert!(!self.is_silent, "a silent receiver takes only one-way transfers");
+            let counts = known.reception.report();
+            let datagram = message::from_receiver(transfer, self.me, counts, content);
             self.out.push((known.sender, datagram));
+        }
+    }
+
+    /// Stores blocks that were restored from parity, or were held back.
+    fn take_restored(&mut self, id: u64, blocks: &[OwnedBlock]) {
+        for run in blocks.chunk_by(|block, next| block.0 + 1 == next.0) {
+            let bytes: Vec<_> = run.iter().map(|(_, bytes)| &bytes[..]).collect();
+            self.take(id, run[0].0, &bytes);
         }
     }
 
@@ -145,6 +166,8 @@ impl<'a> Receiver<'a> {
             });
         }
         if let Some(done) = transfer.done(&mut self.events) {
+            // A one-way sender waits for no reply, so its further rounds need not be awaited.
+            self.has_ended |= transfer.is_one_way;
             self.reply(id, &done);
         }
     }
@@ -154,6 +177,8 @@ impl<'a> Receiver<'a> {
             Work::Opened(id, store) => {
                 if let Some(transfer) = self.transfers.get_mut(&id) {
                     transfer.opened(store);
+                    let held = transfer.reception.open();
+                    self.take_restored(id, &held);
                 }
                 id
             }
@@ -178,15 +203,19 @@ impl<'a> Receiver<'a> {
         by_group: bool,
         id: u64,
         stamp: u64,
+        features: u32,
         content: FromSender,
     ) {
-        if let FromSender::Offer(offer) = content {
-            return self.offered(from, by_group, id, offer);
+        match content {
+            FromSender::Offer(_) if self.is_silent => return self.ignore(from, id),
+            FromSender::Offer(offer) => return self.offered(from, by_group, id, offer, features),
+            FromSender::Announce(offer) => return self.announced(from, id, offer),
+            FromSender::Query { .. } | FromSender::Keepalive | FromSender::End => {}
         }
         let Some(transfer) = self.transfers.get_mut(&id) else { return };
         transfer.saw(from, stamp);
         let answer = match content {
-            FromSender::Offer(_) => return,
+            FromSender::Offer(_) | FromSender::Announce(_) => return,
             FromSender::Query { section, round } => transfer.lacks(section, round),
             FromSender::Keepalive => {
                 transfer.done(&mut self.events).unwrap_or(FromReceiver::Progress)
@@ -200,21 +229,47 @@ impl<'a> Receiver<'a> {
         self.reply(id, &answer);
     }
 
-    fn offered(&mut self, from: SocketAddr, by_group: bool, id: u64, offer: Offer) {
+    /// Finds or begins a transfer. `None` if it cannot be taken.
+    fn begin(
+        &mut self,
+        from: SocketAddr,
+        id: u64,
+        offer: Offer,
+        features: u32,
+    ) -> Option<&mut Transfer> {
         if !self.transfers.contains_key(&id) {
             if self.transfers.len() >= MAX_TRANSFERS {
-                return tracing::warn!(%from, "{MAX_TRANSFERS} transfers are running, so this sender must wait");
+                tracing::warn!(%from, "{MAX_TRANSFERS} transfers are running, so this sender must wait");
+                return None;
             }
-            let Some(transfer) = Transfer::new(from, offer) else {
-                return tracing::warn!(%from, "ignoring an offer that exceeds the size limits");
+            let Some(transfer) = Transfer::new(from, offer, features & HAS_PARITY != 0) else {
+                tracing::warn!(%from, "ignoring an offer that exceeds the size limits");
+                return None;
             };
             self.transfers.insert(id, transfer);
         }
         let transfer = self.transfers.get_mut(&id).expect("the transfer was just inserted");
         transfer.saw(from, 0);
+        Some(transfer)
+    }
+
+    fn ignore(&mut self, from: SocketAddr, id: u64) {
+        if self.ignored.replace(id) != Some(id) {
+            tracing::warn!(%from, "ignoring a sender that needs replies: a silent receiver needs --one-way at the sender");
+        }
+    }
+
+    fn announced(&mut self, from: SocketAddr, id: u64, offer: Offer) {
+        if let Some(transfer) = self.begin(from, id, offer, HAS_PARITY) {
+            transfer.is_one_way = true;
+        }
+    }
+
+    fn offered(&mut self, from: SocketAddr, by_group: bool, id: u64, offer: Offer, features: u32) {
+        let Some(transfer) = self.begin(from, id, offer, features) else { return };
         transfer.gets_multicast |= by_group;
-        let (name, room, gets_multicast) =
-            (self.config.name.clone(), self.room, transfer.gets_multicast);
+        let gets_multicast = transfer.gets_multicast;
+        let (name, room) = (self.config.name.clone(), self.room);
         self.reply(id, &FromReceiver::Join { name, room, gets_multicast });
     }
 
@@ -235,6 +290,8 @@ impl<'a> Receiver<'a> {
                 self.has_ended = true;
             } else {
                 self.events.push(Arrival::Broken);
+                // A one-way sender does not know of the failure, and will not come back.
+                self.has_ended |= transfer.is_one_way;
             }
             self.close(&mut transfer);
         }

@@ -7,9 +7,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use synod_engine::Without;
+
 use super::bits::Bits;
 use super::congestion::Congestion;
 use super::message::BlockCounts;
+use super::rules::Rules;
 use super::timing::Timing;
 use super::transfer::LINGER;
 
@@ -42,6 +45,8 @@ pub(crate) struct Recipient {
     pub(crate) heard_multicast: bool,
     /// Whether blocks sent by IP multicast have failed to reach the receiver.
     lost_multicast: bool,
+    /// Whether the receiver has shown that it decodes parity.
+    pub(crate) decodes_parity: bool,
     pub(crate) joined_at: Duration,
     last_seen: Duration,
     /// The time of the last keepalive or report.
@@ -50,6 +55,8 @@ pub(crate) struct Recipient {
     keepalives: u32,
     /// The latest round trips of blocks, newest first.
     trips: [Duration; 4],
+    /// The round trip that is assumed at least, so that keepalives fit the sender's rate limit.
+    pub(crate) min_round_trip: Duration,
     /// The capacity of the receiver's socket buffer, in datagrams.
     room: u64,
     counts: BlockCounts,
@@ -100,11 +107,13 @@ impl Recipient {
             address,
             heard_multicast: false,
             lost_multicast: false,
+            decodes_parity: false,
             joined_at: now,
             last_seen: now,
             keepalive_at: now,
             keepalives: 0,
             trips: [Duration::ZERO; 4],
+            min_round_trip: Duration::ZERO,
             room: room.max(1),
             counts: BlockCounts { sent: stamp, arrived: 0 },
             arrived_at: now,
@@ -142,7 +151,7 @@ impl Recipient {
     /// The current round trip of blocks, including queues. Single samples are too long if a reply
     /// was lost, and would make the timeouts grow each other.
     pub(crate) fn round_trip(&self) -> Duration {
-        self.trips.into_iter().min().unwrap_or_default()
+        self.trips.into_iter().min().unwrap_or_default().max(self.min_round_trip)
     }
 
     /// Maximum number of blocks in flight to the receiver.
@@ -202,6 +211,7 @@ impl Recipient {
         counts: BlockCounts,
         stamp: u64,
         timing: &Timing,
+        rules: Without,
     ) {
         let is_new = counts.sent > self.counts.sent && counts.sent <= stamp;
         let is_paced = counts.sent > self.paced_from;
@@ -220,19 +230,19 @@ impl Recipient {
         (self.trips[0], self.counts.sent, self.keepalives) = (trip, counts.sent, 0);
         if self.gets_blocks() && is_paced {
             self.congestion.on_report(now, counts, stamp, trip);
-            self.check_path(now, stamp);
+            self.check_path(now, stamp, rules);
         }
     }
 
     /// Changes from multicast to unicast, and from unicast to deafness, if no block arrives.
-    fn check_path(&mut self, now: Duration, stamp: u64) {
+    fn check_path(&mut self, now: Duration, stamp: u64, rules: Without) {
         let Some((since, first)) = self.starved_since else { return };
         if now < since + FAILED_TIME || self.counts.sent < first + FAILED_BLOCKS {
             return;
         }
         if self.gets_multicast() {
             self.lost_multicast = true;
-        } else {
+        } else if rules.leave_deaf_receivers() {
             self.deafness = Some(Deafness { since: now, probed_at: now });
         }
         (self.starved_since, self.paced_from) = (None, stamp);

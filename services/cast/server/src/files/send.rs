@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::one_way::OneWayRun;
 use super::port::Port;
 use super::send_loop::Run;
 use super::source::Source;
@@ -107,11 +108,24 @@ pub async fn send_with(
     stop: impl Future<Output = ()>,
     mut on_event: impl FnMut(Progress),
 ) -> Result<Summary, Error> {
+    options.check(config)?;
     let mut port = Port::open(config.place, options)?;
     let (files, block_bytes) = (config.files.clone(), port.block_bytes(config));
     let opened = synod_io::task::spawn_blocking(move || Source::open(&files, block_bytes)).await;
     let mut source = opened.map_err(io::Error::other)??;
     on_event(Progress::Calls { files: source.files.len(), bytes: source.bytes });
+
+    if let Some(one_way) = options.one_way {
+        let mut run = OneWayRun::new(config, options, one_way, &mut source, &mut port)?;
+        let ended = tokio::select! {
+            ended = run.run(&mut on_event) => ended,
+            () = stop => Err(Error::Stopped),
+        };
+        if ended.is_err() {
+            run.abort().await;
+        }
+        return ended;
+    }
 
     let mut run = Run::new(config, options, synod_io::random::u64(), &mut source, &mut port)?;
     let ended = tokio::select! {

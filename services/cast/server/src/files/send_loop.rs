@@ -8,12 +8,15 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use super::list::Layout;
-use super::message::{self, BLOCK_OVERHEAD_BYTES, Datagram, FromReceiver, FromSender, Offer};
+use super::message::{self, Datagram, FromReceiver, FromSender, Offer};
 use super::named::Unanswered;
+use super::pacer::Pacer;
+use super::parity::Piece;
 use super::port::Port;
 use super::recipient::{End, Recipient};
 use super::sender::Sender;
 use super::source::Source;
+use super::writer::Writer;
 use super::{Error, Progress, SendOptions, Sending, Served, Summary};
 
 /// Interval between offers while searching for receivers. `LATE_OFFER_INTERVAL` applies after that.
@@ -25,7 +28,7 @@ const LATE_OFFER_INTERVAL: Duration = Duration::from_millis(500);
 const SEARCH: Duration = Duration::from_secs(1);
 
 /// Interval between progress events.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The outcome for a receiver that answers but gets no blocks.
 const DEAF: &str = "answered, but no data reached it; if its MTU is below 1500, name it in --to";
@@ -36,38 +39,42 @@ pub(crate) struct Run<'a> {
     offer: Offer,
     transfer: u64,
     sender: Sender,
-    layout: Layout,
+    writer: Writer,
+    pacer: Option<Pacer>,
     source: &'a mut Source,
     port: &'a mut Port,
     begin: Instant,
     /// The id of every receiver process that has joined, including those that were replaced.
     known: BTreeSet<u64>,
     unanswered: Unanswered,
-    buffer: Vec<u8>,
 }
 
 impl<'a> Run<'a> {
     pub(crate) fn new(
         config: &'a Sending,
-        _options: &'a SendOptions,
+        options: &'a SendOptions,
         transfer: u64,
         source: &'a mut Source,
         port: &'a mut Port,
     ) -> Result<Self, Error> {
         let offer = source.offer();
         let layout = Layout::of(&offer).ok_or(Error::TooMuch)?;
+        let writer = Writer::new(transfer, layout, offer.block_bytes);
+        let pacer = port.pacer(options, writer.datagram_bytes());
+        let mut sender = Sender::new(layout, config.patience, config.place.via.is_loopback());
+        sender.block_time = pacer.as_ref().map_or(Duration::ZERO, Pacer::block_time);
         Ok(Self {
             config,
             offer,
             transfer,
-            sender: Sender::new(layout, config.patience, config.place.via.is_loopback()),
-            layout,
+            sender,
+            writer,
+            pacer,
             source,
             port,
             begin: Instant::now(),
             known: BTreeSet::new(),
             unanswered: Unanswered::new(&config.to),
-            buffer: Vec::new(),
         })
     }
 
@@ -113,15 +120,17 @@ impl<'a> Run<'a> {
             }
             for to in self.sender.due_probes(now) {
                 let probe = message::probe(self.transfer, self.block_bytes());
-                self.port.transmit(to, &probe, probe.len()).await;
+                self.transmit_control(to, &probe).await;
             }
-            let batch = self.port.batch(self.block_bytes() + BLOCK_OVERHEAD_BYTES);
-            let blocks = self.sender.take(now, batch);
-            if blocks.is_empty() {
-                let rest = self.sender.rest();
-                self.rest(rest).await;
+
+            let batch = self.port.batch(self.writer.datagram_bytes());
+            let allowed = self.pacer.as_ref().map_or(batch, |pacer| pacer.allowed(now).min(batch));
+            let pieces = self.sender.take(now, allowed);
+            if pieces.is_empty() {
+                let paced = self.pacer.as_ref().and_then(|pacer| pacer.wait(now));
+                self.rest(self.sender.rest().min(paced.unwrap_or(Duration::MAX))).await;
             } else {
-                self.send(&blocks).await?;
+                self.send(&pieces).await?;
                 // Let other futures on this thread run, such as the stop signal.
                 tokio::task::yield_now().await;
             }
@@ -143,7 +152,7 @@ impl<'a> Run<'a> {
     fn receive(&mut self, now: Duration, on_event: &mut impl FnMut(Progress)) -> io::Result<()> {
         let (sender, unanswered, mine) = (&mut self.sender, &mut self.unanswered, self.transfer);
         let mut take = |from: SocketAddr, datagram: &[u8]| {
-            if let Some(Datagram::FromReceiver { transfer, receiver, counts, content }) =
+            if let Some(Datagram::FromReceiver { transfer, receiver, counts, content, .. }) =
                 message::read(datagram)
                 && transfer == mine
             {
@@ -173,11 +182,11 @@ impl<'a> Run<'a> {
         let datagram = message::from_sender(self.transfer, self.sender.stamp, offer);
         let to = std::iter::once(self.config.place.group).chain(self.config.to.iter().copied());
         for to in to.collect::<Vec<_>>() {
-            self.port.transmit(to, &datagram, datagram.len()).await;
+            self.transmit_control(to, &datagram).await;
         }
         for (to, query) in self.unanswered.queries() {
             let datagram = message::from_sender(self.transfer, self.sender.stamp, &query);
-            self.port.transmit(to, &datagram, datagram.len()).await;
+            self.transmit_control(to, &datagram).await;
         }
     }
 
@@ -187,7 +196,7 @@ impl<'a> Run<'a> {
         for to in self.destinations(|_| true) {
             // Send several copies, since one may be lost.
             for _ in 0..3 {
-                self.port.transmit(to, &datagram, datagram.len()).await;
+                self.transmit_control(to, &datagram).await;
             }
         }
     }
@@ -203,7 +212,7 @@ impl<'a> Run<'a> {
             }
         };
         for to in to {
-            self.port.transmit(to, &datagram, datagram.len()).await;
+            self.transmit_control(to, &datagram).await;
         }
     }
 
@@ -217,37 +226,27 @@ impl<'a> Run<'a> {
             .collect()
     }
 
-    /// Sends blocks to all.
-    async fn send(&mut self, blocks: &[u32]) -> Result<(), Error> {
-        let (destinations, block_bytes) =
-            (self.destinations(Recipient::gets_blocks), self.block_bytes());
-        let each = block_bytes + BLOCK_OVERHEAD_BYTES;
-        let mut stamp = self.sender.stamp - blocks.len() as u64;
-        let mut buffer = std::mem::take(&mut self.buffer);
-        let mut rest = blocks;
-        while let Some(first) = rest.first() {
-            let in_a_row = (*first..).zip(rest).take_while(|(next, block)| next == *block).count();
-            let run = self.source.read(self.layout, *first, in_a_row)?;
-            let count = run.len().div_ceil(block_bytes);
-            for (block, bytes) in (*first..).zip(run.chunks(block_bytes)) {
-                let fill = |out: &mut Vec<u8>| {
-                    out.extend_from_slice(bytes);
-                    Ok::<_, io::Error>(())
-                };
-                message::write_block(self.transfer, stamp, block, &mut buffer, fill)?;
-                stamp += 1;
-            }
-            let is_short = !run.len().is_multiple_of(block_bytes);
-            rest = &rest[count..];
-            // Only the last of a batch may be shorter than the others.
-            if rest.is_empty() || is_short {
-                for to in &destinations {
-                    self.port.transmit(*to, &buffer, each).await;
+    async fn transmit_control(&mut self, to: SocketAddr, datagram: &[u8]) {
+        self.port.transmit(to, datagram, datagram.len()).await;
+        if let Some(pacer) = &mut self.pacer {
+            pacer.sent_control(self.begin.elapsed(), datagram.len());
+        }
+    }
+
+    /// Sends pieces to all receivers that get blocks.
+    async fn send(&mut self, mut pieces: &[Piece]) -> Result<(), Error> {
+        let destinations = self.destinations(Recipient::gets_blocks);
+        let each = self.writer.datagram_bytes();
+        while !pieces.is_empty() {
+            let batch = self.writer.batch(self.source, &mut pieces)?;
+            for to in &destinations {
+                self.port.transmit(*to, batch, each).await;
+                if let Some(pacer) = &mut self.pacer {
+                    pacer.sent_blocks(self.begin.elapsed(), batch.len());
                 }
-                buffer.clear();
             }
         }
-        self.buffer = buffer;
+        assert_eq!(self.writer.stamp(), self.sender.stamp, "every piece is written once");
         Ok(())
     }
 

@@ -1,17 +1,20 @@
 //! The sender's decisions, as a pure state machine without sockets, files or a clock.
 //!
 //! The transfer proceeds by sections. The sender asks all receivers which blocks of a section they
-//! lack, sends each such block once for all, and asks again until none is missing. Several sections
-//! are in flight at a time, which hides the round trips. A receiver that joins late or resumes a
-//! transfer is asked like any other.
+//! lack, sends each such block once for all, and asks again until none is missing. Where receivers
+//! lack different blocks, it sends parity instead (see [`Repair`]). Several sections are in flight
+//! at a time, which hides the round trips. A receiver that joins late or resumes a transfer is asked
+//! like any other.
 //!
 //! The slowest receiver sets the pace: the blocks in flight must fit its buffer and its congestion
 //! window. A receiver that is stalled or deaf (see [`Recipient`]) delays no other, and gets the
 //! missed blocks later.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
+
+use synod_engine::Without;
 
 use super::bits::Bits;
 use super::congestion::Congestion;
@@ -19,7 +22,10 @@ use super::list::Layout;
 use super::message::{
     BlockCounts, FromReceiver, FromSender, PROGRESS_BLOCKS, SECTION, is_same_folder,
 };
+use super::parity::Piece;
 use super::recipient::{End, KEEPALIVE_INTERVAL, Recipient};
+use super::repair::{Repair, Request};
+use super::rules::Rules;
 use super::timing::Timing;
 
 /// Maximum number of sections in flight.
@@ -32,6 +38,7 @@ const FEW: usize = 64;
 const REPORTS_PER_WINDOW: u64 = 4;
 
 /// The state of a sender.
+#[derive(Clone)]
 pub(crate) struct Sender {
     layout: Layout,
     timeout: Duration,
@@ -44,14 +51,18 @@ pub(crate) struct Sender {
     settled: u32,
     /// Number of active receivers.
     active_count: usize,
-    /// Number of blocks sent.
+    /// Number of blocks sent, including parity.
     pub(crate) stamp: u64,
     /// The stamp at which all receivers were last asked for a report.
     polled_stamp: u64,
     timing: Timing,
+    /// The time that the rate limit allows for one block. Zero without a limit.
+    pub(crate) block_time: Duration,
+    pub(crate) rules: Without,
 }
 
 /// A section in flight.
+#[derive(Clone)]
 struct Section {
     /// Number of rounds in which the section was sent.
     round: u32,
@@ -60,8 +71,9 @@ struct Section {
     next: usize,
     /// Extra copies of this round's blocks. A few blocks cost less than another round.
     again: Vec<Bits>,
-    /// The missing blocks, according to the replies so far.
-    lacking: Bits,
+    /// The parity blocks still to send in this round.
+    parity: VecDeque<u32>,
+    repair: Repair,
     answered: BTreeSet<u64>,
     /// The time of the last query, and the number of queries in this round.
     queried: Option<(Duration, u32)>,
@@ -69,7 +81,7 @@ struct Section {
 
 impl Section {
     fn is_being_sent(&self) -> bool {
-        self.todo.count() > 0 || !self.again.is_empty()
+        self.todo.count() > 0 || !self.again.is_empty() || !self.parity.is_empty()
     }
 }
 
@@ -97,6 +109,8 @@ impl Sender {
             stamp: 0,
             polled_stamp: 0,
             timing: Timing::default(),
+            block_time: Duration::ZERO,
+            rules: Without::default(),
         }
     }
 
@@ -135,7 +149,7 @@ impl Sender {
         if receiver.on_message(now, counts, self.stamp, is_join) {
             self.settled = 0;
         }
-        receiver.on_counts(now, counts, self.stamp, &self.timing);
+        receiver.on_counts(now, counts, self.stamp, &self.timing, self.rules);
 
         match content {
             FromReceiver::Join { .. } | FromReceiver::Progress => {}
@@ -146,7 +160,11 @@ impl Sender {
                 self.settle_all(now);
             }
             FromReceiver::Lack { section, round, missing } => {
-                self.answer(now, id, section, round, &missing);
+                self.answer(now, id, section, round, &missing, Vec::new());
+            }
+            FromReceiver::Needs { section, round, missing, needs } => {
+                receiver.decodes_parity = true;
+                self.answer(now, id, section, round, &missing, needs);
             }
         }
     }
@@ -168,7 +186,8 @@ impl Sender {
         let sections = self.layout.sections() as usize;
         let receiver = self.receivers.entry(id).or_insert_with(|| {
             self.settled = 0;
-            Recipient::new(now, address, room, self.stamp, sections, Congestion::new(self.is_local))
+            let congestion = Congestion::new(self.is_local || !self.rules.obey_congestion_window());
+            Recipient::new(now, address, room, self.stamp, sections, congestion)
         });
         (receiver.name, receiver.address) = (name, address);
         receiver.heard_multicast = gets_multicast;
@@ -185,7 +204,15 @@ impl Sender {
         });
     }
 
-    fn answer(&mut self, now: Duration, id: u64, number: u32, round: u32, missing: &[u8]) {
+    fn answer(
+        &mut self,
+        now: Duration,
+        id: u64,
+        number: u32,
+        round: u32,
+        missing: &[u8],
+        needs: Vec<u16>,
+    ) {
         let Some(section) = self.open.get_mut(&number).filter(|open| open.round == round) else {
             return;
         };
@@ -200,10 +227,11 @@ impl Sender {
         let missing = Bits::from_bytes(missing, self.layout.blocks_of(number).len());
         if missing.count() == 0 {
             receiver.has.put(number as usize);
-        } else if round > 0 {
-            receiver.missed += missing.count() as u64;
+        } else {
+            let request = Request { missing, needs };
+            receiver.missed += if round > 0 { request.least_pieces() as u64 } else { 0 };
+            section.repair.add(request);
         }
-        section.lacking.unite(&missing);
         self.settle(now, number);
     }
 
@@ -218,14 +246,23 @@ impl Sender {
             return;
         }
         let copies = self.copies(now);
+        // A receiver of an earlier release drops parity, and its reports would show that as loss.
+        let mut served = self.receivers.values().filter(|receiver| receiver.gets_blocks());
+        let all_decode = served.all(|receiver| receiver.decodes_parity);
         let section = self.open.get_mut(&number).expect("it is open");
-        if section.lacking.count() == 0 {
+        if section.repair.is_empty() {
             self.open.remove(&number);
             return;
         }
-        let none = Bits::none(section.lacking.bound());
-        section.todo = std::mem::replace(&mut section.lacking, none);
-        let extra_copies = if section.todo.count() <= FEW { copies - 1 } else { 0 };
+
+        let round = if all_decode {
+            section.repair.round(copies - 1)
+        } else {
+            section.repair.plain_round()
+        };
+        section.todo = round.blocks;
+        section.parity = round.parity.into();
+        let extra_copies = if (1..=FEW).contains(&section.todo.count()) { copies - 1 } else { 0 };
         section.again = vec![section.todo.clone(); extra_copies];
         section.answered.clear();
         (section.round, section.next, section.queried) = (section.round + 1, 0, None);
@@ -306,7 +343,10 @@ impl Sender {
         // A deaf receiver gets its next try when it delays no other. Short blocks may reach it
         // although full ones do not.
         let is_idle = self.active(now).next().is_none();
+        // Under a rate limit, all receivers together get about one keepalive per block.
+        let min_round_trip = self.block_time * 2 * self.receivers.len() as u32;
         for receiver in self.receivers.values_mut() {
+            receiver.min_round_trip = min_round_trip;
             if is_idle && receiver.retry(self.stamp) {
                 self.settled = 0;
             }
@@ -347,7 +387,8 @@ impl Sender {
                         todo: Bits::none(bound),
                         next: 0,
                         again: Vec::new(),
-                        lacking: Bits::none(bound),
+                        parity: VecDeque::new(),
+                        repair: Repair::new(bound),
                         answered: BTreeSet::new(),
                         queried: None,
                     },
@@ -361,16 +402,18 @@ impl Sender {
         self.active(now).map(|(_, receiver)| receiver.room(now, self.stamp)).min().unwrap_or(0)
     }
 
-    /// Returns up to `most` blocks to send now, and counts them as sent.
-    pub(crate) fn take(&mut self, now: Duration, most: usize) -> Vec<u32> {
+    /// Returns up to `most` pieces to send now, and counts them as sent.
+    pub(crate) fn take(&mut self, now: Duration, most: usize) -> Vec<Piece> {
         let until_poll = self.poll_blocks(now).unwrap_or(u64::MAX);
         let most = self.room(now).min(until_poll).min(most as u64) as usize;
-        let mut blocks = Vec::with_capacity(most);
+        let mut pieces = Vec::with_capacity(most);
         for (number, section) in &mut self.open {
-            while blocks.len() < most {
+            while pieces.len() < most {
                 if let Some(block) = section.todo.take_from(section.next) {
                     section.next = block + 1;
-                    blocks.push(number * SECTION as u32 + block as u32);
+                    pieces.push(Piece::Block(number * SECTION as u32 + block as u32));
+                } else if let Some(parity) = section.parity.pop_front() {
+                    pieces.push(Piece::Parity(number * SECTION as u32 + parity));
                 } else if let Some(again) = section.again.pop() {
                     (section.todo, section.next) = (again, 0);
                 } else {
@@ -378,11 +421,11 @@ impl Sender {
                 }
             }
         }
-        if !blocks.is_empty() {
-            self.stamp += blocks.len() as u64;
+        if !pieces.is_empty() {
+            self.stamp += pieces.len() as u64;
             self.timing.sent(now, self.stamp);
         }
-        blocks
+        pieces
     }
 
     /// The time to sleep when idle, unless a datagram arrives.

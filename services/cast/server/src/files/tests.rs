@@ -1,5 +1,5 @@
 //! Tests of the sender in virtual time, with lost datagrams and with receivers that join late,
-//! stall or leave.
+//! stall or leave. The receivers reply as those of the first release do, which know no parity.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,6 +10,7 @@ use synod_engine::Random;
 use super::bits::Bits;
 use super::list::Layout;
 use super::message::{BlockCounts, FromReceiver, FromSender, Offer, receiver_id};
+use super::parity::Piece;
 use super::recipient::End;
 use super::sender::Sender;
 
@@ -97,7 +98,10 @@ impl Simulation {
             }
             let blocks = self.sender.take(self.now, 400);
             for id in self.there() {
-                for block in &blocks {
+                for piece in &blocks {
+                    let Piece::Block(block) = piece else {
+                        panic!("these receivers decode no parity")
+                    };
                     if !self.is_lost() {
                         let receiver = self.receivers.get_mut(&id).unwrap();
                         receiver.have.put(*block as usize);

@@ -12,7 +12,7 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_BATCHES: usize = 4_096;
 
 /// The times of recent batches and queries.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Timing {
     /// The stamp after each batch of blocks, and the time at which the batch was sent.
     batches: VecDeque<(u64, Duration)>,

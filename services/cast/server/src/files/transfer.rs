@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use super::bits::Bits;
 use super::list::{Layout, Listed};
-use super::message::{BlockCounts, FromReceiver, Offer};
+use super::message::{FromReceiver, Offer};
 use super::receive::Arrival;
+use super::reception::Reception;
 use super::store::{Finish, Finished, Store};
 
 /// The silence after which a sender counts as gone.
@@ -15,15 +16,18 @@ const SENDER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shorter timeout that applies after `Done` was sent.
 pub(crate) const LINGER: Duration = Duration::from_secs(2);
 
+/// The timeout of a one-way transfer, which cannot get its file list again after it was closed.
+const ONE_WAY_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// An incoming transfer.
 pub(crate) struct Transfer {
     /// The address for replies.
     pub(crate) sender: SocketAddr,
     offer: Offer,
     layout: Layout,
-    /// The current block counters. `reported` holds the ones last reported to the sender.
-    pub(crate) counts: BlockCounts,
-    reported: BlockCounts,
+    pub(crate) reception: Reception,
+    /// Whether the sender expects no replies.
+    pub(crate) is_one_way: bool,
     pub(crate) began_at: Instant,
     last_seen: Instant,
     pub(crate) noted_at: Instant,
@@ -52,15 +56,15 @@ enum Stage {
 
 impl Transfer {
     /// Begins a transfer. `None` if the offer exceeds the limits.
-    pub(crate) fn new(sender: SocketAddr, offer: Offer) -> Option<Self> {
+    pub(crate) fn new(sender: SocketAddr, offer: Offer, has_parity: bool) -> Option<Self> {
         let (layout, now) = (Layout::of(&offer)?, Instant::now());
         let (have, bytes) = (Bits::none(layout.list as usize), vec![0; offer.list_bytes as usize]);
         Some(Self {
             sender,
             offer,
             layout,
-            counts: BlockCounts::default(),
-            reported: BlockCounts::default(),
+            reception: Reception::new(layout, offer.block_bytes, has_parity),
+            is_one_way: false,
             began_at: now,
             last_seen: now,
             noted_at: now,
@@ -77,17 +81,7 @@ impl Transfer {
     /// Records a datagram from the sender, sent after `stamp` blocks.
     pub(crate) fn saw(&mut self, from: SocketAddr, stamp: u64) {
         (self.sender, self.last_seen) = (from, Instant::now());
-        self.counts.sent = self.counts.sent.max(stamp);
-    }
-
-    /// Whether at least `after` blocks were sent since the last progress report.
-    pub(crate) fn owes_progress(&self, after: u64) -> bool {
-        self.counts.sent >= self.reported.sent + after
-    }
-
-    /// Records that the current block counts were reported.
-    pub(crate) fn mark_reported(&mut self) {
-        self.reported = self.counts;
+        self.reception.saw(stamp);
     }
 
     /// Stores consecutive blocks. Returns the file list when its last block arrives.
@@ -193,7 +187,7 @@ impl Transfer {
     }
 
     /// The reply to a query for a section's missing blocks.
-    pub(crate) fn lacks(&self, section: u32, round: u32) -> FromReceiver {
+    pub(crate) fn lacks(&mut self, section: u32, round: u32) -> FromReceiver {
         if section >= self.layout.sections() {
             return FromReceiver::Progress;
         }
@@ -203,14 +197,14 @@ impl Transfer {
             Stage::List { have, .. } if is_list => (have, 0),
             Stage::Files(store) if !is_list => (store.have(), self.layout.first),
             Stage::Opening | Stage::Files(_) if is_list => {
-                return FromReceiver::lack(section, round, &Bits::none(0));
+                return self.reception.answer(section, round, &Bits::none(0));
             }
             Stage::List { .. } | Stage::Opening | Stage::Files(_) | Stage::Refused => {
                 return FromReceiver::Progress;
             }
         };
         let range = (blocks.start - base) as usize..(blocks.end - base) as usize;
-        FromReceiver::lack(section, round, &have.lacking(range))
+        self.reception.answer(section, round, &have.lacking(range))
     }
 
     /// The files of this transfer, once their list has arrived.
@@ -251,7 +245,11 @@ impl Transfer {
     /// Whether the transfer can be closed: the sender has ended or timed out, and no background job
     /// is running.
     pub(crate) fn has_gone(&self, now: Instant) -> bool {
-        let timeout = if self.has_reported_done { LINGER } else { SENDER_TIMEOUT };
+        let timeout = match (self.is_one_way, self.has_reported_done) {
+            (true, _) => ONE_WAY_TIMEOUT,
+            (false, true) => LINGER,
+            (false, false) => SENDER_TIMEOUT,
+        };
         let is_at_work = self.finishing > 0 || matches!(self.stage, Stage::Opening);
         (self.is_over || now > self.last_seen + timeout) && !is_at_work
     }
