@@ -17,7 +17,12 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! [`Group::join_with`] takes a [`KeyFile`] in its [`JoinOptions`], which closes the group to others.
 
-pub use synod_cast_server::{Config, Counts, Error, Event, Events, Faults, Gone, Group, Order};
+pub use synod_cast_server::{
+    Config, Counts, Error, Event, Events, Faults, Gone, Group, JoinOptions, KeyError, KeyFile,
+    Mismatch, Order,
+};
 pub use synod_engine::Token;
 pub use synod_multicast::{Counts as MessageCounts, Member, Refusal, ViewId};

@@ -1,12 +1,17 @@
 //! `synod cast`: one sender, some receivers, and a network that loses.
 
+use std::fs::{File, Permissions};
+use std::io::{Read, Write};
 use std::net::{SocketAddr, UdpSocket};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
+use synod_cast_server::KeyFile;
 use tempfile::TempDir;
 
 use crate::cluster::{Ran, run, synod, three_ports, until};
@@ -265,6 +270,94 @@ fn a_named_receiver_may_answer_from_another_of_its_addresses() {
 }
 
 #[test]
+fn a_folder_arrives_with_permissions_and_times_from_a_fixed_port() {
+    let (place, port) = (Place::new(), three_ports().to_string());
+    let path = |name: &str| place.dir.path().join(name);
+    std::fs::create_dir_all(path("top/empty")).unwrap();
+    let content = place.write("top/secret", 100_000);
+    std::fs::set_permissions(path("top/secret"), Permissions::from_mode(0o600)).unwrap();
+    std::os::unix::fs::symlink("secret", path("top/link")).unwrap();
+
+    let mut receiver = place.command(&["receive", "a", "--once"]);
+    let receiver = receiver.stdout(Stdio::piped()).spawn().unwrap();
+    let words = ["send", "top", "--receivers", "1", "--port", &port, "--rate", "100mbit"];
+    let sent = run(&mut place.command(&words));
+    let received = Ran::of(receiver.wait_with_output().unwrap());
+    assert_eq!((sent.code, received.code), (Some(0), Some(0)), "{sent:?} {received:?}");
+    assert!(received.out.contains(&format!("127.0.0.1:{port}")), "{received:?}");
+    assert!(place.read("a/top/link") == Some(content));
+    for name in ["top", "top/empty", "top/secret", "top/link"] {
+        let [original, copy] = [name, &format!("a/{name}")].map(|name| {
+            let metadata = path(name).symlink_metadata().unwrap();
+            (metadata.mode(), metadata.modified().unwrap())
+        });
+        assert_eq!(original, copy, "{name}");
+    }
+}
+
+/// A receiver that writes a stream to a pipe.
+fn receive_stream(place: &Place) -> Child {
+    let mut command = synod(place.dir.path());
+    command.args(["cast", "receive", "-", "--group", &place.group]);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+#[test]
+fn standard_input_arrives_at_standard_output() {
+    let place = Place::new();
+    let content = place.write("image", 3_000_000);
+    let receiver = receive_stream(&place);
+    let mut sender = place.command(&["send", "-", "--receivers", "1"]);
+    sender.stdin(File::open(place.dir.path().join("image")).unwrap()).stdout(Stdio::null());
+    let mut sender = sender.spawn().unwrap();
+    let received = receiver.wait_with_output().unwrap();
+    assert_eq!((sender.wait().unwrap().code(), received.status.code()), (Some(0), Some(0)));
+    assert!(received.stdout == content);
+
+    let ran = run(&mut place.command(&["receive", "-"]));
+    assert!(ran.code == Some(2) && ran.out.is_empty() && ran.err.contains("--json"), "{ran:?}");
+}
+
+#[test]
+fn a_stream_whose_sender_is_terminated_fails_at_both_ends() {
+    let place = Place::new();
+    let mut receiver = receive_stream(&place);
+    let mut sender = place.command(&["send", "-", "--receivers", "1"]);
+    let mut sender = sender.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    let mut input = sender.stdin.take().unwrap();
+    input.write_all(b"begin").unwrap();
+    receiver.stdout.as_mut().unwrap().read_exact(&mut [0; 5]).unwrap();
+    signals::send(Pid::from_child(&sender), Signal::TERM).unwrap();
+    let ran = Ran::of(receiver.wait_with_output().unwrap());
+    assert_eq!((sender.wait().unwrap().code(), ran.code), (Some(3), Some(3)), "{ran:?}");
+    assert!(ran.err.contains("incomplete after 5 bytes"), "{ran:?}");
+}
+
+#[tokio::test]
+async fn a_wrong_key_is_named_on_both_sides_and_the_right_one_works() {
+    let place = Place::new();
+    let content = place.write("file", 100_000);
+    for name in ["right", "wrong"] {
+        KeyFile::create(place.dir.path().join(name)).unwrap();
+    }
+    let mut receiver = place.command(&["receive", "a", "--once", "--key-file", "right"]);
+    let receiver = receiver.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    until("the sender names the cause", async || {
+        let ran = run(&mut place.command(&["send", "file", "--key-file", "wrong", "--wait", "1"]));
+        assert_eq!(ran.code, Some(5), "{ran:?}");
+        ran.out.contains("uses another key").then_some(())
+    })
+    .await;
+
+    let sent =
+        run(&mut place.command(&["send", "file", "--key-file", "right", "--receivers", "1"]));
+    let received = Ran::of(receiver.wait_with_output().unwrap());
+    assert_eq!((sent.code, received.code), (Some(0), Some(0)), "{sent:?}");
+    assert!(received.err.contains("uses another key"), "{received:?}");
+    assert!(place.read("a/file") == Some(content));
+}
+
+#[test]
 fn what_cannot_be_sent_or_received_is_named() {
     let place = Place::new();
     place.write("file", 10);
@@ -274,7 +367,15 @@ fn what_cannot_be_sent_or_received_is_named() {
     };
     fails(&["send", "file", "--wait", "0"], 5, "0 receivers were found");
     fails(&["send", "nothing"], 2, "nothing cannot be sent");
-    fails(&["send", "."], 2, "it is a folder");
+    fails(&["send", "/dev/null"], 2, "synod cast send - < /dev/null");
+    fails(&["send", "-", "file"], 2, "cannot be sent together with files");
+    fails(&["send", "-", "--preserve"], 2, "cannot be combined with permissions");
+    fails(&["send", "-", "--one-way", "--rate", "1M"], 2, "cannot be combined with a one-way");
+    fails(&["send", "file", "--rate", "10MB"], 2, "expected bits per second");
+    fails(&["send", "file", "--rate", "9.9kbit"], 2, "from 10kbit");
+    fails(&["send", "file", "--key-file", "nothing"], 2, "the key file nothing");
+    let _socket = UnixListener::bind(place.dir.path().join("socket")).unwrap();
+    fails(&["send", "."], 2, "socket cannot be sent: it is a socket");
     fails(&["send", "file", "./file"], 2, "two of the files are called file");
     fails(&["receive", "file"], 6, "cannot be written to");
     fails(&["receive", "a", "--drop-rate", "1"], 2, "less than 1");
@@ -285,5 +386,7 @@ fn what_cannot_be_sent_or_received_is_named() {
     let holder = UdpSocket::bind("127.0.0.1:0").unwrap();
     let taken = holder.local_addr().unwrap().to_string();
     fails(&["receive", "a", "--listen", &taken], 7, "cannot be used");
+    let port = holder.local_addr().unwrap().port().to_string();
+    fails(&["send", "file", "--port", &port], 7, "cannot be used");
     drop(holder);
 }

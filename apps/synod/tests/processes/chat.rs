@@ -63,10 +63,20 @@ impl Talk {
     }
 
     fn spawn(&self, process: usize, weather: [&str; 2], config: &str) -> (Child, ChildStdin) {
+        self.spawn_with(process, weather, config, &[])
+    }
+
+    fn spawn_with(
+        &self,
+        process: usize,
+        weather: [&str; 2],
+        config: &str,
+        more: &[&str],
+    ) -> (Child, ChildStdin) {
         let out = File::create(self.dir.path().join(process.to_string())).unwrap();
         let err = File::create(self.dir.path().join(format!("{process}.err"))).unwrap();
         let mut command = self.command(process, weather, config);
-        command.arg("--json").stdin(Stdio::piped()).stdout(out).stderr(err);
+        command.arg("--json").args(more).stdin(Stdio::piped()).stdout(out).stderr(err);
         let mut child = command.spawn().unwrap();
         let input = child.stdin.take().unwrap();
         (child, input)
@@ -384,4 +394,29 @@ async fn the_demonstration_can_be_interrupted_while_it_starts() {
     until("one has said hello", async || demo.shown().contains("hello").then_some(())).await;
     kill_process(Pid::from_child(&demo.child), Signal::INT).unwrap();
     demo.ends_well().await;
+}
+
+#[tokio::test]
+async fn a_process_without_the_key_is_refused_with_a_message_and_one_with_it_is_heard() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), three_ports());
+    let mut talk = Talk { dir, port, running: Vec::new() };
+    let hosts = [0, 1, 2].map(|next| format!("\"127.0.0.1:{}\"", port + next)).join(", ");
+    talk.write("config.toml", &format!("hosts = [{hosts}]\nsilence_ms = 3000\n"));
+    synod_cast_server::KeyFile::create(talk.dir.path().join("key")).unwrap();
+    for process in 0..2 {
+        let child = talk.spawn_with(process, GOOD, "config.toml", &["--key-file", "key"]);
+        talk.running.push(Some(child));
+    }
+    talk.running.push(Some(talk.spawn(2, GOOD, "config.toml")));
+
+    talk.types(0, "hello");
+    until("the line and the warnings are shown", async || {
+        let is_warned =
+            talk.noted(0).contains("uses no key") && talk.noted(2).contains("--key-file");
+        (is_warned && talk.printed(1).contains("hello")).then_some(())
+    })
+    .await;
+    let failure = talk.ends_with(2, 5).await;
+    assert!(failure["error"].as_str().unwrap().contains("uses a key"), "{failure}");
+    assert!(!talk.printed(2).contains("hello"));
 }

@@ -14,6 +14,9 @@ failed; 7: the address or number is in use; 9: the order was broken or lines wer
 ), (
 "cast send",
 "Exit code 3: a receiver lacks something; 5: no receiver was found.",
+), (
+"cast receive",
+"Exit code 3: with --once or -, something did not arrive whole.",
 )],
 ..Commands::of::<Command>(&[Heading::Standalone.at(30, "cast"), Heading::Standalone.at(40, "chat")])
 };

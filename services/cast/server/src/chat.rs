@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use synod_key::Mismatch;
 use synod_multicast::{Event, Order, Refusal, Request};
 use tokio::time::{Instant, sleep_until};
 
@@ -19,7 +20,7 @@ pub use config::Plan;
 
 use self::checker::{Evidence, OrderChecker};
 use self::search::Search;
-use crate::group::{Config, Counts, Error, Events, Group};
+use crate::group::{Config, Counts, Error, Events, Group, JoinOptions};
 
 /// Number of recent lines replayed to a late joiner. On a bad network every process is late,
 /// because discovery takes seconds.
@@ -126,11 +127,23 @@ impl Chat {
     ///
     /// # Errors
     /// [`Error`], if the group cannot be joined.
-    pub fn join(order: Order, mut config: Config) -> Result<Self, Error> {
+    pub fn join(order: Order, config: Config) -> Result<Self, Error> {
+        Self::join_with(order, config, &JoinOptions::default())
+    }
+
+    /// Like [`join`](Self::join), with further options.
+    ///
+    /// # Errors
+    /// [`Error`], if the group cannot be joined.
+    pub fn join_with(
+        order: Order,
+        mut config: Config,
+        options: &JoinOptions,
+    ) -> Result<Self, Error> {
         config.name = format!("chat {order} {}", config.name);
         config.past_messages = PAST_LINES;
         let here = BTreeSet::from([config.member]);
-        let (group, events) = Group::join(&config)?;
+        let (group, events) = Group::join_with(&config, options)?;
         let report = Report { order: order.to_string(), ..Report::default() };
         let checker = OrderChecker::new(order);
         let (lines, stage) = (VecDeque::new(), Stage::Active);
@@ -240,6 +253,12 @@ impl Chat {
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
         matches!(self.search, Search::Failed)
+    }
+
+    /// The last process that was ignored because of its key. See [`Group::key_mismatch`].
+    #[must_use]
+    pub fn key_mismatch(&self) -> Option<Mismatch> {
+        self.group.key_mismatch()
     }
 
     /// Hands the next line to the group, or requests to leave after the last.

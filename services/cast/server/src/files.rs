@@ -1,4 +1,5 @@
-//! File transfer to many receivers at once: [`send()`] and [`receive()`].
+//! Transfer of files and folders to many receivers at once: [`send()`] and [`receive()`]. For
+//! streams, see [`send_stream`] and [`receive_stream`].
 //!
 //! ```text
 //!   files ─▶ source ─▶ sender (what next?) ─▶ blocks ═══▶ transfer ─▶ store ─▶ files
@@ -11,18 +12,24 @@
 //! receiver sets the pace, and congestion or a rate limit reduces it. A [`OneWay`] transfer needs no
 //! replies.
 //!
-//! There is no authentication. Any host that reaches a receiver's port can put files into its
-//! folder, but nowhere else.
+//! Without a [key](SendOptions::key), any host that reaches a receiver's port can put files into
+//! its folder, but nowhere else.
 
 mod bits;
+mod chain;
 mod congestion;
+mod folder;
+mod inlet;
+mod input;
 #[cfg(test)]
 mod link_tests;
 mod list;
+mod manifest;
 mod message;
 mod named;
 mod one_way;
 mod options;
+mod output;
 mod pacer;
 mod parity;
 mod parts;
@@ -37,12 +44,19 @@ mod schedule;
 mod send;
 mod send_loop;
 mod sender;
+#[cfg(test)]
+mod socket_tests;
 mod source;
 mod store;
+#[cfg(test)]
+mod store_tests;
+mod stream;
+mod stream_loop;
 #[cfg(test)]
 mod tests;
 mod timing;
 mod transfer;
+mod walk;
 mod writer;
 
 use std::io;
@@ -54,6 +68,10 @@ pub use crate::deprecated::Place;
 pub use options::{OneWay, ReceiveOptions, SendOptions};
 pub use receive::{Arrival, Receiving, receive, receive_with};
 pub use send::{Progress, Sending, Served, Summary, send, send_with};
+pub use stream::{StreamError, StreamProgress, receive_stream, send_stream};
+
+/// The name under which datagrams are sealed with a key.
+const KEY_PROTOCOL: &str = "cast";
 
 /// The multicast group and network interface of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -28,15 +28,17 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use synod_engine::{NodeId, Random, Token};
 use synod_io::sync::lock;
+use synod_key::{Guard, Mismatch};
 use synod_multicast::{Multicast, Order, Request};
 use synod_runtime::Resolver;
 use synod_runtime::host::Host;
 use tokio::sync::mpsc;
 
-pub use config::{Config, Error, Faults};
+pub use config::{Config, Error, Faults, JoinOptions};
 
 use self::core::{Clock, Core, HEARTBEAT_MS, Out, Published, heartbeats};
 pub use self::events::Events;
+use crate::gate::Gate;
 use crate::membership::Membership;
 use crate::socket::Socket;
 
@@ -69,7 +71,8 @@ pub struct Counts {
     pub lost: u64,
     /// Datagrams that the kernel dropped: this member was too slow, or its buffer is too small.
     pub overrun: u64,
-    /// Datagrams that were refused: damaged, too long, of another group, replayed.
+    /// Datagrams that were refused: damaged, too long, of another group, replayed. With a key, this
+    /// includes a few at the first contact with each member.
     pub refused: u64,
 }
 
@@ -85,6 +88,14 @@ impl Group {
     /// # Errors
     /// [`Error`]. No datagram was sent.
     pub fn join(config: &Config) -> Result<(Self, Events), Error> {
+        Self::join_with(config, &JoinOptions::default())
+    }
+
+    /// Like [`join`](Self::join), with further options.
+    ///
+    /// # Errors
+    /// [`Error`]. No datagram was sent.
+    pub fn join_with(config: &Config, options: &JoinOptions) -> Result<(Self, Events), Error> {
         let (member, count) = (config.member, config.hosts.len());
         if count > MAX_MEMBERS {
             return Err(Error::TooMany(count));
@@ -104,7 +115,8 @@ impl Group {
         let node = NodeId(member as u64);
         let all = (0..count as u64).map(NodeId);
         let mut engine = synod_multicast::Config::new(node, all.clone());
-        engine.max_message_bytes = datagram::MAX_MESSAGE_BYTES;
+        let guard = Guard::new(options.key.clone(), "group");
+        engine.max_message_bytes = datagram::MAX_MESSAGE_BYTES - guard.overhead();
         engine.window_packets = engine.window_packets.min(GROUP_WINDOW_PACKETS / count as u64);
         engine.is_shared = config.multicast.is_some();
         engine.past_messages = config.past_messages;
@@ -116,7 +128,7 @@ impl Group {
             incarnation: synod_io::random::u64(),
         };
         let others = all.zip(hosts).filter(|(other, _)| *other != node);
-        let out = Out::new(me, socket, config, others, event_sender);
+        let out = Out::new(me, socket, Gate::new(guard), config, others, event_sender);
         let random = Random::new(synod_io::random::u64());
         let engine = <Multicast as synod_engine::Engine>::new(engine);
         let core = Core {
@@ -202,6 +214,13 @@ impl Group {
     #[must_use]
     pub fn counts(&self) -> Counts {
         lock(&self.published).counts
+    }
+
+    /// The last process that was ignored because it has another key than this member, or only one
+    /// of the two has a key. Such processes are also logged.
+    #[must_use]
+    pub fn key_mismatch(&self) -> Option<Mismatch> {
+        lock(&self.published).mismatch
     }
 
     /// By sender, the number of messages that were sent since this member joined and that it will not get, because it was

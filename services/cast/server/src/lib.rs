@@ -26,11 +26,13 @@
 pub mod chat;
 mod deprecated;
 pub mod files;
+mod gate;
 pub mod group;
 mod membership;
 #[cfg(test)]
 mod namespace;
 mod socket;
 
-pub use group::{Config, Counts, Error, Events, Faults, Gone, Group};
+pub use group::{Config, Counts, Error, Events, Faults, Gone, Group, JoinOptions};
+pub use synod_key::{Error as KeyError, KeyFile, Mismatch};
 pub use synod_multicast::{Event, Order};

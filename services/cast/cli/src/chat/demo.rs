@@ -56,6 +56,7 @@ pub(super) async fn run(args: &ChatArgs, count: &str) -> Result<Exit> {
         Some(path) => plan(Some(path))?.ordering,
         None => Order::Total,
     };
+    let options = args.options()?;
     let hosts = free_hosts(count).map_err(|error| cannot_start(&error))?;
     let (events_out, mut events) = mpsc::channel(64);
     let mut inputs = Vec::new();
@@ -65,7 +66,7 @@ pub(super) async fn run(args: &ChatArgs, count: &str) -> Result<Exit> {
         let (lines, typed) = mpsc::channel(16);
         inputs.push(lines);
         tokio::spawn(run_member(
-            Chat::join(order, config).map_err(failure)?,
+            Chat::join_with(order, config, &options).map_err(failure)?,
             typed,
             events_out.clone(),
         ));

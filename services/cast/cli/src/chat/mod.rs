@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use synod_cast_server::chat::{Chat, Plan, Report, Shown, Update};
-use synod_cast_server::{Config, Error, Faults};
+use synod_cast_server::{Config, Error, Faults, JoinOptions, KeyFile};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::input::read_bytes;
 use synod_cli::interrupt::Stop;
@@ -20,7 +20,7 @@ use synod_cli::{LogFormat, block_on, note, outln};
 use self::lines::Lines;
 
 const USAGE: &str = "\
-synod chat PROCESS_ID DELAY DROP_RATE [--config FILE]
+synod chat PROCESS_ID DELAY DROP_RATE [--config FILE] [--key-file FILE]
        synod chat --demo N [DELAY DROP_RATE]";
 
 const EXAMPLES: &str = "\
@@ -59,6 +59,9 @@ pub struct ChatArgs {
     /// 16405, in causal order]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// The group's key, from `synod key`: encrypts all traffic, and admits only those who have it
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     /// Run this number of processes side by side, with automatic messages; DELAY defaults to 0.2
     /// and DROP_RATE to 0.3
     #[arg(long, value_name = "N")]
@@ -80,6 +83,15 @@ pub fn run(args: &ChatArgs, log_format: LogFormat) -> Result<Exit> {
     block_on(run).map_err(|failure| failure.in_json(args.json))
 }
 
+impl ChatArgs {
+    fn options(&self) -> Result<JoinOptions> {
+        let mut options = JoinOptions::default();
+        options.key =
+            self.key_file.as_ref().map(KeyFile::open).transpose().map_err(Failure::usage)?;
+        Ok(options)
+    }
+}
+
 async fn talk(args: &ChatArgs) -> Result<Exit> {
     let (Some(id), Some(delay), Some(drop_rate)) = (&args.process_id, &args.delay, &args.drop_rate)
     else {
@@ -98,7 +110,7 @@ async fn talk(args: &ChatArgs) -> Result<Exit> {
     let mut config = Config::new(member, plan.hosts);
     (config.multicast, config.faults) = (plan.multicast, faults);
     config.silence = plan.silence.unwrap_or(config.silence);
-    let mut chat = Chat::join(plan.ordering, config).map_err(failure)?;
+    let mut chat = Chat::join_with(plan.ordering, config, &args.options()?).map_err(failure)?;
     note!("process {member} of {count}, {} order; /who, /quit", plan.ordering);
     let earlier = exchange_lines(&mut chat, args.json).await?;
     let report = chat.report();
@@ -152,6 +164,12 @@ async fn exchange_lines(chat: &mut Chat, json: bool) -> Result<u64> {
                 chat.leave();
             }
         }
+    }
+    if !has_met && let Some(mismatch) = chat.key_mismatch() {
+        return Err(Failure::new(
+            Exit::Unreachable,
+            format!("no other process was joined: {mismatch}"),
+        ));
     }
     if !has_met && chat.report().sent > 0 {
         note!("no other process was here: nobody else saw these lines");

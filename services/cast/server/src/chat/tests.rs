@@ -1,15 +1,17 @@
 //! Tests of chats with several members in one process, over real sockets with injected faults.
 
-use std::net::UdpSocket;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use synod_key::KeyFile;
 use synod_multicast::Order;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::{Chat, Report, Shown};
-use crate::group::{Config, Faults};
+use crate::group::{Config, Faults, JoinOptions};
+use crate::socket::{MAX_DATAGRAM_BYTES, Socket};
 
 /// A timeout far above the normal duration of any step.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -82,7 +84,7 @@ async fn until(is_so: impl Fn() -> bool) {
 fn free_hosts<const N: usize>() -> [String; N] {
     let [a, b, ..] = synod_io::random::u64().to_le_bytes();
     let ip = if cfg!(target_os = "linux") { [127, a, b, 2] } else { [127, 0, 0, 1] };
-    let sockets = [(); N].map(|()| UdpSocket::bind(std::net::SocketAddr::from((ip, 0))).unwrap());
+    let sockets = [(); N].map(|()| UdpSocket::bind(SocketAddr::from((ip, 0))).unwrap());
     sockets.map(|socket| socket.local_addr().unwrap().to_string())
 }
 
@@ -172,7 +174,7 @@ async fn a_process_without_faults_tolerates_the_faults_of_another() {
 #[tokio::test]
 async fn two_chats_with_one_multicast_address_ignore_each_other() {
     let hosts = free_hosts::<5>();
-    let port = hosts[4].parse::<std::net::SocketAddr>().unwrap().port();
+    let port = hosts[4].parse::<SocketAddr>().unwrap().port();
     let multicast = Some(([239, 255, 77, 72], port).into());
     let mut chats = Vec::new();
     for hosts in [&hosts[..2], &hosts[2..4]] {
@@ -192,5 +194,60 @@ async fn two_chats_with_one_multicast_address_ignore_each_other() {
     tokio::time::sleep(Duration::from_millis(500)).await;
     for process in chats.into_iter().flatten() {
         assert_eq!(process.leave().await.delivered, 1);
+    }
+}
+
+/// A process of a chat between `hosts`, with the key in this file.
+fn with_key(config: Config, key: Option<&std::path::Path>) -> Chat {
+    let key = key.map(|path| KeyFile::open(path).or_else(|_| KeyFile::create(path)).unwrap());
+    let config = Config { silence: Duration::from_secs(3), ..config };
+    Chat::join_with(Order::Total, config, &JoinOptions { key }).unwrap()
+}
+
+#[tokio::test]
+async fn a_key_hides_the_lines_and_datagrams_keep_their_size_limit() {
+    let dir = tempfile::tempdir().unwrap();
+    let line: &str = "a secret line ".repeat(300).leak();
+    for key in [Some(dir.path().join("key")), None] {
+        let hosts = free_hosts::<3>();
+        let own: SocketAddr = hosts[0].parse().unwrap();
+        let group = SocketAddr::from(([239, 255, 77, 9], own.port()));
+        let mut listener = Socket::join(group, own.ip()).unwrap();
+        let all = [0, 1, 2].map(|member| {
+            let config = Config { multicast: Some(group), ..Config::new(member, hosts.clone()) };
+            Process::start(with_key(config, key.as_deref()))
+        });
+        until(|| all.iter().all(|process| *process.here.lock().unwrap() == 3)).await;
+
+        // Lines go by unicast until the members have found that multicast works.
+        let mut recording: Vec<Vec<u8>> = Vec::new();
+        while recording.iter().all(|datagram| datagram.len() < 1_000) {
+            let count = all[1].shown().len() + 1;
+            assert!(count < 2_000, "no line goes by multicast");
+            all[0].send_line(line).await;
+            assert_eq!(all[1].shows(count).await[count - 1], format!("0 {line}"));
+            while listener.receive(|_, all| recording.extend(all.map(<[u8]>::to_vec))).unwrap() {}
+        }
+        assert!(recording.iter().all(|datagram| datagram.len() <= MAX_DATAGRAM_BYTES));
+        let is_readable = recording.concat().windows(6).any(|window| window == b"secret");
+        assert_eq!(is_readable, key.is_none());
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_or_missing_key_is_named_on_both_sides() {
+    let dir = tempfile::tempdir().unwrap();
+    let (key, other) = (dir.path().join("key"), dir.path().join("other"));
+    for (second_key, reasons) in
+        [(Some(&*other), ["uses another key"; 2]), (None, ["uses no key", "this process has none"])]
+    {
+        let hosts = free_hosts::<2>();
+        let first = with_key(Config::new(0, hosts.clone()), Some(&key));
+        let both = [first, with_key(Config::new(1, hosts), second_key)];
+        until(|| both.iter().all(|chat| chat.key_mismatch().is_some())).await;
+        for (chat, reason) in both.iter().zip(reasons) {
+            assert!(chat.key_mismatch().unwrap().to_string().contains(reason));
+            assert_eq!(chat.report().counts.received, 0);
+        }
     }
 }

@@ -2,7 +2,10 @@
 //! [`Receiving`](super::Receiving).
 
 use std::io;
+use std::net::IpAddr;
 use std::num::NonZeroU8;
+
+use synod_key::KeyFile;
 
 use super::pacer::MIN_BITS_PER_SECOND;
 
@@ -10,6 +13,11 @@ use super::pacer::MIN_BITS_PER_SECOND;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SendOptions {
+    /// Whether plain files carry their permissions and modification times. They always do if a
+    /// folder is sent too. Receivers of release d206b4d refuse such a transfer.
+    pub preserves_attributes: bool,
+    /// The group's key, which encrypts and authenticates all datagrams. All receivers need it.
+    pub key: Option<KeyFile>,
     /// The sender's UDP port, to which receivers reply. 0, the default, takes any free port.
     pub port: u16,
     /// The hop limit (TTL) of multicast datagrams. With the default of 1, no router forwards them.
@@ -24,7 +32,14 @@ pub struct SendOptions {
 
 impl Default for SendOptions {
     fn default() -> Self {
-        Self { port: 0, hops: NonZeroU8::MIN, rate_bits_per_second: None, one_way: None }
+        Self {
+            preserves_attributes: false,
+            key: None,
+            port: 0,
+            hops: NonZeroU8::MIN,
+            rate_bits_per_second: None,
+            one_way: None,
+        }
     }
 }
 
@@ -37,9 +52,20 @@ impl SendOptions {
             (_, Some(OneWay { parity_percent: 101.., .. })) => "the parity must be at most 100 %",
             (_, Some(OneWay { rounds: 0, .. })) => "a one-way transfer needs at least one round",
             (_, Some(_)) if config.receivers > 0 => "a one-way transfer cannot count receivers",
+            _ if self.hops.get() > 1 && !is_routed(config.place.group.ip()) => {
+                "routers never forward this group's address, so a hop limit needs another, such as 239.255.77.71 or ff05::7471"
+            }
             _ => return Ok(()),
         };
         Err(io::Error::new(io::ErrorKind::InvalidInput, problem))
+    }
+}
+
+/// Whether a multicast address has a wider scope than one link (RFC 5771, RFC 4291).
+fn is_routed(group: IpAddr) -> bool {
+    match group {
+        IpAddr::V4(group) => !matches!(group.octets(), [224, 0, 0, _]),
+        IpAddr::V6(group) => group.octets()[1] & 0x0f > 2,
     }
 }
 
@@ -67,4 +93,6 @@ impl Default for OneWay {
 pub struct ReceiveOptions {
     /// Whether the receiver sends nothing at all. It then takes only one-way transfers.
     pub is_silent: bool,
+    /// The group's key. Senders without it are ignored.
+    pub key: Option<KeyFile>,
 }

@@ -5,18 +5,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval};
 
+use super::inlet::Inlet;
 use super::receiver::Receiver;
 use super::{Error, Network, ReceiveOptions, message, parts};
-use crate::membership::Membership;
-use crate::socket::Socket;
-
-/// Maximum number of reads from the group before each read from the unicast socket.
-const MAX_READS_AHEAD: usize = 64;
 
 /// The settings of a receiver.
 #[derive(Clone, Debug)]
@@ -53,14 +47,14 @@ pub enum Arrival {
     Progress(u64),
     /// A file is complete and has its final name.
     Whole {
-        /// The file's name.
+        /// The file's path below the folder.
         name: String,
         /// The file's size.
         bytes: u64,
     },
-    /// A file could not be received.
+    /// A file, folder or link could not be received.
     Failed {
-        /// The file's name.
+        /// Its path below the folder, or `transfer` if the whole transfer is refused.
         name: String,
         /// The reason.
         why: String,
@@ -101,17 +95,11 @@ pub async fn receive_with<T>(
     let io = |error| Error::Folder { path: config.dir.clone(), error };
     std::fs::create_dir_all(&config.dir).map_err(io)?;
     parts::sweep(&config.dir, &BTreeSet::new(), &BTreeSet::new());
-    let Network { group, via } = config.place;
-    let mut multicast =
-        Membership::join(group, via).map_err(|error| Error::Join { group, via, error })?;
-    let listen = config.listen.unwrap_or_else(|| SocketAddr::new(via, 0));
-    let mut own = Socket::bind(listen).map_err(|error| Error::Listen { listen, error })?;
-    let (finished, mut results) = mpsc::unbounded_channel();
+
+    let (finished, results) = mpsc::unbounded_channel();
+    let mut inlet = Inlet::open(config, options, results)?;
     let me = message::receiver_id(folder_hash(&config.dir).map_err(io)?, synod_io::random::u64());
-    let room = multicast.socket.room().min(own.room()) as u32;
-    let mut receiver = Receiver::new(config, options, me, room, finished);
-    let mut ticks = interval(Duration::from_millis(100));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut receiver = Receiver::new(config, options, me, inlet.room(), finished);
     tokio::pin!(stop);
     loop {
         tokio::select! {
@@ -119,29 +107,8 @@ pub async fn receive_with<T>(
                 receiver.close_all();
                 return Ok(Some(how));
             }
-            readable = multicast.socket.readable() => {
-                readable?;
-                multicast.socket.receive(|from, all| receiver.on_datagrams(from, all, true))?;
-            }
-            readable = own.readable() => {
-                readable?;
-                // A keepalive must not overtake the blocks that arrived before it, or the reply
-                // would count them as lost.
-                for _ in 0..MAX_READS_AHEAD {
-                    if !multicast.socket.receive(|from, all| receiver.on_datagrams(from, all, true))? {
-                        break;
-                    }
-                    receiver.flush(&own);
-                }
-                own.receive(|from, all| receiver.on_datagrams(from, all, false))?;
-            }
-            Some(done) = results.recv() => receiver.work_ended(done),
-            _ = ticks.tick() => {
-                receiver.tick();
-                multicast.renew();
-            }
+            turned = inlet.turn(&mut receiver) => turned?,
         }
-        receiver.flush(&own);
         receiver.events.drain(..).for_each(&mut on_event);
         if config.is_once && receiver.has_ended {
             receiver.close_all();

@@ -1,6 +1,6 @@
 //! A receiver's transfers: dispatches datagrams to them, and queues the replies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::slice::Chunks;
 use std::time::{Duration, Instant};
@@ -8,6 +8,9 @@ use std::time::{Duration, Instant};
 use synod_engine::Random;
 use tokio::sync::mpsc;
 
+use super::chain::{Chain, index_in};
+use super::list::Listed;
+use super::manifest::Manifest;
 use super::message::{
     self, Datagram, FromReceiver, FromSender, HAS_PARITY, Offer, PROGRESS_BLOCKS,
 };
@@ -15,7 +18,6 @@ use super::parity::{OwnedBlock, Piece};
 use super::store::{Finished, Store};
 use super::transfer::Transfer;
 use super::{Arrival, ReceiveOptions, Receiving, parts};
-use crate::socket::Socket;
 
 /// Maximum number of concurrent transfers. Further senders must wait.
 const MAX_TRANSFERS: usize = 16;
@@ -25,8 +27,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of work on a blocking thread.
 pub(crate) enum Work {
-    /// A transfer's existing files were scanned. The store is `None` if the file list is invalid.
-    Opened(u64, Option<Box<Store>>),
+    /// A transfer's existing files were scanned, or the transfer is refused for this reason.
+    Opened(u64, Result<Box<Store>, String>),
     Finished(u64, Finished),
 }
 
@@ -41,7 +43,12 @@ pub(crate) struct Receiver<'a> {
     transfers: BTreeMap<u64, Transfer>,
     finished: mpsc::UnboundedSender<Work>,
     pub(crate) events: Vec<Arrival>,
-    out: Vec<(SocketAddr, Vec<u8>)>,
+    /// The stream, if the receiver writes to an output instead of a folder.
+    pub(crate) chain: Option<Chain>,
+    /// The first transfers of the latest streams that were refused. Their later segments are ignored.
+    refused_streams: VecDeque<u64>,
+    /// The replies to send.
+    pub(crate) out: Vec<(SocketAddr, Vec<u8>)>,
     /// Whether a transfer has ended and its result was sent to the sender.
     pub(crate) has_ended: bool,
 }
@@ -65,17 +72,16 @@ impl<'a> Receiver<'a> {
             transfers: BTreeMap::new(),
             finished,
             events: Vec::new(),
+            chain: None,
+            refused_streams: VecDeque::new(),
             out: Vec::new(),
             has_ended: false,
         }
     }
 
-    /// Sends the pending replies.
-    pub(crate) fn flush(&mut self, socket: &Socket) {
-        for (to, datagram) in self.out.drain(..) {
-            // A failed send is treated like a lost datagram.
-            socket.send(to, &datagram, datagram.len()).ok();
-        }
+    /// Whether this transfer has begun and is not closed.
+    pub(crate) fn is_open(&self, id: u64) -> bool {
+        self.transfers.contains_key(&id)
     }
 
     /// Handles a batch of datagrams from one source.
@@ -113,7 +119,10 @@ impl<'a> Receiver<'a> {
         }
         self.take(first.0, first.1, &run);
         if let Some(id) = latest
-            && self.transfers[&id].reception.owes_progress(PROGRESS_BLOCKS)
+            && self
+                .transfers
+                .get(&id)
+                .is_some_and(|known| known.reception.owes_progress(PROGRESS_BLOCKS))
         {
             self.reply(id, &FromReceiver::Progress);
         }
@@ -141,27 +150,60 @@ impl<'a> Receiver<'a> {
         let Some(transfer) = self.transfers.get_mut(&id).filter(|_| !blocks.is_empty()) else {
             return;
         };
-        if let Some(list) = transfer.take(first, blocks, &mut self.events) {
-            let (dir, finished) = (self.config.dir.clone(), self.finished.clone());
-            tokio::task::spawn_blocking(move || {
-                let store = Store::open(&dir, list).map(Box::new);
-                // Sending fails only if the receiver has stopped.
-                finished.send(Work::Opened(id, store)).ok();
-            });
+        if let Some(manifest) = transfer.take(first, blocks, &mut self.events) {
+            self.open(id, manifest);
         }
         self.finish(id);
+    }
+
+    /// Prepares the store of a transfer whose manifest has arrived, or refuses the transfer.
+    fn open(&mut self, id: u64, manifest: Manifest) {
+        if let Some(chain) = &mut self.chain {
+            let store = chain.open(id, manifest).map(Box::new);
+            return self.work_ended(Work::Opened(id, store));
+        }
+        if let Some(segment) = manifest.segment() {
+            self.refused_streams.truncate(MAX_TRANSFERS - 1);
+            self.refused_streams.push_front(id.wrapping_sub(segment.index.into()));
+            let why =
+                "a stream was sent, but this receiver expects files: use `synod cast receive -`";
+            return self.work_ended(Work::Opened(id, Err(why.into())));
+        }
+
+        let (dir, finished) = (self.config.dir.clone(), self.finished.clone());
+        tokio::task::spawn_blocking(move || {
+            let store = Store::open(&dir, manifest).map(Box::new);
+            let store = store.map_err(|error| format!("its folder cannot be opened: {error}"));
+            // Sending fails only if the receiver has stopped.
+            finished.send(Work::Opened(id, store)).ok();
+        });
+    }
+
+    /// Whether to begin an offered transfer.
+    fn admits(&mut self, id: u64) -> bool {
+        let Some(chain) = &mut self.chain else {
+            return self.refused_streams.iter().all(|first| index_in(*first, id).is_none());
+        };
+        let admits = chain.admits(id);
+        if admits && chain.has_begun() {
+            // The sender has moved on, so it has the result of the previous segment.
+            self.transfers.retain(|_, transfer| !transfer.has_reported_done());
+        }
+        admits
     }
 
     /// Starts verifying the files that have all their blocks. Sends `Done` if all files are
     /// settled.
     fn finish(&mut self, id: u64) {
         let Some(transfer) = self.transfers.get_mut(&id) else { return };
-        let complete = transfer.complete(self.config.is_synced);
-        if !complete.is_empty() {
-            let finished = self.finished.clone();
+        let complete = transfer.complete();
+        if let Some(chain) = &self.chain {
+            complete.into_iter().for_each(|segment| chain.write(id, segment));
+        } else if !complete.is_empty() {
+            let (finished, is_synced) = (self.finished.clone(), self.config.is_synced);
             tokio::task::spawn_blocking(move || {
                 for work in complete {
-                    finished.send(Work::Finished(id, work.run())).ok();
+                    finished.send(Work::Finished(id, work.run(is_synced))).ok();
                 }
             });
         }
@@ -176,17 +218,21 @@ impl<'a> Receiver<'a> {
         let id = match work {
             Work::Opened(id, store) => {
                 if let Some(transfer) = self.transfers.get_mut(&id) {
-                    transfer.opened(store);
+                    transfer.opened(store, &mut self.events);
                     let held = transfer.reception.open();
                     self.take_restored(id, &held);
                 }
                 id
             }
             Work::Finished(id, finished) => {
-                if let (_, listed, Ok(())) = &finished {
-                    // Each of these transfers reports `Done` at its sender's next keepalive.
-                    let others = self.transfers.iter_mut().filter(|(other, _)| **other != id);
-                    others.for_each(|(_, other)| other.adopt(listed));
+                if let Finished::File(_, listed, result) = &finished {
+                    match &mut self.chain {
+                        Some(chain) => {
+                            chain.finished(id, result.clone().map(|()| listed.size_bytes))
+                        }
+                        None if result.is_ok() => self.share(id, listed),
+                        None => {}
+                    }
                 }
                 if let Some(transfer) = self.transfers.get_mut(&id) {
                     transfer.finished(finished, &mut self.events);
@@ -195,6 +241,16 @@ impl<'a> Receiver<'a> {
             }
         };
         self.finish(id);
+    }
+
+    /// Lets the other transfers count a file that transfer `id` has delivered.
+    fn share(&mut self, id: u64, delivered: &Listed) {
+        let others: Vec<_> = self.transfers.keys().copied().filter(|other| *other != id).collect();
+        for other in others {
+            if self.transfers.get_mut(&other).is_some_and(|transfer| transfer.adopt(delivered)) {
+                self.finish(other);
+            }
+        }
     }
 
     fn on_control(
@@ -206,6 +262,9 @@ impl<'a> Receiver<'a> {
         features: u32,
         content: FromSender,
     ) {
+        if let Some(chain) = &mut self.chain {
+            chain.saw(id, content == FromSender::End);
+        }
         match content {
             FromSender::Offer(_) if self.is_silent => return self.ignore(from, id),
             FromSender::Offer(offer) => return self.offered(from, by_group, id, offer, features),
@@ -238,6 +297,9 @@ impl<'a> Receiver<'a> {
         features: u32,
     ) -> Option<&mut Transfer> {
         if !self.transfers.contains_key(&id) {
+            if !self.admits(id) {
+                return None;
+            }
             if self.transfers.len() >= MAX_TRANSFERS {
                 tracing::warn!(%from, "{MAX_TRANSFERS} transfers are running, so this sender must wait");
                 return None;
@@ -283,7 +345,13 @@ impl<'a> Receiver<'a> {
             }
             self.events.extend(transfer.progress().map(Arrival::Progress));
         }
-        let gone = self.transfers.iter().filter(|(_, transfer)| transfer.has_gone(now));
+        if let Some(chain) = &mut self.chain {
+            chain.tick(now);
+        }
+
+        let is_held = |id: u64| self.chain.as_ref().is_some_and(|chain| chain.holds(id));
+        let gone =
+            self.transfers.iter().filter(|(id, transfer)| transfer.has_gone(now) && !is_held(**id));
         for id in gone.map(|(id, _)| *id).collect::<Vec<_>>() {
             let mut transfer = self.transfers.remove(&id).expect("the id was just listed");
             if transfer.has_reported_done() {
@@ -301,7 +369,7 @@ impl<'a> Receiver<'a> {
     /// Those include the parts of other versions, unless another sender is sending them at the same time.
     fn close(&self, transfer: &mut Transfer) {
         transfer.note();
-        let Some(store) = transfer.store() else { return };
+        let Some(store) = transfer.store().filter(|_| self.chain.is_none()) else { return };
         let others = self.transfers.values().filter(|other| other.overlaps(transfer));
         let in_use = others.filter_map(Transfer::store).flat_map(|other| other.needed_parts(true));
         let keep = store.needed_parts(false).chain(in_use).collect();

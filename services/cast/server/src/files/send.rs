@@ -14,7 +14,7 @@ use super::{Error, Network, SendOptions};
 /// The settings of a sender.
 #[derive(Clone, Debug)]
 pub struct Sending {
-    /// The files. Their names without folders must differ.
+    /// The files and folders. The last components of their paths must differ.
     pub files: Vec<PathBuf>,
     /// The group that receivers have joined.
     pub place: Network,
@@ -110,8 +110,10 @@ pub async fn send_with(
 ) -> Result<Summary, Error> {
     options.check(config)?;
     let mut port = Port::open(config.place, options)?;
-    let (files, block_bytes) = (config.files.clone(), port.block_bytes(config));
-    let opened = synod_io::task::spawn_blocking(move || Source::open(&files, block_bytes)).await;
+    let block_bytes = port.block_bytes(config);
+    let (paths, for_listing) = (config.files.clone(), options.clone());
+    let list = move || Source::open(&paths, &for_listing, block_bytes);
+    let opened = synod_io::task::spawn_blocking(list).await;
     let mut source = opened.map_err(io::Error::other)??;
     on_event(Progress::Calls { files: source.files.len(), bytes: source.bytes });
 

@@ -1,6 +1,6 @@
 //! The sender's I/O loop: sends one transfer to all receivers at the pace of the slowest.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use super::list::Layout;
+use super::manifest::INVALID;
 use super::message::{self, Datagram, FromReceiver, FromSender, Offer};
 use super::named::Unanswered;
 use super::pacer::Pacer;
@@ -33,6 +34,12 @@ pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// The outcome for a receiver that answers but gets no blocks.
 const DEAF: &str = "answered, but no data reached it; if its MTU is below 1500, name it in --to";
 
+/// The outcome for a receiver that cannot read the manifest of a folder or stream.
+const TOO_OLD: &str = "its synod is too old for folders, permissions and streams: upgrade it";
+
+/// The first interval between offers of a later segment of a stream. The stream pauses meanwhile.
+const GATHER_INTERVAL: Duration = Duration::from_millis(4);
+
 /// A running transfer.
 pub(crate) struct Run<'a> {
     config: &'a Sending,
@@ -46,6 +53,8 @@ pub(crate) struct Run<'a> {
     begin: Instant,
     /// The id of every receiver process that has joined, including those that were replaced.
     known: BTreeSet<u64>,
+    /// Receivers that have failed in an earlier segment of the stream.
+    pub(crate) ignored: BTreeSet<u64>,
     unanswered: Unanswered,
 }
 
@@ -74,6 +83,7 @@ impl<'a> Run<'a> {
             port,
             begin: Instant::now(),
             known: BTreeSet::new(),
+            ignored: BTreeSet::new(),
             unanswered: Unanswered::new(&config.to),
         })
     }
@@ -137,6 +147,48 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Offers the transfer until the `expected` receivers have joined, or the timeout has passed.
+    pub(crate) async fn gather(
+        &mut self,
+        expected: &BTreeMap<u64, SocketAddr>,
+        on_event: &mut impl FnMut(Progress),
+    ) -> io::Result<()> {
+        let offer = FromSender::Offer(self.offer);
+        let (mut offer_at, mut interval) = (Duration::ZERO, GATHER_INTERVAL);
+        loop {
+            let now = self.begin.elapsed();
+            self.receive(now, on_event)?;
+            let missing = expected.iter().filter(|(id, _)| !self.sender.receivers.contains_key(id));
+            let missing: Vec<_> = missing.map(|(_, address)| *address).collect();
+            if missing.is_empty() || now > self.config.patience {
+                return Ok(());
+            }
+
+            if now >= offer_at {
+                self.send_offer(&offer).await;
+                // Multicast gets the first tries, because a receiver that joins by unicast gets its own copy.
+                if interval == OFFER_INTERVAL {
+                    let datagram = message::from_sender(self.transfer, 0, &offer);
+                    for to in missing {
+                        self.transmit_control(to, &datagram).await;
+                    }
+                }
+                (offer_at, interval) = (now + interval, (interval * 2).min(OFFER_INTERVAL));
+            }
+            self.rest(offer_at - now).await;
+        }
+    }
+
+    /// The receivers that have joined, in the order of the summary.
+    pub(crate) fn recipients(&self) -> &BTreeMap<u64, Recipient> {
+        &self.sender.receivers
+    }
+
+    /// A receiver's reason for its failure. An old receiver cannot know the real one.
+    pub(crate) fn explain<'w>(&self, why: &'w str) -> &'w str {
+        if self.source.is_extended && why == INVALID { TOO_OLD } else { why }
+    }
+
     fn block_bytes(&self) -> usize {
         self.source.block_bytes.into()
     }
@@ -155,6 +207,7 @@ impl<'a> Run<'a> {
             if let Some(Datagram::FromReceiver { transfer, receiver, counts, content, .. }) =
                 message::read(datagram)
                 && transfer == mine
+                && !self.ignored.contains(&receiver)
             {
                 // A receiver whose `Join` was lost is not served yet.
                 if matches!(content, FromReceiver::Join { .. })
@@ -255,6 +308,7 @@ impl<'a> Run<'a> {
             let (at, outcome) = match &receiver.end {
                 Some((at, End::Done { failed: 0, .. })) => (*at, Ok(())),
                 Some((at, End::Done { whole, failed, why })) => {
+                    let why = self.explain(why);
                     (*at, Err(format!("{failed} of {} files failed: {why}", whole + failed)))
                 }
                 Some((at, End::Lost)) => (*at, Err("was silent for too long".to_owned())),

@@ -1,52 +1,76 @@
-//! The files that are sent, as blocks.
+//! The data that is sent, as blocks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use super::Error;
 use super::list::{self, Layout, Listed};
+use super::manifest::{Extension, Manifest, Segment};
 use super::message::Offer;
-use super::store::checksum;
+use super::{Error, SendOptions, walk};
 
 /// Maximum number of open files.
 const MAX_OPEN: usize = 64;
 
 /// A reader for the blocks of the file list and the files.
 pub(crate) struct Source {
-    /// The encoded file list.
-    pub(crate) list: Vec<u8>,
+    /// The encoded manifest.
+    list: Vec<u8>,
+    /// Whether the manifest is more than a list of plain files.
+    pub(crate) is_extended: bool,
     pub(crate) files: Vec<Listed>,
     pub(crate) bytes: u64,
     /// Total number of blocks in the files.
-    pub(crate) blocks: u32,
+    blocks: u32,
     pub(crate) block_bytes: u16,
+    /// The local path of each file. Empty for a segment of a stream.
     paths: Vec<PathBuf>,
     starts: Vec<u32>,
     open: BTreeMap<usize, File>,
-    read: Vec<u8>,
+    /// The blocks that were last read from a file, or a whole segment.
+    pub(crate) buffer: Vec<u8>,
 }
 
 impl Source {
-    /// Builds the file list. Slow, because it reads each file for its checksum.
-    pub(crate) fn open(paths: &[PathBuf], block_bytes: u16) -> Result<Self, Error> {
-        let (mut files, mut names) = (Vec::new(), BTreeSet::new());
-        for path in paths {
-            let listed = list_entry(path, block_bytes)
-                .map_err(|error| Error::File { path: path.clone(), error })?;
-            if !names.insert(listed.name.clone()) {
-                return Err(Error::Twice(listed.name));
-            }
-            files.push(listed);
-        }
-        let (starts, blocks) = list::starts(&files).ok_or(Error::TooMuch)?;
-        let mut list = Vec::new();
-        synod_codec::encode(&files, &mut list);
-        let bytes = files.iter().map(|file| file.size_bytes).sum();
-        let (paths, open, read) = (paths.to_vec(), BTreeMap::new(), Vec::new());
-        Ok(Self { list, files, bytes, blocks, block_bytes, paths, starts, open, read })
+    /// Lists files and folders. Slow, because it reads each file for its checksum.
+    pub(crate) fn open(
+        paths: &[PathBuf],
+        options: &SendOptions,
+        block_bytes: u16,
+    ) -> Result<Self, Error> {
+        let (manifest, paths) = walk::list(paths, options, block_bytes)?;
+        Ok(Self { paths, ..Self::of(manifest, block_bytes)? })
+    }
+
+    /// A segment of a stream, with the checksum of its `bytes`.
+    pub(crate) fn segment(
+        segment: Segment,
+        bytes: Vec<u8>,
+        checksum: u64,
+        block_bytes: u16,
+    ) -> Result<Self, Error> {
+        let size_bytes = bytes.len() as u64;
+        let files = vec![Listed { name: "stream".into(), size_bytes, checksum, block_bytes }];
+        let manifest = Manifest { files, extension: Some(Extension::Segment(segment)) };
+        Ok(Self { buffer: bytes, ..Self::of(manifest, block_bytes)? })
+    }
+
+    fn of(manifest: Manifest, block_bytes: u16) -> Result<Self, Error> {
+        let (starts, blocks) = list::starts(&manifest.files).ok_or(Error::TooMuch)?;
+        Ok(Self {
+            list: manifest.encode(),
+            is_extended: manifest.extension.is_some(),
+            bytes: manifest.files.iter().map(|file| file.size_bytes).sum(),
+            files: manifest.files,
+            blocks,
+            block_bytes,
+            paths: Vec::new(),
+            starts,
+            open: BTreeMap::new(),
+            buffer: Vec::new(),
+        })
     }
 
     /// The dimensions of the transfer.
@@ -72,11 +96,15 @@ impl Source {
             return Ok(&self.list[start..(start + most).min(self.list.len())]);
         }
         let (file, block) = list::find(&self.starts, first - layout.first);
-        let (listed, path) = (&self.files[file], &self.paths[file]);
+        let listed = &self.files[file];
         let start = listed.bytes_of(block).start;
         let length = (listed.size_bytes - start).min(most as u64) as usize;
-        if self.read.len() < length {
-            self.read.resize(length, 0);
+        let Some(path) = self.paths.get(file) else {
+            return Ok(&self.buffer[start as usize..][..length]);
+        };
+
+        if self.buffer.len() < length {
+            self.buffer.resize(length, 0);
         }
         let lost = |error| Error::File { path: path.clone(), error };
         if !self.open.contains_key(&file) {
@@ -85,30 +113,13 @@ impl Source {
             }
             self.open.insert(file, File::open(path).map_err(lost)?);
         }
-        let read = self.open[&file].read_exact_at(&mut self.read[..length], start);
+        let read = self.open[&file].read_exact_at(&mut self.buffer[..length], start);
         read.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => {
                 lost(io::Error::other("it was truncated during the transfer"))
             }
             _ => lost(error),
         })?;
-        Ok(&self.read[..length])
+        Ok(&self.buffer[..length])
     }
-}
-
-fn list_entry(path: &Path, block_bytes: u16) -> io::Result<Listed> {
-    let other = |what: &str| Err(io::Error::other(what));
-    // Check the type before opening: opening a pipe would block.
-    let metadata = std::fs::metadata(path)?;
-    if metadata.is_dir() {
-        return other("it is a folder; pack it into one file first (tar)");
-    }
-    if !metadata.is_file() {
-        return other("it is not a regular file");
-    }
-    let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
-        return other("its name is not valid UTF-8");
-    };
-    let checksum = checksum(&File::open(path)?)?;
-    Ok(Listed { name: name.into(), size_bytes: metadata.len(), checksum, block_bytes })
 }

@@ -3,19 +3,22 @@
 //! A part survives a restart of the receiver. The set of its blocks is saved beside it
 //! periodically, so that a transfer can resume. That note is only a hint: the checksum of the whole
 //! file decides.
+//!
+//! A segment of a stream is kept in memory instead.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, IoSlice, Read};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Component, Path, PathBuf};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, IoSlice};
+use std::path::Path;
+use std::sync::Arc;
 
-use rustix::fs::OFlags;
-use synod_codec::{Hash, frame};
-use synod_io::file::{rename_durably, write_atomically};
+use synod_codec::frame;
+use synod_io::file::write_atomically;
 
 use super::bits::Bits;
+use super::folder::{Failure, Folder};
 use super::list::{self, Listed};
+use super::manifest::{Attributes, Extension, Manifest, Tree};
 use super::parts::{self, note, part};
 
 /// Maximum number of open files.
@@ -29,7 +32,7 @@ const NOTE: u8 = 30;
 
 /// The files of one transfer.
 pub(crate) struct Store {
-    dir: PathBuf,
+    medium: Medium,
     files: Vec<Arriving>,
     /// The index of each file in `files`, by name.
     indexes: BTreeMap<String, usize>,
@@ -41,11 +44,22 @@ pub(crate) struct Store {
     complete: Vec<usize>,
     whole: usize,
     failed: usize,
+    /// The folders and links, until the job that finishes them is handed out.
+    tree: Option<Tree>,
+    /// The folders that could not be created.
+    tree_failures: Vec<Failure>,
+}
+
+/// The place where blocks are written.
+enum Medium {
+    Folder(Arc<Folder>),
+    Memory(Vec<u8>),
 }
 
 /// A file of the transfer.
 struct Arriving {
     listed: Listed,
+    attributes: Option<Attributes>,
     /// Number of missing blocks.
     lacks: u32,
     state: State,
@@ -63,54 +77,92 @@ enum State {
     Settled,
 }
 
-/// The slow job of verifying and renaming a file that has all its blocks.
-pub(crate) struct Finish {
-    file: usize,
-    listed: Listed,
-    part: PathBuf,
-    to: PathBuf,
-    is_synced: bool,
+/// A slow job that follows the arrival of blocks.
+pub(crate) enum Finish {
+    /// Verifies and renames a file that has all its blocks.
+    File { folder: Arc<Folder>, file: usize, listed: Listed, attributes: Option<Attributes> },
+    /// Finishes folders and links, after all files.
+    Tree { folder: Arc<Folder>, tree: Tree, failures: Vec<Failure> },
+    /// Verifies and outputs a segment of a stream.
+    Segment { listed: Listed, bytes: Vec<u8> },
 }
 
-/// The result of a `Finish` job: the file's index, its list entry and the outcome.
-pub(crate) type Finished = (usize, Listed, Result<(), String>);
+/// The result of a `Finish` job.
+pub(crate) enum Finished {
+    /// The file's index, its list entry and the outcome.
+    File(usize, Listed, Result<(), String>),
+    Tree(Vec<Failure>),
+}
 
 impl Store {
-    /// Scans the folder for complete files and parts, which is slow. `None` if the file list is
-    /// invalid.
-    pub(crate) fn open(dir: &Path, files: Vec<Listed>) -> Option<Self> {
-        let (starts, blocks) = list::starts(&files)?;
-        let indexes: BTreeMap<_, _> = files.iter().map(|file| file.name.clone()).zip(0..).collect();
-        if indexes.len() < files.len() || !indexes.keys().all(|name| is_name(name)) {
-            return None;
-        }
-        let mut have = Bits::none(blocks as usize);
-        let (mut arriving, mut complete) = (Vec::with_capacity(files.len()), Vec::new());
-        let mut whole = 0;
-        for (listed, start) in files.into_iter().zip(&starts) {
-            let all = listed.blocks() as u32;
-            parts::migrate(dir, &listed);
-            let is_there = is_whole(&dir.join(&listed.name), &listed);
-            let known = if is_there { Bits::all(all as usize) } else { noted(dir, &listed) };
-            let known_blocks = (0..all as usize).filter(|block| known.has(*block));
-            known_blocks.for_each(|block| {
-                have.put(*start as usize + block);
-            });
-            let lacks = all - known.count() as u32;
-            let state = match lacks {
-                _ if is_there => State::Settled,
-                0 => State::Complete,
-                _ => State::Arrives,
-            };
-            if is_there {
-                whole += 1;
-            } else if lacks == 0 {
-                complete.push(arriving.len());
+    /// Creates the folders, and scans for complete files and parts, which is slow.
+    pub(crate) fn open(dir: &Path, manifest: Manifest) -> io::Result<Self> {
+        let folder = Arc::new(Folder::open(dir)?);
+        let mut store = Self::new(Medium::Folder(Arc::clone(&folder)), &manifest.files);
+        if let Some(Extension::Tree(tree)) = manifest.extension {
+            for (path, attributes) in &tree.folders {
+                if let Err(error) = folder.make_folder(path, *attributes) {
+                    store.tree_failures.push((path.clone(), error.to_string()));
+                }
             }
-            arriving.push(Arriving { listed, lacks, state, is_noted: true });
+            store.tree = Some(tree);
         }
-        let (dir, open) = (dir.into(), BTreeMap::new());
-        Some(Self { dir, files: arriving, indexes, starts, have, open, complete, whole, failed: 0 })
+
+        for (file, listed) in manifest.files.into_iter().enumerate() {
+            let attributes = store.tree.as_ref().map(|tree| tree.files[file]);
+            if folder.keep(&listed, attributes) {
+                let all = Bits::all(listed.blocks() as usize);
+                store.add(listed, attributes, &all);
+                // The file was just verified, so it needs no job.
+                store.complete.pop();
+                store.finished(file, true);
+            } else {
+                parts::migrate(dir, &listed);
+                let known = noted(dir, &listed);
+                store.add(listed, attributes, &known);
+            }
+        }
+        Ok(store)
+    }
+
+    /// A store for a segment of a stream, which reuses `buffer`.
+    pub(crate) fn in_memory(files: Vec<Listed>, mut buffer: Vec<u8>) -> Self {
+        buffer.resize(files.iter().map(|file| file.size_bytes as usize).sum(), 0);
+        let mut store = Self::new(Medium::Memory(buffer), &files);
+        files.into_iter().for_each(|listed| store.add(listed, None, &Bits::none(0)));
+        store
+    }
+
+    /// A store to which each of `files` must then be added.
+    fn new(medium: Medium, files: &[Listed]) -> Self {
+        let (starts, blocks) = list::starts(files).expect("the manifest was checked");
+        Self {
+            medium,
+            files: Vec::with_capacity(files.len()),
+            indexes: files.iter().map(|file| file.name.clone()).zip(0..).collect(),
+            starts,
+            have: Bits::none(blocks as usize),
+            open: BTreeMap::new(),
+            complete: Vec::new(),
+            whole: 0,
+            failed: 0,
+            tree: None,
+            tree_failures: Vec::new(),
+        }
+    }
+
+    /// Adds the next file, of which the blocks in `known` have arrived earlier.
+    fn add(&mut self, listed: Listed, attributes: Option<Attributes>, known: &Bits) {
+        let file = self.files.len();
+        for block in (0..known.bound()).filter(|block| known.has(*block)) {
+            self.have.put(self.starts[file] as usize + block);
+        }
+        let lacks = listed.blocks() as u32 - known.count() as u32;
+        let state = if lacks == 0 { State::Complete } else { State::Arrives };
+        if lacks == 0 {
+            self.complete.push(file);
+        }
+        self.files.push(Arriving { listed, attributes, lacks, state, is_noted: true });
     }
 
     /// The blocks that need not be sent.
@@ -138,22 +190,35 @@ impl Store {
         needed.map(|file| part(&file.listed))
     }
 
-    /// Whether every file is verified or has failed.
+    /// Whether every file is verified or has failed, and no job is left to hand out.
     pub(crate) fn is_settled(&self) -> bool {
-        self.whole + self.failed == self.files.len()
+        self.whole + self.failed == self.files.len() && self.tree.is_none()
     }
 
-    /// Takes the verification jobs for files that have all their blocks.
-    pub(crate) fn complete(&mut self, is_synced: bool) -> Vec<Finish> {
-        let complete = std::mem::take(&mut self.complete);
-        let finish = |file: usize| {
+    /// Takes the jobs that have become possible.
+    pub(crate) fn complete(&mut self) -> Vec<Finish> {
+        let mut jobs = Vec::new();
+        for file in std::mem::take(&mut self.complete) {
             self.open.remove(&file);
-            let listed = self.files[file].listed.clone();
-            let part = self.dir.join(part(&listed));
-            let to = self.dir.join(&listed.name);
-            Finish { file, listed, part, to, is_synced }
-        };
-        complete.into_iter().map(finish).collect()
+            let (listed, attributes) =
+                (self.files[file].listed.clone(), self.files[file].attributes);
+            jobs.push(match &mut self.medium {
+                Medium::Folder(folder) => {
+                    Finish::File { folder: Arc::clone(folder), file, listed, attributes }
+                }
+                Medium::Memory(bytes) => Finish::Segment { listed, bytes: std::mem::take(bytes) },
+            });
+        }
+
+        // A new entry changes the time of its folder, so the folders come last.
+        if self.whole + self.failed == self.files.len()
+            && let Medium::Folder(folder) = &self.medium
+            && let Some(tree) = self.tree.take()
+        {
+            let failures = std::mem::take(&mut self.tree_failures);
+            jobs.push(Finish::Tree { folder: Arc::clone(folder), tree, failures });
+        }
+        jobs
     }
 
     /// Records the result of a file's verification.
@@ -199,7 +264,7 @@ impl Store {
     }
 
     fn write_to(&mut self, file: usize, block: u32, blocks: &[&[u8]]) -> io::Result<()> {
-        let listed = &self.files[file].listed;
+        let Arriving { listed, attributes, .. } = &self.files[file];
         let fits = |(block, bytes): (u32, &&[u8])| {
             let range = listed.bytes_of(block);
             bytes.len() as u64 == range.end - range.start
@@ -207,11 +272,22 @@ impl Store {
         if !(block..).zip(blocks).all(fits) {
             return Err(io::Error::other("the sender sent blocks of a wrong length"));
         }
+
+        let folder = match &mut self.medium {
+            Medium::Folder(folder) => folder,
+            Medium::Memory(segment) => {
+                for (block, bytes) in (block..).zip(blocks) {
+                    let start = listed.bytes_of(block).start as usize;
+                    segment[start..][..bytes.len()].copy_from_slice(bytes);
+                }
+                return Ok(());
+            }
+        };
         if !self.open.contains_key(&file) {
             while self.open.len() >= MAX_OPEN {
                 self.open.pop_first();
             }
-            self.open.insert(file, create(&self.dir.join(part(listed)))?);
+            self.open.insert(file, folder.create_part(listed, *attributes)?);
         }
         let mut slices: Vec<_> = blocks.iter().map(|bytes| IoSlice::new(bytes)).collect();
         let (mut slices, mut at) = (&mut slices[..], listed.bytes_of(block).start);
@@ -228,15 +304,23 @@ impl Store {
 
     /// Counts a file as whole because another transfer has delivered the same contents. Both
     /// transfers may have the same part open, which must not be written after it was renamed.
-    pub(crate) fn adopt(&mut self, delivered: &Listed) {
-        let Some(&file) = self.indexes.get(&delivered.name) else { return };
-        let Arriving { listed, state, .. } = &self.files[file];
+    /// Returns whether the file was still arriving here.
+    pub(crate) fn adopt(&mut self, delivered: &Listed) -> bool {
+        let Some(&file) = self.indexes.get(&delivered.name) else { return false };
+        let Arriving { listed, state, attributes, .. } = &self.files[file];
         let is_same =
             listed.size_bytes == delivered.size_bytes && listed.checksum == delivered.checksum;
-        if is_same && *state == State::Arrives {
-            self.whole += 1;
-            self.settle(file);
+        if !is_same || *state != State::Arrives {
+            return false;
         }
+        if attributes.is_some() {
+            // The file's job finds it in place, and applies this transfer's attributes.
+            self.complete.push(file);
+        } else {
+            self.whole += 1;
+        }
+        self.settle(file);
+        true
     }
 
     /// Marks a file as failed.
@@ -260,6 +344,7 @@ impl Store {
     /// Saves the set of received blocks of each unfinished file, so that a later transfer can
     /// resume.
     pub(crate) fn note(&mut self) {
+        let Medium::Folder(folder) = &self.medium else { return };
         for (file, arriving) in self.files.iter_mut().enumerate() {
             let is_worth_it = arriving.listed.size_bytes >= WORTH_NOTING_BYTES;
             if arriving.is_noted || arriving.state != State::Arrives || !is_worth_it {
@@ -274,7 +359,8 @@ impl Store {
             frame::write(NOTE, 0, &mut framed, |out| out.extend(known.to_bytes()));
             // The transfer does not need the note. If the disk is full, writing a block fails too,
             // and that failure is reported to the sender.
-            if let Err(error) = write_atomically(&self.dir.join(note(&arriving.listed)), &framed) {
+            if let Err(error) = write_atomically(&folder.path.join(note(&arriving.listed)), &framed)
+            {
                 let name = &arriving.listed.name;
                 tracing::warn!("cannot save the progress of {name:?} for resuming: {error}");
             }
@@ -284,196 +370,38 @@ impl Store {
 }
 
 impl Finish {
-    /// Verifies the checksum and renames the part to the file's name.
-    pub(crate) fn run(self) -> Finished {
-        let Self { file, listed, part, to, is_synced } = self;
-        let named = |listed: &Listed| -> io::Result<()> {
-            // An empty file has no blocks, so its part does not exist yet.
-            let part_file =
-                if listed.size_bytes == 0 { create(&part)? } else { File::open(&part)? };
-            // The length differs if an older part was reused.
-            if part_file.metadata()?.len() != listed.size_bytes
-                || checksum(&part_file)? != listed.checksum
-            {
-                fs::remove_file(&part)?;
-                let what = "its checksum is wrong: did it change while it was sent? Send it again";
-                return Err(io::Error::other(what));
+    /// Runs the job. With `is_synced`, its result is on disk afterwards.
+    pub(crate) fn run(self, is_synced: bool) -> Finished {
+        match self {
+            Self::File { folder, file, listed, attributes } => {
+                let placed = folder.place(&listed, attributes, is_synced);
+                Finished::File(file, listed, placed.map_err(|error| error.to_string()))
             }
-            if is_synced {
-                part_file.sync_all()?;
-                rename_durably(&part, &to)
-            } else {
-                fs::rename(&part, &to)
+            Self::Tree { folder, mut tree, mut failures } => {
+                // A folder that could not be created is reported once.
+                let missing: BTreeSet<_> = failures.iter().map(|(path, _)| path).collect();
+                tree.folders.retain(|(path, _)| !missing.contains(path));
+                failures.extend(folder.finish_tree(&tree, is_synced));
+                Finished::Tree(failures)
             }
-        };
-        let result = match named(&listed) {
-            // Another transfer of the same file shares the part, and may have renamed it first.
-            Err(_) if !part.exists() && is_whole(&to, &listed) => Ok(()),
-            result => result.map_err(|error| error.to_string()),
-        };
-        // A small file has no note.
-        fs::remove_file(part.with_file_name(note(&listed))).ok();
-        (file, listed, result)
+            Self::Segment { .. } => {
+                unreachable!("segments go to the thread that writes the stream")
+            }
+        }
     }
-}
-
-/// Opens or creates a part for writing. Does not follow symbolic links.
-fn create(path: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.create(true).truncate(false).read(true).write(true);
-    options.custom_flags(OFlags::NOFOLLOW.bits() as i32).open(path)
-}
-
-/// Whether `name` is a plain file name that stays inside the receiver's folder.
-fn is_name(name: &str) -> bool {
-    let mut parts = Path::new(name).components();
-    let is_one = matches!(parts.next(), Some(Component::Normal(part)) if part == name);
-    is_one
-        && parts.next().is_none()
-        && name.len() <= 255
-        && !name.contains('\0')
-        && !name.starts_with(parts::PREFIX)
 }
 
 /// The blocks of an existing part, according to its note.
 fn noted(dir: &Path, listed: &Listed) -> Bits {
     let all = listed.blocks() as usize;
     let none = || Bits::none(all);
-    if !dir.join(part(listed)).is_file() {
+    let is_file = |name| fs::symlink_metadata(dir.join(name)).is_ok_and(|found| found.is_file());
+    if !is_file(part(listed)) || !is_file(note(listed)) {
         return none();
     }
     let framed = fs::read(dir.join(note(listed))).unwrap_or_default();
     match frame::exactly(&framed) {
         Some((NOTE, _, bytes)) => Bits::from_bytes(bytes, all),
         Some(_) | None => none(),
-    }
-}
-
-/// Whether the file is there already.
-fn is_whole(path: &Path, listed: &Listed) -> bool {
-    let is_like_it = fs::symlink_metadata(path)
-        .is_ok_and(|metadata| metadata.is_file() && metadata.len() == listed.size_bytes);
-    is_like_it
-        && File::open(path)
-            .and_then(|file| checksum(&file))
-            .is_ok_and(|checksum| checksum == listed.checksum)
-}
-
-/// The checksum of a file, from its current position to its end.
-pub(crate) fn checksum(mut file: &File) -> io::Result<u64> {
-    let (mut hash, mut buffer) = (Hash::default(), vec![0; 256 << 10]);
-    loop {
-        match file.read(&mut buffer) {
-            Ok(0) => return Ok(hash.finish()),
-            Ok(length) => hash.update(&buffer[..length]),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const BLOCK_BYTES: usize = 1_000;
-
-    fn listed(name: &str, bytes: &[u8]) -> Listed {
-        let (size_bytes, checksum) = (bytes.len() as u64, synod_codec::hash(bytes));
-        Listed { name: name.into(), size_bytes, checksum, block_bytes: BLOCK_BYTES as u16 }
-    }
-
-    fn finish(store: &mut Store) -> Vec<Result<(), String>> {
-        let finished = store.complete(true).into_iter().map(Finish::run).collect::<Vec<_>>();
-        finished
-            .into_iter()
-            .map(|(file, _, result)| {
-                store.finished(file, result.is_ok());
-                result
-            })
-            .collect()
-    }
-
-    #[test]
-    fn names_stay_inside_the_folder() {
-        for name in
-            ["", ".", "..", "/", "/etc/passwd", "a/b", "../a", "a/", "./a", "a\0", ".synod-cast-1"]
-        {
-            assert!(!is_name(name), "{name:?}");
-            let dir = tempfile::tempdir().unwrap();
-            assert!(Store::open(dir.path(), vec![listed(name, b"x")]).is_none());
-        }
-        assert!(["a", "a b", "..a", ".hidden", "ä"].into_iter().all(is_name));
-    }
-
-    #[test]
-    fn a_transfer_resumes_and_the_file_appears_only_when_complete() {
-        let dir = tempfile::tempdir().unwrap();
-        let bytes: Vec<u8> = (0..2_000_000_u32).map(|at| (at % 251) as u8).collect();
-        let blocks: Vec<_> = bytes.chunks(BLOCK_BYTES).collect();
-        let files = vec![listed("empty", b""), listed("big", &bytes)];
-        let mut store = Store::open(dir.path(), files.clone()).unwrap();
-        assert_eq!(store.write(3, &blocks[3..1_000]), Ok(false));
-        assert_eq!(finish(&mut store), [Ok(())]);
-        store.note();
-        drop(store);
-
-        let mut store = Store::open(dir.path(), files.clone()).unwrap();
-        assert_eq!((store.have().count(), store.whole()), (997, 1));
-        assert_eq!(store.write(0, &blocks[..10]), Ok(false));
-        assert!(!dir.path().join("big").exists());
-        assert_eq!(store.write(1_000, &blocks[1_000..]), Ok(true));
-        assert_eq!((finish(&mut store), store.is_settled()), (vec![Ok(())], true));
-        assert_eq!(fs::read(dir.path().join("big")).unwrap(), bytes);
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "nothing else is left");
-        assert_eq!(Store::open(dir.path(), files).unwrap().whole(), 2);
-    }
-
-    #[test]
-    fn two_transfers_of_one_file_both_succeed() {
-        let bytes = [7; 2 * BLOCK_BYTES];
-        let (file, block) = (listed("a", &bytes), &bytes[..BLOCK_BYTES]);
-        let dir = tempfile::tempdir().unwrap();
-        let [mut first, mut racing, mut later] =
-            [(); 3].map(|()| Store::open(dir.path(), vec![file.clone()]).unwrap());
-        assert_eq!(later.write(0, &[block]), Ok(false));
-        for store in [&mut first, &mut racing] {
-            assert_eq!(store.write(0, &[block, block]), Ok(true));
-        }
-        assert_eq!([finish(&mut first), finish(&mut racing)], [[Ok(())], [Ok(())]]);
-
-        later.adopt(&listed("a", b"another version"));
-        assert!(!later.is_settled());
-        later.adopt(&file);
-        assert_eq!(later.write(1, &[&[0; BLOCK_BYTES]]), Ok(false));
-        assert_eq!((later.whole(), later.is_settled()), (1, true));
-        assert_eq!(fs::read(dir.path().join("a")).unwrap(), bytes);
-    }
-
-    #[test]
-    fn a_file_arrives_although_its_progress_cannot_be_saved() {
-        let (dir, bytes) = (tempfile::tempdir().unwrap(), vec![7; 2_000_000]);
-        let (file, blocks) = (listed("a", &bytes), Vec::from_iter(bytes.chunks(BLOCK_BYTES)));
-        // A folder in the note's place makes saving fail, as a full disk does.
-        fs::create_dir(dir.path().join(note(&file))).unwrap();
-        let mut store = Store::open(dir.path(), vec![file]).unwrap();
-        assert_eq!(store.write(0, &blocks[..9]), Ok(false));
-        store.note();
-        assert_eq!(store.write(9, &blocks[9..]), Ok(true));
-        assert_eq!(finish(&mut store), [Ok(())]);
-    }
-
-    #[test]
-    fn a_file_with_a_wrong_checksum_never_gets_its_name() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut store = Store::open(dir.path(), vec![listed("a", b"right")]).unwrap();
-        assert_eq!(store.write(0, &[b"wrong"]), Ok(true));
-        assert!(finish(&mut store)[0].as_ref().unwrap_err().contains("checksum"));
-        let (failed, why) = {
-            let mut store = Store::open(dir.path(), vec![listed("b", b"right")]).unwrap();
-            store.write(0, &[b"longer than it is"]).unwrap_err()
-        };
-        assert!(failed.name == "b" && why.contains("wrong length"));
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

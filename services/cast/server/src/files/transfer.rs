@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::bits::Bits;
 use super::list::{Layout, Listed};
+use super::manifest::{INVALID, Manifest};
 use super::message::{FromReceiver, Offer};
 use super::receive::Arrival;
 use super::reception::Reception;
@@ -50,8 +51,8 @@ enum Stage {
     /// The folder is being scanned for existing files and parts.
     Opening,
     Files(Box<Store>),
-    /// The list is invalid, or names files outside the folder.
-    Refused,
+    /// The receiver does not take this transfer, for this reason.
+    Refused(String),
 }
 
 impl Transfer {
@@ -90,7 +91,7 @@ impl Transfer {
         first: u32,
         blocks: &[&[u8]],
         events: &mut Vec<Arrival>,
-    ) -> Option<Vec<Listed>> {
+    ) -> Option<Manifest> {
         match &mut self.stage {
             Stage::List { have, bytes } => {
                 for (block, new) in (first as usize..).zip(blocks) {
@@ -103,51 +104,60 @@ impl Transfer {
                 if have.count() < have.bound() {
                     return None;
                 }
-                let is_right = synod_codec::hash(bytes) == self.offer.list_checksum;
-                let list = synod_codec::decode::<Vec<Listed>>(bytes).ok().filter(|list| {
-                    let each = self.offer.block_bytes;
-                    is_right && list.iter().all(|file| file.block_bytes == each)
+                let Some(manifest) = Manifest::decode(bytes, &self.offer) else {
+                    self.opened(Err(INVALID.into()), events);
+                    return None;
+                };
+                self.stage = Stage::Opening;
+                let bytes = manifest.files.iter().map(|file| file.size_bytes).sum();
+                events.push(Arrival::Begun {
+                    files: manifest.files.len(),
+                    bytes,
+                    from: self.sender,
                 });
-                self.stage = if list.is_some() { Stage::Opening } else { Stage::Refused };
-                if let Some(list) = &list {
-                    let bytes = list.iter().map(|file| file.size_bytes).sum();
-                    events.push(Arrival::Begun { files: list.len(), bytes, from: self.sender });
-                }
-                list
+                Some(manifest)
             }
             Stage::Files(store) => {
                 let first = first.checked_sub(self.layout.first)?;
                 if let Err((file, why)) = store.write(first, blocks) {
-                    self.fail(&file, why, events);
+                    self.fail(file.name, why, events);
                 }
                 None
             }
-            Stage::Opening | Stage::Refused => None,
+            Stage::Opening | Stage::Refused(_) => None,
         }
     }
 
-    fn fail(&mut self, file: &Listed, why: String, events: &mut Vec<Arrival>) {
-        self.failures.push(format!("{}: {why}", file.name));
-        events.push(Arrival::Failed { name: file.name.clone(), why });
+    fn fail(&mut self, name: String, why: String, events: &mut Vec<Arrival>) {
+        self.failures.push(format!("{name}: {why}"));
+        events.push(Arrival::Failed { name, why });
     }
 
-    /// Takes the result of the folder scan.
-    pub(crate) fn opened(&mut self, store: Option<Box<Store>>) {
-        self.stage = store.map_or(Stage::Refused, Stage::Files);
+    /// Takes the result of the folder scan, or the reason for refusing the transfer.
+    pub(crate) fn opened(&mut self, store: Result<Box<Store>, String>, events: &mut Vec<Arrival>) {
+        if let Err(why) = &store {
+            events.push(Arrival::Failed { name: "transfer".into(), why: why.clone() });
+        }
+        self.stage = store.map_or_else(Stage::Refused, Stage::Files);
     }
 
     /// Takes the pending verification jobs.
-    pub(crate) fn complete(&mut self, is_synced: bool) -> Vec<Finish> {
+    pub(crate) fn complete(&mut self) -> Vec<Finish> {
         let Stage::Files(store) = &mut self.stage else { return Vec::new() };
-        let complete = store.complete(is_synced);
+        let complete = store.complete();
         self.finishing += complete.len();
         complete
     }
 
     /// Records the result of a file's verification.
     pub(crate) fn finished(&mut self, finished: Finished, events: &mut Vec<Arrival>) {
-        let (file, listed, result) = finished;
         self.finishing -= 1;
+        let (file, listed, result) = match finished {
+            Finished::File(file, listed, result) => (file, listed, result),
+            Finished::Tree(failures) => {
+                return failures.into_iter().for_each(|(path, why)| self.fail(path, why, events));
+            }
+        };
         if let Stage::Files(store) = &mut self.stage {
             store.finished(file, result.is_ok());
         }
@@ -156,21 +166,18 @@ impl Transfer {
                 let (name, bytes) = (listed.name, listed.size_bytes);
                 events.push(Arrival::Whole { name, bytes });
             }
-            Err(why) => self.fail(&listed, why, events),
+            Err(why) => self.fail(listed.name, why, events),
         }
     }
 
     /// The `Done` message for the sender, once no more blocks are needed.
     pub(crate) fn done(&mut self, events: &mut Vec<Arrival>) -> Option<FromReceiver> {
         let (whole, failed, why) = match &self.stage {
-            Stage::Files(store) if store.is_settled() => {
+            Stage::Files(store) if store.is_settled() && self.finishing == 0 => {
                 let why = self.failures.first().cloned().unwrap_or_default();
                 (store.whole(), self.failures.len(), why)
             }
-            Stage::Refused => {
-                let why = "its list of files is invalid, or names files in other folders";
-                (0, 1, why.to_owned())
-            }
+            Stage::Refused(why) => (0, 1, why.clone()),
             Stage::Files(_) | Stage::List { .. } | Stage::Opening => return None,
         };
         if !std::mem::replace(&mut self.has_reported_done, true) {
@@ -199,7 +206,7 @@ impl Transfer {
             Stage::Opening | Stage::Files(_) if is_list => {
                 return self.reception.answer(section, round, &Bits::none(0));
             }
-            Stage::List { .. } | Stage::Opening | Stage::Files(_) | Stage::Refused => {
+            Stage::List { .. } | Stage::Opening | Stage::Files(_) | Stage::Refused(_) => {
                 return FromReceiver::Progress;
             }
         };
@@ -211,7 +218,7 @@ impl Transfer {
     pub(crate) fn store(&self) -> Option<&Store> {
         match &self.stage {
             Stage::Files(store) => Some(store),
-            Stage::List { .. } | Stage::Opening | Stage::Refused => None,
+            Stage::List { .. } | Stage::Opening | Stage::Refused(_) => None,
         }
     }
 
@@ -227,11 +234,10 @@ impl Transfer {
         }
     }
 
-    /// Records that another transfer has delivered this file.
-    pub(crate) fn adopt(&mut self, delivered: &Listed) {
-        if let Stage::Files(store) = &mut self.stage {
-            store.adopt(delivered);
-        }
+    /// Records that another transfer has delivered this file. Returns whether this one lacked it.
+    pub(crate) fn adopt(&mut self, delivered: &Listed) -> bool {
+        let Stage::Files(store) = &mut self.stage else { return false };
+        store.adopt(delivered)
     }
 
     /// The share received, in thousandths, if it changed since the last call.

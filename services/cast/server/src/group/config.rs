@@ -4,6 +4,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use synod_key::KeyFile;
+
 /// The settings of a group member.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -29,6 +31,14 @@ pub struct Config {
     /// The capacity of the send queue and of the event queue. A full send queue makes senders wait.
     /// A full event queue stops this member from receiving until events are read.
     pub max_queued: usize,
+}
+
+/// Further options of a member. Begin with the default, and set fields.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct JoinOptions {
+    /// The group's key, which encrypts and authenticates all datagrams. All members need it.
+    pub key: Option<KeyFile>,
 }
 
 /// Network faults that are injected on purpose, for tests and demonstrations.

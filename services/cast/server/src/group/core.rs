@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_engine::{Engine, Input, Instant, NodeId, Position, Random, TaskId, Token};
+use synod_key::Mismatch;
 use synod_multicast::{Event, Message, Multicast, Request};
 use synod_runtime::host::{Host, Outlets};
 use tokio::sync::mpsc::{self, error::TryRecvError};
@@ -21,6 +22,7 @@ use super::events::EventSender;
 use super::faults::FaultInjector;
 use super::outbox::Outbox;
 use super::peers::{Origin, Peers};
+use crate::gate::Gate;
 use crate::membership::Membership;
 use crate::socket::Socket;
 
@@ -47,6 +49,7 @@ pub(crate) fn heartbeats(duration: Duration) -> u32 {
 pub(crate) struct Published {
     pub(crate) counts: Counts,
     pub(crate) missed: BTreeMap<NodeId, u64>,
+    pub(crate) mismatch: Option<Mismatch>,
 }
 
 /// The state of a member's thread.
@@ -82,6 +85,7 @@ impl Clock {
 pub(crate) struct Out {
     me: From,
     socket: Socket,
+    gate: Gate,
     outbox: Outbox,
     peers: Peers,
     injector: FaultInjector,
@@ -163,6 +167,7 @@ impl Core {
         let engine = self.host.engine();
         let mut published = synod_io::sync::lock(&self.published);
         published.counts = Counts { messages: engine.counts(), ..self.out.counts };
+        published.mismatch = self.out.gate.guard.mismatch();
         if published.missed != *engine.missed() {
             published.missed.clone_from(engine.missed());
         }
@@ -247,10 +252,16 @@ impl Core {
             let decoded = all.map(datagram::read::<Message>);
             received.extend(decoded.map(|datagram| (from, by_group, datagram)));
         };
-        let mut more = self.out.socket.receive(|from, all| take(from, all, false))?;
+        let Out { socket, gate, counts, .. } = &mut self.out;
+        let mut open = |from: SocketAddr, all: Chunks<'_, u8>, by_group: bool| {
+            counts.refused += gate.open(from, all, by_group, &mut take) as u64;
+        };
+        let mut more = socket.receive(|from, all| open(from, all, false))?;
         if let Some(membership) = &mut self.membership {
-            more |= membership.socket.receive(|from, all| take(from, all, true))?;
+            more |= membership.socket.receive(|from, all| open(from, all, true))?;
         }
+        gate.reply(socket);
+
         for (source, by_group, datagram) in received {
             match datagram {
                 // Another group may have the same name and multicast address, and only other hosts.
@@ -273,6 +284,7 @@ impl Out {
     pub(crate) fn new(
         me: From,
         socket: Socket,
+        gate: Gate,
         config: &Config,
         others: impl IntoIterator<Item = (NodeId, Option<SocketAddr>)>,
         event_sender: EventSender,
@@ -280,6 +292,7 @@ impl Out {
         Self {
             me,
             socket,
+            gate,
             outbox: Outbox::default(),
             peers: Peers::new(me, config.multicast, others),
             injector: FaultInjector::new(config.faults, Random::new(synod_io::random::u64())),
@@ -365,7 +378,8 @@ impl Out {
 
     /// Queues a datagram for the end of this turn, bypassing injected faults.
     fn enqueue(&mut self, to: SocketAddr, datagram: &[u8]) {
-        self.outbox.add(&self.socket, to, datagram);
+        let (sealed, _) = self.gate.seal(to, datagram, datagram.len());
+        self.outbox.add(&self.socket, to, sealed);
     }
 
     /// Sends a message to all addresses in `destinations`.

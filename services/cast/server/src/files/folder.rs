@@ -1,0 +1,281 @@
+//! A receiver's folder: gives verified parts their names and attributes, and creates folders and links.
+//!
+//! No symbolic link below the folder is ever followed. Each path is opened one component at a time,
+//! and changes go through the open descriptors, so a link that appears meanwhile redirects nothing.
+//! Every method blocks.
+
+use std::fs::{File, Metadata, Permissions};
+use std::io::{self, Read};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use rustix::fs::{self as at, AtFlags, Mode, OFlags, Timespec, Timestamps};
+use rustix::io::Errno;
+use synod_codec::Hash;
+use synod_io::sync::lock;
+
+use super::list::Listed;
+use super::manifest::{Attributes, Link, Tree};
+use super::parts::{self, part};
+
+/// Held while a part moves to its name. Two transfers of one file share the part, and the second
+/// must find either the part or the file.
+static MOVING: Mutex<()> = Mutex::new(());
+
+/// The path of an entry that could not be created, and the reason.
+pub(crate) type Failure = (String, String);
+
+/// The folder that a receiver writes to.
+pub(crate) struct Folder {
+    pub(crate) path: PathBuf,
+    root: File,
+}
+
+impl Folder {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        Ok(Self { path: path.into(), root: File::open(path)? })
+    }
+
+    /// Opens the folder that holds `path`. Returns it with the last component.
+    fn parent<'a>(&self, path: &'a str) -> io::Result<(File, &'a str)> {
+        let mut components = path.split('/');
+        let name = components.next_back().unwrap_or(path);
+        let mut folder = self.root.try_clone()?;
+        for component in components {
+            folder = open(&folder, component, OFlags::DIRECTORY)?;
+        }
+        Ok((folder, name))
+    }
+
+    /// Opens or creates the part of a file for writing.
+    pub(crate) fn create_part(
+        &self,
+        listed: &Listed,
+        attributes: Option<Attributes>,
+    ) -> io::Result<File> {
+        // Only a new plain file gets the default permissions. Any other may turn out to be secret.
+        let is_private = attributes.is_some() || replaced(&self.root, &listed.name).is_some();
+        let mode = if is_private { 0o600 } else { 0o666 };
+        let flags = OFlags::CREATE | OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let file = File::from(at::openat(&self.root, part(listed), flags, Mode::from(mode))?);
+
+        // An earlier transfer may have left the part with wider permissions.
+        if is_private && file.metadata()?.mode() & 0o077 != 0 {
+            // File systems such as FAT have no permissions, and refuse this.
+            file.set_permissions(Permissions::from_mode(0o600)).ok();
+        }
+        Ok(file)
+    }
+
+    /// Whether the file is there already. If so, it gets the attributes.
+    pub(crate) fn keep(&self, listed: &Listed, attributes: Option<Attributes>) -> bool {
+        let check = || -> io::Result<bool> {
+            let (folder, name) = self.parent(&listed.name)?;
+            // Opening a device can have effects, so the type is checked first.
+            if replaced(&folder, name).is_none() {
+                return Ok(false);
+            }
+            let file = open(&folder, name, OFlags::empty())?;
+            let metadata = file.metadata()?;
+            if !has_contents(&file, &metadata, listed)? {
+                return Ok(false);
+            }
+            match attributes.filter(|wanted| !has_attributes(&metadata, *wanted)) {
+                None => Ok(true),
+                // The file's other name may be outside the folder, so the file is replaced instead.
+                Some(_) if metadata.nlink() > 1 => Ok(false),
+                Some(attributes) => apply(&file, attributes).map(|()| true),
+            }
+        };
+        check().unwrap_or(false)
+    }
+
+    /// Verifies the part of a file that has all its blocks, and gives it the file's name.
+    pub(crate) fn place(
+        &self,
+        listed: &Listed,
+        attributes: Option<Attributes>,
+        is_synced: bool,
+    ) -> io::Result<()> {
+        let mut placed = self.place_part(listed, attributes, is_synced);
+        if placed.is_err() {
+            // Another transfer of the same file shares the part, and may have renamed it first.
+            drop(lock(&MOVING));
+            if !self.path.join(part(listed)).exists() && self.keep(listed, attributes) {
+                placed = Ok(());
+            }
+        }
+        // A small file has no note.
+        at::unlinkat(&self.root, parts::note(listed), AtFlags::empty()).ok();
+        placed
+    }
+
+    fn place_part(
+        &self,
+        listed: &Listed,
+        attributes: Option<Attributes>,
+        is_synced: bool,
+    ) -> io::Result<()> {
+        // An empty file has no blocks, so its part does not exist yet.
+        let part = part(listed);
+        let file = match listed.size_bytes {
+            0 => self.create_part(listed, attributes)?,
+            _ => open(&self.root, &part, OFlags::empty())?,
+        };
+        if !has_contents(&file, &file.metadata()?, listed)? {
+            at::unlinkat(&self.root, &part, AtFlags::empty())?;
+            let what = "its checksum is wrong: did it change while it was sent? Send it again";
+            return Err(io::Error::other(what));
+        }
+        if is_synced {
+            file.sync_all()?;
+        }
+
+        // The part moves to the file's folder before its permissions widen, because that folder
+        // may be what keeps other users out.
+        let (folder, name) = self.parent(&listed.name)?;
+        let moving = lock(&MOVING);
+        at::renameat(&self.root, &part, &folder, &part)?;
+        let permitted = match attributes {
+            Some(attributes) => apply(&file, attributes),
+            None => replaced(&folder, name).map_or(Ok(()), |old| inherit(&file, &old)),
+        };
+        if let Err(error) =
+            permitted.and_then(|()| Ok(at::renameat(&folder, &part, &folder, name)?))
+        {
+            at::unlinkat(&folder, &part, AtFlags::empty()).ok();
+            return Err(error);
+        }
+        drop(moving);
+
+        if is_synced {
+            file.sync_all()?;
+            folder.sync_all()?;
+        }
+        Ok(())
+    }
+
+    /// Creates a folder, replacing a file or link of that name. Until `finish_tree`, its owner may
+    /// fill it, and other users have only the rights that they have both before and after.
+    pub(crate) fn make_folder(&self, path: &str, attributes: Attributes) -> io::Result<()> {
+        let (parent, name) = self.parent(path)?;
+        let folder = match open(&parent, name, OFlags::DIRECTORY) {
+            Ok(folder) => folder,
+            Err(errno @ (Errno::NOENT | Errno::NOTDIR | Errno::LOOP)) => {
+                if errno != Errno::NOENT {
+                    at::unlinkat(&parent, name, AtFlags::empty())?;
+                }
+                return match at::mkdirat(&parent, name, Mode::RWXU) {
+                    // Another transfer may be creating the same folder.
+                    Ok(()) | Err(Errno::EXIST) => Ok(()),
+                    Err(errno) => Err(errno.into()),
+                };
+            }
+            Err(errno) => return Err(errno.into()),
+        };
+        let before = folder.metadata()?.mode();
+        set_mode(&folder, before & (attributes.mode() | 0o1000) | 0o700)
+    }
+
+    /// Creates the links, and gives the folders their attributes. Must come after the files.
+    pub(crate) fn finish_tree(&self, tree: &Tree, is_synced: bool) -> Vec<Failure> {
+        let links = tree.links.iter().map(|link| (&link.name, self.make_link(link)));
+        // A parent comes after its children, because it may end up closed even to its owner.
+        let folders = tree.folders.iter().rev().map(|(path, attributes)| {
+            let finish = || {
+                let (parent, name) = self.parent(path)?;
+                let folder = open(&parent, name, OFlags::DIRECTORY)?;
+                apply(&folder, *attributes)?;
+                if is_synced { folder.sync_all().and_then(|()| parent.sync_all()) } else { Ok(()) }
+            };
+            (path, finish())
+        });
+        let failed = |(path, result): (&String, io::Result<()>)| {
+            result.err().map(|error| (path.clone(), error.to_string()))
+        };
+        links.chain(folders).filter_map(failed).collect()
+    }
+
+    /// Creates a link, replacing a file or link of that name in one step.
+    fn make_link(&self, link: &Link) -> io::Result<()> {
+        let (folder, name) = self.parent(&link.name)?;
+        let temporary = format!("{}{:016x}.link", parts::PREFIX, synod_io::random::u64());
+        at::symlinkat(&link.target[..], &folder, &temporary)?;
+        let named =
+            at::utimensat(&folder, &temporary, &times(link.attributes), AtFlags::SYMLINK_NOFOLLOW)
+                .and_then(|()| at::renameat(&folder, &temporary, &folder, name));
+        if named.is_err() {
+            at::unlinkat(&folder, &temporary, AtFlags::empty()).ok();
+        }
+        Ok(named?)
+    }
+}
+
+/// Opens an entry of a folder for reading. Fails if it is a link, and does not wait if it is a pipe.
+fn open(folder: &File, name: &str, flags: OFlags) -> Result<File, Errno> {
+    let flags = flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    at::openat(folder, name, flags, Mode::empty()).map(File::from)
+}
+
+/// The status of the regular file that has this name now.
+fn replaced(folder: &File, name: &str) -> Option<at::Stat> {
+    let stat = at::statat(folder, name, AtFlags::SYMLINK_NOFOLLOW).ok()?;
+    at::FileType::from_raw_mode(stat.st_mode).is_file().then_some(stat)
+}
+
+/// Gives a plain file the owner, group and permissions of the file that it replaces.
+fn inherit(file: &File, old: &at::Stat) -> io::Result<()> {
+    // Only root may give a file away.
+    fchown(file, Some(old.st_uid), None).ok();
+    let mode = old.st_mode & 0o777;
+    let has_group =
+        file.metadata()?.gid() == old.st_gid || fchown(file, None, Some(old.st_gid)).is_ok();
+    // Another group gets no more than all other users.
+    set_mode(file, if has_group { mode } else { mode & (0o707 | (mode & 0o007) << 3) })
+}
+
+fn apply(file: &File, attributes: Attributes) -> io::Result<()> {
+    set_mode(file, attributes.mode())?;
+    Ok(at::futimens(file, &times(attributes))?)
+}
+
+fn set_mode(file: &File, mode: u32) -> io::Result<()> {
+    // Only the owner may set the mode, even to the same value.
+    if file.metadata()?.mode() & 0o7777 == mode {
+        return Ok(());
+    }
+    file.set_permissions(Permissions::from_mode(mode))
+}
+
+fn times(attributes: Attributes) -> Timestamps {
+    let tv_nsec = attributes.nanoseconds.into();
+    Timestamps {
+        last_access: Timespec { tv_sec: 0, tv_nsec: at::UTIME_OMIT },
+        last_modification: Timespec { tv_sec: attributes.seconds, tv_nsec },
+    }
+}
+
+fn has_attributes(metadata: &Metadata, wanted: Attributes) -> bool {
+    metadata.mode() & 0o7777 == wanted.mode()
+        && (metadata.mtime(), metadata.mtime_nsec()) == (wanted.seconds, wanted.nanoseconds.into())
+}
+
+fn has_contents(file: &File, metadata: &Metadata, listed: &Listed) -> io::Result<bool> {
+    Ok(metadata.is_file()
+        && metadata.len() == listed.size_bytes
+        && checksum(file)? == listed.checksum)
+}
+
+/// The checksum of a file, from its current position to its end.
+pub(crate) fn checksum(mut file: &File) -> io::Result<u64> {
+    let (mut hash, mut buffer) = (Hash::default(), vec![0; 256 << 10]);
+    loop {
+        match file.read(&mut buffer) {
+            Ok(0) => return Ok(hash.finish()),
+            Ok(length) => hash.update(&buffer[..length]),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+}

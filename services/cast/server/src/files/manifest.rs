@@ -1,0 +1,227 @@
+//! The description of a transfer that precedes its data: the file list, and what the files are part of.
+//!
+//! Plain files are described by their list alone, which every release reads. Anything else appends
+//! to the list. Release d206b4d refuses a list with a suffix, so it never stores half of a folder.
+
+use std::collections::BTreeSet;
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
+
+use serde::{Deserialize, Serialize};
+
+use super::list::{self, Listed};
+use super::message::Offer;
+use super::parts;
+
+/// Maximum length of one component of a path, and of a whole path, as on Linux.
+const MAX_NAME_BYTES: usize = 255;
+pub(crate) const MAX_PATH_BYTES: usize = 4_095;
+
+/// Maximum size of a segment of a stream. Senders and receivers hold two segments in memory.
+pub(crate) const MAX_SEGMENT_BYTES: usize = 16 << 20;
+
+/// A receiver's reason for refusing a list. Release d206b4d sends exactly this text.
+pub(crate) const INVALID: &str = "its list of files is invalid, or names files in other folders";
+
+/// The contents of a transfer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Manifest {
+    pub(crate) files: Vec<Listed>,
+    /// `None` for plain files, which have neither folders nor attributes.
+    pub(crate) extension: Option<Extension>,
+}
+
+/// The structure that the files of a transfer belong to.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Extension {
+    Tree(Tree),
+    /// The only file is a piece of a stream.
+    Segment(Segment),
+}
+
+/// Folders, symbolic links and attributes. Paths are relative, with `/` between their components.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Tree {
+    /// The attributes of each file, in the order of the file list.
+    pub(crate) files: Vec<Attributes>,
+    /// Each folder comes after its parent.
+    pub(crate) folders: Vec<(String, Attributes)>,
+    pub(crate) links: Vec<Link>,
+}
+
+/// A symbolic link.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Link {
+    pub(crate) name: String,
+    pub(crate) target: Vec<u8>,
+    pub(crate) attributes: Attributes,
+}
+
+/// The permissions and the modification time of an entry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Attributes {
+    mode: u32,
+    /// The modification time since 1970.
+    pub(crate) seconds: i64,
+    pub(crate) nanoseconds: u32,
+}
+
+/// The place of a transfer in a stream.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Segment {
+    /// The number of earlier segments. The ids of a stream's transfers are consecutive.
+    pub(crate) index: u32,
+    pub(crate) is_last: bool,
+    /// The sender's timeout for receivers, which receivers also apply to the sender.
+    pub(crate) timeout_seconds: u32,
+}
+
+impl Attributes {
+    pub(crate) fn of(metadata: &Metadata) -> Self {
+        let nanoseconds = metadata.mtime_nsec() as u32;
+        Self { mode: metadata.mode() & 0o7777, seconds: metadata.mtime(), nanoseconds }
+    }
+
+    /// The permissions that a receiver applies. Entries belong to the receiver's user, so a set-id
+    /// bit would give that user's rights to whoever runs the file.
+    pub(crate) fn mode(self) -> u32 {
+        self.mode & 0o1777
+    }
+}
+
+impl Manifest {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        match &self.extension {
+            None => synod_codec::encode(&self.files, &mut bytes),
+            Some(extension) => synod_codec::encode(&(&self.files, extension), &mut bytes),
+        }
+        bytes
+    }
+
+    /// Decodes the list of an offer. `None` if it is damaged, contradicts the offer, or has a path
+    /// that could lead outside the receiver's folder.
+    pub(crate) fn decode(bytes: &[u8], offer: &Offer) -> Option<Self> {
+        if synod_codec::hash(bytes) != offer.list_checksum {
+            return None;
+        }
+        let manifest = match synod_codec::decode(bytes) {
+            Ok(files) => Self { files, extension: None },
+            Err(_) => {
+                let (files, extension) = synod_codec::decode(bytes).ok()?;
+                Self { files, extension: Some(extension) }
+            }
+        };
+        let fits_offer = manifest.files.iter().all(|file| file.block_bytes == offer.block_bytes)
+            && list::starts(&manifest.files)?.1 == offer.blocks;
+        (fits_offer && manifest.is_valid()).then_some(manifest)
+    }
+
+    fn is_valid(&self) -> bool {
+        match &self.extension {
+            None => has_valid_paths(&self.files, &Tree::default()),
+            Some(Extension::Tree(tree)) => {
+                tree.files.len() == self.files.len() && has_valid_paths(&self.files, tree)
+            }
+            Some(Extension::Segment(_)) => {
+                matches!(&self.files[..], [only] if only.size_bytes <= MAX_SEGMENT_BYTES as u64)
+            }
+        }
+    }
+
+    /// The place in a stream, if this is a segment.
+    pub(crate) fn segment(&self) -> Option<Segment> {
+        match self.extension {
+            Some(Extension::Segment(segment)) => Some(segment),
+            Some(Extension::Tree(_)) | None => None,
+        }
+    }
+}
+
+/// Whether all paths differ, and each is a plain name at the top or in a listed folder. No path can
+/// then lead through a listed link.
+fn has_valid_paths(files: &[Listed], tree: &Tree) -> bool {
+    let is_placed = |path: &str, folders: &BTreeSet<&str>| match path.rsplit_once('/') {
+        Some((parent, name)) => {
+            path.len() <= MAX_PATH_BYTES && folders.contains(parent) && is_name(name)
+        }
+        None => is_name(path),
+    };
+    let mut folders = BTreeSet::new();
+    if !tree.folders.iter().all(|(path, _)| is_placed(path, &folders) && folders.insert(path)) {
+        return false;
+    }
+
+    let mut taken = folders.clone();
+    let links = tree.links.iter().map(|link| &link.name);
+    let mut leaves = files.iter().map(|file| &file.name).chain(links);
+    leaves.all(|path| is_placed(path, &folders) && taken.insert(path))
+}
+
+/// Whether `name` is one component of a path, and not that of a receiver's hidden file.
+fn is_name(name: &str) -> bool {
+    !matches!(name, "" | "." | "..")
+        && name.len() <= MAX_NAME_BYTES
+        && !name.contains(['/', '\0'])
+        && !name.starts_with(parts::PREFIX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ATTRIBUTES: Attributes = Attributes { mode: 0o6755, seconds: 0, nanoseconds: 0 };
+
+    fn listed(name: &str) -> Listed {
+        Listed { name: name.into(), size_bytes: 0, checksum: 0, block_bytes: 1_000 }
+    }
+
+    fn tree(folders: &[&str], links: &[&str], files: &[&str]) -> Manifest {
+        let link =
+            |name: &&str| Link { name: (*name).into(), target: "/".into(), attributes: ATTRIBUTES };
+        let tree = Tree {
+            files: vec![ATTRIBUTES; files.len()],
+            folders: folders.iter().map(|name| ((*name).into(), ATTRIBUTES)).collect(),
+            links: links.iter().map(link).collect(),
+        };
+        let files = files.iter().copied().map(listed).collect();
+        Manifest { files, extension: Some(Extension::Tree(tree)) }
+    }
+
+    fn is_accepted(manifest: &Manifest) -> bool {
+        let bytes = manifest.encode();
+        let (list_bytes, list_checksum) = (bytes.len() as u64, synod_codec::hash(&bytes));
+        let offer = Offer { list_bytes, list_checksum, blocks: 0, block_bytes: 1_000 };
+        Manifest::decode(&bytes, &offer).inspect(|read| assert_eq!(read, manifest)).is_some()
+    }
+
+    #[test]
+    fn names_stay_inside_the_folder() {
+        let plain = |name| Manifest { files: vec![listed(name)], extension: None };
+        for name in ["", ".", "..", "/", "/a", "a/b", "../a", "a/", "./a", "a\0", ".synod-cast-1"] {
+            assert!(!is_accepted(&plain(name)), "{name:?}");
+            assert!(!is_accepted(&tree(&[name], &[], &[])), "{name:?}");
+            assert!(!is_accepted(&tree(&[], &[name], &[])), "{name:?}");
+            assert!(!is_accepted(&tree(&["top"], &[], &[&format!("top/{name}")])), "{name:?}");
+        }
+        assert!(["a", "a b", "..a", ".hidden", "ä"].map(plain).iter().all(is_accepted));
+    }
+
+    #[test]
+    fn every_entry_is_in_a_listed_folder_and_has_its_own_path() {
+        assert!(is_accepted(&tree(&["a", "a/b"], &["a/link"], &["a/b/c", "d"])));
+        assert!(!is_accepted(&tree(&[], &["link"], &["link/file"])));
+        assert!(!is_accepted(&tree(&["a"], &["a"], &["a/file"])));
+        assert!(!is_accepted(&tree(&["a/b", "a"], &[], &[])));
+        assert!(!is_accepted(&tree(&[], &["a"], &["a"])));
+        assert_eq!(ATTRIBUTES.mode(), 0o755);
+    }
+
+    #[test]
+    fn the_earlier_release_reads_plain_lists_and_no_others() {
+        let read = |manifest: &Manifest| synod_codec::decode::<Vec<Listed>>(&manifest.encode());
+        let plain = Manifest { files: vec![listed("a")], extension: None };
+        assert_eq!(read(&plain), Ok(plain.files));
+        assert!(read(&tree(&[], &[], &["a"])).is_err());
+    }
+}

@@ -1,0 +1,76 @@
+//! Verifies the segments of a stream and writes them out, on a thread of its own.
+//!
+//! A segment is confirmed when the thread takes it, so the next one arrives while this one is
+//! written. A slow reader delays the confirmation, and with it the sender.
+
+use std::io::{self, Write};
+use std::sync::mpsc;
+
+use tokio::sync::mpsc::UnboundedSender;
+
+use super::list::Listed;
+use super::receiver::Work;
+use super::store::Finished;
+
+/// The writing end of a stream. Dropping this value ends the thread after its current write.
+pub(crate) struct Output {
+    jobs: mpsc::Sender<Job>,
+    /// The buffers of segments that have been written.
+    spares: mpsc::Receiver<Vec<u8>>,
+}
+
+/// A segment that has all its blocks.
+pub(crate) struct Job {
+    pub(crate) transfer: u64,
+    pub(crate) listed: Listed,
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) is_last: bool,
+}
+
+impl Output {
+    /// Starts the thread, which reports the outcome of each job to `finished`.
+    pub(crate) fn start(
+        mut writer: Box<dyn Write + Send>,
+        finished: UnboundedSender<Work>,
+    ) -> io::Result<Self> {
+        let (jobs, incoming) = mpsc::channel::<Job>();
+        let (written, spares) = mpsc::channel();
+        let run = move || {
+            let mut outcome = Ok(());
+            for job in incoming {
+                // Sending fails only if the receiver has stopped.
+                let report = |outcome: &Result<(), String>| {
+                    let done = Finished::File(0, job.listed.clone(), outcome.clone());
+                    finished.send(Work::Finished(job.transfer, done)).ok();
+                };
+                if synod_codec::hash(&job.bytes) != job.listed.checksum {
+                    outcome = Err("the checksum of a segment is wrong".to_owned());
+                }
+
+                // A write error is reported for the next segment. The last has no next, so it waits.
+                if !job.is_last {
+                    report(&outcome);
+                }
+                outcome = outcome.and_then(|()| {
+                    let flushed = writer.write_all(&job.bytes).and_then(|()| writer.flush());
+                    flushed.map_err(|error| format!("the output cannot be written: {error}"))
+                });
+                if job.is_last {
+                    report(&outcome);
+                }
+                written.send(job.bytes).ok();
+            }
+        };
+        std::thread::Builder::new().name("synod-cast-out".into()).spawn(run)?;
+        Ok(Self { jobs, spares })
+    }
+
+    pub(crate) fn write(&self, job: Job) {
+        self.jobs.send(job).expect("the thread runs as long as this value exists");
+    }
+
+    /// A buffer for the next segment.
+    pub(crate) fn spare(&self) -> Vec<u8> {
+        self.spares.try_recv().unwrap_or_default()
+    }
+}
