@@ -52,7 +52,7 @@ class Lan:
         # The switch finds a host by the end of its address.
         hardware = f"02:00:00:00:00:{place:02x}"
         ip("-n", space, "link", "set", "eth0", "address", hardware, "txqueuelen", "10000")
-        ip("-n", space, "address", "add", f"{self.address(place)}/24", "dev", "eth0")
+        ip("-n", space, "address", "add", f"{self.address(place)}/24", "brd", "+", "dev", "eth0")
         for device in ("lo", "eth0"):
             ip("-n", space, "link", "set", device, "up")
         ip("-n", space, "route", "add", "224.0.0.0/4", "dev", "eth0")

@@ -24,7 +24,7 @@ register! {
     (feature = "cache") ["up redis"], node: synod_cache_server::DURABLE;
     (feature = "cache") ["cache", "up cache", "up --safe"], node: synod_cache_server::DECLARATION, cli: synod_cache_cli::COMMANDS, kit: synod_cache_cli::kit::KIT;
     (feature = "zookeeper") ["zookeeper", "up zookeeper"], node: synod_zookeeper_server::DECLARATION, cli: synod_zookeeper_cli::COMMANDS, kit: synod_zookeeper_cli::kit::KIT;
-    (feature = "cast") ["chat", "cast"], cli: synod_cast_cli::COMMANDS;
+    (feature = "cast") ["chat", "cast"], cli: synod_cast_cli::COMMANDS, kit: synod_cast_cli::kit::KIT;
     (feature = "gossip") ["gossip"], cli: synod_gossip_cli::COMMANDS;
     (feature = "vm-commands") ["vm"], cli: synod_vm_cli::COMMANDS, kit: synod_vm_cli::kit::KIT;
     (true) [], kit: synod_elect_server::kit::KIT;

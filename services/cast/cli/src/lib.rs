@@ -3,5 +3,7 @@
 pub mod cast;
 pub mod chat;
 mod declaration;
+#[cfg(feature = "kit")]
+pub mod kit;
 
 pub use declaration::COMMANDS;

@@ -46,6 +46,8 @@ mod send_loop;
 mod sender;
 #[cfg(test)]
 mod socket_tests;
+#[cfg(any(test, feature = "sim"))]
+pub mod sim;
 mod source;
 mod store;
 #[cfg(test)]

@@ -62,10 +62,11 @@ pub(crate) fn push_shard(block: &[u8], block_bytes: usize, out: &mut Vec<u8>) {
     out.resize(out.len() + block_bytes - block.len(), 0);
 }
 
-/// The block in a shard. `None` if its length is impossible, which means that the parity was wrong.
-pub(crate) fn block_in(shard: &[u8]) -> Option<&[u8]> {
-    let (length, rest) = shard.split_first_chunk::<LENGTH_BYTES>()?;
-    rest.get(..u32::from_le_bytes(*length) as usize)
+/// The block in a shard.
+pub(crate) fn block_in(shard: &[u8]) -> &[u8] {
+    let (length, rest) = shard.split_first_chunk::<LENGTH_BYTES>().expect("a shard has a length");
+    // The length is impossible if a file changed while it was sent. Its checksum then fails.
+    rest.get(..u32::from_le_bytes(*length) as usize).unwrap_or(rest)
 }
 
 /// Computes all parity blocks of a stripe from the shards of its blocks.
@@ -93,7 +94,7 @@ pub(crate) fn decode(pieces: &[Piece], shards: &[u8]) -> Result<Vec<OwnedBlock>,
     let decoded = decoder.decode()?;
     let blocks = decoded
         .restored_original_iter()
-        .filter_map(|(index, shard)| Some((first + index as u32, block_in(shard)?.to_vec())));
+        .map(|(index, shard)| (first + index as u32, block_in(shard).to_vec()));
     Ok(blocks.collect())
 }
 

@@ -47,7 +47,7 @@ impl Stripe {
     fn blocks(&self) -> impl Iterator<Item = OwnedBlock> {
         let shards = self.shards.chunks(self.shards.len() / self.pieces.len());
         self.pieces.iter().zip(shards).filter_map(|(piece, shard)| match piece {
-            Piece::Block(block) => Some((*block, parity::block_in(shard)?.to_vec())),
+            Piece::Block(block) => Some((*block, parity::block_in(shard).to_vec())),
             Piece::Parity(_) => None,
         })
     }

@@ -21,8 +21,8 @@ use super::writer::Writer;
 use super::{Error, Progress, SendOptions, Sending, Served, Summary};
 
 /// Interval between offers while searching for receivers. `LATE_OFFER_INTERVAL` applies after that.
-const OFFER_INTERVAL: Duration = Duration::from_millis(50);
-const LATE_OFFER_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const OFFER_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const LATE_OFFER_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A sender that does not know the number of its receivers offers the files for at least this long after the first one
 /// joined. A receiver is missed only if about 20 offers or answers in a row are lost.

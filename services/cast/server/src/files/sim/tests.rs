@@ -1,0 +1,36 @@
+//! A small swarm, and the injected bugs that its checks must catch.
+
+use synod_engine::{Sometimes, Without};
+use synod_sim::{Plan, Report};
+
+use super::{MIXES, POINTS, RULES, TRANSPORTS, run};
+
+fn report(seed: u64, rules: Without) -> Report {
+    let mix = MIXES[seed as usize % MIXES.len()].clone();
+    run(Plan { seed, mix, transport: TRANSPORTS[0], ..Plan::default() }, rules).report
+}
+
+#[test]
+fn transfers_are_correct_and_reach_every_point() {
+    let mut reached = Sometimes::default();
+    for seed in 0..40 {
+        let report = report(seed, Without::default());
+        assert!(report.verdict.is_sound(), "{report}");
+        reached.merge(&report.sometimes);
+    }
+    let missed: Vec<_> = POINTS.iter().filter(|point| reached.count(point) == 0).collect();
+    assert!(missed.is_empty(), "{missed:?}");
+    assert_eq!(report(1, Without::default()), report(1, Without::default()));
+}
+
+#[test]
+fn each_check_catches_an_injected_bug() {
+    for (rule, verdict) in [
+        ("encode_each_stripe", "safety: correct content"),
+        ("obey_congestion_window", "safety: bounded overhead"),
+        ("leave_deaf_receivers", "liveness"),
+    ] {
+        let rules = Without::named(RULES, &[rule]).unwrap();
+        assert!((0..100).any(|seed| report(seed, rules).verdict.name() == verdict), "{rule}");
+    }
+}
