@@ -16,6 +16,7 @@
 //! its folder, but nowhere else.
 
 mod bits;
+mod block_run;
 mod chain;
 mod congestion;
 mod folder;
@@ -46,7 +47,7 @@ mod send_loop;
 mod sender;
 #[cfg(test)]
 mod socket_tests;
-#[cfg(any(test, feature = "sim"))]
+#[cfg(any(test, feature = "kit"))]
 pub mod sim;
 mod source;
 mod store;

@@ -1,6 +1,6 @@
 //! The rules of a sender, which the simulation can disable to show that its checks need them.
 
-#![cfg_attr(not(any(test, feature = "sim")), allow(dead_code, reason = "names for the simulation"))]
+#![cfg_attr(not(any(test, feature = "kit")), allow(dead_code, reason = "names for the simulation"))]
 
 synod_engine::rules! {
     /// The rules of a sender.
