@@ -45,10 +45,10 @@ mod schedule;
 mod send;
 mod send_loop;
 mod sender;
-#[cfg(test)]
-mod socket_tests;
 #[cfg(any(test, feature = "kit"))]
 pub mod sim;
+#[cfg(test)]
+mod socket_tests;
 mod source;
 mod store;
 #[cfg(test)]

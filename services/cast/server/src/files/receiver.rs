@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use synod_engine::Random;
 use tokio::sync::mpsc;
 
+use super::block_run::BlockRun;
 use super::chain::{Chain, index_in};
 use super::list::Listed;
 use super::manifest::Manifest;
@@ -41,6 +42,8 @@ pub(crate) struct Receiver<'a> {
     random: Random,
     room: u32,
     transfers: BTreeMap<u64, Transfer>,
+    /// The latest blocks, which are not stored yet.
+    run: BlockRun,
     finished: mpsc::UnboundedSender<Work>,
     pub(crate) events: Vec<Arrival>,
     /// The stream, if the receiver writes to an output instead of a folder.
@@ -70,6 +73,7 @@ impl<'a> Receiver<'a> {
             random: Random::new(synod_io::random::u64()),
             room,
             transfers: BTreeMap::new(),
+            run: BlockRun::default(),
             finished,
             events: Vec::new(),
             chain: None,
@@ -86,8 +90,6 @@ impl<'a> Receiver<'a> {
 
     /// Handles a batch of datagrams from one source.
     pub(crate) fn on_datagrams(&mut self, from: SocketAddr, all: Chunks<'_, u8>, by_group: bool) {
-        let mut run: Vec<&[u8]> = Vec::new();
-        let mut first = (0, 0);
         let mut latest = None;
         for datagram in all {
             if self.random.chance(self.config.drop_per_million) {
@@ -101,23 +103,25 @@ impl<'a> Receiver<'a> {
                     self.take_restored(transfer, &restored);
                     latest = Some(transfer);
 
-                    let Piece::Block(block) = piece else { continue };
-                    if first != (transfer, block.wrapping_sub(run.len() as u32)) {
-                        self.take(first.0, first.1, &run);
-                        run.clear();
-                        first = (transfer, block);
+                    if let Piece::Block(block) = piece
+                        && !self.run.push(transfer, block, bytes)
+                    {
+                        self.store_run();
+                        assert!(
+                            self.run.push(transfer, block, bytes),
+                            "an empty run takes any block"
+                        );
                     }
-                    run.push(bytes);
                 }
                 Some(Datagram::FromSender { transfer, stamp, features, content }) => {
-                    self.take(first.0, first.1, &run);
-                    run.clear();
+                    // A reply must cover all blocks that came before. A query or the end also
+                    // follows the last block of a transfer.
+                    self.store_run();
                     self.on_control(from, by_group, transfer, stamp, features, content);
                 }
                 Some(Datagram::FromReceiver { .. }) | None => {}
             }
         }
-        self.take(first.0, first.1, &run);
         if let Some(id) = latest
             && self
                 .transfers
@@ -135,6 +139,13 @@ impl<'a> Receiver<'a> {
             let datagram = message::from_receiver(transfer, self.me, counts, content);
             self.out.push((known.sender, datagram));
         }
+    }
+
+    fn store_run(&mut self) {
+        let mut run = std::mem::take(&mut self.run);
+        self.take(run.transfer, run.first, &run.blocks());
+        run.clear();
+        self.run = run;
     }
 
     /// Stores blocks that were restored from parity, or were held back.
@@ -337,6 +348,7 @@ impl<'a> Receiver<'a> {
 
     /// Saves and reports progress, and closes the transfers whose senders are gone.
     pub(crate) fn tick(&mut self) {
+        self.store_run();
         let now = Instant::now();
         for transfer in self.transfers.values_mut() {
             if now > transfer.noted_at + SAVE_INTERVAL {

@@ -1,6 +1,7 @@
 //! Tests of senders and receivers in one process, over sockets on loopback.
 
 mod keys;
+mod one_way;
 mod streams;
 
 use std::net::{SocketAddr, UdpSocket};
