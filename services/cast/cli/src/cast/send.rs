@@ -203,7 +203,11 @@ fn show(summary: &Summary, is_stream: bool) {
         ]);
     }
     outln!("{rows}");
-    outln!("{what}, {bytes} in {seconds:.2} s, {rate}/s to each; {sent} were sent");
+    if receivers.iter().any(|receiver| receiver.outcome.is_ok()) {
+        outln!("{what}, {bytes} in {seconds:.2} s, {rate}/s to each; {sent} were sent");
+    } else {
+        outln!("no receiver has everything; {sent} were sent");
+    }
 }
 
 fn as_json(summary: &Summary) -> serde_json::Value {

@@ -120,6 +120,11 @@ impl Congestion {
         *self = Self { baseline, base_trip, ..Self::new(self.is_local) };
     }
 
+    /// The state for the next segment of a stream, whose counts and times begin at 0.
+    pub(crate) fn continued(&self) -> Self {
+        Self { round: None, queued_since: None, ..self.clone() }
+    }
+
     /// Starts again on another path.
     pub(crate) fn reset(&mut self) {
         *self = Self::new(self.is_local);

@@ -34,7 +34,14 @@ pub(crate) struct Folder {
 
 impl Folder {
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self { path: path.into(), root: File::open(path)? })
+        let root = File::open(path);
+        // A drop folder may be writable without being readable.
+        #[cfg(target_os = "linux")]
+        let root = root.or_else(|_| {
+            at::open(path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())
+                .map(File::from)
+        });
+        Ok(Self { path: path.into(), root: root? })
     }
 
     /// Opens the folder that holds `path`. Returns it with the last component.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
+use super::congestion::Congestion;
 use super::list::Layout;
 use super::manifest::INVALID;
 use super::message::{self, Datagram, FromReceiver, FromSender, Offer};
@@ -182,6 +183,13 @@ impl<'a> Run<'a> {
     /// The receivers that have joined, in the order of the summary.
     pub(crate) fn recipients(&self) -> &BTreeMap<u64, Recipient> {
         &self.sender.receivers
+    }
+
+    /// Gives a receiver that has joined the congestion state of an earlier segment.
+    pub(crate) fn continue_path(&mut self, id: u64, earlier: &Congestion) {
+        if let Some(receiver) = self.sender.receivers.get_mut(&id) {
+            receiver.congestion = earlier.continued();
+        }
     }
 
     /// A receiver's reason for its failure. An old receiver cannot know the real one.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use super::congestion::Congestion;
 use super::input::Input;
 use super::manifest::Segment;
 use super::message::{self, FromSender};
@@ -33,6 +34,7 @@ struct Member {
     served: Served,
     joined_at: Instant,
     gets_multicast: bool,
+    congestion: Congestion,
 }
 
 impl<'a> StreamRun<'a> {
@@ -109,6 +111,8 @@ impl<'a> StreamRun<'a> {
         };
         if self.index > 0 {
             run.gather(&expected, &mut on_progress).await?;
+            // A slow start for every segment would take ten round trips, and forget the random loss.
+            self.members.iter().for_each(|(id, member)| run.continue_path(*id, &member.congestion));
         }
         if self.index == 0 || !run.recipients().is_empty() {
             run.run(&mut on_progress).await?;
@@ -128,7 +132,8 @@ impl<'a> StreamRun<'a> {
             served.repeated_bytes += earlier.map_or(0, |known| known.served.repeated_bytes);
             served.elapsed = joined_at.elapsed();
             let gets_multicast = recipient.gets_multicast();
-            self.members.insert(*id, Member { served, joined_at, gets_multicast });
+            let congestion = recipient.congestion.clone();
+            self.members.insert(*id, Member { served, joined_at, gets_multicast, congestion });
         }
         for id in expected.keys().filter(|id| !run.recipients().contains_key(id)) {
             let member = self.members.get_mut(id).expect("it was expected");
