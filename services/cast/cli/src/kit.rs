@@ -8,8 +8,5 @@ use synod_kit::Kit;
 /// The service's entries for the test tools.
 pub static KIT: Kit = Kit { simulations: &[(90, SIMULATIONS)], ..Kit::EMPTY };
 
-static SIMULATIONS: &[Subject] = &[Subject::Alone(trial!(
-    "cast",
-    "Files to many receivers, over slow and lossy links",
-    sim
-))];
+static SIMULATIONS: &[Subject] =
+    &[Subject::Alone(trial!("cast", "Files to many receivers, over slow and lossy links", sim))];

@@ -71,7 +71,7 @@ impl Chain {
         self.outcome.is_none() && (!self.has_begun() || self.index_of(id) == Some(self.confirmed))
     }
 
-    /// Records a control message for a transfer. `is_end` says that its sender has closed it.
+    /// Records a control message for a transfer. `is_end` means that its sender has closed it.
     pub(crate) fn saw(&mut self, id: u64, is_end: bool) {
         let Some(index) = self.index_of(id) else { return };
         self.last_seen = Instant::now();

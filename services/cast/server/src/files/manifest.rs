@@ -83,7 +83,7 @@ impl Attributes {
     }
 
     /// The permissions that a receiver applies. Entries belong to the receiver's user, so a set-id
-    /// bit would give that user's rights to whoever runs the file.
+    /// bit would give that user's rights to any user who runs the file.
     pub(crate) fn mode(self) -> u32 {
         self.mode & 0o1777
     }

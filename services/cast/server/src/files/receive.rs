@@ -54,7 +54,7 @@ pub enum Arrival {
     },
     /// A file, folder or link could not be received.
     Failed {
-        /// Its path below the folder, or `transfer` if the whole transfer is refused.
+        /// The path below the folder, or `transfer` if the whole transfer is refused.
         name: String,
         /// The reason.
         why: String,

@@ -122,7 +122,7 @@ impl<'a> StreamRun<'a> {
         let summary = run.summary();
         let mut results = summary.receivers.into_iter();
         for ((id, recipient), mut served) in run.recipients().iter().zip(&mut results) {
-            // A count of failed files says nothing about a stream.
+            // A stream has no count of failed files, so only the reason is shown.
             if let Some((_, End::Done { failed: 1.., why, .. })) = &recipient.end {
                 served.outcome = Err(run.explain(why).into());
             }
