@@ -141,7 +141,7 @@ fn show_arrival(arrival: &Arrival, bar: &ProgressBar) {
             bar.suspend(|| outln!("{} {}", shown(name), size::format(*bytes)));
         }
         Arrival::Failed { name, why } => {
-            bar.suspend(|| note!("{} failed: {}", shown(name), shown(why)))
+            bar.suspend(|| note!("{} failed: {}", shown(name), shown(why)));
         }
         Arrival::Ended { whole, failed } => {
             let seconds = bar.elapsed().as_secs_f64();

@@ -239,7 +239,7 @@ impl<'a> Receiver<'a> {
                 if let Finished::File(_, listed, result) = &finished {
                     match &mut self.chain {
                         Some(chain) => {
-                            chain.finished(id, result.clone().map(|()| listed.size_bytes))
+                            chain.finished(id, result.clone().map(|()| listed.size_bytes));
                         }
                         None if result.is_ok() => self.share(id, listed),
                         None => {}
