@@ -1,4 +1,5 @@
-//! File transfer to many receivers at once: [`send()`] and [`receive()`].
+//! Transfer of files and folders to many receivers at once: [`send()`] and [`receive()`]. For
+//! streams, see [`send_stream`] and [`receive_stream`].
 //!
 //! ```text
 //!   files ─▶ source ─▶ sender (what next?) ─▶ blocks ═══▶ transfer ─▶ store ─▶ files
@@ -6,31 +7,60 @@
 //!                        └────────── what is lacking ◀───────┘
 //! ```
 //!
-//! Blocks are written at their offsets in any order, so a lost block delays no other. A block that
-//! several receivers lack is retransmitted once for all. There is no rate setting: the slowest
-//! receiver sets the pace, and congestion reduces it.
+//! Blocks are written at their offsets in any order, so a lost block delays no other. Losses are
+//! repaired once for all receivers, with parity where they lack different blocks. The slowest
+//! receiver sets the pace, and congestion or a rate limit reduces it. A [`OneWay`] transfer needs no
+//! replies.
 //!
-//! There is no authentication. Any host that reaches a receiver's port can put files into its
-//! folder, but nowhere else.
+//! Without a [key](SendOptions::key), any host that reaches a receiver's port can put files into
+//! its folder, but nowhere else.
 
 mod bits;
+mod block_run;
+mod chain;
 mod congestion;
+mod folder;
+mod inlet;
+mod input;
 #[cfg(test)]
 mod link_tests;
 mod list;
+mod manifest;
 mod message;
 mod named;
+mod one_way;
+mod options;
+mod output;
+mod pacer;
+mod parity;
 mod parts;
+mod port;
 mod receive;
+mod receiver;
+mod reception;
 mod recipient;
+mod repair;
+mod rules;
+mod schedule;
 mod send;
+mod send_loop;
 mod sender;
+#[cfg(any(test, feature = "kit"))]
+pub mod sim;
+#[cfg(test)]
+mod socket_tests;
 mod source;
 mod store;
+#[cfg(test)]
+mod store_tests;
+mod stream;
+mod stream_loop;
 #[cfg(test)]
 mod tests;
 mod timing;
 mod transfer;
+mod walk;
+mod writer;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -38,8 +68,13 @@ use std::path::PathBuf;
 
 #[allow(deprecated)]
 pub use crate::deprecated::Place;
-pub use receive::{Arrival, Receiving, receive};
-pub use send::{Progress, Sending, Served, Summary, send};
+pub use options::{OneWay, ReceiveOptions, SendOptions};
+pub use receive::{Arrival, Receiving, receive, receive_with};
+pub use send::{Progress, Sending, Served, Summary, send, send_with};
+pub use stream::{StreamError, StreamProgress, receive_stream, send_stream};
+
+/// The name under which datagrams are sealed with a key.
+const KEY_PROTOCOL: &str = "cast";
 
 /// The multicast group and network interface of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,0 +1,98 @@
+//! The options of senders and receivers beyond [`Sending`](super::Sending) and
+//! [`Receiving`](super::Receiving).
+
+use std::io;
+use std::net::IpAddr;
+use std::num::NonZeroU8;
+
+use synod_key::KeyFile;
+
+use super::pacer::MIN_BITS_PER_SECOND;
+
+/// Further options of a sender. Begin with the default, and set fields.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SendOptions {
+    /// Whether plain files carry their permissions and modification times. They always do if a
+    /// folder is sent too. Receivers of release d206b4d refuse such a transfer.
+    pub preserves_attributes: bool,
+    /// The group's key, which encrypts and authenticates all datagrams. All receivers need it.
+    pub key: Option<KeyFile>,
+    /// The sender's UDP port, to which receivers reply. 0, the default, takes any free port.
+    pub port: u16,
+    /// The hop limit (TTL) of multicast datagrams. With the default of 1, no router forwards them.
+    pub hops: NonZeroU8,
+    /// The rate limit in bits per second, including IP and UDP headers and the copies for named
+    /// receivers. At least 10,000.
+    pub rate_bits_per_second: Option<u64>,
+    /// Sends without replies, which needs a rate limit. The sender learns nothing about receivers:
+    /// its summary lists none, and its progress is the share that was sent.
+    pub one_way: Option<OneWay>,
+}
+
+impl Default for SendOptions {
+    fn default() -> Self {
+        Self {
+            preserves_attributes: false,
+            key: None,
+            port: 0,
+            hops: NonZeroU8::MIN,
+            rate_bits_per_second: None,
+            one_way: None,
+        }
+    }
+}
+
+impl SendOptions {
+    /// Refuses values that are out of range or contradict each other.
+    pub(crate) fn check(&self, config: &super::Sending) -> io::Result<()> {
+        let problem = match (self.rate_bits_per_second, self.one_way) {
+            (Some(..MIN_BITS_PER_SECOND), _) => "the rate must be at least 10 kbit/s",
+            (None, Some(_)) => "a one-way transfer needs a rate",
+            (_, Some(OneWay { parity_percent: 101.., .. })) => "the parity must be at most 100 %",
+            (_, Some(OneWay { rounds: 0, .. })) => "a one-way transfer needs at least one round",
+            (_, Some(_)) if config.receivers > 0 => "a one-way transfer cannot count receivers",
+            _ if self.hops.get() > 1 && !is_routed(config.place.group.ip()) => {
+                "routers never forward this group's address, so a hop limit needs another, such as 239.255.77.71 or ff05::7471"
+            }
+            _ => return Ok(()),
+        };
+        Err(io::Error::new(io::ErrorKind::InvalidInput, problem))
+    }
+}
+
+/// Whether a multicast address has a wider scope than one link (RFC 5771, RFC 4291).
+fn is_routed(group: IpAddr) -> bool {
+    match group {
+        IpAddr::V4(group) => !matches!(group.octets(), [224, 0, 0, _]),
+        IpAddr::V6(group) => group.octets()[1] & 0x0f > 2,
+    }
+}
+
+/// The redundancy of a one-way transfer. Begin with the default, and set fields.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct OneWay {
+    /// The parity that is added to the data, from 0 to 100 per cent. The default of 20 repairs a
+    /// random loss of about 10 %.
+    pub parity_percent: u32,
+    /// The number of times that everything is sent; 1 by default. Further rounds serve receivers
+    /// that start late or have an outage.
+    pub rounds: u32,
+}
+
+impl Default for OneWay {
+    fn default() -> Self {
+        Self { parity_percent: 20, rounds: 1 }
+    }
+}
+
+/// Further options of a receiver. Begin with the default, and set fields.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ReceiveOptions {
+    /// Whether the receiver sends nothing at all. It then takes only one-way transfers.
+    pub is_silent: bool,
+    /// The group's key. Senders without it are ignored.
+    pub key: Option<KeyFile>,
+}
