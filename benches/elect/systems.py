@@ -41,6 +41,7 @@ vrrp_instance web {{
     virtual_router_id 1
     priority {priority}
     nopreempt
+    garp_master_refresh 1
     advert_int {advert_s}
     down_timer_adverts {adverts}
     unicast_src_ip {ip}

@@ -67,7 +67,7 @@ pub(crate) async fn changed(check: &mut Option<Check>) {
     {
         return;
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 /// Runs the check once. Dropping the child kills what remains of its process group.

@@ -47,7 +47,7 @@ async fn only_a_node_whose_check_passes_runs_the_command() {
 #[tokio::test]
 async fn a_leader_whose_command_hangs_steps_aside_and_stays_in_the_group() {
     let mut group = Group::new();
-    let check = format!("echo > checked$SYNOD_NODE; {CHECK} || sleep 600");
+    let check = format!("{CHECK} || sleep 600");
     let flags = ["--check-command", &check, "--check-count", "1", "--start-ms", "0"];
     (1..=3).for_each(|node| group.start_with(node, &flags, COMMAND));
     let (epoch, hung) = group.started(0).await;

@@ -84,7 +84,9 @@ impl Participation {
 
     /// Ends the campaign. A leader first hands over, preferably to `successor`.
     pub(super) async fn stop(&mut self, successor: Option<u64>) -> StopReason {
-        self.upkeep.take().inspect(|upkeep| upkeep.abort());
+        if let Some(upkeep) = self.upkeep.take() {
+            upkeep.abort();
+        }
         match self.campaign.take() {
             Some(mut campaign) => campaign.stop_for(successor).await,
             None => StopReason::Shutdown,
