@@ -28,7 +28,7 @@ const MISSED: [(&str, RunKind, u64); 25] = [
     ("accept_is_durable", Crashy, 0),
     ("promises_are_kept", Lossy, 0),
     ("majority_promises", Lossy, 0),
-    ("own_ballot_only", Drifting, 3),
+    ("own_ballot_only", Lossy, 1),
     ("highest_accepted_is_adopted", Crashy, 0),
     ("gaps_are_noops", Lossy, 26),
     ("majority_accepts", Crashy, 0),
