@@ -14,7 +14,9 @@ use synod_engine::{Engine, NodeId, Random, Unchecked, Violation, Without};
 use synod_sim::{
     ClientId, LinkDirection, LinkLimits, Outside, Plan, Run, Sim, Verdict, Workload, encoded_bytes,
 };
-use synod_store_core::{Answer, Call, Config, DEFAULT_KEYSPACE, Error, Operation, Tuning};
+use synod_store_core::{
+    Call, Config, DEFAULT_KEYSPACE, Error, Expiry, Operation, TimedAnswer, TimedCall, Tuning,
+};
 
 use crate::cluster::PATIENCE;
 use crate::machine::{Machine, Node, World};
@@ -149,6 +151,7 @@ impl Workload<Node, Machine> for Writer {
         let value = Some(vec![0; self.setup.value_bytes].into());
         let operation = Operation::Put { key, value, context: None };
         let call = Call { keyspace: DEFAULT_KEYSPACE.into(), operation, tuning: Tuning::default() };
+        let call = TimedCall::new(call, Expiry::KeyspaceDefault);
         self.writes.insert(outside.call(client, node, call), Write { sent, outcome: None });
     }
 
@@ -157,7 +160,7 @@ impl Workload<Node, Machine> for Writer {
         outside: &mut Outside<'_, Node, Machine>,
         _: ClientId,
         call: u64,
-        answer: Result<Answer, Error>,
+        answer: Result<TimedAnswer, Error>,
     ) {
         let write = self.writes.get_mut(&call).expect("every call is a write");
         write.outcome = Some(answer.map(|_| outside.now() - write.sent));
