@@ -1,6 +1,6 @@
 //! Coordination among the processes of your own program. None of it needs a cluster of synod.
 //!
-//! These protocols have no authentication or encryption. Use them on a trusted network.
+//! Without a `KeyFile`, these protocols have no authentication or encryption, and need a trusted network.
 
 #[cfg(feature = "elect")]
 pub mod elect;

@@ -9,7 +9,8 @@ use synod_sim::{Mix, Transport};
 #[derive(Args, Debug)]
 pub(super) struct RunArgs {
     /// The fault mix: calm, default, lossy, crashy, slow-disks, drifting, stepping, lying-disk,
-    /// bad-clocks or, for the key-value store, leases [default: those that the protocol survives, in turn]
+    /// bad-clocks; for the key-value store, leases; for the tunable store, gossip and multicast,
+    /// congested and slow-member [default: those that the protocol survives, in turn]
     #[arg(long)]
     mix: Option<String>,
     /// The transport: sessions or datagrams [default: in turn]
