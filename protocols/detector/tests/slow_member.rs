@@ -1,4 +1,4 @@
-//! One member behind a slow link. `synod-trials` defines the runs.
+//! Simulation of a group with one member behind a slow link. `synod-trials` defines the runs.
 
 use synod_engine::Without;
 use synod_sim::{Mix, Plan};
