@@ -1,4 +1,4 @@
-//! One direction of a slow link: its queues, and the order in which they are served.
+//! The queues of a slow link in one direction, and the order in which they are served.
 //!
 //! The link sends one packet at a time. Its flows take turns, as TCP connections roughly do: one
 //! flow for each session, and one for all datagrams.

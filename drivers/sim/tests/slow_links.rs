@@ -33,7 +33,7 @@ fn burst(sim: &mut Toys, node: NodeId, count: u64) {
 }
 
 fn received(sim: &Toys, by: NodeId, from: NodeId) -> usize {
-    sim.engine(by).unwrap().promised.iter().filter(|(sender, _)| *sender == from).count()
+    sim.engine(by).expect("up").promised.iter().filter(|(sender, _)| *sender == from).count()
 }
 
 #[test]

@@ -6,8 +6,8 @@ use synod_trials::Trial;
 
 /// The reports of the failed runs of a trial under the mix `slow-member`, without these rules.
 fn failures(name: &str, seeds: impl Iterator<Item = u64>, without: &[&str]) -> Vec<String> {
-    let trial = Trial::named(name).unwrap();
-    let rules = Without::named(trial.rules, without).unwrap();
+    let trial = Trial::named(name).expect("the trial exists");
+    let rules = Without::named(trial.rules, without).expect("the rules exist");
     let plans = seeds.map(|seed| Plan { mix: Mix::SLOW_MEMBER, ..trial.plan(seed) });
     let reports = plans.map(|plan| trial.run_without(rules, plan).report);
     reports.filter(|report| !report.verdict.is_sound()).map(|report| report.to_string()).collect()
