@@ -1,4 +1,4 @@
-//! One member behind a slow link. `synod-trials` defines the runs.
+//! Simulation of a group with one member behind a slow link. `synod-trials` defines the runs.
 
 use synod_engine::Without;
 use synod_sim::{Mix, Plan};
@@ -6,8 +6,8 @@ use synod_trials::Trial;
 
 /// The reports of the failed runs of a trial under the mix `slow-member`, without these rules.
 fn failures(name: &str, seeds: impl Iterator<Item = u64>, without: &[&str]) -> Vec<String> {
-    let trial = Trial::named(name).unwrap();
-    let rules = Without::named(trial.rules, without).unwrap();
+    let trial = Trial::named(name).expect("the trial exists");
+    let rules = Without::named(trial.rules, without).expect("the rules exist");
     let plans = seeds.map(|seed| Plan { mix: Mix::SLOW_MEMBER, ..trial.plan(seed) });
     let reports = plans.map(|plan| trial.run_without(rules, plan).report);
     reports.filter(|report| !report.verdict.is_sound()).map(|report| report.to_string()).collect()
