@@ -30,6 +30,10 @@ const QUEUE_DELAY: Duration = Duration::from_millis(5);
 /// pauses of a busy receiver delay only some reports.
 const STANDING_TIME: Duration = Duration::from_millis(100);
 
+/// On a path with random loss, the window grows fast up to this delay. A receiver that is short of
+/// processor time needs such a window, and TCP cannot use that path anyway.
+const BUSY_DELAY: Duration = Duration::from_millis(50);
+
 /// The window does not grow at a longer delay, so that replies arrive within the timeouts.
 const MAX_QUEUE_DELAY: Duration = Duration::from_millis(500);
 
@@ -179,18 +183,19 @@ impl Congestion {
         let queue_delay = round_trip.saturating_sub(self.base_trip);
         let is_standing = self.queued_since.is_some_and(|since| now >= since + STANDING_TIME);
         // On a lossy path, one round is too short to distinguish an overflow from chance. The samples decide.
-        let is_random = self.baseline >= MIN_RANDOM_LOSS;
+        let is_random = self.has_random_loss();
         if is_standing && loss.lost > 0 && !is_random && !self.is_local {
             // The part of the window that is not in the queue keeps the link busy.
             let unqueued = (self.base_trip + QUEUE_DELAY).div_duration_f64(round_trip);
             self.phase = Phase::Steady;
-            return self.reduce(loss, unqueued.clamp(0.5, 0.7));
+            return self.reduce(loss.sent, unqueued.clamp(0.5, 0.7));
         }
 
         // A window that is not used, because another receiver is slower, has not been tested.
         let may_grow = loss.sent * 3 > self.window && queue_delay < MAX_QUEUE_DELAY;
+        let tolerated_delay = if is_random { BUSY_DELAY } else { QUEUE_DELAY };
         match self.phase {
-            Phase::SlowStart if queue_delay > QUEUE_DELAY => self.phase = Phase::Steady,
+            Phase::SlowStart if queue_delay > tolerated_delay => self.phase = Phase::Steady,
             Phase::SlowStart if may_grow => self.window *= 2,
             Phase::Steady if may_grow => self.window += 1,
             Phase::SlowStart | Phase::Steady | Phase::Reduced | Phase::Measuring => {}
@@ -198,9 +203,16 @@ impl Congestion {
 
         self.sample.sent += loss.sent;
         self.sample.lost += loss.lost;
-        if self.sample.sent >= SAMPLE_BLOCKS {
-            self.end_sample(loss, may_grow && !is_standing);
+        // A doubling window overflows a short queue long before the sample is full.
+        let has_overshot =
+            is_random && self.phase == Phase::SlowStart && self.sample.exceeds(self.baseline);
+        if self.sample.sent >= SAMPLE_BLOCKS || has_overshot {
+            self.end_sample(loss, may_grow && (!is_standing || queue_delay <= tolerated_delay));
         }
+    }
+
+    fn has_random_loss(&self) -> bool {
+        self.baseline >= MIN_RANDOM_LOSS
     }
 
     /// Takes the baseline from rounds that were too small to fill a queue. A busy receiver looks like
@@ -215,7 +227,14 @@ impl Congestion {
         if self.small_rounds.sent >= SAMPLE_BLOCKS {
             let share = std::mem::take(&mut self.small_rounds).share().min(MAX_BASELINE);
             // A low sample is more often chance than a better path.
+            let had_random_loss = self.has_random_loss();
             self.baseline = share.max(self.baseline.midpoint(share));
+
+            // The reductions so far were for loss that no queue caused.
+            if self.has_random_loss() && !had_random_loss {
+                self.phase = Phase::SlowStart;
+                self.sample = Loss::default();
+            }
         }
     }
 
@@ -234,11 +253,11 @@ impl Congestion {
             (Phase::SlowStart | Phase::Steady, true) => {
                 // The blocks that arrived are what the path holds.
                 self.phase = Phase::Reduced;
-                self.reduce(last_round, (1.0 - last_round.share()) * 0.7);
+                self.reduce(last_round.sent, (1.0 - last_round.share()) * 0.7);
             }
             (Phase::Reduced, true) => {
                 self.phase = Phase::Measuring;
-                self.reduce(Loss { sent: SMALL_WINDOW, lost: 0 }, 1.0);
+                self.reduce(SMALL_WINDOW, 1.0);
             }
             (Phase::Reduced, false) => self.phase = Phase::Steady,
             (Phase::SlowStart | Phase::Steady, false) => {
@@ -252,9 +271,9 @@ impl Congestion {
         }
     }
 
-    /// Sets the window to `factor` times the part of it that `round` used.
-    fn reduce(&mut self, round: Loss, factor: f64) {
-        let used = self.window.min(round.sent);
+    /// Sets the window to `factor` times the part of it that a round of `used` blocks filled.
+    fn reduce(&mut self, used: u64, factor: f64) {
+        let used = self.window.min(used);
         self.window = ((used as f64 * factor) as u64).max(MIN_WINDOW);
         self.sample = Loss::default();
         if let Some(round) = &mut self.round {

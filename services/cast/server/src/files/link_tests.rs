@@ -46,6 +46,8 @@ struct Link {
     delay: Duration,
     /// The further delay of a receiver whose machine is busy once the transfer has begun.
     busy: Duration,
+    /// The longest time for which a receiver that is short of processor time does not run.
+    pause: Duration,
     loss_per_million: u32,
     /// The times at which the link drops everything, multicast, and blocks of full size.
     down: Range<Duration>,
@@ -61,6 +63,7 @@ impl Link {
             queue_bytes: 64 << 10,
             delay: STEP,
             busy: Duration::ZERO,
+            pause: Duration::ZERO,
             loss_per_million: 0,
             down: Range::default(),
             no_multicast: Range::default(),
@@ -96,6 +99,7 @@ struct Host {
     have: Option<Bits>,
     reception: Reception,
     last_seen: Duration,
+    paused_until: Duration,
 }
 
 /// The state of a receiver whose blocks are empty and whose storage is ready.
@@ -211,6 +215,7 @@ impl Run {
             have: None,
             reception: reception(layout),
             last_seen: Duration::ZERO,
+            paused_until: Duration::ZERO,
         };
         let sender = Sender::new(layout, timeout, false);
         let hosts = links.iter().map(host).collect();
@@ -268,6 +273,12 @@ impl Run {
 
     fn receive(&mut self, number: usize) {
         let (now, host) = (self.now, &mut self.hosts[number]);
+        if now < host.paused_until {
+            return;
+        }
+        if !host.link.pause.is_zero() && self.sender.stamp > 4 {
+            host.paused_until = now + self.random.duration(Duration::ZERO, host.link.pause);
+        }
         if now > host.last_seen + 10 * SECOND && host.have.is_some() {
             (host.have, host.reception) = (None, reception(self.layout));
         }
@@ -356,27 +367,23 @@ fn random_loss_does_not_slow_the_sender() {
         // The blocks that are sent again use the link too.
         let busy = run.share(0) * run.cost();
         assert!(busy >= 0.7, "{kbits} kbit/s, {delay:?}, {loss_per_million}: {busy}");
+        // Parity repairs the different losses of all receivers at once.
+        assert!(receivers < 20 || run.cost() <= 1.13, "{}", run.cost());
     }
-}
-
-#[test]
-fn parity_repairs_the_different_losses_of_twenty_receivers_at_once() {
-    let link = Link { loss_per_million: 50_000, queue_bytes: 256 << 10, ..Link::kbits(100_000) };
-    let run = Run::complete(20_000, 10 * SECOND, &vec![link; 20]);
-    assert!(run.cost() <= 1.1, "{}", run.cost());
 }
 
 #[test]
 fn random_loss_at_busy_receivers_does_not_hold_the_window_at_its_minimum() {
     let link = Link {
         busy: 8 * MS,
+        pause: 30 * MS,
         loss_per_million: 50_000,
         queue_bytes: 1 << 20,
         ..Link::kbits(100_000)
     };
-    let run = Run::complete(20_000, 10 * SECOND, &vec![link; 20]);
+    let run = Run::complete(30_000, 10 * SECOND, &vec![link; 20]);
     let busy = run.share(0) * run.cost();
-    assert!(busy >= 0.4, "{busy}");
+    assert!(busy >= 0.5, "{busy}");
 }
 
 #[test]
