@@ -46,7 +46,7 @@ impl<'a> OneWayRun<'a> {
         let writer = Writer::new(transfer, layout, offer.block_bytes);
         let pacer = port.pacer(options, writer.datagram_bytes());
 
-        // No reply says whether anyone listens to the group. A copy for it would halve the rate to
+        // The group may have no listener. A copy for it would halve the rate to
         // a named receiver, and a network without multicast may refuse it.
         let mut destinations = config.to.clone();
         destinations.sort();
@@ -116,7 +116,7 @@ impl<'a> OneWayRun<'a> {
         let datagram = message::from_sender(self.transfer, self.writer.stamp(), content);
         for to in &self.destinations {
             transmit(self.port, *to, &datagram, datagram.len()).await?;
-            // Nothing times out here, so a control message waits for its turn as a block does.
+            // No reply is awaited, so a control message takes its full share of the rate.
             self.pacer.sent_blocks(self.begin.elapsed(), datagram.len());
         }
         Ok(())

@@ -20,7 +20,7 @@ pub(crate) struct Repair {
     parity_sent: [usize; SECTION / STRIPE],
 }
 
-/// One receiver's reply.
+/// A receiver's reply.
 #[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) missing: Bits,
