@@ -226,8 +226,8 @@ impl Congestion {
         self.small_rounds.lost += round.lost;
         if self.small_rounds.sent >= SAMPLE_BLOCKS {
             let share = std::mem::take(&mut self.small_rounds).share().min(MAX_BASELINE);
-            // A low sample is more often chance than a better path.
             let had_random_loss = self.has_random_loss();
+            // A low sample is more often chance than a better path.
             self.baseline = share.max(self.baseline.midpoint(share));
 
             // The reductions so far were for loss that no queue caused.
