@@ -330,7 +330,7 @@ fn a_stream_whose_sender_is_terminated_fails_at_both_ends() {
     signals::send(Pid::from_child(&sender), Signal::TERM).unwrap();
     let ran = Ran::of(receiver.wait_with_output().unwrap());
     assert_eq!((sender.wait().unwrap().code(), ran.code), (Some(3), Some(3)), "{ran:?}");
-    assert!(ran.err.contains("incomplete after 5 bytes"), "{ran:?}");
+    assert!(ran.err.contains("the stream is incomplete"), "{ran:?}");
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Streams: order, back pressure, and the failures of either end.
 
+use std::cell::Cell;
 use std::future::pending;
 use std::io::{self, Cursor, Read, Write};
 use std::path::Path;
@@ -11,8 +12,8 @@ use tokio::join;
 use super::{in_time, network, outcome, receiving, sending, until};
 use crate::files::manifest::MAX_SEGMENT_BYTES;
 use crate::files::{
-    Network, ReceiveOptions, SendOptions, StreamError, Summary, receive, receive_stream, send,
-    send_stream,
+    Network, ReceiveOptions, SendOptions, StreamError, StreamProgress, Summary, receive,
+    receive_stream, send, send_stream,
 };
 
 /// An output that the test can read.
@@ -93,13 +94,19 @@ async fn a_blocked_output_stops_the_input_and_a_stopped_sender_fails_the_receive
 
     let (place, read) = (network(), Arc::new(Mutex::new(0)));
     let (_unread, output) = io::pipe().unwrap();
+    let confirmed = Cell::new(0);
+    let on_event = |event| {
+        if let StreamProgress::Sent { bytes, .. } = event {
+            confirmed.set(bytes);
+        }
+    };
     let stalled = async {
-        until(|| *read.lock().unwrap() > MAX_SEGMENT_BYTES).await;
+        until(|| confirmed.get() > 0).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
     };
     let (config, options) = (sending(place, 1), SendOptions::default());
     let (sent, received) = join!(
-        send_stream(&config, &options, Counted(Arc::clone(&read)), stalled, drop),
+        send_stream(&config, &options, Counted(Arc::clone(&read)), stalled, on_event),
         receive_as(place, "a", output),
     );
 
