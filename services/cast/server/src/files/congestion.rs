@@ -34,6 +34,10 @@ const STANDING_TIME: Duration = Duration::from_millis(100);
 /// processor time needs such a window, and TCP cannot use that path anyway.
 const BUSY_DELAY: Duration = Duration::from_millis(50);
 
+/// A standing delay above this is a long queue that is filling. A busy receiver is seldom that late
+/// several times in a row.
+const LONG_QUEUE_DELAY: Duration = Duration::from_millis(25);
+
 /// The window does not grow at a longer delay, so that replies arrive within the timeouts.
 const MAX_QUEUE_DELAY: Duration = Duration::from_millis(500);
 
@@ -60,6 +64,8 @@ pub(crate) struct Congestion {
     base_trip: Duration,
     /// The time since which every report has waited in a queue.
     queued_since: Option<Duration>,
+    /// The time since which every report has waited in a long queue.
+    long_queued_since: Option<Duration>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -115,6 +121,7 @@ impl Congestion {
             baseline: 0.0,
             base_trip: Duration::MAX,
             queued_since: None,
+            long_queued_since: None,
         }
     }
 
@@ -126,7 +133,7 @@ impl Congestion {
 
     /// The state for the next segment of a stream, whose counts and times begin at 0.
     pub(crate) fn continued(&self) -> Self {
-        Self { round: None, queued_since: None, ..self.clone() }
+        Self { round: None, queued_since: None, long_queued_since: None, ..self.clone() }
     }
 
     /// Starts again on another path.
@@ -160,6 +167,8 @@ impl Congestion {
         self.base_trip = self.base_trip.min(trip);
         let is_queued = trip > self.base_trip + QUEUE_DELAY;
         self.queued_since = is_queued.then(|| self.queued_since.unwrap_or(now));
+        let is_long_queued = trip > self.base_trip + LONG_QUEUE_DELAY;
+        self.long_queued_since = is_long_queued.then(|| self.long_queued_since.unwrap_or(now));
 
         let next = Round { counts, stamp, shortest_trip: None, is_outdated: false };
         let round = self.round.get_or_insert(next);
@@ -178,7 +187,11 @@ impl Congestion {
     }
 
     fn end_round(&mut self, now: Duration, round_trip: Duration, loss: Loss) {
-        self.learn_from_small_round(loss);
+        // A queue that another sender keeps full, as TCP with BBR does, drops at any window. That
+        // loss is not random, and a larger window would add to it.
+        if self.long_queued_since.is_none_or(|since| now < since + STANDING_TIME) {
+            self.learn_from_small_round(loss);
+        }
 
         let queue_delay = round_trip.saturating_sub(self.base_trip);
         let is_standing = self.queued_since.is_some_and(|since| now >= since + STANDING_TIME);
