@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use synod_cli::exit::{Failure, Result};
 use synod_gossip_server::Watch;
-use synod_io::duration;
 use synod_io::process::{Child, Signal, describe_exit, is_executable};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -89,8 +88,8 @@ impl Handler {
             Err(_) => {
                 // Only here is the whole group killed: a handler that ends in time may leave a daemon running.
                 synod_io::process::signal_group(child.pid(), Signal::KILL).ok();
-                let timeout = duration::format(self.timeout);
-                Err(io::Error::other(format!("it was killed after {timeout} (--handler-timeout)")))
+                let timeout = self.timeout;
+                Err(io::Error::other(format!("it was killed after {timeout:?} (--handler-timeout)")))
             }
         }
     }
