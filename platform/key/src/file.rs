@@ -24,7 +24,7 @@ const MAX_FILE_BYTES: u64 = 64 << 10;
 #[non_exhaustive]
 pub enum Error {
     /// The file cannot be read or written.
-    #[error("the key file {} cannot be used: {error}", path.display())]
+    #[error("cannot read or write the key file {}: {error}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
@@ -32,7 +32,7 @@ pub enum Error {
         error: io::Error,
     },
     /// The file is not a key file.
-    #[error("{} is not a key file: {reason}; `synod key create FILE` makes one", path.display())]
+    #[error("{} is not a key file: {reason}; copy the group's file from another machine, or make the key of a new group with `synod key create FILE`", path.display())]
     Malformed {
         /// The file.
         path: PathBuf,

@@ -1,4 +1,4 @@
-//! One shared key closes a group: its datagrams are encrypted and authenticated, and a recording
+//! A shared key closes a group: its datagrams are encrypted and authenticated, and a recording
 //! cannot be replayed.
 //!
 //! A [`KeyFile`] holds the key, and follows changes of its file. A [`Guard`] sits between a protocol

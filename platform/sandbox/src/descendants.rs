@@ -34,6 +34,32 @@ pub fn end() {
     }
 }
 
+/// Kills the descendants of a child process when it is dropped, also those in other process groups.
+/// It misses those whose parent has exited.
+#[derive(Debug)]
+pub struct KillOnDrop(Option<i32>);
+
+impl KillOnDrop {
+    /// Guards the child `pid`. Drop the guard before the child, whose death hides its descendants.
+    #[must_use]
+    pub fn below(pid: u32) -> Self {
+        Self(pid.try_into().ok())
+    }
+
+    /// Call this once the child is reaped, because its id may then be reused.
+    pub fn disarm(&mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        for stat in self.0.iter().flat_map(|pid| Table::read_below(*pid).descendants(*pid)) {
+            stat.signal(Signal::KILL);
+        }
+    }
+}
+
 fn has_children() -> bool {
     let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     waitid(WaitId::All, peek).is_ok()

@@ -151,8 +151,9 @@ pub(crate) enum Failure {
 }
 
 /// The explanation and advice for a node that a peer of a fixed group refuses.
-pub(crate) const EXCLUDED: &str = "it knew this node with another directory, so this node is \
-    excluded; put the old directory back, or start over with empty directories on all nodes";
+pub(crate) const EXCLUDED: &str = "it knows this node's id with another directory, so this node \
+    is excluded; under `synod elect` with raft, paxos or zab, --join and `synod elect replace` admit a \
+    new directory; otherwise start over with empty directories on all nodes";
 
 impl Failure {
     /// Replaces a refusal whose advice, about members or certificates, cannot be followed in a fixed group.

@@ -48,6 +48,14 @@ fn print_status(status: &Status) {
         (true, false, None) => " and is active".to_owned(),
     };
     outln!("{}", describe_leader(status));
+    let is_unable = |member: &MemberStatus| {
+        member.health.as_deref() == Some("sick") || member.priority == Some(0)
+    };
+    if status.members.iter().any(|member| Some(member.node) == status.leader && is_unable(member)) {
+        outln!(
+            "the leader is sick or has priority 0, so nothing runs until another node takes over"
+        );
+    }
     outln!("this is node {}, which uses {}{activity}", status.node, status.algorithm);
     if let Some(problem) = &status.problem {
         outln!("this node is sick: {problem}");

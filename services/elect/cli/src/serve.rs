@@ -11,7 +11,8 @@ use crate::args::ElectArgs;
 use crate::{cannot_run, failure};
 
 pub(crate) fn run(args: &ElectArgs, log_format: LogFormat) -> Result<Exit> {
-    start_logging(log_format, "warn")?;
+    // An operator waits for the line about a changed key before the next step of a rotation.
+    start_logging(log_format, "warn,synod_key=info")?;
     make_nonblocking()?;
     block_on(serve(args)).map_err(|failure| failure.in_json(args.json))
 }

@@ -4,6 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use synod_io::process::{Child, describe_exit};
+use synod_sandbox::descendants::KillOnDrop;
 use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -74,7 +75,9 @@ pub(crate) async fn changed(check: &mut Option<Check>) {
 async fn run_once(command: &mut Command, limit: Duration) -> Result<(), String> {
     let spawned = orphans::spawn_owned(|| Child::spawn_group(command), |child| Some(child.pid()));
     let (mut child, _owned) = spawned.map_err(|error| format!("it cannot be started: {error}"))?;
-    match timeout(limit, child.wait()).await {
+    // Programs such as `timeout` start a process group of their own.
+    let mut descendants = KillOnDrop::below(child.pid());
+    match timeout(limit, child.wait()).await.inspect(|_| descendants.disarm()) {
         Ok(Ok(status)) if status.success() => Ok(()),
         Ok(Ok(status)) => Err(describe_exit(status)),
         Ok(Err(error)) => Err(error.to_string()),
@@ -130,5 +133,35 @@ mod tests {
         let mut check = Some(Check::start("sleep 600", &settings, 1, Duration::ZERO));
         changed(&mut check).await;
         assert_eq!(check.unwrap().verdict(), Verdict::Failing("no result within 20 ms".into()));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_check_that_is_stopped_leaves_no_process_of_another_group() {
+        use synod_sandbox::process::Process;
+
+        let dir = tempfile::tempdir().unwrap();
+        let mut command = Command::new("/bin/sh");
+        command
+            .current_dir(&dir)
+            .args(["-c", "timeout 600 sh -c 'echo $$ >pid; exec sleep 600'; :"]);
+        let started = async {
+            loop {
+                let text = std::fs::read_to_string(dir.path().join("pid")).unwrap_or_default();
+                if let Ok(pid) = text.trim().parse() {
+                    return Process::of(pid).unwrap();
+                }
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        let sleeper = tokio::select! {
+            result = run_once(&mut command, Duration::from_secs(60)) => panic!("{result:?}"),
+            sleeper = started => sleeper,
+        };
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while sleeper.is_alive() {
+            assert!(Instant::now() < deadline, "the process survives");
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
 }

@@ -160,7 +160,9 @@ async fn write_line(stream: &mut UnixStream, message: &impl Serialize) -> io::Re
 
 async fn read_line<T: for<'de> Deserialize<'de>>(stream: &mut UnixStream) -> io::Result<T> {
     let mut line = String::new();
-    BufReader::new(stream.take(MAX_LINE_BYTES)).read_line(&mut line).await?;
+    if BufReader::new(stream.take(MAX_LINE_BYTES)).read_line(&mut line).await? == 0 {
+        return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it has stopped; see its log"));
+    }
     Ok(serde_json::from_str(&line)?)
 }
 

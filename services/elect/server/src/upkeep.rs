@@ -1,19 +1,63 @@
-//! Background work on the group's log: publishes this node's report, and replaces members while
-//! this node leads.
+//! Background work on the group's log: publishes this node's report, replaces members while this
+//! node leads, and notices a restored directory.
 
 use std::time::Duration;
 
-use synod_consensus::{Change, Contact, MemberRole, Membership};
+use synod_consensus::{Change, Contact, MemberRole, Membership, Outcome};
 use synod_engine::{Incarnation, NodeId};
 use synod_runtime::{NodeStatus, Operation};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
 
 use crate::group::{Group, Replacement, Report, Update};
+
+/// Number of leader timeouts within which a follower should have caught up.
+const CATCH_UP_TIMEOUTS: u32 = 5;
 
 /// Runs until the sender of `report` is dropped.
 pub(crate) async fn run(
     group: Group,
+    report: watch::Receiver<Report>,
+    has_lease: bool,
+    leader_timeout: Duration,
+) {
+    let watch_log = async {
+        warn_if_behind(&group, leader_timeout).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        () = maintain(&group, report, has_lease, leader_timeout) => {}
+        () = watch_log => {}
+    }
+}
+
+/// Returns once this node has caught up with a leader, or has warned that it does not.
+///
+/// A leader never sends entries again that a follower has acknowledged. A follower that was restored
+/// from a backup therefore stays behind, although it looks healthy.
+async fn warn_if_behind(group: &Group, leader_timeout: Duration) {
+    let mut followed = None;
+    let mut since = Instant::now();
+    // A read completes when this node has applied everything that the leader had committed.
+    while !matches!(timeout(leader_timeout, group.handle.query(())).await, Ok(Outcome::Done(()))) {
+        let log = group.handle.status().log;
+        let current = log.leader.map(|leader| (leader, log.epoch));
+        if current.is_none() || current != followed {
+            followed = current;
+            since = Instant::now();
+        } else if since.elapsed() > leader_timeout * CATCH_UP_TIMEOUTS {
+            return warn!(
+                "this node does not catch up with its leader. If its --dir was restored from a backup, two \
+                 commands may run: stop the node, empty the directory, and start it with --join"
+            );
+        }
+        sleep(leader_timeout).await;
+    }
+}
+
+async fn maintain(
+    group: &Group,
     mut report: watch::Receiver<Report>,
     has_lease: bool,
     leader_timeout: Duration,
@@ -29,7 +73,7 @@ pub(crate) async fn run(
         if is_outdated && status.log.leader.is_some() {
             group.write(&Update::Report(me, own), leader_timeout).await;
         }
-        if let Some(change) = next_change(&group, has_lease) {
+        if let Some(change) = next_change(group, has_lease) {
             let operation = group.handle.operate(Operation::Change(vec![change]));
             timeout(leader_timeout, operation).await.ok();
         }

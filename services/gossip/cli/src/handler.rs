@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use synod_cli::exit::{Failure, Result};
 use synod_gossip_server::Watch;
-use synod_io::process::{Child, Signal, describe_exit, is_executable};
+use synod_io::process::{Child, describe_exit, is_executable};
+use synod_sandbox::descendants::KillOnDrop;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
@@ -72,6 +73,8 @@ impl Handler {
             // Standard output belongs to the list of changes, which programs parse.
             .stdout(io::stderr().as_fd().try_clone_to_owned()?);
         let mut child = Child::spawn(&mut command)?;
+        // A handler that ends in time may leave a daemon running. Any other takes its children along.
+        let mut descendants = KillOnDrop::below(child.pid());
         let mut input = child.take_stdin().expect("standard input is a pipe");
 
         let finished = async {
@@ -80,16 +83,16 @@ impl Handler {
             drop(input);
             child.wait().await
         };
-        match tokio::time::timeout(self.timeout, finished).await {
+        match tokio::time::timeout(self.timeout, finished).await.inspect(|_| descendants.disarm()) {
             Ok(status) => match status? {
                 status if status.success() => Ok(()),
                 status => Err(io::Error::other(describe_exit(status))),
             },
             Err(_) => {
-                // Only here is the whole group killed: a handler that ends in time may leave a daemon running.
-                synod_io::process::signal_group(child.pid(), Signal::KILL).ok();
                 let timeout = self.timeout;
-                Err(io::Error::other(format!("it was killed after {timeout:?} (--handler-timeout)")))
+                Err(io::Error::other(format!(
+                    "it was killed after {timeout:?} (--handler-timeout)"
+                )))
             }
         }
     }

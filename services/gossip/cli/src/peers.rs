@@ -37,9 +37,10 @@ impl PeersFile {
             Err(error) => Err(error),
         }
         .map_err(|error| refuse(error.to_string()))?;
+        let damaged = |why| refuse(format!("{why}; if it is damaged, delete it"));
         Ok(Self {
             path: path.into(),
-            saved: parse(&text, bind).map_err(refuse)?,
+            saved: parse(&text, bind).map_err(damaged)?,
             is_failing: false,
         })
     }

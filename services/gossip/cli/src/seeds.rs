@@ -81,6 +81,9 @@ impl Seeds {
             peers.retain(|member| member.address != mesh.address());
             let before = self.addresses();
 
+            // From now on the list of members covers these peers, and it respects `forget`.
+            self.remembered.retain(|address| peers.iter().all(|peer| peer.address != *address));
+
             let is_alone = !peers.iter().any(|peer| peer.health.is_live());
             if is_alone {
                 alone_at = Instant::now();

@@ -193,7 +193,7 @@ impl Node {
             StatusCode::OK => Ok(response),
             StatusCode::NOT_FOUND if [TIMED_CALLS_PATH, CREATE_EXPIRING_PATH].contains(&path) => {
                 Err(Error::Unavailable(format!(
-                    "{address} does not run the store, or is not upgraded: expiry needs feature level 5"
+                    "{address} does not run the store, or it or its leader is not upgraded: expiry needs feature level 5"
                 )))
             }
             StatusCode::NOT_FOUND if path == DROP_PATH => Err(Error::Unavailable(format!(

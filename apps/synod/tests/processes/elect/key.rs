@@ -10,7 +10,7 @@ async fn warns(group: &Group, node: u64, words: &str) {
 }
 
 #[tokio::test]
-async fn a_node_with_another_key_or_none_is_told_why_it_is_alone() {
+async fn a_node_with_another_key_or_none_logs_why_it_is_alone() {
     for algorithm in ["raft", "bully"] {
         let mut group = Group::new();
         KeyFile::create(group.path("key")).unwrap();
@@ -46,6 +46,7 @@ async fn the_command_keeps_running_while_the_key_is_rotated() {
         // A node reads the file once a second, and renews its certificates as often.
         tokio::time::sleep(std::time::Duration::from_millis(3_000)).await;
     }
+    warns(&group, leader, "the key file has changed").await;
     group.status(leader, |status| status["active"] == true).await;
     assert_eq!(group.written(), before);
 }

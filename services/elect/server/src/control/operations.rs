@@ -43,7 +43,9 @@ pub(super) async fn handover(shared: &Shared, to: Option<u64>) -> Result<(), Con
     match new_leader() {
         Some(new) if new == to => Ok(()),
         Some(new) => Err(Unknown(format!("node {new} leads instead of node {to}"))),
-        None => Err(Unknown(format!("node {to} does not lead yet; see the log of node {leader}"))),
+        None => Err(Unknown(format!(
+            "node {to} does not lead yet; see the log of node {leader}, which may also need an upgrade"
+        ))),
     }
 }
 
@@ -65,7 +67,18 @@ fn choose_target(
     // Among equals, `min_by_key` keeps the order of the candidates.
     let best = able.min_by_key(|(_, report)| std::cmp::Reverse((report.health, report.priority())));
     best.map(|(node, _)| node).ok_or_else(|| match named {
-        Some(node) => Refused(format!("node {node} is disconnected, is sick or has priority 0")),
+        Some(node) => {
+            let is_me = node == shared.config.id;
+            let own = shared.view.borrow().own;
+            let report = if is_me { own } else { group.state.borrow().report(node) };
+            let reason = match report.priority() {
+                _ if !is_me && !is_connected(status, node) => "is disconnected",
+                0 => "has priority 0",
+                _ if report.can_lead() => "does not vote yet",
+                _ => "is sick",
+            };
+            Refused(format!("node {node} {reason}"))
+        }
         None => Refused("no other node is connected and able to lead".into()),
     })
 }

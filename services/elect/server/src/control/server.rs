@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_engine::NodeId;
+use synod_runtime::Disk;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -168,7 +169,9 @@ impl Shared {
 
         // A disconnected node's last report may be long out of date.
         let shared = view.group.as_ref().map(|group| group.state.borrow().report(node));
-        let report = if is_me { Some(view.own) } else { shared };
+        // With a low disk the log takes no reports, and a missing one looks like the defaults.
+        let is_log_writable = status.as_ref().is_some_and(|status| status.disk == Disk::Ample);
+        let report = if is_me { Some(view.own) } else { shared.filter(|_| is_log_writable) };
         let current = report.filter(|_| connected != Some(false));
         MemberStatus {
             node,
