@@ -69,6 +69,9 @@ struct NetworkArgs {
     /// The group's key, from `synod key`: encrypts all traffic, and admits only those who have it
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    /// The name of the stream (-); a receiver refuses a stream with another name [default: none]
+    #[arg(long, value_name = "NAME")]
+    stream_name: Option<String>,
     /// Print one JSON object per line, for programs
     #[arg(long)]
     json: bool,

@@ -68,6 +68,7 @@ pub(super) async fn run(args: &ReceiveArgs) -> Result<Exit> {
     };
     let mut options = ReceiveOptions::default();
     options.is_silent = args.silent;
+    options.stream_name.clone_from(&args.place.stream_name);
     options.key = args.place.key()?;
 
     if !is_stream(&args.dir) {
@@ -118,7 +119,8 @@ async fn receive_files(config: &Receiving, options: &ReceiveOptions, json: bool)
     });
     ended.await.map_err(failure)?;
     if config.is_once && !has_ended {
-        let what = "stopped before all files had arrived; partial files are kept, so that the transfer can resume";
+        let what =
+            "stopped before all files had arrived; the next send resumes files of at least 1 MiB";
         return Err(Failure::new(Exit::NotDone, what));
     }
     Ok(if has_failed && config.is_once { Exit::NotDone } else { Exit::Done })
@@ -150,7 +152,9 @@ fn show_arrival(arrival: &Arrival, bar: &ProgressBar) {
         }
         Arrival::Broken => {
             bar.finish_and_clear();
-            note!("the sender has gone; partial files are kept, so that the transfer can resume");
+            note!(
+                "the sender has gone, and files are missing; the next send resumes those of at least 1 MiB"
+            );
         }
     }
 }

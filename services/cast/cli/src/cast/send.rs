@@ -5,11 +5,12 @@ use std::num::NonZeroU8;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::TypedValueParser;
 use clap::{Args, value_parser};
 use indicatif::ProgressBar;
 use serde_json::json;
 use synod_cast_server::files::{
-    self, OneWay, Progress, SendOptions, Sending, StreamProgress, Summary,
+    self, Error, OneWay, Progress, SendOptions, Sending, StreamError, StreamProgress, Summary,
 };
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
@@ -50,7 +51,7 @@ pub struct SendArgs {
     #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// The hop limit (TTL) of multicast datagrams, up to 255; with 1, no router forwards them
-    #[arg(long, value_name = "N", default_value_t = NonZeroU8::MIN)]
+    #[arg(long, value_name = "N", default_value_t = NonZeroU8::MIN, value_parser = value_parser!(u8).range(1..=255).try_map(NonZeroU8::try_from))]
     hops: NonZeroU8,
     /// Send at --rate without waiting for replies, for receivers that cannot answer
     #[arg(long, requires = "rate", conflicts_with_all = ["receivers", "wait", "patience"])]
@@ -109,6 +110,7 @@ impl SendArgs {
         options.hops = self.hops;
         options.rate_bits_per_second = self.rate;
         options.one_way = self.one_way.then_some(one_way);
+        options.stream_name.clone_from(&self.place.stream_name);
         options.key = self.place.key()?;
         Ok(options)
     }
@@ -122,6 +124,7 @@ async fn send_files(
 ) -> Result<Summary> {
     let mut stop = Stop::listen()?;
     let is_one_way = options.one_way.is_some();
+    let mut has_begun = false;
     let summary = files::send_with(config, options, stop.requested(), |progress| match progress {
         Progress::Calls { files, bytes } => {
             bar.set_length(bytes);
@@ -129,6 +132,7 @@ async fn send_files(
         }
         Progress::Joined { name, address } => joined(&name, address, json),
         Progress::Sent { least, receivers } => {
+            has_begun = true;
             bar.set_position(bar.length().unwrap_or(0) * least / 1_000);
             bar.set_message(if is_one_way {
                 "one way".into()
@@ -137,7 +141,17 @@ async fn send_files(
             });
         }
     });
-    summary.await.map_err(failure)
+    summary.await.map_err(|error| match error {
+        // The exit code for bad usage would promise that no receiver was changed.
+        Error::File { .. } if has_begun => {
+            let what = format!(
+                "{error}; the transfer ended at this file. Receivers keep the earlier files that \
+                 arrived whole: send again for the rest"
+            );
+            Failure::new(Exit::NotDone, what)
+        }
+        _ => send_failure(error, config),
+    })
 }
 
 async fn send_stream(
@@ -157,7 +171,22 @@ async fn send_stream(
         _ => {}
     };
     let summary = files::send_stream(config, options, std::io::stdin(), stop.requested(), on_event);
-    summary.await.map_err(stream_failure)
+    summary.await.map_err(|error| match error {
+        StreamError::Transfer(error) => send_failure(error, config),
+        error => stream_failure(error),
+    })
+}
+
+/// Like `failure`, but names the expected number of receivers, which the error does not carry.
+fn send_failure(error: Error, config: &Sending) -> Failure {
+    match (error, config.receivers) {
+        (Error::Nobody { found, refused }, expected @ 1..) => {
+            let cause = refused.map_or_else(String::new, |error| format!(": {error}"));
+            let what = format!("{found} of {expected} expected receivers were found{cause}");
+            Failure::new(Exit::Unreachable, what)
+        }
+        (error, _) => failure(error),
+    }
 }
 
 fn joined(name: &str, address: SocketAddr, json: bool) {

@@ -168,7 +168,7 @@ async fn exchange_lines(chat: &mut Chat, json: bool) -> Result<u64> {
     if !has_met && let Some(mismatch) = chat.key_mismatch() {
         return Err(Failure::new(
             Exit::Unreachable,
-            format!("no other process was joined: {mismatch}"),
+            format!("this process could not join the chat: {mismatch}"),
         ));
     }
     if !has_met && chat.report().sent > 0 {

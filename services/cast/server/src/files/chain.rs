@@ -19,9 +19,16 @@ pub(crate) fn index_in(first: u64, id: u64) -> Option<u32> {
     id.wrapping_sub(first).try_into().ok()
 }
 
+/// Describes a stream by its name, with control characters escaped.
+fn describe(name: Option<&str>) -> String {
+    name.map_or_else(|| "a stream without a name".into(), |name| format!("the stream {name:?}"))
+}
+
 /// The one stream that a receiver takes.
 pub(crate) struct Chain {
-    output: Output,
+    pub(crate) output: Output,
+    /// The name that the stream must have.
+    name: Option<String>,
     /// The id of the first transfer, and the latest segment whose manifest has arrived.
     current: Option<(u64, Segment)>,
     /// Number of confirmed segments, and of the bytes in them.
@@ -35,10 +42,11 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    pub(crate) fn new(output: Output) -> Self {
+    pub(crate) fn new(output: Output, name: Option<String>) -> Self {
         let last_seen = Instant::now();
         Self {
             output,
+            name,
             current: None,
             confirmed: 0,
             bytes: 0,
@@ -86,6 +94,12 @@ impl Chain {
     /// The reason for refusing the transfer.
     pub(crate) fn open(&mut self, id: u64, manifest: Manifest) -> Result<Store, String> {
         let why = match (manifest.segment(), self.current) {
+            // A restarted receiver would otherwise take the next stream for the one that it missed.
+            (Some(_), None) if manifest.stream_name() != self.name.as_deref() => &format!(
+                "{} was sent, but this receiver expects {}",
+                describe(manifest.stream_name()),
+                describe(self.name.as_deref()),
+            ),
             (Some(segment), None) if segment.index == 0 && self.outcome.is_none() => {
                 return Ok(self.begin(id, segment, manifest));
             }
@@ -162,9 +176,11 @@ mod tests {
     /// A chain that has confirmed 5 bytes in the first segment, whose transfer has the highest id.
     fn begun() -> Chain {
         let (finished, _) = tokio::sync::mpsc::unbounded_channel();
-        let mut chain = Chain::new(Output::start(Box::new(std::io::sink()), finished).unwrap());
+        let mut chain =
+            Chain::new(Output::start(Box::new(std::io::sink()), finished).unwrap(), None);
         let segment = Segment { index: 0, is_last: false, timeout_seconds: 25 };
-        let manifest = Manifest { files: Vec::new(), extension: Some(Extension::Segment(segment)) };
+        let manifest =
+            Manifest { files: Vec::new(), extension: Some(Extension::Segment(segment, None)) };
         assert!(chain.admits(u64::MAX) && chain.open(u64::MAX, manifest).is_ok());
         chain.finished(u64::MAX, Ok(5));
         chain

@@ -23,6 +23,10 @@ use super::parts::{self, part};
 /// must find either the part or the file.
 static MOVING: Mutex<()> = Mutex::new(());
 
+/// The set-user-id and set-group-id bits. On a folder they grant no rights, but choose the group of
+/// new entries, so a folder keeps those that it has at the receiver.
+const SET_ID: u32 = 0o6000;
+
 /// The path of an entry that could not be created, and the reason.
 pub(crate) type Failure = (String, String);
 
@@ -73,6 +77,14 @@ impl Folder {
             file.set_permissions(Permissions::from_mode(0o600)).ok();
         }
         Ok(file)
+    }
+
+    /// Removes the part of a file, and its note.
+    pub(crate) fn remove_part(&self, listed: &Listed) {
+        for name in [parts::note(listed), part(listed)] {
+            // Either may not exist. The sweep at the end of the transfer reports other errors.
+            at::unlinkat(&self.root, name, AtFlags::empty()).ok();
+        }
     }
 
     /// Whether the file is there already. If so, it gets the attributes.
@@ -182,7 +194,9 @@ impl Folder {
             Err(errno) => return Err(errno.into()),
         };
         let before = folder.metadata()?.mode();
-        set_mode(&folder, before & (attributes.mode() | 0o1000) | 0o700)
+        let opened = set_mode(&folder, before & (attributes.mode() | SET_ID | 0o1000) | 0o700);
+        // Another user's folder cannot be changed, and need not be if it has its final mode.
+        if before & 0o1777 == attributes.mode() { Ok(()) } else { opened }
     }
 
     /// Creates the links, and gives the folders their attributes. Must come after the files.
@@ -193,7 +207,7 @@ impl Folder {
             let finish = || {
                 let (parent, name) = self.parent(path)?;
                 let folder = open(&parent, name, OFlags::DIRECTORY)?;
-                apply(&folder, *attributes)?;
+                apply_to_folder(&folder, *attributes)?;
                 if is_synced { folder.sync_all().and_then(|()| parent.sync_all()) } else { Ok(()) }
             };
             (path, finish())
@@ -245,6 +259,15 @@ fn inherit(file: &File, old: &at::Stat) -> io::Result<()> {
 fn apply(file: &File, attributes: Attributes) -> io::Result<()> {
     set_mode(file, attributes.mode())?;
     Ok(at::futimens(file, &times(attributes))?)
+}
+
+fn apply_to_folder(folder: &File, attributes: Attributes) -> io::Result<()> {
+    set_mode(folder, attributes.mode() | folder.metadata()?.mode() & SET_ID)?;
+    match at::futimens(folder, &times(attributes)) {
+        // Only the owner may set the time, but a shared folder is usable without it.
+        Ok(()) | Err(Errno::PERM) => Ok(()),
+        Err(errno) => Err(errno.into()),
+    }
 }
 
 fn set_mode(file: &File, mode: u32) -> io::Result<()> {

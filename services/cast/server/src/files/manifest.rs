@@ -35,8 +35,8 @@ pub(crate) struct Manifest {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Extension {
     Tree(Tree),
-    /// The only file is a piece of a stream.
-    Segment(Segment),
+    /// The only file is a piece of a stream, which may have a name.
+    Segment(Segment, Option<String>),
 }
 
 /// Folders, symbolic links and attributes. Paths are relative, with `/` between their components.
@@ -123,7 +123,7 @@ impl Manifest {
             Some(Extension::Tree(tree)) => {
                 tree.files.len() == self.files.len() && has_valid_paths(&self.files, tree)
             }
-            Some(Extension::Segment(_)) => {
+            Some(Extension::Segment(..)) => {
                 matches!(&self.files[..], [only] if only.size_bytes <= MAX_SEGMENT_BYTES as u64)
             }
         }
@@ -132,7 +132,15 @@ impl Manifest {
     /// The place in a stream, if this is a segment.
     pub(crate) fn segment(&self) -> Option<Segment> {
         match self.extension {
-            Some(Extension::Segment(segment)) => Some(segment),
+            Some(Extension::Segment(segment, _)) => Some(segment),
+            Some(Extension::Tree(_)) | None => None,
+        }
+    }
+
+    /// The name of the stream, if this is a segment of a named one.
+    pub(crate) fn stream_name(&self) -> Option<&str> {
+        match &self.extension {
+            Some(Extension::Segment(_, name)) => name.as_deref(),
             Some(Extension::Tree(_)) | None => None,
         }
     }

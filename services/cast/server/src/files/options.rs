@@ -28,6 +28,8 @@ pub struct SendOptions {
     /// Sends without replies, which needs a rate limit. The sender learns nothing about receivers:
     /// its summary lists none, and its progress is the share that was sent.
     pub one_way: Option<OneWay>,
+    /// The name of a stream, of 1 to 64 bytes. Only receivers that expect this name take it.
+    pub stream_name: Option<String>,
 }
 
 impl Default for SendOptions {
@@ -39,6 +41,7 @@ impl Default for SendOptions {
             hops: NonZeroU8::MIN,
             rate_bits_per_second: None,
             one_way: None,
+            stream_name: None,
         }
     }
 }
@@ -59,6 +62,17 @@ impl SendOptions {
         };
         Err(io::Error::new(io::ErrorKind::InvalidInput, problem))
     }
+}
+
+/// Refuses a stream name that is invalid, or is given for files.
+pub(crate) fn check_stream_name(name: Option<&str>, is_stream: bool) -> io::Result<()> {
+    // The limit lets a refusal with two names fit a receiver's reply.
+    let problem = match name.map(str::len) {
+        Some(_) if !is_stream => "a stream name applies only to a stream (-), not to files",
+        Some(0 | 65..) => "a stream name must have from 1 to 64 bytes",
+        Some(_) | None => return Ok(()),
+    };
+    Err(io::Error::new(io::ErrorKind::InvalidInput, problem))
 }
 
 /// Whether a multicast address has a wider scope than one link (RFC 5771, RFC 4291).
@@ -95,4 +109,6 @@ pub struct ReceiveOptions {
     pub is_silent: bool,
     /// The group's key. Senders without it are ignored.
     pub key: Option<KeyFile>,
+    /// The name that a stream must have. Any other stream fails the receiver before it writes anything.
+    pub stream_name: Option<String>,
 }

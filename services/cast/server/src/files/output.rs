@@ -5,18 +5,25 @@
 
 use std::io::{self, Write};
 use std::sync::mpsc;
+use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
 
 use super::list::Listed;
 use super::receiver::Work;
 use super::store::Finished;
+
+/// Maximum size of one write. A write that blocks is not counted, so this bounds the count's error.
+const WRITE_BYTES: usize = 64 << 10;
 
 /// The writing end of a stream. Dropping this value ends the thread after its current write.
 pub(crate) struct Output {
     jobs: mpsc::Sender<Job>,
     /// The buffers of segments that have been written.
     spares: mpsc::Receiver<Vec<u8>>,
+    /// The number of bytes that the writer has accepted. The channel closes when the thread ends.
+    written_bytes: watch::Receiver<u64>,
 }
 
 /// A segment that has all its blocks.
@@ -35,6 +42,7 @@ impl Output {
     ) -> io::Result<Self> {
         let (jobs, incoming) = mpsc::channel::<Job>();
         let (written, spares) = mpsc::channel();
+        let (count, written_bytes) = watch::channel(0);
         let run = move || {
             let mut outcome = Ok(());
             for job in incoming {
@@ -52,7 +60,7 @@ impl Output {
                     report(&outcome);
                 }
                 outcome = outcome.and_then(|()| {
-                    let flushed = writer.write_all(&job.bytes).and_then(|()| writer.flush());
+                    let flushed = write_counted(&mut *writer, &job.bytes, &count);
                     flushed.map_err(|error| format!("the output cannot be written: {error}"))
                 });
                 if job.is_last {
@@ -62,7 +70,7 @@ impl Output {
             }
         };
         std::thread::Builder::new().name("synod-cast-out".into()).spawn(run)?;
-        Ok(Self { jobs, spares })
+        Ok(Self { jobs, spares, written_bytes })
     }
 
     pub(crate) fn write(&self, job: Job) {
@@ -73,4 +81,34 @@ impl Output {
     pub(crate) fn spare(&self) -> Vec<u8> {
         self.spares.try_recv().unwrap_or_default()
     }
+
+    /// Waits for the pending writes, for at most `timeout`. Returns the number of bytes written.
+    pub(crate) async fn close(self, timeout: Duration) -> u64 {
+        let Self { jobs, mut written_bytes, .. } = self;
+        drop(jobs);
+        let ended = async { while written_bytes.changed().await.is_ok() {} };
+        // A blocked output may never take the rest.
+        tokio::time::timeout(timeout, ended).await.ok();
+        *written_bytes.borrow()
+    }
+}
+
+/// Writes and flushes all of `bytes`. Unlike `write_all`, it counts those before an error too.
+fn write_counted(
+    writer: &mut dyn Write,
+    mut bytes: &[u8],
+    count: &watch::Sender<u64>,
+) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match writer.write(&bytes[..bytes.len().min(WRITE_BYTES)]) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(length) => {
+                count.send_modify(|count| *count += length as u64);
+                bytes = &bytes[length..];
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    writer.flush()
 }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use tokio::sync::mpsc;
 
 use super::inlet::Inlet;
+use super::options::check_stream_name;
 use super::receiver::Receiver;
 use super::{Error, Network, ReceiveOptions, message, parts};
 
@@ -67,6 +68,7 @@ pub enum Arrival {
         failed: usize,
     },
     /// The sender went away before the transfer was complete. A later transfer can resume it.
+    /// A one-way transfer first reports each missing file as `Failed`, and then `Ended`.
     Broken,
 }
 
@@ -92,6 +94,7 @@ pub async fn receive_with<T>(
     stop: impl Future<Output = T>,
     mut on_event: impl FnMut(Arrival),
 ) -> Result<Option<T>, Error> {
+    check_stream_name(options.stream_name.as_deref(), false)?;
     let io = |error| Error::Folder { path: config.dir.clone(), error };
     std::fs::create_dir_all(&config.dir).map_err(io)?;
     parts::sweep(&config.dir, &BTreeSet::new(), &BTreeSet::new());

@@ -369,9 +369,13 @@ impl<'a> Receiver<'a> {
             if transfer.has_reported_done() {
                 self.has_ended = true;
             } else {
+                // A one-way sender does not know of the failure, and will not come back. The
+                // receiver's report is then the only one.
+                if transfer.is_one_way {
+                    transfer.fail_missing(&mut self.events);
+                    self.has_ended = true;
+                }
                 self.events.push(Arrival::Broken);
-                // A one-way sender does not know of the failure, and will not come back.
-                self.has_ended |= transfer.is_one_way;
             }
             self.close(&mut transfer);
         }

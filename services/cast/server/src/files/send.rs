@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::one_way::OneWayRun;
+use super::options::check_stream_name;
 use super::port::Port;
 use super::send_loop::Run;
 use super::source::Source;
@@ -109,6 +110,7 @@ pub async fn send_with(
     mut on_event: impl FnMut(Progress),
 ) -> Result<Summary, Error> {
     options.check(config)?;
+    check_stream_name(options.stream_name.as_deref(), false)?;
     let mut port = Port::open(config.place, options)?;
     let block_bytes = port.block_bytes(config);
     let (paths, for_listing) = (config.files.clone(), options.clone());

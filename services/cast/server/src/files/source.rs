@@ -47,13 +47,15 @@ impl Source {
     /// A segment of a stream, with the checksum of its `bytes`.
     pub(crate) fn segment(
         segment: Segment,
+        stream_name: Option<String>,
         bytes: Vec<u8>,
         checksum: u64,
         block_bytes: u16,
     ) -> Result<Self, Error> {
         let size_bytes = bytes.len() as u64;
         let files = vec![Listed { name: "stream".into(), size_bytes, checksum, block_bytes }];
-        let manifest = Manifest { files, extension: Some(Extension::Segment(segment)) };
+        let manifest =
+            Manifest { files, extension: Some(Extension::Segment(segment, stream_name)) };
         Ok(Self { buffer: bytes, ..Self::of(manifest, block_bytes)? })
     }
 

@@ -175,6 +175,13 @@ impl Store {
         self.whole
     }
 
+    /// The paths of the files that lack blocks, and of the links that wait for them.
+    pub(crate) fn missing(&self) -> Vec<String> {
+        let files = self.files.iter().filter(|file| file.state == State::Arrives);
+        let links = self.tree.iter().flat_map(|tree| &tree.links).map(|link| &link.name);
+        files.map(|file| &file.listed.name).chain(links).cloned().collect()
+    }
+
     /// The part families of all files.
     pub(crate) fn families(&self) -> impl Iterator<Item = String> {
         self.files.iter().map(|file| parts::family(&file.listed))
@@ -327,7 +334,12 @@ impl Store {
     fn fail(&mut self, file: usize) -> Listed {
         self.failed += 1;
         self.settle(file);
-        self.files[file].listed.clone()
+        let listed = self.files[file].listed.clone();
+        // The part may have filled the disk, and the following files need the space.
+        if let Medium::Folder(folder) = &self.medium {
+            folder.remove_part(&listed);
+        }
+        listed
     }
 
     /// Stops requesting and writing the blocks of a file.

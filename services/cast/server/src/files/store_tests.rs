@@ -243,3 +243,28 @@ fn a_folder_is_never_removed_to_make_room() {
     assert!(matches!(&outcomes[..], [Err(_), Err(link)] if link == "top/link"), "{outcomes:?}");
     assert_eq!(snapshot(&inbox.path().join("top")).len(), 5);
 }
+
+#[test]
+fn an_existing_folder_keeps_its_set_group_id_bit_and_a_new_one_gets_none() {
+    let [from, inbox] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (source, copy) = (from.path().join("top"), inbox.path().join("top"));
+    write(&source.join("file"), 0o644);
+    chmod(&source, 0o2775);
+    assert_eq!((finish(&mut arrive(&source, inbox.path())), mode(&copy)), (vec![Ok(())], 0o775));
+
+    chmod(&copy, 0o2777);
+    assert_eq!((finish(&mut arrive(&source, inbox.path())), mode(&copy)), (vec![], 0o2775));
+}
+
+#[test]
+fn a_failed_file_frees_its_space_at_once() {
+    let (dir, bytes) = (tempfile::tempdir().unwrap(), vec![7; 2_000_000]);
+    let mut store = open(dir.path(), vec![listed("big", &bytes), listed("small", b"small")]);
+    assert_eq!(store.write(0, &[&bytes[..BLOCK_BYTES]]), Ok(false));
+    store.note();
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+
+    store.write(1, &[b"too short"]).unwrap_err();
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    assert_eq!(store.missing(), ["small"]);
+}

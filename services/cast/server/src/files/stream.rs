@@ -10,17 +10,22 @@
 
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use tokio::sync::mpsc;
 
 use super::chain::Chain;
 use super::inlet::Inlet;
 use super::input::Input;
+use super::options::check_stream_name;
 use super::output::Output;
 use super::port::Port;
 use super::receiver::Receiver;
 use super::stream_loop::StreamRun;
 use super::{Error, ReceiveOptions, Receiving, SendOptions, Sending, Summary};
+
+/// Maximum time that a failed receiver waits for its output to take the confirmed segments.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An event of the sender of a stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -55,7 +60,7 @@ pub enum StreamError {
     /// The stream ended early. Everything before that point is verified and in order.
     #[error("the stream is incomplete after {bytes} bytes: {why}")]
     Incomplete {
-        /// The number of bytes that were confirmed.
+        /// The number of bytes that a receiver has written, or that were confirmed to a sender.
         bytes: u64,
         /// The reason.
         why: String,
@@ -87,6 +92,7 @@ pub async fn send_stream(
         return Err(StreamError::Unsupported("a one-way transfer"));
     }
     options.check(config).map_err(Error::Io)?;
+    check_stream_name(options.stream_name.as_deref(), true).map_err(Error::Io)?;
 
     let mut run = StreamRun::new(config, options, Port::open(config.place, options)?);
     let input = Input::start(Box::new(input)).map_err(Error::Io)?;
@@ -124,6 +130,7 @@ pub async fn receive_stream(
     if let Some((_, setting)) = unsupported.into_iter().find(|(is_set, _)| *is_set) {
         return Err(StreamError::Unsupported(setting));
     }
+    check_stream_name(options.stream_name.as_deref(), true).map_err(Error::Io)?;
 
     let (finished, results) = mpsc::unbounded_channel();
     let mut inlet = Inlet::open(config, options, results)?;
@@ -131,7 +138,7 @@ pub async fn receive_stream(
     // A restarted receiver cannot continue a stream, so no part of its id is stable.
     let me = synod_io::random::u64();
     let mut receiver = Receiver::new(config, options, me, inlet.room(), finished);
-    receiver.chain = Some(Chain::new(output));
+    receiver.chain = Some(Chain::new(output, options.stream_name.clone()));
 
     let follow = async {
         let mut reported = 0;
@@ -153,7 +160,10 @@ pub async fn receive_stream(
         () = stop => {}
     }
 
-    let Chain { outcome, bytes, .. } = receiver.chain.expect("it was set above");
+    let Chain { outcome, bytes, output, .. } = receiver.chain.expect("it was set above");
     let outcome = outcome.unwrap_or_else(|| Err("the receiver was stopped".into()));
-    outcome.map(|()| bytes).map_err(|why| StreamError::Incomplete { bytes, why })
+    let Err(why) = outcome else { return Ok(bytes) };
+
+    // A segment is confirmed before it is written, so only the output knows the true count.
+    Err(StreamError::Incomplete { bytes: output.close(DRAIN_TIMEOUT).await, why })
 }

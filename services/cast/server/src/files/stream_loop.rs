@@ -66,7 +66,8 @@ impl<'a> StreamRun<'a> {
             let cut =
                 cut.map_err(|error| self.incomplete(format!("the input cannot be read: {error}")))?;
             let segment = Segment { index: self.index, is_last: cut.is_last, timeout_seconds };
-            let mut source = Source::segment(segment, cut.bytes, cut.checksum, block_bytes)?;
+            let name = self.options.stream_name.clone();
+            let mut source = Source::segment(segment, name, cut.bytes, cut.checksum, block_bytes)?;
             self.send_segment(&mut source, on_event).await?;
 
             let receivers = self.healthy().count();

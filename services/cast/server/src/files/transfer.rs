@@ -133,6 +133,20 @@ impl Transfer {
         events.push(Arrival::Failed { name, why });
     }
 
+    /// Reports everything that has not arrived as failed, and the transfer as ended.
+    pub(crate) fn fail_missing(&mut self, events: &mut Vec<Arrival>) {
+        let (whole, missing, why) = match self.store() {
+            Some(store) => {
+                (store.whole(), store.missing(), "it was incomplete when the transfer ended")
+            }
+            None => (0, vec!["transfer".into()], "its list of files did not arrive"),
+        };
+        for name in missing {
+            self.fail(name, why.into(), events);
+        }
+        events.push(Arrival::Ended { whole, failed: self.failures.len() });
+    }
+
     /// Takes the result of the folder scan, or the reason for refusing the transfer.
     pub(crate) fn opened(&mut self, store: Result<Box<Store>, String>, events: &mut Vec<Arrival>) {
         if let Err(why) = &store {

@@ -121,7 +121,7 @@ fn name_of(path: &Path) -> io::Result<String> {
         None => "it has no name",
         Some(None) => "its name is not valid UTF-8",
         Some(Some(name)) if name.starts_with(parts::PREFIX) => {
-            "its name is reserved for the partial files of receivers"
+            "its name is reserved for the partial files of receivers; if an interrupted transfer left it, it may be deleted"
         }
         Some(Some(name)) => return Ok(name.into()),
     };

@@ -46,8 +46,8 @@ fn silent() -> ReceiveOptions {
 }
 
 /// Sends one way through a relay that drops every tenth block, and fails if the receiver replies.
-/// Returns whether the files arrived, and the receiver's last event.
-async fn send_through_lossy_relay(options: &SendOptions) -> (bool, Arrival) {
+/// Returns whether the files arrived, and the receiver's reports of failures and of the end.
+async fn send_through_lossy_relay(options: &SendOptions) -> (bool, Vec<Arrival>) {
     let (dir, mut sender) = prepare(0);
     let (socket, listen) = (UdpSocket::bind(free_address()).await.unwrap(), free_address());
     sender.to = vec![socket.local_addr().unwrap()];
@@ -65,10 +65,10 @@ async fn send_through_lossy_relay(options: &SendOptions) -> (bool, Arrival) {
             }
         }
     };
-    let (mut last, for_receiver) = (Arrival::Progress(0), silent());
+    let (mut reports, for_receiver) = (Vec::new(), silent());
     let transfer = async {
         let on_event = |event| match event {
-            Arrival::Ended { .. } | Arrival::Broken => last = event,
+            Arrival::Failed { .. } | Arrival::Ended { .. } | Arrival::Broken => reports.push(event),
             _ => {}
         };
         let received = receive_with(&receiver, &for_receiver, in_time(), on_event);
@@ -80,14 +80,20 @@ async fn send_through_lossy_relay(options: &SendOptions) -> (bool, Arrival) {
     };
     received.unwrap();
     assert_eq!(sent.unwrap().receivers, [], "the sender knows no result");
-    (has_all(&receiver, &sender), last)
+    (has_all(&receiver, &sender), reports)
 }
 
 #[tokio::test]
 async fn a_silent_receiver_restores_lost_blocks_or_reports_its_failure() {
     let ended = Arrival::Ended { whole: 4, failed: 0 };
-    assert_eq!(send_through_lossy_relay(&one_way(20, 1)).await, (true, ended));
-    assert_eq!(send_through_lossy_relay(&one_way(0, 1)).await, (false, Arrival::Broken));
+    assert_eq!(send_through_lossy_relay(&one_way(20, 1)).await, (true, vec![ended]));
+
+    let (has_all, reports) = send_through_lossy_relay(&one_way(0, 1)).await;
+    let [missing @ .., Arrival::Ended { whole, failed }, Arrival::Broken] = &reports[..] else {
+        panic!("{reports:?}");
+    };
+    assert_eq!((has_all, whole + failed, *failed), (false, 4, missing.len()));
+    assert!(matches!(missing, [.., Arrival::Failed { name, .. }] if name == "400000"));
 }
 
 #[tokio::test]
@@ -139,6 +145,11 @@ async fn options_that_cannot_be_obeyed_are_refused() {
     for (receivers, options, word) in [
         (0, SendOptions { rate_bits_per_second: Some(0), ..SendOptions::default() }, "at least 10"),
         (0, SendOptions { rate_bits_per_second: None, ..one_way(20, 1) }, "needs a rate"),
+        (
+            0,
+            SendOptions { stream_name: Some("a".into()), ..SendOptions::default() },
+            "not to files",
+        ),
         (0, one_way(101, 1), "parity"),
         (0, one_way(20, 0), "round"),
         (2, one_way(20, 1), "count receivers"),

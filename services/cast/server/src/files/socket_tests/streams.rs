@@ -178,3 +178,43 @@ async fn a_receiver_of_a_stream_refuses_files() {
     assert!(outcome(&sent.unwrap(), "a").unwrap_err().contains("expects a stream"));
     assert!(received.unwrap_err().to_string().contains("expects a stream"));
 }
+
+#[tokio::test]
+async fn a_receiver_takes_only_the_stream_with_its_name() {
+    for (sent_as, expected, refusal) in [
+        (Some("p1"), Some("p1"), None),
+        (
+            Some("p2"),
+            Some("p1"),
+            Some(r#""p2" was sent, but this receiver expects the stream "p1""#),
+        ),
+        (Some("p2"), None, Some("expects a stream without a name")),
+        (None, Some("p1"), Some("a stream without a name was sent")),
+    ] {
+        let (place, output) = (network(), Captured::default());
+        let (sender, receiver) = (sending(place, 1), receiving(place, "a", Path::new("")));
+        let named = SendOptions { stream_name: sent_as.map(Into::into), ..SendOptions::default() };
+        let expecting =
+            ReceiveOptions { stream_name: expected.map(Into::into), ..ReceiveOptions::default() };
+        let (sent, received) = join!(
+            send_stream(&sender, &named, &b"data"[..], in_time(), drop),
+            receive_stream(&receiver, &expecting, output.clone(), in_time(), drop),
+        );
+
+        if let Some(why) = refusal {
+            assert!(outcome(&sent.unwrap(), "a").unwrap_err().contains(why));
+            assert!(received.unwrap_err().to_string().contains(why) && output.bytes().is_empty());
+        } else {
+            assert_eq!((outcome(&sent.unwrap(), "a"), received.unwrap()), (Ok(()), 4));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_full_output_fails_with_the_number_of_bytes_that_it_took() {
+    let place = network();
+    let (sent, received) =
+        join!(send_to(place, 1, &b"too long"[..]), receive_as(place, "a", Cursor::new([0_u8; 3])));
+    assert!(outcome(&sent.unwrap(), "a").is_err());
+    assert!(matches!(received, Err(StreamError::Incomplete { bytes: 3, .. })), "{received:?}");
+}
