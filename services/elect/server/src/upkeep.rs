@@ -24,7 +24,7 @@ pub(crate) async fn run(
 ) {
     let watch_log = async {
         warn_if_behind(&group, leader_timeout).await;
-        std::future::pending().await
+        std::future::pending::<()>().await;
     };
     tokio::select! {
         () = maintain(&group, report, has_lease, leader_timeout) => {}

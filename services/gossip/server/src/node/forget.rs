@@ -7,7 +7,7 @@
 use synod_engine::NodeId;
 
 use super::Node;
-use super::published::FORGOTTEN_KEY;
+use super::published::{FORGOTTEN_KEY, Published};
 use crate::wire::{node_id, split};
 use crate::{Error, Health, Member};
 
@@ -36,7 +36,7 @@ impl Node {
         let Some(member) = self.swim.engine().member(node) else { return };
         let requested = split::<String>(&member.address)
             .and_then(|(name, _)| self.published.get(name))
-            .and_then(|published| published.forgotten_incarnation());
+            .and_then(Published::forgotten_incarnation);
         if member.health.is_live() || requested.is_none_or(|up_to| member.incarnation > up_to) {
             return;
         }
