@@ -20,6 +20,10 @@ use crate::files::writer::Writer;
 /// The resolution of the sender's timer.
 const TICK: Duration = Duration::from_micros(250);
 
+/// The delay before a one-way transfer. The hosts start at different times, and a receiver that
+/// misses the beginning of the only round cannot ask for it.
+const ONE_WAY_DELAY: Duration = Duration::from_millis(100);
+
 /// Maximum number of pieces per step. The sender's own link carries five in a tick.
 const MAX_BATCH: usize = 8;
 
@@ -111,6 +115,9 @@ impl Sending {
 
     /// Sends what is due, and returns the time until the next call.
     fn send_one_way(&mut self, context: &mut Context<'_, Host>, now: Duration) -> Duration {
+        if now < ONE_WAY_DELAY {
+            return ONE_WAY_DELAY - now;
+        }
         while let most @ 1.. = self.pacer.allowed(now).min(MAX_BATCH) {
             match self.schedule.as_mut().and_then(|schedule| schedule.take(most)) {
                 Some(Step::Control(content)) => {

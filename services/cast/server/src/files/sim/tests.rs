@@ -24,6 +24,15 @@ fn transfers_are_correct_and_reach_every_point() {
 }
 
 #[test]
+fn a_one_way_transfer_begins_after_its_receivers_have_started() {
+    for seed in [246, 944] {
+        let report = report(seed, Without::default());
+        assert!(report.verdict.is_sound(), "{report}");
+        assert!(report.sometimes.count("one-way transfer received") > 0, "{report}");
+    }
+}
+
+#[test]
 fn each_check_catches_an_injected_bug() {
     for (rule, verdict) in [
         ("encode_each_stripe", "safety: correct content"),
