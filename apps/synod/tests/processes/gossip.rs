@@ -16,6 +16,8 @@ use crate::signals;
 struct Running {
     child: Child,
     dir: TempDir,
+    /// The value of `--name`.
+    name: Option<String>,
 }
 
 impl Running {
@@ -29,7 +31,8 @@ impl Running {
             .stderr(err)
             .spawn()
             .unwrap();
-        Self { child, dir }
+        let name = words.split(' ').skip_while(|word| *word != "--name").nth(1).map(Into::into);
+        Self { child, dir, name }
     }
 
     fn first() -> Self {
@@ -53,9 +56,13 @@ impl Running {
         }
     }
 
-    /// Of the member that is printed first: in a process without seeds, itself.
+    /// The member's own address. Its first line may be about a seed that answered quickly.
     fn address(&self) -> SocketAddr {
-        self.wait_for("out", |text| text.split_once('\n')?.0.split(' ').nth(1)?.parse().ok())
+        let name = self.name.as_ref().unwrap();
+        self.wait_for("out", |text| {
+            let rest = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
+            rest.split_once(' ')?.0.parse().ok()
+        })
     }
 
     /// Waits until the last line about `name` ends with `state`.
