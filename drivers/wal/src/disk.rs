@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FallocateFlags, OFlags, fallocate, statvfs};
+use rustix::fs::{FallocateFlags, OFlags, fallocate, fstatvfs};
 
 /// A flat directory. Errors come from the operating system.
 pub trait Disk: Send + Sync {
@@ -124,7 +124,7 @@ impl Disk for Directory {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        let status = statvfs(&self.path)?;
+        let status = fstatvfs(&self.handle)?;
 
         // `f_bavail` excludes the blocks that are reserved for root.
         Ok(status.f_bavail.saturating_mul(status.f_frsize))

@@ -14,7 +14,7 @@ use crate::log::Log;
 use crate::options::Options;
 use crate::recovery::{Cut, Findings, examine};
 use crate::replay::Entry;
-use crate::segment::{Pool, Shared, UNFINISHED, name};
+use crate::segment::{Pool, Segment, Shared, UNFINISHED, name};
 use crate::supply::{Preparation, Supply};
 
 /// The data recovered from an existing log.
@@ -102,7 +102,11 @@ impl Log {
         for (sequence, size_bytes) in &found.unneeded {
             pool.retire(*sequence, *size_bytes).map_err(io("remove a segment from"))?;
         }
-        if found.ready.iter().any(|segment| segment.size_bytes != options.segment_bytes) {
+        let has_other_size = |segment: &Segment| {
+            segment.size_bytes != options.segment_bytes
+                && segment.size_bytes != options.new_segment_bytes(segment.sequence)
+        };
+        if found.ready.iter().any(has_other_size) {
             // These segments were created with another size, so current records may not fit.
             // The newest is removed first, so that an interruption leaves no gap in the sequence.
             for segment in found.ready.drain(..).rev() {

@@ -4,11 +4,15 @@ use crate::format::{BATCH_HEADER_BYTES, RECORD_HEADER_BYTES, SECTOR_BYTES, SEGME
 
 const MIB: u64 = 1 << 20;
 
+/// Maximum length of the first two segments of a log.
+const FIRST_SEGMENT_BYTES: u64 = 16 * MIB;
+
 /// The size limits of a log, validated when it is opened. They may change between restarts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Length of a segment file. Default 64 MiB: half a second of a busy node, so that a roll is
-    /// rare, and little enough to read at a start.
+    /// rare, and little enough to read at a start. The first two segments of a log have at most
+    /// 16 MiB, and the next ones double until they have this length.
     pub segment_bytes: u64,
     /// Longest payload of one record. Default 32 MiB: a checkpoint holds everything behind a snapshot.
     pub max_record_bytes: u64,
@@ -45,6 +49,12 @@ impl Default for Options {
 impl Options {
     /// The longest segment that is read.
     pub(crate) const MAX_SEGMENT_BYTES: u64 = 1024 * MIB;
+
+    /// The length of a new file for this segment. A log that is hardly written stays small.
+    pub(crate) fn new_segment_bytes(&self, sequence: u64) -> u64 {
+        let doublings = sequence.saturating_sub(2).min(Self::MAX_SEGMENT_BYTES.ilog2().into());
+        self.segment_bytes.min(FIRST_SEGMENT_BYTES << doublings)
+    }
 
     pub(crate) fn check(&self) -> Result<(), String> {
         // Segments are filled in whole pages, and recovery reads each into memory in one piece.

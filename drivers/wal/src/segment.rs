@@ -72,12 +72,14 @@ impl Pool {
     pub(crate) fn prepare(&mut self, sequence: u64) -> io::Result<Segment> {
         // A spare needs no clearing: its old batches carry another sequence number, and are
         // ignored.
-        let (file, from) = match self.spares.front() {
-            Some(spare) => (self.disk.open(&name(*spare))?, name(*spare)),
-            None => (self.allocate()?, UNFINISHED.to_owned()),
+        let (file, from, size_bytes) = match self.spares.front().map(|spare| name(*spare)) {
+            Some(spare) => (self.disk.open(&spare)?, spare, self.options.segment_bytes),
+            None => {
+                let size_bytes = self.options.new_segment_bytes(sequence);
+                (self.allocate(size_bytes)?, UNFINISHED.to_owned(), size_bytes)
+            }
         };
 
-        let size_bytes = self.options.segment_bytes;
         let header = SegmentHeader { log: self.log, sequence, size_bytes };
         let mut bytes = vec![0; SEGMENT_HEADER_BYTES as usize];
         let encoded = header.encode();
@@ -95,9 +97,8 @@ impl Pool {
         Ok(Segment { sequence, size_bytes, file })
     }
 
-    /// A file of the full length with every block written: a sync of such blocks changes no metadata.
-    fn allocate(&self) -> io::Result<Box<dyn DiskFile>> {
-        let size_bytes = self.options.segment_bytes;
+    /// A file with every block written: a sync of such blocks changes no metadata.
+    fn allocate(&self, size_bytes: u64) -> io::Result<Box<dyn DiskFile>> {
         let allocated = self.shared.allocated_bytes.load(Ordering::Relaxed);
         if allocated + size_bytes > self.options.max_log_bytes {
             return Err(io::Error::new(
@@ -160,7 +161,7 @@ impl Pool {
 
     /// Takes back a segment that is no longer needed.
     pub(crate) fn retire(&mut self, sequence: u64, size_bytes: u64) -> io::Result<()> {
-        // A segment from a run with another size is not reused, because `prepare` does not resize.
+        // A segment of another size is not reused, because `prepare` does not resize.
         let wanted = size_bytes == self.options.segment_bytes
             && self.spares.len() < self.options.max_spare_segments;
         if wanted {

@@ -87,6 +87,31 @@ fn a_batch_larger_than_a_segment_is_cut_between_records() {
 }
 
 #[test]
+fn a_new_log_starts_with_short_segments_and_skips_them_for_a_longer_record() {
+    const MIB: u64 = 1 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options {
+        segment_bytes: 20 * MIB,
+        max_record_bytes: 18 * MIB,
+        max_batch_bytes: 19 * MIB,
+        ..Options::default()
+    };
+    let (mut log, _) = Log::open(dir.path(), options.clone()).unwrap();
+    let mut batch = log.batch();
+    let records = [b"short".to_vec(), vec![7; 17 * MIB as usize], b"after".to_vec()];
+    for record in &records {
+        batch.append(GROUP, Kind::Fact, record).unwrap();
+        log.sync(&mut batch).unwrap();
+    }
+    drop(log);
+
+    let length = |sequence: u64| dir.path().join(format!("{sequence:016x}.wal")).metadata();
+    assert_eq!([1, 2, 3].map(|sequence| length(sequence).unwrap().len() / MIB), [16, 16, 20]);
+    let (_, recovered) = Log::open(dir.path(), options).unwrap();
+    assert!(payloads(&recovered.entries) == records);
+}
+
+#[test]
 fn an_idle_group_does_not_pin_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path());
