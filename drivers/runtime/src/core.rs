@@ -163,7 +163,10 @@ impl Core {
     }
 
     /// Sets the sleep to the next deadline if it would be late; an early one costs one turn.
-    fn arm(&self, sleep: Pin<&mut Sleep>) {
+    fn arm(&mut self, sleep: Pin<&mut Sleep>) {
+        // Each heartbeat postpones an election timer. Its old deadline would wake an idle node.
+        self.wheel.refresh(|slot| self.groups[slot.0].deadline());
+
         let now = self.clock.now();
         let publish = self.unpublished.front().map(|(when, _)| *when);
 
@@ -189,6 +192,7 @@ impl Core {
         self.inbox.take(&mut self.taken);
         self.signal.take(&mut self.calling);
         let now = self.clock.now();
+        let persisted_before = self.shared.persisted;
 
         // Disk progress comes first. It releases held messages, and a sync that has just finished
         // must not count as a stall.
@@ -215,9 +219,15 @@ impl Core {
         self.regroup(now);
         self.look_after_followers(now);
 
-        // The disk gets its records before `deliver`, which may apply entries on this thread.
-        self.shared.hand_over();
+        // Connections write in the order in which they are woken. New records are what the next
+        // commit waits for, so they go to the peers and the disk before `deliver` applies entries.
+        // Otherwise the messages mostly announce a commit, and the client's reply is more urgent.
+        if self.shared.persisted > persisted_before {
+            self.shared.wake_links();
+        }
+        self.shared.journal.hand_over();
         self.was_applying |= self.deliver();
+        self.shared.wake_links();
         self.publish_late(now);
         is_behind || self.is_behind()
     }

@@ -148,8 +148,8 @@ impl Shared {
         self.links.values().all(|link| link.outbox.is_empty())
     }
 
-    /// Passes a turn's messages to the connections and its records to the sync thread.
-    pub(crate) fn hand_over(&mut self) {
+    /// Passes a turn's messages to the connections.
+    pub(crate) fn wake_links(&mut self) {
         // Each connection is woken once per turn, so that it can write many messages at once.
         for link in self.links.values_mut() {
             let queued = std::mem::take(&mut link.queued);
@@ -158,7 +158,6 @@ impl Shared {
                 link.outbox.wake();
             }
         }
-        self.journal.hand_over();
     }
 
     /// Records whether disk space is low.

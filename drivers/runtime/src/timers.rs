@@ -1,8 +1,8 @@
 //! The timers of one engine, and the wheel that holds the deadlines of all engines of a node.
 //!
 //! Setting a timer is a store. The wheel learns of a group's earliest deadline at the end of a turn,
-//! and only if it is earlier than the one it has: timers are mostly put off, and an entry that comes up
-//! early costs one look.
+//! and only if it is earlier than the one it has: timers are mostly put off. Before the core sleeps,
+//! the first entries are brought up to date.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -80,6 +80,23 @@ impl Wheel {
         self.heap.peek().map(|Reverse((deadline, _))| *deadline)
     }
 
+    /// Postpones the earliest wake-ups until the first one is the `deadline` of its group.
+    pub(crate) fn refresh(&mut self, deadline: impl Fn(GroupSlot) -> Option<Instant>) {
+        while let Some(Reverse((first, slot))) = self.heap.peek().copied() {
+            let deadline = deadline(slot);
+            let is_armed = self.armed[slot.0] == Some(first);
+            if is_armed && deadline.is_some_and(|deadline| deadline <= first) {
+                return;
+            }
+
+            self.heap.pop();
+            if is_armed {
+                self.armed[slot.0] = None;
+                self.arm(slot, deadline);
+            }
+        }
+    }
+
     /// Returns a group whose deadline is at or before `now`, and disarms its timer.
     pub(crate) fn take_due(&mut self, now: Instant) -> Option<GroupSlot> {
         while self.next().is_some_and(|deadline| deadline <= now) {
@@ -118,6 +135,19 @@ mod tests {
         assert_eq!(wheel.take_due(at(99)), Some(b));
         assert_eq!(wheel.take_due(at(99)), Some(a));
         assert_eq!((wheel.take_due(at(99)), wheel.next()), (None, None));
+    }
+
+    #[test]
+    fn postponed_and_cancelled_timers_cause_no_wake_up() {
+        let at = Instant::from_nanos;
+        let mut wheel = Wheel::new(3);
+        for (slot, deadline) in [(0, 15), (0, 10), (1, 20), (2, 30)] {
+            wheel.arm(GroupSlot(slot), Some(at(deadline)));
+        }
+        wheel.refresh(|slot| [Some(at(40)), None, Some(at(30))][slot.0]);
+        assert_eq!(wheel.next(), Some(at(30)));
+        assert_eq!(wheel.take_due(at(30)), Some(GroupSlot(2)));
+        assert_eq!((wheel.next(), wheel.take_due(at(40))), (Some(at(40)), Some(GroupSlot(0))));
     }
 
     #[test]
