@@ -7,6 +7,7 @@
 //! | [`absent`], [`listing`] | the flags shared by commands that delete, and by those that list keys |
 //! | [`input`] | bounded reads of files and standard input |
 //! | [`interrupt`] | Ctrl-C and other stop signals |
+//! | [`footprint`] | unmapping the code that only the start needed |
 //! | [`oom`] | the kernel's choice of a process to kill for memory |
 //! | [`target`] | selection of the cluster |
 //! | [`program`] | printing commands that can be pasted into a shell |
@@ -17,6 +18,7 @@
 pub mod absent;
 mod deprecated;
 pub mod exit;
+pub mod footprint;
 pub mod input;
 pub mod interrupt;
 pub mod listing;

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
@@ -29,6 +30,9 @@ pub(crate) use args::NodeArgs;
 
 mod args;
 mod init;
+
+/// Time after which a node has usually finished starting.
+const STARTUP_TIME: Duration = Duration::from_secs(10);
 
 /// The parts of a node that the `etcd` command line sets up itself.
 #[derive(Default)]
@@ -281,7 +285,12 @@ async fn begin_stop(config: &Node, http: &HttpServer, cause: StopCause) {
 
 /// Runs the node's periodic work. Never returns.
 async fn background_tasks(server: Server, http_server: HttpServer, own: PeerVersion) {
-    tokio::join!(server.maintain_cluster(own), http_server.run_lifecycles());
+    let shrink = async {
+        // The first elections and the services' first work run code that is rarely needed again.
+        tokio::time::sleep(STARTUP_TIME).await;
+        synod_cli::footprint::release_file_pages();
+    };
+    tokio::join!(server.maintain_cluster(own), http_server.run_lifecycles(), shrink);
 }
 
 fn exit(config: &Node, reason: StopReason) -> Result<Exit> {

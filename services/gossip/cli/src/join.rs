@@ -15,7 +15,7 @@ use crate::args::JoinArgs;
 use crate::handler::{self, Handler};
 use crate::peers::PeersFile;
 use crate::seeds::Seeds;
-use crate::{control, failure, footprint, show};
+use crate::{control, failure, show};
 
 pub(crate) async fn run(
     args: JoinArgs,
@@ -59,7 +59,7 @@ pub(crate) async fn run(
     if addresses.iter().any(|seed| *seed != mesh.address()) {
         tokio::spawn(warn_if_alone(mesh.clone(), Duration::from_millis(10 * args.period_ms)));
     }
-    footprint::release_file_pages();
+    synod_cli::footprint::release_file_pages();
     loop {
         tokio::select! {
             member = watch.next() => show::line(&member.map_err(failure)?, json),

@@ -9,7 +9,6 @@ mod client;
 mod control;
 mod declaration;
 mod events;
-mod footprint;
 mod handler;
 mod join;
 mod peers;

@@ -1,13 +1,13 @@
 //! Unmaps the parts of the program that only its start needed.
 //!
-//! Parsing the command line runs code of every service. Those pages would count as this member's
+//! Parsing the command line runs code of every service. Those pages would count as a server's
 //! resident memory for as long as it runs.
 
 use std::ops::Range;
 
 /// Drops the unchanged pages of mapped files. The kernel maps a page again when it is used.
 #[allow(unsafe_code, reason = "there is no safe interface to madvise")]
-pub(crate) fn release_file_pages() {
+pub fn release_file_pages() {
     // Other systems than Linux lack this file, and keep the pages.
     let smaps = std::fs::read_to_string("/proc/self/smaps").unwrap_or_default();
     for range in unchanged_mappings(&smaps) {
