@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use synod_auth_core::{CLUSTER, Kind, Names};
 use synod_engine::NodeId;
+use synod_io::task::next_tick;
 use synod_lifecycle::{ClusterState, Departure, FeatureLevel, NodeHealth, Problem, ServiceHealth};
 use synod_runtime::{Disk, DiskReserve, PeerVersion};
 use tokio::sync::watch;
@@ -119,7 +120,7 @@ impl HttpServer {
             }
             tokio::select! {
                 Ok(()) = changes.changed() => {}
-                () = sleep(FOLLOW_INTERVAL) => {}
+                () = next_tick(FOLLOW_INTERVAL) => {}
             }
         }
     }
@@ -208,7 +209,7 @@ impl HttpServer {
 
 async fn reclaim(hosted: &Hosted, Environment { reserve, dir, .. }: &Environment) {
     loop {
-        sleep(RECLAIM_INTERVAL).await;
+        next_tick(RECLAIM_INTERVAL).await;
         if is_founded(hosted) && reserve.available(dir).is_ok_and(|bytes| bytes == 0) {
             hosted.lifecycle.reclaim().await;
         }

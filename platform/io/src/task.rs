@@ -8,10 +8,13 @@ use std::any::Any;
 use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::pin::{Pin, pin};
+use std::sync::OnceLock;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use tokio::runtime::Runtime;
 use tokio::task::{JoinError, JoinHandle};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 type AnyOutput = Box<dyn Any + Send>;
 
@@ -65,9 +68,33 @@ pub fn block_on<T>(runtime: &Runtime, future: impl Future<Output = T>) -> T {
     output.expect("the future has completed")
 }
 
+/// Sleeps until the next multiple of `period` on a clock that the whole process shares: for at most
+/// `period`. Periodic checks that use it wake their thread together, and not once each.
+///
+/// # Panics
+/// If `period` is zero.
+pub fn next_tick(period: Duration) -> Sleep {
+    static ORIGIN: OnceLock<Instant> = OnceLock::new();
+    let now = Instant::now();
+    let elapsed = now.saturating_duration_since(*ORIGIN.get_or_init(|| now));
+    sleep_until(now + until_multiple(elapsed, period))
+}
+
+fn until_multiple(elapsed: Duration, period: Duration) -> Duration {
+    period.saturating_sub(Duration::from_nanos_u128(elapsed.as_nanos() % period.as_nanos()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ticks_of_different_periods_coincide_and_none_repeats() {
+        let ms = Duration::from_millis;
+        let waits = [100, 250, 1_000].map(|period| until_multiple(ms(1_930), ms(period)));
+        assert_eq!(waits, [ms(70); 3]);
+        assert_eq!(until_multiple(ms(2_000), ms(250)), ms(250));
+    }
 
     #[test]
     fn results_and_panics_reach_the_caller() {

@@ -17,6 +17,7 @@ use std::time::Duration;
 use synod_consensus::{Index, Outcome, Refusal, Role};
 use synod_engine::NodeId;
 use synod_io::sync::lock;
+use synod_io::task::next_tick;
 use synod_queue::{Answer, Command, Done, MAX_CLIENTS, Query, Queue, Response};
 use synod_runtime::{Handle, Oneshot, PeerVersion};
 
@@ -181,6 +182,6 @@ async fn maintain(attempts: Weak<Attempts>) {
         {
             attempts.record(number.saturating_add(1)).await;
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        next_tick(CHECK_INTERVAL).await;
     }
 }

@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use synod_consensus::Role;
+use synod_io::task::next_tick;
 use synod_kv_core::mvcc::Read;
 use synod_kv_server::Consistency;
 use synod_runtime::Disk;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::call::Api;
 use crate::{Code, Status};
@@ -81,6 +82,6 @@ pub(crate) async fn follow(api: &Api) {
         api.low_disk
             .is_behind
             .send_if_modified(|was| std::mem::replace(was, is_behind) != is_behind);
-        sleep(CHECK_INTERVAL).await;
+        next_tick(CHECK_INTERVAL).await;
     }
 }

@@ -4,9 +4,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use synod_io::task::next_tick;
 use synod_runtime::NodeStatus;
 use tokio::sync::Notify;
-use tokio::time::sleep;
 
 use crate::call::Api;
 
@@ -57,7 +57,7 @@ pub(crate) async fn follow(api: &Api) {
                 None => api.removal.noticed.notify_waiters(),
             }
         }
-        sleep(CHECK_INTERVAL).await;
+        next_tick(CHECK_INTERVAL).await;
     }
 }
 

@@ -10,6 +10,7 @@ use synod_http::{BufferCharge, Buffers};
 use synod_io::sync::lock;
 use synod_kv_core::message::Revision;
 use synod_kv_server::Feed;
+use tokio::sync::Notify;
 
 /// Interval between checks of the history.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -25,20 +26,28 @@ pub(crate) struct Retained {
 
 /// The responses of a node whose records are not counted yet.
 #[derive(Default)]
-pub(crate) struct Uncounted(Mutex<Vec<Weak<Retained>>>);
+pub(crate) struct Uncounted {
+    responses: Mutex<Vec<Weak<Retained>>>,
+    added: Notify,
+}
 
 impl Uncounted {
     pub(crate) fn add(&self, buffers: Buffers, revision: Revision, bytes: usize) -> Arc<Retained> {
         let retained = Arc::new(Retained { revision, bytes, buffers, charge: OnceLock::new() });
-        lock(&self.0).push(Arc::downgrade(&retained));
+        lock(&self.responses).push(Arc::downgrade(&retained));
+        self.added.notify_one();
         retained
     }
 
     /// Charges the responses that outlive their history. Never returns.
     pub(crate) async fn run(&self, feed: &Feed) {
         loop {
+            // An idle node has no responses, and should not wake up.
+            if lock(&self.responses).is_empty() {
+                self.added.notified().await;
+            }
             tokio::time::sleep(INTERVAL).await;
-            lock(&self.0).retain(|response| {
+            lock(&self.responses).retain(|response| {
                 let Some(response) = response.upgrade() else { return false };
                 // The feed keeps compacted events for a moment, for watchers that keep up.
                 let is_shared = feed.read(response.revision).is_ok();

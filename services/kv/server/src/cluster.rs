@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use synod_consensus::{MemberRole, Role};
 use synod_engine::NodeId;
 use synod_http::HttpServer;
+use synod_io::task::next_tick;
 use synod_kv_core::message::Response;
 use synod_kv_core::wire::encode_cluster_command;
 use synod_lifecycle::{ClusterCommand, ClusterState, FeatureLevel};
 use synod_runtime::{Handle, NodeStatus, Outcome, PeerVersion};
 use tokio::sync::oneshot;
-use tokio::time::sleep;
 
 use crate::outbox::ReplyTo;
 use crate::watched::Watched;
@@ -86,7 +86,7 @@ pub(crate) async fn maintain(
                 tracing::info!(?command, "changed the cluster's state");
             }
         }
-        sleep(if cluster.level < FeatureLevel::SUPPORTED { EAGER_INTERVAL } else { INTERVAL })
+        next_tick(if cluster.level < FeatureLevel::SUPPORTED { EAGER_INTERVAL } else { INTERVAL })
             .await;
     }
 }

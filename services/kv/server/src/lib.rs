@@ -39,6 +39,7 @@ mod memory;
 mod metrics;
 mod mvcc;
 mod outbox;
+mod pace;
 mod permit;
 mod queue;
 mod removal;

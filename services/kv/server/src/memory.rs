@@ -15,10 +15,9 @@ use synod_runtime::MemoryQuota;
 
 use crate::handle::StoreHandle;
 use crate::outbox::ReplyTo;
+use crate::pace::next_check;
 use crate::ticks::encoded;
 
-/// Interval between checks of the sizes.
-const INTERVAL: Duration = Duration::from_millis(50);
 /// Minimum time between two warnings about the history's limit.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -55,8 +54,9 @@ pub(crate) fn max_history_bytes(quota: &MemoryQuota) -> usize {
 /// Enforces the bounds while this node leads. Never returns.
 pub(crate) async fn enforce(store: StoreHandle) {
     let mut last_warning = None;
+    let mut status = store.group().changes();
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        next_check(&mut status).await;
         warn_of_dropped_history(&store, &mut last_warning);
         if store.leadership().role == Role::Leader {
             limit_history(&store).await;

@@ -29,12 +29,10 @@ use crate::http::Gateway;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::outbox::{Outbox, ReplyTo};
+use crate::pace::next_check;
 use crate::shown::Shown;
 use crate::unread::Unread;
 use crate::watched::Watched;
-
-/// Interval between checks for membership changes to send to clients.
-const MEMBERS_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Idle time after which a connection may be evicted, in milliseconds.
 const MIN_REST_MS: u64 = 10_000;
@@ -221,13 +219,13 @@ impl Server {
 
     /// Notifies connections of membership changes, and does other periodic work. Never returns.
     async fn watch_members(&self) {
-        let mut beat = tokio::time::interval(MEMBERS_INTERVAL);
+        let mut status = self.shared.handle.changes();
         loop {
-            beat.tick().await;
             self.shared.update_members();
             self.shared.feed.release();
             self.shared.metrics.sessions.set(self.shared.feed.sessions() as i64);
             self.shared.hosted.ask_again();
+            next_check(&mut status).await;
         }
     }
 }

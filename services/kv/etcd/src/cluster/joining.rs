@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 use synod_codec::Hash;
 use synod_consensus::Status as Log;
 use synod_engine::NodeId;
+use synod_io::task::next_tick;
 use synod_kv_client::{Joining, Operator, status_of};
 use synod_kv_core::mvcc::{Configure, Write};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::{clerk_options, client_addresses};
 use crate::Status;
@@ -91,7 +92,7 @@ pub(crate) async fn admit(api: &Api) {
         return;
     }
     loop {
-        sleep(CHECK_INTERVAL).await;
+        next_tick(CHECK_INTERVAL).await;
         if api.store.leadership().leader != Some(api.http.ids().1) {
             continue;
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tokio::time::sleep;
+use synod_io::task::next_tick;
 
 use crate::call::Api;
 
@@ -26,7 +26,7 @@ pub(super) async fn follow(api: &Api) {
             save(api);
             saved = urls;
         }
-        sleep(CHECK_INTERVAL).await;
+        next_tick(CHECK_INTERVAL).await;
     }
 }
 

@@ -10,6 +10,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
+use synod_io::task::next_tick;
 use synod_kv_core::mvcc::{Done, Output, Read};
 use synod_kv_server::Consistency;
 use tokio::net::{TcpStream, lookup_host};
@@ -135,7 +136,7 @@ impl MemberMetrics {
                 self.round_trips.remove(&label("To", removed.0));
             }
             known = peers;
-            sleep(SAMPLE_INTERVAL).await;
+            next_tick(SAMPLE_INTERVAL).await;
         }
     }
 
@@ -148,7 +149,7 @@ impl MemberMetrics {
                 self.keys.set(stats.keys as i64);
                 self.revision.set(revision as i64);
             }
-            sleep(SAMPLE_INTERVAL).await;
+            next_tick(SAMPLE_INTERVAL).await;
         }
     }
 
