@@ -26,7 +26,8 @@ pub const MAX_N: u8 = 7;
 pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
-    /// Interval between hellos to peers and checks for timeouts.
+    /// Interval between hellos to peers and checks for timeouts. An idle node of a healthy store
+    /// lengthens it to a second.
     pub tick_ms: u64,
     /// Time that a call waits for replicas. The default is Cassandra's for writes.
     pub timeout_ms: u64,

@@ -37,6 +37,9 @@ use cluster::Cluster;
 use handoff::Handoff;
 use repair::Repair;
 
+/// Interval between the ticks of an idle node.
+const IDLE_TICK_MS: u64 = 1_000;
+
 /// One node of the store, whose writes get the default expiry of their keyspace.
 pub type Store<R = Sound> = StoreEngine<R, Request, Event>;
 
@@ -55,6 +58,8 @@ pub struct StoreEngine<R, Q, E> {
     since: Instant,
     /// Whether the first disk batch has completed. Until then the node sends no hellos.
     is_awake: bool,
+    /// Whether the timer is set to [`IDLE_TICK_MS`] in place of the configured tick.
+    is_resting: bool,
     /// The time at which the replica wants a batch to expire values.
     next_deadline_ms: Option<u64>,
     interface: PhantomData<fn(Q) -> E>,
@@ -86,6 +91,7 @@ where
             repair,
             since,
             is_awake: false,
+            is_resting: false,
             next_deadline_ms: None,
             interface: PhantomData,
         }
@@ -121,6 +127,9 @@ where
             // A cancelled call soon ends by its timeout.
             Input::Cancel(_) | Input::Applied(_) => {}
         }
+        if self.is_resting && !self.is_idle() {
+            self.set_tick(step);
+        }
         self.cluster.flush_outputs(step);
     }
 
@@ -148,6 +157,10 @@ where
             Request::Call(call) => {
                 let call = TimedCall::new(call, timed.expiry);
                 self.calls.begin(&mut self.cluster, token, call, step.random());
+                for (offset, call) in (1..).zip(timed.following) {
+                    let token = Token(token.0 + offset);
+                    self.calls.begin(&mut self.cluster, token, call, step.random());
+                }
             }
             Request::Status => {
                 step.emit(TimedEvent::plain(Event::Status(token, self.view())).into());
@@ -155,7 +168,11 @@ where
             Request::Ring(ring) => self.trust(&ring),
             Request::Lead(members) => self.propose_ring(step, &members),
             Request::Surroundings { wall_us, is_disk_low } => {
-                self.cluster.set_surroundings(wall_us, is_disk_low);
+                let has_jumped = self.cluster.set_surroundings(wall_us, is_disk_low);
+                // Only the peers can see that this clock is ahead, and they may be resting.
+                if has_jumped && self.is_awake {
+                    self.cluster.greet_all();
+                }
             }
         }
     }
@@ -229,7 +246,6 @@ where
     }
 
     fn tick(&mut self, step: &mut Context<'_, Self>) {
-        step.set_timer((), Duration::from_millis(self.cluster.config.tick_ms));
         self.calls.expire(&mut self.cluster);
         let Config { tick_ms, timeout_ms, .. } = self.cluster.config;
         if self.cluster.queue.tick() * tick_ms > timeout_ms {
@@ -250,6 +266,24 @@ where
             && self.repair.is_done(&self.cluster)
             && self.cluster.backlog != Backlog::Stalled;
         self.cluster.greet_all();
+        self.set_tick(step);
+    }
+
+    /// Sets the timer. On an idle node, waking for ticks and hellos is most of the store's cost.
+    fn set_tick(&mut self, step: &mut Context<'_, Self>) {
+        let tick_ms = self.cluster.config.tick_ms;
+        self.is_resting = tick_ms < IDLE_TICK_MS && self.is_idle();
+        let after_ms = if self.is_resting { IDLE_TICK_MS } else { tick_ms };
+        step.set_timer((), Duration::from_millis(after_ms));
+    }
+
+    /// Whether nothing can time out or expire soon, and the peers need no news from this node.
+    fn is_idle(&self) -> bool {
+        let next_tick_ms = self.cluster.wall_us().map(|wall_us| wall_us / 1_000 + IDLE_TICK_MS);
+        self.calls.is_empty()
+            && !self.repair.is_pulling()
+            && self.next_deadline_ms.is_none_or(|due_ms| next_tick_ms.is_some_and(|ms| ms < due_ms))
+            && self.cluster.is_idle()
     }
 
     fn flush(&mut self, step: &mut Context<'_, Self>) {

@@ -12,7 +12,6 @@
 //! A value may have a *deadline*. Once that has passed, a replica turns the version into a tombstone
 //! with the same dot. In a merge the tombstone wins, so an expiry spreads like a deletion.
 
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -128,9 +127,19 @@ impl Clock {
     /// Encodes the clock as a client context. The context is bound to its row, because on another
     /// row it would replace unread versions.
     pub(crate) fn context(&self, row: u64) -> String {
-        let dots = self.0.iter().map(|dot| format!("{:x}.{:x}-", dot.incarnation.0, dot.number));
-        let dots: String = dots.collect();
-        format!("{dots}{:08x}", synod_codec::hash_chained(row, dots.as_bytes()) >> 32)
+        const MAX_DOT_BYTES: usize = 34;
+        const SEAL_DIGITS: u32 = 8;
+        let mut context =
+            String::with_capacity(MAX_DOT_BYTES * self.0.len() + SEAL_DIGITS as usize);
+        for dot in &self.0 {
+            push_hex(&mut context, dot.incarnation.0, 1);
+            context.push('.');
+            push_hex(&mut context, dot.number, 1);
+            context.push('-');
+        }
+        let seal = synod_codec::hash_chained(row, context.as_bytes()) >> 32;
+        push_hex(&mut context, seal, SEAL_DIGITS);
+        context
     }
 
     /// Decodes a client context. `None` if it is invalid or belongs to another row.
@@ -149,6 +158,14 @@ impl Clock {
             });
         }
         (clock.context(row) == context).then_some(clock)
+    }
+}
+
+/// Appends `number` in hexadecimal. Every get builds a context, for which `format!` is too slow.
+fn push_hex(text: &mut String, number: u64, min_digits: u32) {
+    let digits = (u64::BITS - number.leading_zeros()).div_ceil(4).max(min_digits);
+    for place in (0..digits).rev() {
+        text.push(char::from(b"0123456789abcdef"[(number >> (4 * place) & 15) as usize]));
     }
 }
 
@@ -289,6 +306,8 @@ impl Row {
 
 #[cfg(test)]
 mod tests {
+    use alloc::format;
+
     use synod_engine::{Random, Sound};
 
     use super::*;
@@ -371,6 +390,19 @@ mod tests {
         assert_eq!(Clock::of_context(&context, 1), Some(row.seen));
         assert_eq!(Clock::of_context(&context, 2), None);
         assert!((0..context.len()).all(|cut| Clock::of_context(&context[..cut], 1).is_none()));
+    }
+
+    #[test]
+    fn a_context_has_the_released_text() {
+        let mut clock = Clock::default();
+        clock.see(Dot { incarnation: DiskIncarnation(0), number: 0x10 });
+        clock.cut_off(0xabc_def0);
+        let dots = "0.10-ffffffffffffffff.abcdef0-";
+        // Some of these seals have leading zeros.
+        for row in 0..100 {
+            let seal = synod_codec::hash_chained(row, dots.as_bytes()) >> 32;
+            assert_eq!(clock.context(row), format!("{dots}{seal:08x}"));
+        }
     }
 
     #[test]

@@ -57,17 +57,29 @@ impl fmt::Display for Event {
 pub struct TimedRequest {
     pub(crate) request: Request,
     pub(crate) expiry: Expiry,
+    /// The calls of a batch after the first.
+    pub(crate) following: Vec<TimedCall>,
+}
+
+impl TimedRequest {
+    /// Independent calls in one request; `None` without calls. The first is answered under the
+    /// request's token, and each further one under the next number.
+    #[must_use]
+    pub fn batch(mut calls: Vec<TimedCall>) -> Option<Self> {
+        let first = (!calls.is_empty()).then(|| calls.remove(0))?;
+        Some(Self { following: calls, ..first.into() })
+    }
 }
 
 impl From<Request> for TimedRequest {
     fn from(request: Request) -> Self {
-        Self { request, expiry: Expiry::KeyspaceDefault }
+        Self { request, expiry: Expiry::KeyspaceDefault, following: Vec::new() }
     }
 }
 
 impl From<TimedCall> for TimedRequest {
     fn from(timed: TimedCall) -> Self {
-        Self { request: Request::Call(timed.call), expiry: timed.expiry }
+        Self { request: Request::Call(timed.call), expiry: timed.expiry, following: Vec::new() }
     }
 }
 

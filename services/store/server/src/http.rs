@@ -180,18 +180,20 @@ async fn many<C: DeserializeOwned + Into<TimedCall>>(
     let calls = calls.ok_or_else(|| {
         invalid(format!("the body is not a list of at most {} calls", Call::MAX_AT_ONCE))
     })?;
-    let begin = |timed: TimedCall| {
+    let mut permitted = Vec::with_capacity(calls.len());
+    let check = |timed: TimedCall| {
         let is_scan = matches!(timed.call.operation, Operation::Scan { .. });
-        (is_scan, permit(&caller, &timed.call).map(|()| server.call(timed)))
+        (is_scan, permit(&caller, &timed.call).map(|()| permitted.push(timed)))
     };
-    let begun: Vec<_> = calls.into_iter().map(Into::into).map(begin).collect();
+    let checked: Vec<_> = calls.into_iter().map(Into::into).map(check).collect();
+    let mut results = server.call_all(permitted).await.into_iter();
     let takes_deadlines =
         headers.get(header::ACCEPT).is_some_and(|accepted| accepted == TimedAnswer::MEDIA_TYPE);
 
-    let (mut answers, mut bytes) = (Vec::with_capacity(begun.len()), Vec::new());
-    for (is_scan, call) in begun {
-        let answer = match call {
-            Ok(call) => call.await,
+    let (mut answers, mut bytes) = (Vec::with_capacity(checked.len()), Vec::new());
+    for (is_scan, permission) in checked {
+        let answer = match permission {
+            Ok(()) => results.next().expect("each call has a result"),
             Err(denial) => Err(Error::Invalid(denial.to_string())),
         };
         // An older `synod backup` would save these values as if they never expired.

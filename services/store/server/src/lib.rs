@@ -11,6 +11,7 @@
 //! which has the same members.
 
 mod backup;
+mod callers;
 mod http;
 mod keyspaces;
 mod level;

@@ -1,6 +1,5 @@
 //! Starts the store's engine, and routes requests and events to and from it.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 
 use synod_engine::{GroupId, Sound, TaskId, Token};
@@ -13,8 +12,9 @@ use synod_store_core::{
     Batch, Config, Error, Event, Expiry, Request, Ring, RingProposer, TimedAnswer, TimedCall,
     TimedEvent, TimedRequest, TimedStore, View,
 };
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 
+use crate::callers::Callers;
 use crate::lifecycle::{History, StoreLifecycle};
 use crate::metrics::Metrics;
 use crate::relay::{self, ProposerHandle};
@@ -122,9 +122,7 @@ pub(crate) struct Mail(Arc<Mutex<Shared>>);
 
 #[derive(Default)]
 pub(crate) struct Shared {
-    last_token: u64,
-    /// The waiting callers. The engine answers every request, so entries do not leak.
-    callers: HashMap<Token, oneshot::Sender<TimedEvent>>,
+    callers: Callers<TimedEvent>,
     /// The newest ring that the engine was given.
     pub(crate) ring: Ring,
     /// The newest ring that the engine has proposed, and the signal that there is one.
@@ -175,10 +173,11 @@ impl User<TimedStore> for Listener {
                 token
             }
         };
-        let caller = waiting.callers.remove(&token);
+        let complete = waiting.callers.answer(token, timed);
         drop(waiting);
-        // The client may have gone.
-        caller.and_then(|caller| caller.send(timed).ok());
+        if let Some(complete) = complete {
+            complete.wake();
+        }
     }
 
     fn start_task(&mut self, id: TaskId, batch: Batch) {
@@ -197,17 +196,39 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// The answer is dropped if too many requests wait.
-    fn ask(&self, request: TimedRequest) -> oneshot::Receiver<TimedEvent> {
-        let ((caller, answer), mut waiting) = (oneshot::channel(), self.mail.lock());
-        waiting.last_token += 1;
-        let token = Token(waiting.last_token);
-        waiting.callers.insert(token, caller);
-        drop(waiting);
+    /// Sends a request that has `count` answers. There are none if too many requests wait.
+    fn ask(
+        &self,
+        request: TimedRequest,
+        count: usize,
+    ) -> impl Future<Output = Vec<TimedEvent>> + use<> {
+        let (token, answers) = self.mail.lock().callers.add(count);
         if self.engine.request(token, request).is_err() {
-            self.mail.lock().callers.remove(&token);
+            self.mail.lock().callers.remove(token);
         }
-        answer
+        answers
+    }
+
+    /// Performs independent calls, and returns their results in the same order.
+    pub(crate) async fn call_all(&self, calls: Vec<TimedCall>) -> Vec<Result<TimedAnswer, Error>> {
+        let are_known = {
+            let ring = &self.mail.lock().ring;
+            calls.iter().all(|timed| ring.keyspace(&timed.call.keyspace).is_some())
+        };
+        if !are_known || calls.iter().any(|timed| self.admit(timed.expiry).is_err()) {
+            let begun = Vec::from_iter(calls.into_iter().map(|timed| self.call(timed)));
+            let mut results = Vec::new();
+            for call in begun {
+                results.push(call.await);
+            }
+            return results;
+        }
+
+        // One request wakes the engine's thread once, and its messages to a peer share a packet.
+        let count = calls.len();
+        let Some(batch) = TimedRequest::batch(calls) else { return Vec::new() };
+        let mut events = self.ask(batch, count).await.into_iter();
+        (0..count).map(|_| result(events.next())).collect()
     }
 
     /// The call begins at once, before its answer is awaited.
@@ -235,11 +256,8 @@ impl Server {
         &self,
         timed: TimedCall,
     ) -> impl Future<Output = Result<TimedAnswer, Error>> + use<> {
-        let answer = self.admit(timed.expiry).map(|()| self.ask(timed.into()));
-        async {
-            let event = answer?.await.ok();
-            event.and_then(TimedEvent::into_result).unwrap_or_else(|| Err(overloaded()))
-        }
+        let answers = self.admit(timed.expiry).map(|()| self.ask(timed.into(), 1));
+        async { result(answers?.await.pop()) }
     }
 
     fn admit(&self, expiry: Expiry) -> Result<(), Error> {
@@ -255,8 +273,8 @@ impl Server {
     }
 
     pub(crate) async fn view(&self) -> Result<View, Error> {
-        let answer = self.ask(Request::Status.into()).await;
-        let Ok(Event::Status(_, view)) = answer.map(Event::from) else {
+        let answer = self.ask(Request::Status.into(), 1).await.pop();
+        let Some(Event::Status(_, view)) = answer.map(Event::from) else {
             return Err(overloaded());
         };
         Ok(view)
@@ -282,6 +300,10 @@ impl Server {
             proposed.notified().await;
         }
     }
+}
+
+fn result(event: Option<TimedEvent>) -> Result<TimedAnswer, Error> {
+    event.and_then(TimedEvent::into_result).unwrap_or_else(|| Err(overloaded()))
 }
 
 fn overloaded() -> Error {

@@ -5,6 +5,7 @@
 //! and the worker then blocks for ever when it adds the flush to that same queue. Rotating on the
 //! writer's thread leaves at most one request for each memtable.
 
+mod cache;
 mod creation;
 mod reclaim;
 #[cfg(test)]
@@ -17,12 +18,14 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Slice};
 use synod_store_core::{Backlog, Disk, Fault, Visitor};
 
+use cache::EntryCache;
 pub(crate) use reclaim::Reclaimer;
 
-const CACHE_BYTES: u64 = 64 << 20;
+/// Size of the cache of blocks and of the cache of entries, each.
+const CACHE_BYTES: u64 = 32 << 20;
 /// Size beyond which fjall requests a rotation. It is stored in the database.
 const MEMTABLE_BYTES: u64 = 16 << 20;
 /// Size at which the writer rotates the memtable.
@@ -47,6 +50,7 @@ pub(crate) struct Tables {
     dir: PathBuf,
     /// `None` only within `empty_journal`, or after that failed.
     handles: Option<(Keyspace, Database)>,
+    cache: EntryCache,
     is_dirty: bool,
     /// Bytes of keys and values written since the tables were opened.
     written_bytes: u64,
@@ -68,6 +72,7 @@ impl Tables {
         Ok(Self {
             dir: dir.into(),
             handles: Some((rows, database)),
+            cache: EntryCache::new(cache_bytes()),
             is_dirty: false,
             written_bytes: 0,
             mark,
@@ -100,10 +105,16 @@ impl Tables {
 
     fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> fjall::Result<()> {
         self.written_bytes += (key.len() + value.map_or(0, <[u8]>::len)) as u64;
-        match value {
-            Some(value) => self.rows().insert(key, value)?,
-            None => self.rows().remove(key)?,
+
+        // The memtable and the cache share one copy.
+        let key = Slice::from(key);
+        let value = value.map(Slice::from);
+        match &value {
+            Some(value) => self.rows().insert(key.clone(), value.clone())?,
+            None => self.rows().remove(key.clone())?,
         }
+        self.cache.update(key, value);
+
         if self.active_bytes() >= ROTATE_BYTES {
             self.rows().rotate_memtable()?;
         }
@@ -111,11 +122,13 @@ impl Tables {
     }
 }
 
-fn open_database(dir: &Path) -> Result<(Keyspace, Database), Fault> {
-    let cache_bytes = CACHE_BYTES.min(synod_io::capacity::own_memory_bytes() as u64 / 64);
+fn cache_bytes() -> u64 {
+    CACHE_BYTES.min(synod_io::capacity::own_memory_bytes() as u64 / 128)
+}
 
+fn open_database(dir: &Path) -> Result<(Keyspace, Database), Fault> {
     // With two workers, the first spins, passing a compaction on, while the second is busy.
-    let builder = Database::builder(dir).cache_size(cache_bytes).worker_threads(1);
+    let builder = Database::builder(dir).cache_size(cache_bytes()).worker_threads(1);
     let database = builder.max_journaling_size(JOURNAL_BYTES).open().map_err(fault)?;
     let options = KeyspaceCreateOptions::default().manual_journal_persist(true);
     let rows = database.keyspace("rows", || options.max_memtable_size(MEMTABLE_BYTES));
@@ -135,7 +148,7 @@ fn wait_until(deadline: Instant, is_done: impl Fn() -> bool) -> bool {
 
 impl Disk for Tables {
     fn get(&self, key: &[u8]) -> Result<Option<impl AsRef<[u8]>>, Fault> {
-        self.rows().get(key).map_err(fault)
+        self.cache.get(key, || self.rows().get(key)).map_err(fault)
     }
 
     fn scan(&self, range: Range<Vec<u8>>, visit: &mut Visitor<'_>) -> Result<(), Fault> {

@@ -18,6 +18,8 @@ use crate::tables::{Reclaimer, Tables};
 const REOPEN_AFTER: Duration = Duration::from_secs(2);
 /// Interval between steps of maintenance, which also publish the [`Condition`].
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(500);
+/// The same interval while no batch arrives and maintenance has nothing to do.
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) const BROKEN_ADVICE: &str = "fix the cause and restart the node; if that is impossible, \
     stop the node, move its `store` directory away and start it: it then copies the rows that \
@@ -58,19 +60,27 @@ impl Worker {
         batches: &Receiver<(TaskId, Batch)>,
         engine: &EngineHandle<TimedStore>,
     ) {
-        let mut maintain_at = Instant::now();
+        let mut maintained_at = Instant::now();
+        let mut interval = Duration::ZERO;
+        let mut has_worked = false;
         loop {
-            match batches.recv_timeout(maintain_at.saturating_duration_since(Instant::now())) {
+            match batches.recv_timeout(interval.saturating_sub(maintained_at.elapsed())) {
                 Ok((id, batch)) => {
                     let done = self.run_batch(batch).map_err(|fault| self.fail(&fault));
                     engine.done(id, done.ok().flatten());
+                    has_worked = true;
+                    interval = interval.min(MAINTENANCE_INTERVAL);
                 }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if Instant::now() >= maintain_at {
+            if maintained_at.elapsed() >= interval {
                 self.maintain().unwrap_or_else(|fault| self.fail(&fault));
-                maintain_at = Instant::now() + MAINTENANCE_INTERVAL;
+                maintained_at = Instant::now();
+                let is_busy = std::mem::take(&mut has_worked)
+                    || self.reclaimer.is_active()
+                    || self.mail.lock().condition.is_full;
+                interval = if is_busy { MAINTENANCE_INTERVAL } else { IDLE_INTERVAL };
             }
         }
     }

@@ -6,7 +6,7 @@
 //! Next: `read` and `write`.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, btree_map};
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -97,6 +97,10 @@ pub(super) fn seal(layout: &Layout, address: &Address) -> u64 {
 }
 
 impl Calls {
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
     pub(super) fn begin<R: Rules>(
         &mut self,
         cluster: &mut Cluster<R>,
@@ -110,7 +114,13 @@ impl Calls {
             self.update(cluster, id, |call, _| call.caller.is_overdue = true);
         }
         match self.admit(cluster, token, call, random) {
-            Ok(call) => self.advance(cluster, Box::new(call)),
+            Ok(call) => {
+                let mut call = Box::new(call);
+                if call.advance(cluster) {
+                    self.size_bytes += call.size_bytes;
+                    self.all.insert(call.caller.id, call);
+                }
+            }
             Err(error) => cluster.answer(token, Err(error)),
         }
     }
@@ -217,25 +227,36 @@ impl Calls {
         id: u64,
         change: impl FnOnce(&mut Pending, &mut Cluster<R>),
     ) {
-        if let Some(mut call) = self.all.remove(&id) {
-            self.size_bytes -= call.size_bytes;
-            change(&mut call, cluster);
-            self.advance(cluster, call);
+        let btree_map::Entry::Occupied(mut entry) = self.all.entry(id) else { return };
+        let call = entry.get_mut();
+        self.size_bytes -= call.size_bytes;
+        change(call, cluster);
+        if !call.advance(cluster) {
+            entry.remove();
+            return;
+        }
+
+        // A call takes a new id for each phase, and stays in its place for all other replies.
+        self.size_bytes += call.size_bytes;
+        if call.caller.id != id {
+            let call = entry.remove();
+            self.all.insert(call.caller.id, call);
         }
     }
+}
 
-    /// Advances a call, and keeps it if it still waits for replies.
-    fn advance<R: Rules>(&mut self, cluster: &mut Cluster<R>, mut call: Box<Pending>) {
-        let goes_on = match &mut call.work {
-            Work::Read(read) => read.advance(cluster, &mut call.caller),
-            Work::Write(write) => write.advance(cluster, &mut call.caller),
+impl Pending {
+    /// Advances the call. Returns whether it still waits for replies.
+    fn advance<R: Rules>(&mut self, cluster: &mut Cluster<R>) -> bool {
+        let goes_on = match &mut self.work {
+            Work::Read(read) => read.advance(cluster, &mut self.caller),
+            Work::Write(write) => write.advance(cluster, &mut self.caller),
         };
         if goes_on {
-            assert!(!call.caller.is_overdue, "a call that is overdue ends");
-            self.size_bytes += call.size_bytes;
-            self.all.insert(call.caller.id, call);
+            assert!(!self.caller.is_overdue, "a call that is overdue ends");
         } else {
-            assert!(!call.caller.waits(), "every call is answered");
+            assert!(!self.caller.waits(), "every call is answered");
         }
+        goes_on
     }
 }

@@ -52,11 +52,21 @@ pub(super) struct Cluster<R> {
 #[derive(Clone, Debug, Default)]
 struct Peer {
     hello: Option<Hello>,
+    /// The time at which `hello` arrived.
+    greeted_at: Instant,
     /// A lower bound on how far the peer's clock is ahead.
     lead_us: u64,
 }
 
 impl Peer {
+    /// Compares the clock of the last hello with this node's, which shows `wall_us` at `now`.
+    fn measure_lead(&mut self, wall_us: Option<u64>, now: Instant) {
+        let age_us = now.since(self.greeted_at).as_micros() as u64;
+        let clocks = self.hello.as_ref().and_then(|hello| hello.wall_us).zip(wall_us);
+        self.lead_us =
+            clocks.map_or(0, |(theirs, ours)| theirs.saturating_add(age_us).saturating_sub(ours));
+    }
+
     fn skew_ms(&self) -> Option<u64> {
         self.hello.as_ref().map(|hello| self.lead_us.max(hello.your_lead_us) / 1_000)
     }
@@ -174,9 +184,31 @@ impl<R: Rules> Cluster<R> {
         }
     }
 
-    pub(super) fn set_surroundings(&mut self, wall_us: u64, is_disk_low: bool) {
+    /// Returns whether the clock has jumped, by a tenth of the allowed skew or more.
+    pub(super) fn set_surroundings(&mut self, wall_us: u64, is_disk_low: bool) -> bool {
+        let jump_ms = self.wall_us().map_or(0, |expected_us| expected_us.abs_diff(wall_us) / 1_000);
         (self.wall, self.is_disk_low) = (Some((wall_us, self.now)), is_disk_low);
         self.update_all_health();
+
+        // A node must not wait for the hellos of resting peers to learn that it is behind.
+        let has_jumped = jump_ms > self.config.max_skew_ms / 10;
+        if has_jumped {
+            self.peers.values_mut().for_each(|peer| peer.measure_lead(Some(wall_us), self.now));
+        }
+        has_jumped
+    }
+
+    /// Whether the disk has no work, this node has done its part of the round, and all nodes are
+    /// healthy.
+    pub(super) fn is_idle(&self) -> bool {
+        let is_in_time = |peer: &Peer| peer.skew_ms() <= Some(self.config.max_skew_ms);
+        self.queue.is_idle()
+            && self.is_repaired
+            && self.backlog == Backlog::Clear
+            && self.holdings.is_some_and(|holdings| holdings.hints == 0)
+            && self.trouble(self.config.node).is_none()
+            && self.writable == self.layout.everybody.all()
+            && self.peers.values().all(is_in_time)
     }
 
     pub(super) fn wall_us(&self) -> Option<u64> {
@@ -238,10 +270,10 @@ impl<R: Rules> Cluster<R> {
     }
 
     pub(super) fn greeted(&mut self, from: NodeId, hello: Hello) {
-        let clocks = hello.wall_us.zip(self.wall_us());
-        let lead_us = clocks.map_or(0, |(theirs, ours)| theirs.saturating_sub(ours));
+        let wall_us = self.wall_us();
         if let Some(peer) = self.peers.get_mut(&from) {
-            *peer = Peer { hello: Some(hello), lead_us };
+            (peer.hello, peer.greeted_at) = (Some(hello), self.now);
+            peer.measure_lead(wall_us, self.now);
             self.update_health(from);
         }
     }

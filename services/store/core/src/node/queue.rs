@@ -44,6 +44,10 @@ impl Queue {
         self.is_due = true;
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_due && self.in_flight.is_none()
+    }
+
     /// Counts a tick. Returns the duration of the running batch, in ticks.
     pub(super) fn tick(&mut self) -> u64 {
         self.ticks = if self.in_flight.is_some() { self.ticks + 1 } else { 0 };

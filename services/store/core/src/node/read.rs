@@ -74,8 +74,14 @@ impl Reading {
         self.poll.count(&cluster.layout, from, &outcome);
         match (&mut self.subject, outcome) {
             (Subject::Key { row, checksums, .. }, Outcome::Row(theirs)) => {
-                checksums.push((from, theirs.checksum()));
-                row.merge(&theirs, cluster.config.rules);
+                // Owners nearly always agree, and their rows then need no merge.
+                let checksum = theirs.checksum();
+                if checksums.is_empty() {
+                    *row = theirs;
+                } else if checksums.iter().all(|(_, merged)| *merged != checksum) {
+                    row.merge(&theirs, cluster.config.rules);
+                }
+                checksums.push((from, checksum));
             }
             (Subject::Page { range, rows, .. }, Outcome::Rows(theirs, until)) => {
                 for (address, row) in theirs {
@@ -113,9 +119,11 @@ impl Reading {
         }
         let Subject::Key { address, row, checksums } = subject else { return caller.waits() };
         let is_over = poll.awaited().is_empty();
-        for (node, _) in checksums.iter().filter(|(_, theirs)| is_over && *theirs != row.checksum())
-        {
-            cluster.notify(*node, Job::Merge([(address.clone(), row.clone())].into()));
+        if is_over && checksums.windows(2).any(|pair| pair[0].1 != pair[1].1) {
+            let merged = row.checksum();
+            for (node, _) in checksums.iter().filter(|(_, theirs)| *theirs != merged) {
+                cluster.notify(*node, Job::Merge([(address.clone(), row.clone())].into()));
+            }
         }
         !is_over
     }

@@ -50,6 +50,10 @@ impl Repair {
         (cluster.layout.everybody.all() - cluster.me() - self.pulled).is_empty()
     }
 
+    pub(super) fn is_pulling(&self) -> bool {
+        self.pull.is_some()
+    }
+
     pub(super) fn awaits(&self, id: u64) -> bool {
         self.pull.as_ref().is_some_and(|pull| pull.id == id)
     }

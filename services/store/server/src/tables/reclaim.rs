@@ -53,6 +53,11 @@ impl Reclaimer {
         tables.used_bytes().saturating_sub(self.kept_bytes(live_bytes))
     }
 
+    /// Whether reclaiming has begun and needs further steps.
+    pub(crate) fn is_active(&self) -> bool {
+        !matches!(self.phase, Phase::Idle)
+    }
+
     /// Takes the next step, if one is due. Call it about twice a second.
     pub(crate) fn step(
         &mut self,
