@@ -224,7 +224,7 @@ impl Server {
             return results;
         }
 
-        // One request wakes the engine's thread once, and its messages to a peer share a packet.
+        // A batch wakes the engine's thread only once, so its messages to a peer share packets.
         let count = calls.len();
         let Some(batch) = TimedRequest::batch(calls) else { return Vec::new() };
         let mut events = self.ask(batch, count).await.into_iter();

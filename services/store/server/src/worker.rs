@@ -18,7 +18,7 @@ use crate::tables::{Reclaimer, Tables};
 const REOPEN_AFTER: Duration = Duration::from_secs(2);
 /// Interval between steps of maintenance, which also publish the [`Condition`].
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(500);
-/// The same interval while no batch arrives and maintenance has nothing to do.
+/// Interval between those steps while no batch arrives and maintenance has nothing to do.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) const BROKEN_ADVICE: &str = "fix the cause and restart the node; if that is impossible, \
