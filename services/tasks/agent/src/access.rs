@@ -11,7 +11,7 @@ use serde_json::Value;
 use synod_io::sync::lock;
 use synod_tasks_core::{ContainerId, ExecutorId, ExecutorKind, FrameworkId};
 use tokio::net::TcpStream;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::task::spawn_blocking;
 
 use crate::container::Monitor;
@@ -55,23 +55,34 @@ impl Peer {
 
 /// The containers that have not exited.
 #[derive(Default)]
-pub(crate) struct Containers(Mutex<BTreeMap<ContainerId, Arc<Monitor>>>);
+pub(crate) struct Containers {
+    monitors: Mutex<BTreeMap<ContainerId, Arc<Monitor>>>,
+    inserted: Notify,
+}
 
 impl Containers {
     pub(crate) fn insert(&self, monitor: Arc<Monitor>) {
-        lock(&self.0).insert(monitor.container.id, monitor);
+        lock(&self.monitors).insert(monitor.container.id, monitor);
+        self.inserted.notify_one();
+    }
+
+    /// Waits until there is a container. Only one task may wait.
+    pub(crate) async fn wait_for_any(&self) {
+        while lock(&self.monitors).is_empty() {
+            self.inserted.notified().await;
+        }
     }
 
     pub(crate) fn remove(&self, id: ContainerId) {
-        lock(&self.0).remove(&id);
+        lock(&self.monitors).remove(&id);
     }
 
     pub(crate) fn get(&self, id: ContainerId) -> Option<Arc<Monitor>> {
-        lock(&self.0).get(&id).cloned()
+        lock(&self.monitors).get(&id).cloned()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Monitor>> {
-        lock(&self.0).values().cloned().collect()
+        lock(&self.monitors).values().cloned().collect()
     }
 
     /// Checks that a caller may act as some executor, without reading its request.
@@ -107,7 +118,7 @@ impl Containers {
         let is_named = |monitor: &&Arc<Monitor>| {
             monitor.container.executor.id == *executor && monitor.container.framework == *framework
         };
-        let monitor = lock(&self.0).values().find(is_named).cloned();
+        let monitor = lock(&self.monitors).values().find(is_named).cloned();
         let Some(monitor) = monitor.filter(|monitor| monitor.record.get().is_some()) else {
             let why = format!("framework {framework} has no executor {executor} here");
             return Err((StatusCode::BAD_REQUEST, why));

@@ -14,14 +14,14 @@ use synod_io::file::write_durably;
 use synod_io::random;
 use synod_tasks_client::link::{Down, Piece, Up};
 use synod_tasks_client::now_ms;
-use synod_tasks_core::agent::{Agent, Effect, ExecutorCall, Input};
+use synod_tasks_core::agent::{Agent, Effect, ExecutorCall, Input, PING_MS};
 use synod_tasks_core::{
     Container, ExecutorId, FrameworkId, Resources, State, Status, Text, ToMaster,
 };
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
 use crate::api::Api;
 use crate::cgroups::Cgroups;
@@ -35,6 +35,7 @@ use crate::{Config, Placement, exec, logs, memory, process, sandbox, usage};
 
 /// Maximum wait of a stopping agent for its executors. They get their grace period plus one second.
 pub(crate) const STOP: Duration = Duration::from_secs(7);
+/// Interval between checks of the containers' deadlines.
 const TICK: Duration = Duration::from_millis(200);
 /// Interval between rounds of disk maintenance.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
@@ -129,9 +130,9 @@ async fn run(
     keep_tasks: Option<bool>,
     stop: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let (mut ticks, mut maintenance, mut stop) =
-        (interval(TICK), interval(MAINTENANCE_INTERVAL), std::pin::pin!(stop));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut stop = std::pin::pin!(stop);
+    let mut ticked_at = Instant::now();
+    let mut maintenance = interval(MAINTENANCE_INTERVAL);
     maintenance.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stop_by = None;
     while stop_by.is_none_or(|by| !driver.agent.is_idle() && Instant::now() < by) {
@@ -139,7 +140,10 @@ async fn run(
             Some(input) = inbox.recv() => driver.step(input),
             Some(event) = link_events.recv() => driver.handle_link_event(event)?,
             Ok(()) = driver.forwarder.states.changed() => driver.report_ports(),
-            _ = ticks.tick() => driver.step(Input::Tick),
+            () = sleep_until(driver.next_tick(ticked_at)) => {
+                ticked_at = Instant::now();
+                driver.step(Input::Tick);
+            }
             _ = maintenance.tick(), if stop_by.is_none() => driver.maintain_disk(),
             () = &mut stop, if stop_by.is_none() => match keep_tasks {
                 Some(true) => break,
@@ -185,6 +189,14 @@ impl Driver {
         }
         self.maintain_disk();
         Ok(())
+    }
+
+    /// The time of the tick after the one at `last`. An agent without containers wakes only to ping.
+    fn next_tick(&self, last: Instant) -> Instant {
+        let Some(until_ms) = self.agent.idle_until_ms() else { return last + TICK };
+        // The agent's times are those of the wall clock, which may be set back.
+        let wait_ms = until_ms.saturating_sub(now_ms()).min(PING_MS);
+        Instant::now() + Duration::from_millis(wait_ms)
     }
 
     fn step(&mut self, mut input: Input) {
@@ -361,12 +373,15 @@ impl Driver {
                 all.into_iter().filter(|id| self.api.containers.get(*id).is_none()).collect();
             let machine = self.machine.clone();
             let full_cache = trouble.is_some().then(|| self.downloader.cache.clone());
-            self.collecting = Some(spawn_blocking(move || {
+            // An agent with nothing to remove needs no thread.
+            let has_work = !ended.is_empty() || full_cache.is_some();
+            let collect = move || {
                 if let Some(cache) = full_cache {
                     cache.evict(0);
                 }
                 sandbox::collect(&machine.home, &ended, &machine.reserve);
-            }));
+            };
+            self.collecting = has_work.then(|| spawn_blocking(collect));
         }
         self.step(Input::Trouble(trouble.map(Text::from)));
     }

@@ -29,6 +29,7 @@ const CONFIRM_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) async fn enforce(containers: Arc<Containers>, inputs: mpsc::Sender<Input>) {
     let mut pause = MIN_PAUSE;
     loop {
+        containers.wait_for_any().await;
         sleep(pause).await;
         let monitors = containers.all();
         let sampled = spawn_blocking(move || {

@@ -68,7 +68,7 @@ pub enum Input {
     Trouble(Option<Text>),
     /// All executors are to end.
     Stop,
-    /// Time has passed. Expected about ten times per second.
+    /// Time has passed. Expected several times per second, or at [`Agent::idle_until_ms`].
     Tick,
 }
 
@@ -176,6 +176,13 @@ impl<R: Rules> Agent<R> {
     /// Whether the agent has no container.
     pub fn is_idle(&self) -> bool {
         self.runs.is_empty()
+    }
+
+    /// The time before which a tick does nothing, unless another input comes first. `None` while
+    /// the agent has containers, whose deadlines each tick checks.
+    pub fn idle_until_ms(&self) -> Option<u64> {
+        let silent_ms = self.last_received_ms.map_or(u64::MAX, |at_ms| at_ms + SILENCE_MS);
+        self.is_idle().then(|| self.ping_ms.min(silent_ms))
     }
 
     /// Returns a record that replaces all earlier ones.

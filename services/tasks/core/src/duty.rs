@@ -20,12 +20,11 @@ use synod_engine::{Instant, Sound};
 use synod_replica::{Duties, InteractiveDuties, Orders};
 
 use crate::deprecated::{TurnAnswer, TurnQuery};
-use crate::master::{Input, Master, Output, TICK_MS};
+use crate::master::{Input, Master, Output};
 use crate::registry::{AllExtras, Change, Extension};
 use crate::{App, Cluster, FileCommand, FileStore, Link, PieceStorage, Registry, Rules};
 
 const CHUNK_BYTES: usize = 256 << 10;
-const TICK: Duration = Duration::from_millis(TICK_MS);
 
 /// The timeouts that a node applies while it is the master.
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -253,6 +252,8 @@ pub struct Duty<R = Sound> {
     started: Option<(Instant, u64)>,
     /// The inputs of the current batch.
     inputs: Vec<Input>,
+    /// The delay with which the timer was set. `None` once it has fired.
+    timer_ms: Option<u64>,
 }
 
 impl<R: Rules> Duty<R> {
@@ -277,13 +278,13 @@ impl<R: Rules> Duties<Replicated<R>> for Duty<R> {
     }
 
     fn start(_: &Replicated<R>, _: &mut Orders<()>) -> Self {
-        Self { master: None, started: None, inputs: Vec::new() }
+        Self { master: None, started: None, inputs: Vec::new(), timer_ms: None }
     }
 
     fn applied(&mut self, (): &(), _: &mut Orders<()>) {}
 
-    fn fired(&mut self, _: &Replicated<R>, (): (), orders: &mut Orders<()>) {
-        orders.set_timer((), TICK);
+    fn fired(&mut self, _: &Replicated<R>, (): (), _: &mut Orders<()>) {
+        self.timer_ms = None;
     }
 
     fn asked(
@@ -309,7 +310,6 @@ impl<R: Rules> InteractiveDuties<Replicated<R>> for Duty<R> {
                 assert!(self.master.is_none(), "a run of the duties starts one master");
                 self.master = Some(Master::new(state, incarnation, now_ms));
                 self.started = Some((orders.now(), now_ms));
-                orders.set_timer((), TICK);
             }
             DutyInput::Master(input) => {
                 assert!(self.master.is_some(), "the master starts before its first input");
@@ -331,7 +331,14 @@ impl<R: Rules> InteractiveDuties<Replicated<R>> for Duty<R> {
         let inputs = take(&mut self.inputs);
         match master.process(state.mark, now_ms, &inputs, |command| orders.propose(command)) {
             Some(ready) => outputs.extend(ready),
-            None => orders.restart(),
+            None => return orders.restart(),
+        }
+
+        // A master that gets work must not wait for the long timer of an idle one.
+        let interval_ms = master.tick_interval_ms();
+        if self.timer_ms.is_none_or(|timer_ms| interval_ms < timer_ms) {
+            self.timer_ms = Some(interval_ms);
+            orders.set_timer((), Duration::from_millis(interval_ms));
         }
     }
 }

@@ -43,6 +43,8 @@ pub use crate::deprecated::{Told, Turn};
 
 /// Interval between checks of deadlines.
 pub const TICK_MS: u64 = 100;
+/// Longest interval between checks while only the agents have deadlines.
+const IDLE_TICK_MS: u64 = 1_000;
 /// Time after which an unapplied proposal is repeated.
 const PROPOSAL_RETRY_MS: u64 = 500;
 /// Size at which a proposal takes no further change.
@@ -238,6 +240,19 @@ impl<R: Rules> Master<R> {
     /// Whether a proposal is not applied yet.
     pub(crate) fn has_proposals(&self) -> bool {
         !self.proposals.is_empty()
+    }
+
+    /// The longest time that may pass between two batches.
+    pub(crate) fn tick_interval_ms(&self) -> u64 {
+        let Cluster { registry, nodes, policy, .. } = &self.cluster;
+        let is_idle = registry.apps.is_empty()
+            && registry.frameworks.is_empty()
+            && registry.maintenance.is_idle()
+            && nodes.draining.is_empty()
+            && self.proposals.is_empty()
+            && self.due_kills.is_empty();
+        // The interval must stay far below the pause after which a master is replaced.
+        if is_idle { (policy.unreachable_ms / 15).clamp(TICK_MS, IDLE_TICK_MS) } else { TICK_MS }
     }
 
     fn step(&mut self, input: &Input) {

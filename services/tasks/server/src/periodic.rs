@@ -102,6 +102,11 @@ impl Calendar {
         }
     }
 
+    /// The earliest time at which an app is due. It may have passed.
+    pub(crate) fn next_ms(&self) -> Option<u64> {
+        self.0.values().filter_map(|(_, next_ms)| *next_ms).min()
+    }
+
     /// The apps that are due, each with the time of its run. Several missed times give one run.
     pub(crate) fn due(&self, now_ms: u64) -> Vec<(AppName, u64)> {
         let due = self.0.iter().filter_map(|(name, (app, next_ms))| {
