@@ -136,11 +136,12 @@ async fn run(
     maintenance.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stop_by = None;
     while stop_by.is_none_or(|by| !driver.agent.is_idle() && Instant::now() < by) {
+        let tick_at = driver.next_tick(ticked_at);
         tokio::select! {
             Some(input) = inbox.recv() => driver.step(input),
             Some(event) = link_events.recv() => driver.handle_link_event(event)?,
             Ok(()) = driver.forwarder.states.changed() => driver.report_ports(),
-            () = sleep_until(driver.next_tick(ticked_at)) => {
+            () = sleep_until(tick_at) => {
                 ticked_at = Instant::now();
                 driver.step(Input::Tick);
             }

@@ -337,10 +337,12 @@ impl<R: Rules> Master<R> {
 
     pub(super) fn watch_agents(&mut self) {
         let (now_ms, policy) = (self.cluster.now_ms, self.cluster.policy);
-        for (id, at_ms) in &self.last_received_ms {
+
+        // Both maps have the same keys. A lookup for each agent would be most of an idle master's work.
+        assert_eq!(self.last_received_ms.len(), self.cluster.agents.len(), "each agent has a time");
+        for (at_ms, agent) in self.last_received_ms.values().zip(self.cluster.agents.values_mut()) {
             let is_silent = now_ms >= at_ms + SILENT_MS;
-            let agent = self.cluster.agents.get_mut(id);
-            if let Some(agent) = agent.filter(|agent| agent.is_silent != is_silent) {
+            if agent.is_silent != is_silent {
                 Arc::make_mut(agent).is_silent = is_silent;
             }
         }

@@ -61,11 +61,18 @@ impl<R: Rules> Master<R> {
         changed.iter().for_each(|id| self.count(id));
         // Resources released at one agent free quota that the role may use at any agent.
         self.needs_allocation |= !changed.is_empty() && !self.cluster.registry.quotas.is_empty();
-        let candidates: Vec<_> = if take(&mut self.needs_allocation) {
+        let considers_all = take(&mut self.needs_allocation);
+        if considers_all {
             self.waiting = self.find_waiting();
-            self.cluster.agents.keys().cloned().collect()
-        } else {
-            changed.into_iter().collect()
+        }
+        // Without a taker, each agent that fails would cost a pass over all others for nothing.
+        if self.waiting.is_empty() && self.cluster.frameworks.is_empty() {
+            return;
+        }
+
+        let candidates: Vec<_> = match considers_all {
+            true => self.cluster.agents.keys().cloned().collect(),
+            false => changed.into_iter().collect(),
         };
         let (mut agents, mut waiting) = (candidates.clone(), take(&mut self.waiting));
         let (mut spreads, mut offers) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
