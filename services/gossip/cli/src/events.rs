@@ -57,6 +57,10 @@ pub(crate) struct Events {
     /// The departed members of `known`, oldest first.
     departed: VecDeque<String>,
     queue: VecDeque<Event>,
+    /// Number of events that have left the queue, which is also the number of its first one.
+    popped: usize,
+    /// The number of each member's last waiting event. At the start, the whole group is in the queue.
+    last_waiting: BTreeMap<String, usize>,
 }
 
 impl Events {
@@ -72,16 +76,25 @@ impl Events {
         }
 
         let is_full = self.queue.len() >= MAX_QUEUED;
-        match self.queue.iter_mut().rfind(|event| event.member.name == member.name) {
+        let number = self.last_waiting.get(&member.name);
+        match number.map(|number| &mut self.queue[number - self.popped]) {
             // Facts arrive one by one. A handler that has not yet started gets them together.
             Some(waiting) if kind == Kind::Changed => waiting.member = member,
             Some(waiting) if is_full => *waiting = Event { kind, member },
-            _ => self.queue.push_back(Event { kind, member }),
+            _ => {
+                self.last_waiting.insert(member.name.clone(), self.popped + self.queue.len());
+                self.queue.push_back(Event { kind, member });
+            }
         }
     }
 
     pub(crate) fn pop(&mut self) -> Option<Event> {
-        self.queue.pop_front()
+        let event = self.queue.pop_front()?;
+        if self.last_waiting[&event.member.name] == self.popped {
+            self.last_waiting.remove(&event.member.name);
+        }
+        self.popped += 1;
+        Some(event)
     }
 }
 
@@ -131,6 +144,21 @@ mod tests {
             events.push(member("a", health, role));
         }
         assert_eq!(drain(&mut events), ["a changed 5", "a died 5", "a left 5"]);
+    }
+
+    #[test]
+    fn a_change_is_merged_only_into_an_event_that_still_waits() {
+        let mut events = Events::default();
+        for (name, health) in [("a", "alive"), ("b", "alive"), ("b", "dead"), ("b", "alive")] {
+            events.push(member(name, health, "1"));
+        }
+        let started = [(); 2].map(|()| events.pop().unwrap().member.name);
+        assert_eq!(started, ["a", "b"]);
+
+        events.push(member("a", "alive", "2"));
+        events.push(member("b", "alive", "2"));
+        assert_eq!(drain(&mut events), ["b died 1", "b joined 2", "a changed 2"]);
+        assert!(events.last_waiting.is_empty());
     }
 
     #[test]

@@ -16,6 +16,9 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between lookups otherwise. A seed that moved may have started a group of its own.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+/// Minimum pause between two listings of the group, for each of its members. The member answers no
+/// probe during a listing. At the limit of 10,000 members, the pause equals [`LOOKUP_INTERVAL`].
+const PAUSE_PER_MEMBER: Duration = Duration::from_millis(3);
 /// The peers of an earlier run stay seeds until the member has had company for this long. Some of
 /// them may be behind a partition, but an address that stays silent may be given to another group.
 const REMEMBER_FOR: Duration = Duration::from_secs(600);
@@ -75,9 +78,12 @@ impl Seeds {
     pub(crate) async fn follow(mut self, mesh: Mesh, mut file: Option<PeersFile>) {
         let mut looked_up_at = Instant::now();
         let mut alone_at = Instant::now();
+        let interval = if file.is_some() { SAVE_INTERVAL } else { RETRY_INTERVAL };
+        let mut pause = interval;
         loop {
-            tokio::time::sleep(if file.is_some() { SAVE_INTERVAL } else { RETRY_INTERVAL }).await;
+            tokio::time::sleep(pause).await;
             let Ok(mut peers) = mesh.members().await else { return };
+            pause = interval.max(PAUSE_PER_MEMBER * peers.len() as u32);
             peers.retain(|member| member.address != mesh.address());
             let before = self.addresses();
 

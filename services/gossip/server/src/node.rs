@@ -283,7 +283,9 @@ impl Node {
         self.notify(member);
         self.apply_forgetting(member.node);
         if member.health.is_live() {
-            self.absent.retain(|name| node_id(name) != member.node);
+            if let Some((name, _)) = split::<SocketAddr>(&member.address) {
+                self.absent.remove(name);
+            }
             self.step_replica(request(anti_entropy::Request::AddPeer(member.node)));
         } else {
             self.step_replica(request(anti_entropy::Request::RemovePeer(member.node)));
