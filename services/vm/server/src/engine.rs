@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_vm_core::{Dialect, Ending, Function};
 use wasmtime::{
     AsContextMut, Caller, Config, Engine, Extern, ExternType, FuncType, Global, InstancePre,
-    Linker, Memory, Module, ResourceLimiter, Store, Trap, Val, ValType, WasmBacktrace,
+    Linker, Memory, Module, ResourceLimiter, Store, Trap, Val, WasmBacktrace,
 };
 
 use crate::asyncify::GLOBAL;
@@ -155,16 +155,7 @@ fn link(module: &Module) -> Result<Linker<State>> {
             lacking.push(format!("{}::{}", from.escape_debug(), name.escape_debug()));
             continue;
         };
-        let widths = function.parameters().chars();
-        let parameters = widths.map(|width| if width == 'I' { ValType::I64 } else { ValType::I32 });
-        let results = (function != Function::ProcExit).then_some(ValType::I32);
-        let signature = FuncType::new(module.engine(), parameters, results);
-        let body = move |caller: Caller<'_, State>, args: &[Val], results: &mut [Val]| {
-            let errno = call(caller, dialect, function, args)?;
-            results.fill(Val::I32(errno));
-            Ok(())
-        };
-        linker.func_new(from, name, signature, body).expect("a name may be defined twice");
+        define(&mut linker, from, dialect, function);
     }
     if lacking.is_empty() {
         return Ok(linker);
@@ -177,22 +168,67 @@ fn link(module: &Module) -> Result<Linker<State>> {
     )))
 }
 
+/// Defines a function with static types, so that wasmtime converts and checks no values at a call.
+fn define(linker: &mut Linker<State>, module: &str, dialect: Dialect, function: Function) {
+    macro_rules! width {
+        (i) => {
+            u32
+        };
+        (I) => {
+            u64
+        };
+    }
+    macro_rules! by_parameters {
+        ($([$($arg:ident: $width:ident),*])+) => {
+            match function.parameters() {
+                $(concat!($(stringify!($width)),*) => linker.func_wrap(
+                    module,
+                    function.name(),
+                    move |caller: Caller<'_, State>, $($arg: width!($width)),*| {
+                        call(caller, dialect, function, &mut [$(u64::from($arg)),*])
+                    },
+                ),)+
+                other => unreachable!("no function has the parameters {other}"),
+            }
+        };
+    }
+
+    let defined = if function == Function::ProcExit {
+        linker.func_wrap(module, function.name(), move |caller: Caller<'_, State>, code: u32| {
+            call(caller, dialect, function, &mut [code.into()]).map(drop)
+        })
+    } else {
+        by_parameters! {
+            []
+            [a: i]
+            [a: i, b: i]
+            [a: i, b: I]
+            [a: i, b: i, c: i]
+            [a: i, b: I, c: i]
+            [a: i, b: I, c: I]
+            [a: i, b: i, c: i, d: i]
+            [a: i, b: I, c: i, d: i]
+            [a: i, b: I, c: I, d: i]
+            [a: i, b: i, c: i, d: i, e: i]
+            [a: i, b: i, c: i, d: I, e: i]
+            [a: i, b: i, c: i, d: i, e: i, f: i]
+            [a: i, b: i, c: i, d: i, e: i, f: i, g: i]
+            [a: i, b: i, c: i, d: i, e: I, f: I, g: i]
+            [a: i, b: i, c: i, d: i, e: i, f: I, g: I, h: i, j: i]
+        }
+    };
+    defined.expect("a name may be defined twice");
+}
+
 fn call(
     mut caller: Caller<'_, State>,
     dialect: Dialect,
     function: Function,
-    values: &[Val],
+    args: &mut [u64],
 ) -> wasmtime::Result<i32> {
     let Some(memory) = caller.data().memory else {
         wasmtime::bail!("the module calls WASI before `_start`")
     };
-    let mut args = [0; 9];
-    let args = &mut args[..values.len()];
-    for (arg, value) in args.iter_mut().zip(values) {
-        *arg = value
-            .i32()
-            .map_or_else(|| value.unwrap_i64() as u64, |narrow| u64::from(narrow as u32));
-    }
     if let Some((scratch, interrupted)) = caller.data_mut().saved.take() {
         asyncify(caller.get_export("asyncify_stop_rewind"), &mut caller, &[])?;
         memory.write(&mut caller, 0, &scratch)?;

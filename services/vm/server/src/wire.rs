@@ -139,8 +139,17 @@ pub(crate) enum Closure {
 
 /// Appends a value, in as many frames as it takes.
 pub(crate) fn put(value: &impl Serialize, out: &mut Vec<u8>) {
-    let mut bytes = Vec::with_capacity(USUAL_VALUE_BYTES);
-    encode(value, &mut bytes);
+    // Nearly every value fits into one frame, and is encoded in its place.
+    out.reserve(USUAL_VALUE_BYTES);
+    let start = frame::begin(LAST, VERSION, out);
+    let payload_at = out.len();
+    encode(value, out);
+    if out.len() - payload_at <= FRAME_BYTES {
+        return frame::end(start, out);
+    }
+
+    let bytes = out.split_off(payload_at);
+    out.truncate(start);
     let mut pieces = bytes.chunks(FRAME_BYTES).peekable();
     while let Some(piece) = pieces.next() {
         let kind = if pieces.peek().is_some() { MORE } else { LAST };
