@@ -375,3 +375,26 @@ fn describe(error: &wasmtime::Error, limit: &Limit) -> Result<String> {
     }
     Ok(text)
 }
+
+#[cfg(test)]
+mod tests {
+    use wasm_encoder::{EntityType, ImportSection, TypeSection, ValType};
+
+    use super::*;
+
+    #[test]
+    fn a_module_that_imports_every_function_links() {
+        let (mut types, mut imports) = (TypeSection::new(), ImportSection::new());
+        for (function, index) in Function::ALL.iter().zip(0..) {
+            let value_type = |width| if width == b'I' { ValType::I64 } else { ValType::I32 };
+            let result = (*function != Function::ProcExit).then_some(ValType::I32);
+            types.ty().function(function.parameters().bytes().map(value_type), result);
+            imports.import("wasi_snapshot_preview1", function.name(), EntityType::Function(index));
+        }
+        let mut encoded = wasm_encoder::Module::new();
+        encoded.section(&types).section(&imports);
+
+        let module = Module::from_binary(&Engine::default(), &encoded.finish()).unwrap();
+        link(&module).unwrap().instantiate_pre(&module).unwrap();
+    }
+}

@@ -132,6 +132,8 @@ impl Replica {
             self.driver.flush().into_iter().for_each(|action| self.perform(action));
             self.mesh.flush();
             self.flush_front();
+            // Clients wait for the messages above, and a woken guest may take this thread's core.
+            channel.wake();
             if let Some(end) = self.end.take() {
                 break end;
             }

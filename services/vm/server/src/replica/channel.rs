@@ -2,11 +2,11 @@
 //!
 //! Waking a thread costs more than a call, so a running guest's progress is polled on a timer. The
 //! guest wakes the replica's thread only when it is about to wait, or when that thread has stopped
-//! polling.
+//! polling. For the same reason, a backup's guest fetches a steady stream of entries on a timer.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use synod_engine::Sound;
@@ -15,6 +15,10 @@ use synod_vm_core::{Buffer, Need, Order, Position, Progress, Served, Time, World
 use tokio::sync::{Notify, oneshot};
 
 use crate::guest::{Interrupt, Source};
+
+/// Time for which a backup's guest lets new entries gather after it has replayed all. No client
+/// waits for the replay, except in a failover.
+const REST: Duration = Duration::from_millis(2);
 
 pub(super) struct Channel {
     state: Mutex<State>,
@@ -28,11 +32,24 @@ pub(super) struct Channel {
 #[derive(Default)]
 struct State {
     buffer: Buffer<Sound>,
-    guest_waits: bool,
+    guest: Activity,
     /// Whether the replica's thread will poll again without being woken.
     is_watched: bool,
     /// Pending snapshot requests.
     snapshot_requests: Vec<oneshot::Sender<(Bytes, Position)>>,
+}
+
+/// The state of the guest's thread.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Activity {
+    #[default]
+    Running,
+    /// The thread sleeps for [`REST`], and new entries do not wake it.
+    Resting,
+    /// The thread sleeps until the next order.
+    Waiting,
+    /// The thread sleeps, and has an order to look at.
+    Due,
 }
 
 impl Channel {
@@ -45,18 +62,24 @@ impl Channel {
         self.state.lock().expect("a panic ends the process")
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    /// Leaves an order for the guest. A sleeping guest sees it after [`wake`](Self::wake).
+    pub(super) fn order(&self, order: Order) {
         let mut state = self.lock();
-        let (result, must_wake) = (change(&mut state), std::mem::take(&mut state.guest_waits));
-        drop(state);
-        if must_wake {
-            self.ordered.notify_one();
+        match (state.guest, &order) {
+            (Activity::Running, _) | (Activity::Resting, Order::Replay(_)) => {}
+            _ => state.guest = Activity::Due,
         }
-        result
+        state.buffer.order(order);
     }
 
-    pub(super) fn order(&self, order: Order) {
-        self.change(|state| state.buffer.order(order));
+    /// Wakes the guest if an order requires that.
+    pub(super) fn wake(&self) {
+        let mut state = self.lock();
+        if state.guest == Activity::Due {
+            state.guest = Activity::Running;
+            drop(state);
+            self.ordered.notify_one();
+        }
     }
 
     /// Takes the guest's progress. A caller that gets some must call again soon.
@@ -73,14 +96,18 @@ impl Channel {
     /// Requests a snapshot at the guest's next call or need. There is none if the guest ends first.
     pub(super) fn snapshot(&self) -> oneshot::Receiver<(Bytes, Position)> {
         let (request, snapshot) = oneshot::channel();
-        self.change(|state| state.snapshot_requests.push(request));
+        self.lock().snapshot_requests.push(request);
+        self.ordered.notify_one();
         self.wants_snapshot.store(true, Ordering::Relaxed);
         snapshot
     }
 
-    fn announce(&self, state: &mut State, is_urgent: bool) {
-        if state.buffer.has_progress() && (is_urgent || !state.is_watched) {
+    /// Wakes the replica's thread if the guest has progress that no poll will fetch.
+    fn announce(&self, mut state: MutexGuard<'_, State>) {
+        if state.buffer.has_progress() && !state.is_watched {
             state.is_watched = true;
+            // The woken thread often takes this thread's core, and first of all needs the lock.
+            drop(state);
             self.progressed.notify_one();
         }
     }
@@ -93,28 +120,45 @@ impl Channel {
 impl Source for Arc<Channel> {
     fn serve(&mut self, world: &mut World, need: Need) -> Result<(), Interrupt> {
         let mut state = self.lock();
+        let mut has_announced = false;
+        let mut has_rested = false;
         loop {
             if !state.snapshot_requests.is_empty() {
                 state.buffer.collect(world);
                 return Err(Interrupt::Snapshot);
             }
-            let served = state.buffer.serve(world, need, self.time(), random::fill);
+            // A replay takes its time from the log.
+            let is_live = state.buffer.is_live();
+            let time = if is_live { self.time() } else { Time::default() };
+            let served = state.buffer.serve(world, need, time, random::fill);
             let Served::Wait(at_most) =
                 served.map_err(|divergence| Interrupt::Failed(divergence.into()))?
             else {
-                self.announce(&mut state, false);
+                self.announce(state);
                 return Ok(());
             };
             // No client waits for a backup's progress.
-            let is_urgent = state.buffer.is_live() || state.buffer.is_full();
-            self.announce(&mut state, is_urgent);
-            state.guest_waits = true;
+            let is_urgent = is_live || state.buffer.is_full();
+            let is_due = state.buffer.has_progress() && (is_urgent || !state.is_watched);
+            if is_due && !std::mem::replace(&mut has_announced, true) {
+                state.is_watched = false;
+                self.announce(state);
+                // An order may have arrived while the lock was free.
+                state = self.lock();
+                continue;
+            }
+
+            // After a rest without new entries the log is idle, and a timer would only waste power.
+            let rests = !is_live && !std::mem::replace(&mut has_rested, true);
+            state.guest = if rests { Activity::Resting } else { Activity::Waiting };
+            let at_most = if rests { Some(REST) } else { at_most };
             state = match at_most {
                 Some(time) => {
                     self.ordered.wait_timeout(state, time).expect("a panic ends the process").0
                 }
                 None => self.ordered.wait(state).expect("a panic ends the process"),
             };
+            state.guest = Activity::Running;
         }
     }
 
@@ -129,7 +173,7 @@ impl Source for Arc<Channel> {
         if world.has_outputs() {
             let mut state = self.lock();
             state.buffer.collect(world);
-            self.announce(&mut state, false);
+            self.announce(state);
         }
         Ok(())
     }
@@ -139,6 +183,26 @@ impl Source for Arc<Channel> {
             self.lock().snapshot_requests.drain(..).zip(snapshot.iter().cycle())
         {
             request.send(snapshot.clone()).ok();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_entries_wake_a_waiting_guest_and_only_other_orders_wake_a_resting_one() {
+        for (before, order, after) in [
+            (Activity::Waiting, Order::Replay(Vec::new()), Activity::Due),
+            (Activity::Resting, Order::Replay(Vec::new()), Activity::Resting),
+            (Activity::Resting, Order::GoLive, Activity::Due),
+            (Activity::Running, Order::GoLive, Activity::Running),
+        ] {
+            let channel = Channel::new();
+            channel.lock().guest = before;
+            channel.order(order);
+            assert_eq!(channel.lock().guest, after);
         }
     }
 }

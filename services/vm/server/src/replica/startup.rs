@@ -13,6 +13,7 @@ use synod_io::driver::Driver;
 use synod_vm_core::Vm;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::local::{self, Local};
@@ -128,7 +129,12 @@ pub async fn serve(ticket: &Ticket, place: Place, interface: Option<&str>) -> Re
         log_readers: BTreeMap::new(),
         end: None,
     };
-    let closure = replica.serve(inbox, finished).await?;
+
+    // Tokio polls its sockets once more before it resumes the future of `block_on`, but not between
+    // tasks. The set ends the task if this future is dropped.
+    let mut task = JoinSet::new();
+    task.spawn(replica.serve(inbox, finished));
+    let closure = task.join_all().await.pop().expect("one task was spawned")?;
     home.leave(closure);
     Ok(if closure == Closure::Saved { End::Saved } else { End::Disconnected })
 }
