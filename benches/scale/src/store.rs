@@ -186,6 +186,8 @@ pub fn measure(size: u64) {
 
     let newcomer = NodeId(size + 1);
     network.add(newcomer, Server::new(newcomer));
+    // A server gets the ring from the log. Without it, the join would wait for the next round.
+    network.node(newcomer).store.request(Request::Ring(ring.clone()));
     link(&mut network, newcomer, LinkState::Opened);
     move_to(&mut network, "a node joins", &mut ring, size + 1);
 
