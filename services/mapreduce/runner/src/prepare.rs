@@ -147,6 +147,7 @@ fn sample(
     use std::io::Read;
     let pieces: Vec<_> = splits.iter().flatten().collect();
     let mut keys = Vec::new();
+    let mut tables = builtin::tabular::Sampler::default();
     for sample in 0..SAMPLES {
         let Some(piece) = pieces.get(sample * pieces.len() / SAMPLES) else { break };
         let mut piece = **piece;
@@ -163,7 +164,7 @@ fn sample(
         reader.by_ref().take(SAMPLE_BYTES).read_to_end(&mut text).ok();
         if let Some(table) = &spec.table {
             let file = &files[piece.file as usize];
-            keys.extend(builtin::tabular::sample_keys(file, &text, order, table));
+            keys.extend(tables.keys(file, &text, order, table));
             continue;
         }
         let whole = memchr::memrchr(b'\n', &text).map_or(text.len(), |end| end + 1);

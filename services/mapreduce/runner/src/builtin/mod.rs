@@ -15,22 +15,28 @@ use synod_mapreduce_core::Task;
 
 use self::pattern::Pattern;
 use crate::functions::MapReduce;
+use crate::plan::Shuffle;
 use crate::{Code, JobError, Spec};
 
 /// Creates a built-in job's code for one task, limited to `max_bytes` of memory. `None` if the job
 /// is not built in. The maps over a table are in [`tabular`] instead.
-pub(crate) fn make(spec: &Spec, task: Task, max_bytes: usize) -> Option<Box<dyn MapReduce>> {
+pub(crate) fn make(
+    spec: &Spec,
+    task: Task,
+    max_bytes: usize,
+    shuffle: Shuffle,
+) -> Option<Box<dyn MapReduce>> {
     let printer = print::Printer::new(spec, task);
     let is_sum = spec.table.as_ref().is_some_and(|table| table.summed.is_some());
     Some(match &spec.code {
         Code::Programs { .. } | Code::Functions => return None,
-        Code::Count(_) if is_sum => Box::new(sum::Sum(printer)),
+        Code::Count(_) if is_sum => Box::new(sum::Sum::new(printer)),
         Code::Count(items) => Box::new(count::Count::new(items, None, max_bytes, printer)),
         Code::Top(items, most) => {
             Box::new(count::Count::new(items, Some(*most), max_bytes, printer))
         }
         Code::Sort(order) => {
-            Box::new(sort::Sort::new(*order, sort::is_plain(spec, *order), printer))
+            Box::new(sort::Sort::new(*order, sort::is_plain(spec, *order), shuffle, printer))
         }
         Code::Grep { pattern, is_inverted } => {
             Box::new(grep::Grep::new(compile_checked(pattern), *is_inverted, printer))

@@ -11,7 +11,7 @@ use synod_codec::hash;
 use crate::functions::Emit;
 
 /// Maximum length of an item that is stored inline, in bytes.
-const SHORT: usize = 15;
+pub(super) const SHORT: usize = 15;
 const FIRST_SLOTS: usize = 1 << 12;
 
 #[derive(Default)]
@@ -33,7 +33,7 @@ struct Slot {
 
 /// The bytes of a short item, and its length in the last byte.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct Packed(u64, u64);
+pub(super) struct Packed(u64, u64);
 
 struct Long {
     hash: u64,
@@ -50,7 +50,7 @@ impl Table {
 
     /// The count of an item. That of a new item is 0, and the caller must raise it.
     #[inline]
-    pub(super) fn entry(&mut self, item: &[u8]) -> &mut u64 {
+    fn entry(&mut self, item: &[u8]) -> &mut u64 {
         if item.len() > SHORT {
             return self.long_entry(item);
         }
@@ -62,15 +62,6 @@ impl Table {
         self.taken += usize::from(slot.count == 0);
         slot.item = item;
         &mut slot.count
-    }
-
-    /// Loads an item's slot into the cache. The loads of successive calls overlap.
-    #[inline]
-    pub(super) fn prefetch(&self, item: &[u8]) {
-        if item.len() <= SHORT && !self.slots.is_empty() {
-            let at = Packed::new(item).hash() as usize & (self.slots.len() - 1);
-            std::hint::black_box(self.slots[at].count);
-        }
     }
 
     #[cold]
@@ -114,7 +105,7 @@ impl Table {
     }
 
     /// Calls `put` for each item and its count, and empties the table.
-    pub(super) fn drain(&mut self, mut put: impl FnMut(&[u8], u64)) {
+    fn drain(&mut self, mut put: impl FnMut(&[u8], u64)) {
         for slot in std::mem::take(&mut self.slots).iter().filter(|slot| slot.count > 0) {
             let (bytes, length) = slot.item.unpacked();
             put(&bytes[..length], slot.count);
@@ -139,8 +130,8 @@ fn find(slots: &mut [Slot], item: Packed) -> &mut Slot {
 }
 
 impl Packed {
-    #[inline]
-    fn new(item: &[u8]) -> Self {
+    #[inline(always)]
+    pub(super) fn new(item: &[u8]) -> Self {
         let length = item.len();
         let eight = |bytes: Option<&[u8; 8]>| bytes.map_or(0, |chunk| u64::from_le_bytes(*chunk));
         let four =
@@ -158,13 +149,13 @@ impl Packed {
         Self(first, last | (length as u64) << 56)
     }
 
-    fn unpacked(self) -> ([u8; 16], usize) {
+    pub(super) fn unpacked(self) -> ([u8; 16], usize) {
         let bytes = u128::from(self.0) | u128::from(self.1) << 64;
         (bytes.to_le_bytes(), (self.1 >> 56) as usize)
     }
 
     #[inline]
-    fn hash(self) -> u64 {
+    pub(super) fn hash(self) -> u64 {
         // Arbitrary constants: the digits of pi.
         let one = self.0 ^ 0x243f_6a88_85a3_08d3;
         let other = self.1 ^ 0x1319_8a2e_0370_7345;

@@ -5,6 +5,7 @@ use synod_mapreduce_core::{Counters, Failure};
 use super::sort::Sort;
 use super::*;
 use crate::functions::{Emit, Sink};
+use crate::sort::sorter::Sorter;
 use crate::{Items, Order};
 
 #[derive(Default)]
@@ -17,11 +18,18 @@ impl Sink for Kept {
     }
 }
 
+impl Sink for Sorter<'_> {
+    fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure> {
+        self.put(0, key, value)
+    }
+}
+
 fn mapped(code: &Code, text: impl AsRef<[u8]>) -> Vec<String> {
     check(code).unwrap();
     let (mut kept, mut counters) = (Kept::default(), Counters::new());
     let task = Task { phase: synod_mapreduce_core::Phase::Map, number: 0 };
-    let mut job = make(&Spec::new(code.clone(), Vec::new(), None), task, 1 << 20).unwrap();
+    let spec = Spec::new(code.clone(), Vec::new(), None);
+    let mut job = make(&spec, task, 1 << 20, Shuffle::Local).unwrap();
     let mut out = Emit::new(&mut kept, &mut counters);
     job.map_lines(text.as_ref(), &mut out).unwrap();
     job.end(&mut out).unwrap();
@@ -134,4 +142,69 @@ fn patterns_match_latin_1_and_ignore_the_line_end() {
     assert_eq!(mapped(&words, text), ["München=1"]);
     let anchored = Code::Grep { pattern: r"\Ab".into(), is_inverted: false };
     assert_eq!(mapped(&anchored, "a\nb\n"), ["b="]);
+}
+
+#[test]
+fn grep_finds_the_same_lines_in_a_text_as_in_each_line_alone() {
+    let texts: [&[u8]; 3] =
+        [b"ab\r\n\r\nb c\r\na\rb\r\n#\r\nb", b"ab\n\nb c\n#a\nb\n\n", b"a\xfcb\nab\n\xa0\nb\n"];
+    let patterns = [
+        "b",
+        "b$",
+        "^b",
+        "^$",
+        r"b\s",
+        r"b\r",
+        "[^#]*b",
+        "^[^#]*$",
+        r"\B",
+        r"a\b",
+        "a[[:^alpha:]]b",
+        "ab|c",
+        "",
+    ];
+    for (text, pattern) in texts.into_iter().flat_map(|text| patterns.map(|one| (text, one))) {
+        let regex = regex::Regex::new(pattern).unwrap();
+        let is_match =
+            |line: &&[u8]| regex.is_match(&pattern::to_utf8(crate::functions::without_cr(line)));
+        let found = crate::functions::lines(text).filter(is_match);
+        let mut expected: Vec<_> =
+            found.map(|line| format!("{}=", String::from_utf8_lossy(line))).collect();
+        expected.sort();
+        let code = Code::Grep { pattern: pattern.into(), is_inverted: false };
+        assert_eq!(mapped(&code, text), expected, "{pattern} in {text:?}");
+    }
+}
+
+#[test]
+fn sorted_lines_come_back_from_maps_of_both_record_forms() {
+    let long = format!("x {}", "f".repeat(300));
+    let ascending = ["", "z a", "y b\r", "a c\0", "b d \u{1}\r", "c e", &long];
+    let text = ascending.join("\n");
+    for is_reversed in [false, true] {
+        let order = Order { field: Some(2), is_reversed, ..Order::default() };
+        let spec = Spec::new(Code::Sort(order), Vec::new(), None);
+        let task = Task { phase: synod_mapreduce_core::Phase::Map, number: 0 };
+        let (mut records, mut counters) = (Kept::default(), Counters::new());
+        let folder = tempfile::tempdir().unwrap();
+        let mut sorter = Sorter::new(&folder.path().join("run"), 1, 1 << 20, None);
+        for shuffle in [Shuffle::Local, Shuffle::Remote] {
+            let mut job = make(&spec, task, 1 << 20, shuffle).unwrap();
+            job.map_lines(text.as_bytes(), &mut Emit::new(&mut sorter, &mut counters)).unwrap();
+        }
+        let mut job = make(&spec, task, 1 << 20, Shuffle::Remote).unwrap();
+        job.map(b"z a", &mut Emit::new(&mut records, &mut counters)).unwrap();
+        assert!(records.0[0].ends_with("=z a"), "an older release needs the line as the value");
+
+        let mut printed = Kept::default();
+        let mut run = sorter.finish().unwrap().read(0).unwrap();
+        let mut out = Emit::new(&mut printed, &mut counters);
+        sort::print_all(&spec, order, task, &mut run, &mut out).unwrap();
+        let mut expected: Vec<_> =
+            ascending.iter().flat_map(|line| [line; 2]).map(|line| format!("{line}=")).collect();
+        if is_reversed {
+            expected.reverse();
+        }
+        assert_eq!(printed.0, expected);
+    }
 }

@@ -166,6 +166,8 @@ impl<'a> WorkerPool<'a> {
 
     /// Kills and reaps all workers at the end of the job.
     pub(super) fn kill_all(&mut self) {
+        // All get the signal before the first is reaped, so that they free their memory in parallel.
+        self.processes.values().for_each(|process| process.group.signal(Signal::KILL));
         self.processes.clear();
     }
 }

@@ -16,14 +16,18 @@ pub(crate) mod run;
 pub(crate) mod sorter;
 pub(crate) mod source;
 
-/// The first eight bytes of a key as a number: most comparisons end here.
+const PREFIX_BYTES: usize = size_of::<u64>();
+
+/// The first eight bytes of a key as a number, filled up with zeros. Most comparisons end here.
+#[inline]
 pub(crate) fn prefix(key: &[u8]) -> u64 {
-    match key.first_chunk::<8>() {
-        Some(first) => u64::from_be_bytes(*first),
-        None => {
-            let mut first = [0; 8];
-            first[..key.len()].copy_from_slice(key);
-            u64::from_be_bytes(first)
-        }
+    if let Some(first) = key.first_chunk() {
+        return u64::from_be_bytes(*first);
+    }
+    let four = |bytes: &[u8; 4]| u64::from(u32::from_be_bytes(*bytes));
+    match key.first_chunk().zip(key.last_chunk()) {
+        // The two halves overlap, which is faster than a copy of variable length.
+        Some((first, last)) => four(first) << 32 | four(last) << (8 * (PREFIX_BYTES - key.len())),
+        None => key.iter().zip([56, 48, 40]).map(|(byte, shift)| u64::from(*byte) << shift).sum(),
     }
 }

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use synod_codec::hash;
+use synod_codec::{hash, hash_chained};
 use synod_mapreduce_core::Failure;
 
 use super::source::Source;
@@ -31,6 +31,10 @@ const HEADER_BYTES: usize = 16;
 const PIECE_BYTES: usize = 512 << 10;
 /// Number of blocks stored uncompressed after a block that did not shrink.
 const INCOMPRESSIBLE: u32 = 15;
+
+/// The seed of the index's hash. Releases up to d206b4d use none, so they refuse runs with values
+/// that they would misread, and repeat the map.
+const INDEX_SEED: u64 = 2;
 
 /// The byte range of a partition in its file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -63,6 +67,12 @@ impl Writer {
         Ok(Self { path: path.into(), file, out, written: 0, block, parts, plain: 0 })
     }
 
+    /// Stores all further blocks as they are.
+    pub(crate) fn stop_compressing(&mut self) {
+        self.plain = u32::MAX;
+    }
+
+    #[inline]
     pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure> {
         put_length(&mut self.block, key.len());
         put_length(&mut self.block, value.len());
@@ -133,7 +143,7 @@ impl Writer {
                 self.out.extend_from_slice(&number.to_le_bytes());
             }
         }
-        let sum = hash(&self.out[(index - self.written) as usize..]);
+        let sum = hash_chained(INDEX_SEED, &self.out[(index - self.written) as usize..]);
         self.out.extend_from_slice(&sum.to_le_bytes());
         self.out.extend_from_slice(&index.to_le_bytes());
         self.flush()?;
@@ -158,7 +168,8 @@ impl Run {
         let mut index = vec![0; index_bytes];
         file.read_exact_at(&mut index, begin)?;
         let (index, tail) = index.split_at(partitions * 24);
-        if number(&tail[..8]) != hash(index) || number(&tail[8..]) != begin {
+        let sums = [hash_chained(INDEX_SEED, index), hash(index)];
+        if !sums.contains(&number(&tail[..8])) || number(&tail[8..]) != begin {
             return Err(damaged());
         }
         let parts = index.chunks_exact(24).map(|part| Part {
@@ -233,6 +244,7 @@ impl Cursor {
         &self.block[self.value..self.next]
     }
 
+    #[inline]
     pub(crate) fn advance(&mut self) -> io::Result<bool> {
         if self.next == self.block.len() && !self.load()? {
             return Ok(false);

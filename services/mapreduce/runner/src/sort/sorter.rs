@@ -1,15 +1,16 @@
 //! Gathers records in memory, sorts them, and writes them to runs: one if they fit, else several that are merged.
 
 use std::fs::{self, File};
+use std::hint::black_box;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use synod_mapreduce_core::Failure;
 
 use super::merge::Merge;
-use super::prefix;
 use super::run::{BLOCK_BYTES, Cursor, Run, Writer};
 use super::source::{Source, Values, by_key};
+use super::{PREFIX_BYTES, prefix};
 use crate::failure::{Try, cannot_write};
 
 /// A combiner: processes a key's values before they leave the map, usually into fewer.
@@ -23,10 +24,20 @@ const ENTRY_BYTES: usize = 24;
 const CURSOR_BYTES: usize = 3 * BLOCK_BYTES;
 /// Maximum number of files that a process has open at a time.
 const MAX_OPEN: usize = 400;
+/// Number of sorted records that are loaded into the processor's cache together.
+const BATCH: usize = 128;
+/// Up to this many records with the same prefix are sorted by comparing their keys.
+const FEW_RECORDS: usize = 8;
+/// Records whose keys share this many bytes are sorted by comparing their keys. This bounds the
+/// depth of recursion.
+const MAX_SHARED_BYTES: usize = 128;
+/// Maximum address space that is reserved for records at once, because growing would copy them.
+const RESERVED_BYTES: usize = 128 << 20;
 
 /// A record's offset, key length and key prefix.
 #[derive(Clone, Copy)]
 struct Entry {
+    /// Eight bytes of the key: the first, until [`sort_ties`] replaces them with later ones.
     prefix: u64,
     at: u32,
     key: u32,
@@ -50,6 +61,8 @@ impl Entry {
 pub(crate) struct Sorter<'a> {
     path: PathBuf,
     max_bytes: usize,
+    /// The run is not compressed if all records together are at most this large.
+    plain_bytes: usize,
     bytes: Vec<u8>,
     parts: Vec<Vec<Entry>>,
     entries: usize,
@@ -68,8 +81,14 @@ impl<'a> Sorter<'a> {
     ) -> Self {
         let max_bytes = max_bytes.clamp(1 << 16, u32::MAX as usize);
         let parts = (0..partitions).map(|_| Vec::new()).collect();
-        let (bytes, runs) = (Vec::new(), Vec::new());
-        Self { path: path.into(), max_bytes, bytes, parts, entries: 0, runs, combine }
+        let bytes = Vec::with_capacity(max_bytes.min(RESERVED_BYTES));
+        let (path, runs) = (path.into(), Vec::new());
+        Self { path, max_bytes, plain_bytes: 0, bytes, parts, entries: 0, runs, combine }
+    }
+
+    /// Leaves the run uncompressed if its records fit into memory and into `plain_bytes`.
+    pub(crate) fn plain_up_to(self, plain_bytes: usize) -> Self {
+        Self { plain_bytes, ..self }
     }
 
     /// Takes a record of this partition.
@@ -96,7 +115,7 @@ impl<'a> Sorter<'a> {
     fn make_room(&mut self, needed: usize) -> Try<()> {
         if self.entries > 0 {
             let path = with_suffix(&self.path, &format!("spill{}", self.runs.len()));
-            let run = self.write(&path)?;
+            let run = self.write(Writer::create(&path)?)?;
             self.runs.push(run);
         }
         // A record larger than the memory limit is accepted alone, up to the limit of the file
@@ -107,33 +126,22 @@ impl<'a> Sorter<'a> {
     }
 
     /// Sorts the records in memory and writes them as a run.
-    fn write(&mut self, path: &Path) -> Try<Run> {
-        let mut writer = Writer::create(path)?;
+    fn write(&mut self, mut writer: Writer) -> Try<Run> {
         let bytes = &self.bytes;
         for entries in &mut self.parts {
-            entries.sort_unstable_by(|one, other| {
-                let keys = || one.key(bytes).cmp(other.key(bytes));
-                one.prefix.cmp(&other.prefix).then_with(keys).then(one.at.cmp(&other.at))
-            });
-            match &mut self.combine {
-                Some(combine) => {
-                    for same in entries.chunk_by(|one, other| {
-                        one.prefix == other.prefix && one.key(bytes) == other.key(bytes)
-                    }) {
-                        // A value that is alone needs no combining.
-                        if let [entry] = same {
-                            writer.put(entry.key(bytes), entry.value(bytes))?;
-                            continue;
-                        }
-                        let mut sorted = Sorted { bytes, entries: same, at: None };
-                        by_key(&mut sorted, |key, values| combine(key, values, &mut writer))?;
-                    }
+            // Comparing only numbers needs no branches, and no access to the records.
+            entries.sort_unstable_by_key(|entry| entry.prefix);
+            let mut rest = entries.as_mut_slice();
+            while !rest.is_empty() {
+                let batch;
+                (batch, rest) = rest.split_at_mut(batch_length(rest));
+                // Sorted records are scattered over memory. In this loop their cache misses overlap.
+                for entry in batch.iter().take(2 * BATCH) {
+                    black_box(bytes[entry.at as usize]);
+                    black_box(bytes[entry.at as usize + entry.key as usize + HEADER_BYTES - 1]);
                 }
-                None => {
-                    for entry in &*entries {
-                        writer.put(entry.key(bytes), entry.value(bytes))?;
-                    }
-                }
+                sort_ties(batch, bytes, PREFIX_BYTES);
+                write_sorted(batch, bytes, self.combine.as_deref_mut(), &mut writer)?;
             }
             writer.end_part()?;
             entries.clear();
@@ -147,7 +155,11 @@ impl<'a> Sorter<'a> {
     pub(crate) fn finish(mut self) -> Try<Run> {
         let path = self.path.clone();
         if self.runs.is_empty() {
-            return self.write(&path);
+            let mut writer = Writer::create(&path)?;
+            if self.bytes.len() <= self.plain_bytes {
+                writer.stop_compressing();
+            }
+            return self.write(writer);
         }
         self.make_room(0)?;
         let partitions = self.parts.len();
@@ -156,6 +168,62 @@ impl<'a> Sorter<'a> {
         let runs = std::mem::take(&mut self.runs);
         merge_runs(runs, &path, partitions, max_bytes, self.combine.as_deref_mut())
     }
+}
+
+/// The length of the next batch. A batch has all entries that share its last prefix.
+fn batch_length(entries: &[Entry]) -> usize {
+    let (batch, rest) = entries.split_at(entries.len().min(BATCH));
+    let last = batch.last().map(|entry| entry.prefix);
+    batch.len() + rest.iter().take_while(|entry| Some(entry.prefix) == last).count()
+}
+
+/// Completes the order of entries that are sorted by their prefixes, which end at byte `depth` of the
+/// keys. Equal keys keep the order of the input.
+fn sort_ties(entries: &mut [Entry], bytes: &[u8], depth: usize) {
+    for tied in entries.chunk_by_mut(|one, other| one.prefix == other.prefix) {
+        if tied.len() == 1 {
+            continue;
+        }
+        if tied.iter().all(|entry| entry.key as usize <= depth) {
+            // Prefixes are filled up with zeros, so these keys differ at most in trailing zeros.
+            tied.sort_unstable_by_key(|entry| u64::from(entry.key) << 32 | u64::from(entry.at));
+        } else if tied.len() <= FEW_RECORDS || depth >= MAX_SHARED_BYTES {
+            tied.sort_unstable_by_key(|entry| (entry.key(bytes), entry.at));
+        } else {
+            for entry in &mut *tied {
+                entry.prefix = prefix(entry.key(bytes).get(depth..).unwrap_or_default());
+            }
+            tied.sort_unstable_by_key(|entry| entry.prefix);
+            sort_ties(tied, bytes, depth + PREFIX_BYTES);
+        }
+    }
+}
+
+/// Writes sorted records. They include all records that have one of their keys.
+fn write_sorted(
+    entries: &[Entry],
+    bytes: &[u8],
+    combine: Option<&mut Combine<'_>>,
+    writer: &mut Writer,
+) -> Try<()> {
+    let Some(combine) = combine else {
+        return entries
+            .iter()
+            .try_for_each(|entry| writer.put(entry.key(bytes), entry.value(bytes)));
+    };
+    let is_same = |one: &Entry, other: &Entry| {
+        one.prefix == other.prefix && one.key(bytes) == other.key(bytes)
+    };
+    for same in entries.chunk_by(is_same) {
+        // A value that is alone needs no combining.
+        if let [entry] = same {
+            writer.put(entry.key(bytes), entry.value(bytes))?;
+            continue;
+        }
+        let mut sorted = Sorted { bytes, entries: same, at: None };
+        by_key(&mut sorted, |key, values| combine(key, values, writer))?;
+    }
+    Ok(())
 }
 
 /// Merges temporary runs into one at `path`, in as many passes as the memory limit requires, and

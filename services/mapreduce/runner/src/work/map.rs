@@ -34,7 +34,7 @@ pub(super) fn run(context: &TaskContext<'_>) -> Try<Output> {
     } else {
         let code = context.code();
         let combiner = code.combines().then(|| combine_with(context.code()));
-        let sorter = Sorter::new(&path, plan.reduces as usize, context.memory(), combiner);
+        let sorter = context.sorter(&path, combiner);
         let mut partitioner = Partitioner { sorter, code, cuts: &plan.cuts, reduces: plan.reduces };
         read_all(context, &mut partitioner, &mut counters)?;
         sizes(&partitioner.sorter.finish()?)

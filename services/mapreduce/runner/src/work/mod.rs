@@ -23,8 +23,13 @@ use synod_mapreduce_core::{Failure, Output, Phase, Work};
 use crate::builtin;
 use crate::failure::Try;
 use crate::functions::{Emit, MapReduce};
-use crate::plan::Plan;
+use crate::plan::{Plan, Shuffle};
 use crate::portable::Segment;
+use crate::sort::sorter::{Combine, Sorter};
+
+/// The maps of a job on one machine store up to about this many bytes without compression. Such files
+/// are read back from the page cache, so compression would only cost time.
+const PLAIN_JOB_BYTES: usize = 1 << 30;
 
 /// Creates the user's map and reduce functions for one task.
 pub(crate) type Factory<'a> = dyn Fn() -> Box<dyn MapReduce> + Sync + 'a;
@@ -124,9 +129,20 @@ impl TaskContext<'_> {
 
     /// Creates a new instance of the job's code.
     fn code(&self) -> Box<dyn MapReduce> {
-        let built_in = builtin::make(&self.plan.spec, self.work.attempt.task, self.memory() / 4);
+        let Self { plan, work, .. } = self;
+        let built_in =
+            builtin::make(&plan.spec, work.attempt.task, self.memory() / 4, plan.shuffle());
         let own = || self.factory.map(|make| make());
         built_in.or_else(own).expect("the worker of a job of functions has a factory")
+    }
+
+    /// Creates the sorter of a map task, which writes its run at `path`.
+    fn sorter<'c>(&self, path: &Path, combine: Option<Box<Combine<'c>>>) -> Sorter<'c> {
+        let sorter = Sorter::new(path, self.plan.reduces as usize, self.memory(), combine);
+        match self.plan.shuffle() {
+            Shuffle::Local => sorter.plain_up_to(PLAIN_JOB_BYTES / self.plan.splits.len()),
+            Shuffle::Remote | Shuffle::Absent => sorter,
+        }
     }
 
     /// Bytes for sorting.

@@ -25,7 +25,7 @@ use crate::failure::{Try, bad_input, cannot_write};
 use crate::hadoop::environment;
 use crate::remote::Remote;
 use crate::sort::run::Run;
-use crate::sort::sorter::{Sorter, with_suffix};
+use crate::sort::sorter::with_suffix;
 use crate::sort::source::Source;
 use crate::{Code, Spec};
 use bisect::Selection;
@@ -302,7 +302,7 @@ fn take_lines(
     path: &Path,
 ) -> Try<Run> {
     let plan = context.plan;
-    let mut sorter = Sorter::new(path, plan.reduces as usize, context.memory(), None);
+    let mut sorter = context.sorter(path, None);
     let Some(mut output) = output else { return sorter.finish() };
     let mut window = Window::default();
     loop {

@@ -4,10 +4,11 @@ use synod_mapreduce_core::{Counters, Failure, Output};
 
 use super::lines::Lines;
 use super::{TaskContext, catch_panic, merged, program};
-use crate::Code;
+use crate::builtin::sort;
 use crate::failure::Try;
 use crate::functions::Emit;
 use crate::sort::source::{Source, by_key};
+use crate::{Code, Order};
 
 pub(super) fn run(context: &TaskContext<'_>) -> Try<Output> {
     let TaskContext { plan, work, .. } = context;
@@ -25,7 +26,7 @@ pub(super) fn run(context: &TaskContext<'_>) -> Try<Output> {
     let is_copied = match plan.spec.code {
         // The lines of a mapper without a reducer.
         Code::Programs { .. } => true,
-        Code::Sort(order) => crate::builtin::sort::is_copied(&plan.spec, order),
+        Code::Sort(order) => sort::is_copied(&plan.spec, order),
         _ => false,
     };
     if is_copied {
@@ -35,8 +36,12 @@ pub(super) fn run(context: &TaskContext<'_>) -> Try<Output> {
         }
         return Ok(Output { sizes: vec![lines.finish()?], counters });
     }
-    let mut code = context.code();
     let mut out = Emit::new(&mut lines, &mut counters);
+    if let Code::Sort(order @ Order { is_unique: false, .. }) = plan.spec.code {
+        sort::print_all(&plan.spec, order, work.attempt.task, &mut merge, &mut out)?;
+        return Ok(Output { sizes: vec![lines.finish()?], counters });
+    }
+    let mut code = context.code();
     by_key(&mut merge, |key, values| {
         let reduced = catch_panic(|| {
             let reduced = code.reduce(key, values, &mut out);

@@ -1,11 +1,11 @@
-//! Exact decimal numbers of any length, for sums that exceed 128 bits and for printing.
+//! Exact decimal numbers of any length, for sums that exceed 128 bits.
 
 use std::cmp::Ordering;
 
 /// Maximum number of digits in the input, and maximum size of an exponent. Every `f64` fits.
 const MAX_DIGITS: usize = 1_100;
 /// A mean has at least this many significant digits.
-const MEAN_DIGITS: usize = 15;
+pub(super) const MEAN_DIGITS: usize = 15;
 
 /// The number `digits / 10^scale`. It has no leading zeros, and no trailing zeros after the point.
 #[derive(Clone, PartialEq, Eq, Debug)]

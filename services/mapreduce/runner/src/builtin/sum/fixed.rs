@@ -1,5 +1,7 @@
 //! Totals in 128-bit fixed-point arithmetic.
 
+use super::decimal::MEAN_DIGITS;
+
 /// The powers of ten that fit into an `i128`.
 static POWERS: [i128; 39] = {
     let mut powers = [1; 39];
@@ -66,6 +68,27 @@ impl Fixed {
         })
     }
 
+    /// Appends the mean, rounded as [`Decimal::divided_by`](super::Decimal::divided_by) does.
+    pub(super) fn push_mean(&self, text: &mut Vec<u8>) {
+        assert!(self.count > 0, "a mean needs a number");
+        let count = u128::from(self.count);
+        let mut size = self.sum.unsigned_abs();
+        let mut scale = self.scale;
+        // Zeros at the end of the sum do not count as its decimal places.
+        while scale > 0 && size.is_multiple_of(10) {
+            size /= 10;
+            scale -= 1;
+        }
+
+        // The size stays below 2^64 * 10^15, which fits.
+        let least = count * POWERS[MEAN_DIGITS - 1].unsigned_abs();
+        while (1..least).contains(&size) {
+            size *= 10;
+            scale += 1;
+        }
+        push_size(self.sum < 0, (size + count / 2) / count, scale, text);
+    }
+
     /// Appends each field as a zigzag LEB128 number.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         for field in [self.count.into(), self.scale.into(), self.sum, self.min, self.max] {
@@ -93,4 +116,37 @@ impl Fixed {
 #[inline]
 fn scaled(units: i128, places: u32) -> Option<i128> {
     if places == 0 { Some(units) } else { units.checked_mul(*POWERS.get(places as usize)?) }
+}
+
+/// Appends the number `units / 10^scale`, as [`Decimal::text`](super::Decimal::text) does.
+pub(super) fn push_number(units: i128, scale: u32, text: &mut Vec<u8>) {
+    push_size(units < 0, units.unsigned_abs(), scale, text);
+}
+
+fn push_size(is_negative: bool, size: u128, scale: u32, text: &mut Vec<u8>) {
+    if size == 0 {
+        return text.push(b'0');
+    }
+    text.extend(is_negative.then_some(b'-'));
+    let mut buffer = itoa::Buffer::new();
+    // Printing 64 bits is faster.
+    let mut digits = match u64::try_from(size) {
+        Ok(size) => buffer.format(size).as_bytes(),
+        Err(_) => buffer.format(size).as_bytes(),
+    };
+    let mut scale = scale as usize;
+    while scale > 0
+        && let [rest @ .., b'0'] = digits
+    {
+        digits = rest;
+        scale -= 1;
+    }
+
+    let (integer, fraction) = digits.split_at(digits.len().saturating_sub(scale));
+    text.extend_from_slice(if integer.is_empty() { b"0" } else { integer });
+    if scale > 0 {
+        text.push(b'.');
+        text.resize(text.len() + scale - fraction.len(), b'0');
+        text.extend_from_slice(fraction);
+    }
 }

@@ -71,7 +71,7 @@ impl<'a> Records<'a> {
     }
 
     /// Moves to the next record. The caller checks that text is left.
-    #[inline]
+    #[inline(always)]
     pub(super) fn advance(&mut self) -> Result<(), QuoteError> {
         self.ends.clear();
         (self.start, self.has_doubled_quotes) = (self.position, false);
@@ -101,6 +101,7 @@ impl<'a> Records<'a> {
     }
 
     /// Visits the marks up to the end of the record. Only records with quotes need this slower way.
+    #[inline(never)]
     fn finish_record(&mut self) -> Result<(), QuoteError> {
         let mut field = self.ends.last().map_or(self.start, |end| end + 1);
         loop {

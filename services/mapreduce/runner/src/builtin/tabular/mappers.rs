@@ -6,11 +6,13 @@ use super::rows::Rows;
 use crate::builtin::compile_checked;
 use crate::builtin::pattern::Pattern;
 use crate::builtin::print::Printer;
+use crate::builtin::sort;
 use crate::builtin::sum::{Decimal, Partials};
 use crate::builtin::table::Table;
 use crate::builtin::warnings::Warnings;
 use crate::functions::{Emit, without_cr};
-use crate::sort::key::{self, invert, push_text};
+use crate::plan::Shuffle;
+use crate::sort::key::{self, push_text};
 use crate::{Code, Order};
 
 pub(super) struct Mapper<'a> {
@@ -23,16 +25,21 @@ pub(super) struct Mapper<'a> {
 enum Job {
     Count(Table),
     Sum(Partials),
-    Sort(Order),
+    Sort(Order, Shuffle),
     Grep { pattern: Pattern, is_inverted: bool, printer: Printer },
 }
 
 impl<'a> Mapper<'a> {
-    pub(super) fn new(code: &Code, options: &'a TableOptions, printer: Printer) -> Self {
+    pub(super) fn new(
+        code: &Code,
+        options: &'a TableOptions,
+        shuffle: Shuffle,
+        printer: Printer,
+    ) -> Self {
         let job = match code {
             Code::Count(_) if options.summed.is_some() => Job::Sum(Partials::default()),
             Code::Count(_) | Code::Top(..) => Job::Count(Table::default()),
-            Code::Sort(order) => Job::Sort(*order),
+            Code::Sort(order) => Job::Sort(*order, shuffle),
             Code::Grep { pattern, is_inverted } => {
                 Job::Grep { pattern: compile_checked(pattern), is_inverted: *is_inverted, printer }
             }
@@ -60,13 +67,13 @@ impl<'a> Mapper<'a> {
                 let key = group_key(row, columns, key);
                 match number {
                     Number::Missing => _ = partials.add_key(key),
-                    Number::Short { units, scale } => partials.add(key, units.into(), scale, out),
+                    Number::Short { units, scale } => partials.add(key, units, scale, out),
                     Number::Long(number) => partials.add_long(key, &number, out),
                 }
             }
-            Job::Sort(order) => {
-                sort_key(row, *order, options, warnings, key)?;
-                out.emit(key, row.text());
+            Job::Sort(order, shuffle) => {
+                start_sort_key(row, *order, options, warnings, key)?;
+                sort::emit(key, row.text(), *order, *shuffle, out);
             }
             Job::Grep { pattern, is_inverted, printer } => {
                 let is_match = |text: &[u8]| pattern.regex.is_match(&pattern.searchable(text));
@@ -87,7 +94,7 @@ impl<'a> Mapper<'a> {
         match &self.job {
             Job::Count(table) => table.size_bytes(),
             Job::Sum(partials) => partials.size_bytes(),
-            Job::Sort(_) | Job::Grep { .. } => 0,
+            Job::Sort(..) | Job::Grep { .. } => 0,
         }
     }
 
@@ -96,7 +103,7 @@ impl<'a> Mapper<'a> {
         match &mut self.job {
             Job::Count(table) => table.empty(out),
             Job::Sum(partials) => partials.empty(out),
-            Job::Sort(_) => {}
+            Job::Sort(..) => {}
             Job::Grep { printer, .. } => printer.begin(out),
         }
     }
@@ -113,8 +120,9 @@ fn group_key<'a>(row: &'a Rows<'_>, columns: usize, key: &'a mut Vec<u8>) -> &'a
     key
 }
 
-/// Builds the key that sorts a row by its columns, and then by its whole text.
-pub(super) fn sort_key(
+/// Sets `key` to the columns by which a row is sorted.
+#[inline]
+pub(super) fn start_sort_key(
     row: &Rows<'_>,
     order: Order,
     options: &TableOptions,
@@ -137,10 +145,6 @@ pub(super) fn sort_key(
             Number::Long(number) => number,
         };
         key::Decimal::plain(&number.text()).0.push(key);
-    }
-    push_text(key, without_cr(row.text()));
-    if order.is_reversed {
-        invert(key);
     }
     Ok(())
 }

@@ -20,6 +20,7 @@ mod task;
 use std::io;
 
 use self::layout::Layout;
+use self::mappers::start_sort_key;
 use self::rows::{BadRow, Rows};
 use super::warnings::Warnings;
 use crate::input::InputFile;
@@ -98,27 +99,41 @@ fn layout_of(file: &InputFile, code: &Code, options: &TableOptions) -> io::Resul
     }
 }
 
-/// The sort keys of a sample of a file. The sample may start inside quotes, so bad rows are ignored.
-pub(crate) fn sample_keys(
-    file: &InputFile,
-    text: &[u8],
-    order: Order,
-    options: &TableOptions,
-) -> Vec<Vec<u8>> {
-    let Ok(Some(layout)) = Layout::read(file, options) else { return Vec::new() };
-    let lines = memchr::memrchr(b'\n', text).map_or(0, |end| end + 1);
-    let (mut rows, mut warnings) = (Rows::new(&text[..lines], &layout), Warnings::default());
-    let mut keys = Vec::new();
-    loop {
-        let mut key = Vec::new();
-        match rows.advance(&mut warnings) {
-            Ok(false) | Err(BadRow::Quotes(_)) => return keys,
-            Ok(true)
-                if mappers::sort_key(&rows, order, options, &mut warnings, &mut key).is_ok() =>
-            {
-                keys.push(key);
+/// Finds the sort keys in samples of tables.
+#[derive(Default)]
+pub(crate) struct Sampler<'a> {
+    /// The file of the last sample, and its layout if it has one.
+    last: Option<(&'a InputFile, Option<Layout>)>,
+}
+
+impl<'a> Sampler<'a> {
+    /// The keys of a sample of a file. The sample may start inside quotes, so bad rows are ignored.
+    pub(crate) fn keys(
+        &mut self,
+        file: &'a InputFile,
+        text: &[u8],
+        order: Order,
+        options: &TableOptions,
+    ) -> Vec<Vec<u8>> {
+        // Reading a layout costs more than a sample.
+        self.last.take_if(|(last, _)| *last != file);
+        let read = || (file, Layout::read(file, options).ok().flatten());
+        let (_, Some(layout)) = self.last.get_or_insert_with(read) else { return Vec::new() };
+
+        let lines = memchr::memrchr(b'\n', text).map_or(0, |end| end + 1);
+        let (mut rows, mut warnings) = (Rows::new(&text[..lines], layout), Warnings::default());
+        let (mut keys, mut key) = (Vec::new(), Vec::new());
+        loop {
+            match rows.advance(&mut warnings) {
+                Ok(false) | Err(BadRow::Quotes(_)) => return keys,
+                Ok(true)
+                    if start_sort_key(&rows, order, options, &mut warnings, &mut key).is_ok() =>
+                {
+                    super::sort::end_key(&mut key, rows.text(), order);
+                    keys.push(key.clone());
+                }
+                Ok(true) | Err(BadRow::Content(_)) => {}
             }
-            Ok(true) | Err(BadRow::Content(_)) => {}
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) enum Number {
 }
 
 /// The number in a column of the current row.
-#[inline]
+#[inline(always)]
 pub(super) fn read(
     row: &Rows<'_>,
     column: usize,
@@ -45,12 +45,53 @@ pub(super) fn read(
 }
 
 /// Parses the usual form: an optional `-`, and up to 18 digits with an optional decimal mark.
-#[inline]
+#[inline(always)]
 fn short(text: &[u8], mark: u8) -> Option<(i64, u32)> {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     if digits.len() > 18 || !digits.last()?.is_ascii_digit() {
         return None;
     }
+    let (units, scale) = match digits.first_chunk().zip(digits.last_chunk()) {
+        Some((first, last)) if digits.len() <= 8 => in_one_word(*first, *last, digits.len(), mark)?,
+        _ => digit_by_digit(digits, mark)?,
+    };
+    Some((if digits.len() < text.len() { -units } else { units }, scale))
+}
+
+/// Parses four to eight bytes, given the first and the last four. No branch depends on the length or
+/// on the position of the mark, which a processor cannot predict.
+#[inline(always)]
+fn in_one_word(first: [u8; 4], last: [u8; 4], length: usize, mark: u8) -> Option<(i64, u32)> {
+    const ONES: u64 = u64::MAX / 255;
+    const ZEROS: u32 = u32::from_le_bytes(*b"0000");
+    // Each byte becomes the value of its digit. The last digit is the highest byte, and the unused
+    // low bytes are leading zeros.
+    let values = |bytes| u64::from(u32::from_le_bytes(bytes) ^ ZEROS);
+    let word = values(first) << (8 * (8 - length)) | values(last) << 32;
+
+    // The top bit of each byte above 9. There may be one such byte, and it must be the mark.
+    let others = (((word & (ONES * 0x7f)) + ONES * 0x76) | word) & (ONES * 0x80);
+    let mark_bit = others >> 7;
+    let has_one_at_most = others & others.wrapping_sub(1) == 0;
+    if !has_one_at_most || word & (mark_bit * 0xff) != mark_bit * u64::from(mark ^ b'0') {
+        return None;
+    }
+
+    // The digits before the mark move up by one byte, and replace it.
+    let before = mark_bit.saturating_sub(1);
+    let word = (word & before) << 8 | word & !(before | (mark_bit * 0xff));
+    let scale = others.leading_zeros() / 8 % 8;
+
+    // Neighbours are joined to numbers of two, four and eight digits.
+    let pairs = (word * 10 + (word >> 8)) & 0x00ff_00ff_00ff_00ff;
+    let fours = (pairs * 100 + (pairs >> 16)) & 0x0000_ffff_0000_ffff;
+    let units = (fours & 0xffff) * 10_000 + (fours >> 32);
+    Some((units as i64, scale))
+}
+
+/// Parses up to 18 bytes that end with a digit.
+#[inline]
+fn digit_by_digit(digits: &[u8], mark: u8) -> Option<(i64, u32)> {
     let (mut units, mut scale) = (0, 0);
     for (at, byte) in digits.iter().enumerate() {
         match byte.wrapping_sub(b'0') {
@@ -59,9 +100,10 @@ fn short(text: &[u8], mark: u8) -> Option<(i64, u32)> {
             _ => return None,
         }
     }
-    Some((if digits.len() < text.len() { -units } else { units }, scale))
+    Some((units, scale))
 }
 
+#[inline(never)]
 fn long(text: &[u8], mark: Option<u8>) -> Result<Decimal, String> {
     if mark != Some(b',')
         && let Some(number) = Decimal::parse(text)
@@ -101,4 +143,26 @@ fn ungrouped(text: &str, mark: char) -> Option<String> {
         }
     }
     Some(groups.concat() + if fraction.is_empty() { "" } else { "." } + fraction)
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_engine::Random;
+
+    use super::*;
+
+    #[test]
+    fn short_numbers_are_parsed_as_they_are_digit_by_digit() {
+        let mut random = Random::new(1);
+        let bytes = b"01234567890999..,/:e \0\xb0\xae";
+        for _ in 0..50_000 {
+            let length = random.below(10);
+            let mut text: Vec<_> =
+                (0..length).map(|_| bytes[random.below(bytes.len() as u64) as usize]).collect();
+            text.push(b'0' + random.below(10) as u8);
+            for mark in [b'.', b','] {
+                assert_eq!(short(&text, mark), digit_by_digit(&text, mark), "{text:?}");
+            }
+        }
+    }
 }

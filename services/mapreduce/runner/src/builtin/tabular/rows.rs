@@ -71,7 +71,7 @@ impl<'a> Rows<'a> {
     }
 
     /// Moves to the next row that is not blank. Returns false at the end.
-    #[inline]
+    #[inline(always)]
     pub(super) fn advance(&mut self, warnings: &mut Warnings) -> Result<bool, BadRow> {
         while self.end < self.text.len() {
             self.start = self.end;
@@ -87,7 +87,7 @@ impl<'a> Rows<'a> {
         Ok(false)
     }
 
-    #[inline]
+    #[inline(always)]
     fn read_csv(&mut self, layout: &CsvLayout, warnings: &mut Warnings) -> Result<bool, BadRow> {
         self.records.advance().map_err(BadRow::Quotes)?;
         self.end = self.records.position();
@@ -151,6 +151,7 @@ impl<'a> Rows<'a> {
         Ok(())
     }
 
+    #[inline(never)]
     fn read_json(&mut self, paths: &[Vec<u8>], warnings: &mut Warnings) -> Result<bool, BadRow> {
         match json::parse_line(&self.text[self.start..], paths, &mut self.cells) {
             Ok(end) => self.end = self.start + end + 1,

@@ -33,7 +33,8 @@ pub(crate) fn map(
     read: &AtomicU64,
     out: &mut Emit<'_>,
 ) -> Try<()> {
-    let mapper = Mapper::new(&plan.spec.code, options, Printer::new(&plan.spec, task));
+    let mapper =
+        Mapper::new(&plan.spec.code, options, plan.shuffle(), Printer::new(&plan.spec, task));
     let split = &plan.splits[task.number as usize];
     let mut task =
         MapTask { plan, mapper, warnings: Warnings::default(), max_bytes, read, out, rows: 0 };
@@ -148,6 +149,7 @@ impl MapTask<'_, '_> {
     }
 
     /// Maps the complete rows in these lines. Returns their length.
+    #[inline(never)]
     fn map_rows(
         &mut self,
         text: &[u8],

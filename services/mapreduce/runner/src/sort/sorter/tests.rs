@@ -4,7 +4,8 @@ use synod_engine::Random;
 
 use super::*;
 
-/// Records with many equal keys, some long, some empty, some that differ only in zeros.
+/// Records with many equal keys, some long, some empty, some that differ only in zeros or only
+/// after many bytes.
 fn records(random: &mut Random, count: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
     let record = |number: usize| {
         let length = random.between(0, 12) as usize;
@@ -12,6 +13,9 @@ fn records(random: &mut Random, count: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
             (0..length).map(|_| [0, b'a', b'b', 255][random.below(4) as usize]).collect();
         if random.chance(10_000) {
             key.resize(100_000, b'x');
+        }
+        if random.below(4) == 0 {
+            key.splice(..0, vec![b'a'; [7, 16, MAX_SHARED_BYTES + 3][random.below(3) as usize]]);
         }
         (key, number.to_string().into_bytes())
     };
@@ -87,4 +91,36 @@ fn every_damaged_byte_of_a_run_is_noticed() {
         });
         assert!(read.is_err(), "byte {byte}");
     }
+}
+
+#[test]
+fn only_a_run_within_the_given_size_is_left_uncompressed() {
+    let dir = tempfile::tempdir().unwrap();
+    for (plain_bytes, is_compressed) in [(1 << 20, false), (1_000, true)] {
+        let mut sorter =
+            Sorter::new(&dir.path().join("run"), 1, 1 << 20, None).plain_up_to(plain_bytes);
+        sorter.put(0, b"key", &[0; 10_000]).unwrap();
+        let run = sorter.finish().unwrap();
+        assert_eq!(run.parts[0].end < 10_000, is_compressed);
+        let mut cursor = run.read(0).unwrap();
+        assert!(cursor.advance().unwrap());
+        assert_eq!(cursor.value(), [0; 10_000]);
+    }
+}
+
+#[test]
+fn the_index_of_an_older_release_is_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("run");
+    let mut sorter = Sorter::new(&path, 1, 0, None);
+    sorter.put(0, b"key", b"value").unwrap();
+    let run = sorter.finish().unwrap();
+
+    let mut file = fs::read(&path).unwrap();
+    let (index, tail) = file[run.parts[0].end as usize..].split_at_mut(24);
+    let unseeded = synod_codec::hash(index).to_le_bytes();
+    assert_ne!(tail[..8], unseeded, "an older release refuses the new run");
+    tail[..8].copy_from_slice(&unseeded);
+    fs::write(&path, file).unwrap();
+    assert_eq!(Run::open(&path, 1).unwrap().parts, run.parts);
 }

@@ -27,7 +27,7 @@ use crate::hadoop::keys::KeyOptions;
 use crate::hadoop::records::{Framing, Records};
 use crate::hadoop::streaming::{LineFormat, Streaming};
 use crate::sort::run::{Run, Writer};
-use crate::sort::sorter::{Combine, Sorter, with_suffix};
+use crate::sort::sorter::{Combine, with_suffix};
 use crate::sort::source::{Source, Values};
 use crate::work::map::sizes;
 use crate::work::{Progress, TaskContext, merged};
@@ -137,7 +137,7 @@ fn sort(
     let reducer = context.plan.program(synod_mapreduce_core::Phase::Reduce).and_then(Class::named);
     let aggregates = reducer == Some(Class::Aggregate) && !spec.keys.has_order();
     let combine = aggregates.then(|| Box::new(combine_aggregate) as Box<Combine<'_>>);
-    let mut sorter = Sorter::new(path, reduces as usize, context.memory(), combine);
+    let mut sorter = context.sorter(path, combine);
     let (mut sort_key, mut stored) = (Vec::new(), Vec::new());
     let counters = produce(&mut |key, value| {
         let value = value.unwrap_or_default();
