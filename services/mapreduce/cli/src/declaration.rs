@@ -12,6 +12,7 @@ notes: &[(
 "Jobs are kept below SYNOD_JOBS, by default synod/jobs in $XDG_STATE_HOME or ~/.local/state.
 Intermediate data is in a hidden folder beside the output.",
 )],
+intercept: crate::serve_if_worker,
 translate: |args| crate::hadoop::translated(args.into_iter()),
 ..Commands::of::<Command>(&[Heading::Use.at(70, "job")])
 };

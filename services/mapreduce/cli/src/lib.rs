@@ -114,11 +114,28 @@ pub enum Job {
     ClusterStep,
 }
 
-/// Runs `synod job`.
-pub fn run(args: JobArgs) -> Result<Exit> {
+/// The arguments with which a job starts its workers.
+const WORKER_ARGUMENTS: [&str; 2] = ["job", "worker"];
+
+/// Never returns in a worker of a job on this machine. Parsing the command line would be most of
+/// the time that such a worker takes to start.
+fn serve_if_worker() -> Option<std::process::ExitCode> {
+    if Launch::is_worker() && std::env::args_os().skip(1).eq(WORKER_ARGUMENTS) {
+        find_nodes_like_other_commands();
+        Launch::serve()
+    }
+    None
+}
+
+fn find_nodes_like_other_commands() {
     synod_mapreduce_runner::find_nodes_with(|hosts| {
         synod_cli::target::addresses_in_url(hosts).map_err(|failure| failure.what)
     });
+}
+
+/// Runs `synod job`.
+pub fn run(args: JobArgs) -> Result<Exit> {
+    find_nodes_like_other_commands();
     let JobArgs { place, job } = args;
     match &job {
         Job::Worker(_) if Launch::is_worker() => Launch::serve(),
@@ -209,7 +226,8 @@ fn cancel(job: &synod_mapreduce_runner::Job, json: bool) -> Result<Exit> {
 fn launch(jobs: Jobs) -> Result<Launch> {
     let program = std::env::current_exe();
     let program = program.map_err(|error| Failure::new(Exit::Fatal, error))?;
-    let worker = [program.to_string_lossy().as_ref(), "job", "worker"].map(str::to_owned).to_vec();
+    let mut worker = vec![program.to_string_lossy().into_owned()];
+    worker.extend(WORKER_ARGUMENTS.map(str::to_owned));
     Ok(Launch { jobs, worker })
 }
 
