@@ -2,11 +2,11 @@
 
 import json
 import subprocess
+import tomllib
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-import tomllib
 from costs import TIMEOUT_S, Costs, Subject, output, until
 from nodes import Nodes
 from wire import Http, Redis, ZooKeeper, batches, encoded, post_all
@@ -256,10 +256,10 @@ def tasks(program: str, folder: Path, size: int) -> Costs:
 SUBJECTS = [
     Subject("kv", "keys", 50_000, kv),
     Subject("etcd", "keys", 20_000, etcd_keys),
-    Subject("etcd", "leases", 4000, etcd_leases),
+    Subject("etcd", "leases", 2000, etcd_leases),
     Subject("etcd", "watched prefixes", 5000, etcd_watches),
     Subject("etcd", "watched keys in one deletion", 1000, etcd_stream),
-    Subject("auth", "users", 500, users),
+    Subject("auth", "users", 300, users),
     Subject("zookeeper", "nodes", 50_000, zookeeper_nodes),
     Subject("zookeeper", "sessions", 500, zookeeper_sessions),
     Subject("store", "keys", 10_000, store),

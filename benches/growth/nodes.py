@@ -7,7 +7,7 @@ import subprocess
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from cluster import Cluster
 from costs import TIMEOUT_S, Costs, anonymous_mib, idle, output, spend, until
@@ -30,7 +30,7 @@ class Nodes:
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.at = ("--cluster", self.folder / "cluster.toml")
 
-    def __enter__(self) -> "Nodes":
+    def __enter__(self) -> Self:
         try:
             for node in IDS:
                 self.start(node)

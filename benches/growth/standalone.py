@@ -10,7 +10,17 @@ from pathlib import Path
 from typing import Any
 
 from cluster import ROOT
-from costs import Costs, Subject, anonymous_mib, complete, idle, output, running, spend, until
+from costs import (
+    Costs,
+    Subject,
+    anonymous_mib,
+    complete,
+    idle,
+    output,
+    running,
+    spend,
+    until,
+)
 from hosted import small_files
 from wire import Connection
 
@@ -144,9 +154,9 @@ def cast(program: str, folder: Path, size: int) -> Costs:
 
 
 SUBJECTS = [
-    Subject("job", "words", 1_000_000, job_words),
+    Subject("job", "words", 300_000, job_words),
     Subject("job", "map tasks", 300, job_maps),
-    Subject("vm", "past requests", 50_000, vm),
+    Subject("vm", "past requests", 30_000, vm),
     Subject("gossip", "facts", 200, gossip),
-    Subject("cast", "files", 3000, cast),
+    Subject("cast", "files", 2000, cast),
 ]
