@@ -194,9 +194,10 @@ def wait_for_copies(nodes: Nodes) -> None:
 
 
 def small_files(folder: Path, count: int) -> Path:
+    """Nine in ten are empty, because each chunk costs several syncs."""
     folder.mkdir()
     for number in range(count):
-        (folder / f"{number}.txt").write_text(f"{number:1000}")
+        (folder / f"{number}.txt").write_text("" if number % 10 else f"{number:1000}")
     return folder
 
 
@@ -262,11 +263,11 @@ SUBJECTS = [
     Subject("auth", "users", 300, users),
     Subject("zookeeper", "nodes", 50_000, zookeeper_nodes),
     Subject("zookeeper", "sessions", 500, zookeeper_sessions),
-    Subject("store", "keys", 10_000, store),
-    Subject("cache", "keys", 100_000, cache),
+    Subject("store", "keys", 5000, store),
+    Subject("cache", "keys", 50_000, cache),
     Subject("redis", "keys", 50_000, redis),
-    Subject("fs", "files", 3000, fs),
+    Subject("fs", "files", 1500, fs),
     Subject("s3", "objects", 2000, s3),
-    Subject("queue", "tasks", 10_000, queue),
+    Subject("queue", "tasks", 5000, queue),
     Subject("tasks", "waiting apps", 90, tasks),
 ]
