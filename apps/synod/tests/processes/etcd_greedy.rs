@@ -207,6 +207,38 @@ async fn thousands_of_watchers_each_get_their_events() {
 }
 
 #[tokio::test]
+async fn many_watches_of_one_stream_that_lags_each_get_their_events_in_order() {
+    const WATCHES: usize = 100;
+    let cluster = start().await;
+    let client = connect(&cluster).await;
+    let keys = Vec::from_iter((0..WATCHES).map(|number| format!("key/{number}")));
+    let mut watches = Watches::create(&client, &keys).await;
+
+    // The client reads nothing yet. These 12 MB exceed its window, so later events pile up at the node.
+    let mut expected = vec![Vec::new(); WATCHES];
+    for round in 0..30 {
+        let written = Vec::from_iter((0..WATCHES).filter(|number| (number + round) % 5 != 0));
+        let put = |number: &usize| {
+            let (key, value) = (keys[*number].clone().into(), vec![7; 5_000].into());
+            let put = PutRequest { key, value, ..PutRequest::default() };
+            RequestOp { request: Some(Request::Put(put)) }
+        };
+        let txn = TxnRequest { success: written.iter().map(put).collect(), ..Default::default() };
+        let revision = client.call(&txn).await.unwrap().header.unwrap().revision;
+        written.into_iter().for_each(|number| expected[number].push(revision));
+    }
+
+    let mut received = vec![Vec::new(); WATCHES];
+    while received.iter().flatten().count() < expected.iter().flatten().count() {
+        let response = watches.next().await;
+        let number = response.watch_id as usize;
+        assert!(response.events.iter().all(|event| event.kv.as_ref().unwrap().key == keys[number]));
+        received[number].extend(revisions(&response));
+    }
+    assert_eq!(received, expected);
+}
+
+#[tokio::test]
 async fn huge_ranges_are_not_assembled_in_memory() {
     const RANGES: usize = 8;
     let (count, value_bytes) = (size(10_000, 1_000_000), size(2_000, 100));

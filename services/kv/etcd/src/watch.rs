@@ -9,6 +9,8 @@ mod delivery;
 mod events;
 mod hub;
 mod index;
+mod intervals;
+mod overlap;
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -257,11 +259,18 @@ impl Stream {
 
     /// Sends the pending events of all watches. Returns the revision up to which they are complete.
     async fn deliver(&mut self) -> Result<Revision, Status> {
-        let (through, pending) = self.subscription.take();
+        let (through, mut pending) = self.subscription.take();
+        pending.retain(|id, revisions| {
+            let Some(watch) = self.watches.get(id) else { return false };
+            // The hub also notes events before the start of a watch.
+            revisions.first = revisions.first.max(watch.start);
+            !watch.is_compacted && revisions.first <= revisions.last
+        });
+
+        let sink = (&self.responses, &mut self.out);
+        delivery::send_shared(&self.call, &mut self.watches, &mut pending, sink).await?;
         for (id, revisions) in pending {
-            let Some(watch) = self.watches.get_mut(&id).filter(|watch| !watch.is_compacted) else {
-                continue;
-            };
+            let watch = self.watches.get_mut(&id).expect("pending revisions have a watch");
             let sink = (&self.responses, &mut self.out);
             let sent = delivery::send(&self.call, id, watch, revisions, sink).await?;
             if let Err(Compacted(compacted)) = sent {

@@ -1,15 +1,17 @@
-//! Reads the events of one watch from the feed, and encodes its responses in chunks.
+//! Reads the events of a stream's watches from the feed, and encodes their responses in chunks.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prost::Message;
-use synod_kv_core::message::Event;
+use synod_kv_core::message::{Event, Revision};
 use synod_kv_core::mvcc::KeyValue;
 use synod_kv_server::Compacted;
 use tokio::task::coop::consume_budget;
 
 use super::events::Events;
 use super::hub::Revisions;
+use super::overlap::{ByKey, shared_revisions};
 use super::{Watch, WatchId};
 use crate::Status;
 use crate::call::Call;
@@ -23,47 +25,108 @@ use crate::streams::Responses;
 /// Room in a message for the fields besides the events.
 const ENVELOPE_BYTES: usize = 128;
 
-/// Sends the events of `watch` within `revisions`. `out` holds the bytes that are not sent yet.
+/// The responses of a stream, and the bytes that are not sent yet.
+type Sink<'a> = (&'a Responses<WatchResponse>, &'a mut Vec<u8>);
+
+/// Sends the events of `watch` within `revisions`.
 pub(super) async fn send(
     call: &Call,
     watch_id: WatchId,
     watch: &mut Watch,
     revisions: Revisions,
-    (responses, out): (&Responses<WatchResponse>, &mut Vec<u8>),
+    (responses, out): Sink<'_>,
 ) -> Result<Result<(), Compacted>, Status> {
-    // Without fragments, a revision is split only if it exceeds the limit of gRPC.
-    let max_bytes = if watch.allows_fragments {
-        call.api.options.max_message_bytes()
-    } else {
-        MAX_RESPONSE_BYTES
-    };
-    let mut after = revisions.first.max(watch.start) - 1;
+    let mut after = revisions.first - 1;
     while after < revisions.last {
-        let batch = match Events::read(call.api.store.feed(), after, revisions.last) {
-            Ok(batch) => batch,
+        let part = match Part::read(call, after, revisions.last) {
+            Ok(part) => part,
             Err(compacted) => return Ok(Err(compacted)),
         };
+        after = part.batch.through;
+        part.send(watch_id, watch, part.batch.iter(), after, (responses, &mut *out)).await?;
+    }
+    Ok(Ok(()))
+}
+
+/// Sends the pending events for as long as many watches need the same revisions. The others stay in
+/// `pending`.
+pub(super) async fn send_shared(
+    call: &Call,
+    watches: &mut BTreeMap<WatchId, Watch>,
+    pending: &mut BTreeMap<WatchId, Revisions>,
+    (responses, out): Sink<'_>,
+) -> Result<(), Status> {
+    while let Some(all) = shared_revisions(pending.values().copied()) {
+        // A compaction may concern only some watches, so each must find that out itself.
+        let Ok(part) = Part::read(call, all.first - 1, all.last) else { return Ok(()) };
+        let events = Vec::from_iter(part.batch.iter());
+        let by_key = ByKey::new(part.batch.iter().map(Event::key));
+
+        for (id, revisions) in pending.iter_mut() {
+            if revisions.first > part.batch.through {
+                continue;
+            }
+            let watch = watches.get_mut(id).expect("pending revisions have a watch");
+            let through = revisions.last.min(part.batch.through);
+            let mut own =
+                Vec::from_iter(by_key.positions(&watch.keys).iter().map(|at| events[*at]));
+            own.retain(|event| (revisions.first..=through).contains(&event.revision()));
+            part.send(*id, watch, own.into_iter(), through, (responses, &mut *out)).await?;
+            revisions.first = through + 1;
+        }
+        pending.retain(|_, revisions| revisions.first <= revisions.last);
+    }
+    Ok(())
+}
+
+/// The events of some revisions, on their way to a client.
+struct Part<'a> {
+    call: &'a Call,
+    batch: Events,
+    /// Set if the batch may have a large value, which responses share with the history.
+    retained: Option<Arc<Retained>>,
+}
+
+impl<'a> Part<'a> {
+    fn read(call: &'a Call, after: Revision, last: Revision) -> Result<Self, Compacted> {
+        let batch = Events::read(call.api.store.feed(), after, last)?;
         let batch_bytes: usize = batch.iter().map(Event::size_bytes).sum();
         let retained = (batch_bytes > CHUNK_BYTES).then(|| call.retain(after, batch_bytes));
-        after = batch.through;
-        let mut events = batch.iter();
-        let mut has_sent = false;
-        while let Some((count, bytes, fragment)) = measure(watch, &batch, events.clone(), max_bytes)
+        Ok(Self { call, batch, retained })
+    }
+
+    /// Sends those of `events` that the watch selects. They are complete up to revision `through`.
+    async fn send<'b>(
+        &self,
+        watch_id: WatchId,
+        watch: &mut Watch,
+        mut events: impl Iterator<Item = &'b Event> + Clone,
+        through: Revision,
+        (responses, out): Sink<'_>,
+    ) -> Result<(), Status> {
+        let Self { call, batch, retained } = self;
+        // Without fragments, a revision is split only if it exceeds the limit of gRPC.
+        let max_bytes = if watch.allows_fragments {
+            call.api.options.max_message_bytes()
+        } else {
+            MAX_RESPONSE_BYTES
+        };
+
+        while let Some((count, bytes, fragment)) = measure(watch, batch, events.clone(), max_bytes)
         {
-            let header = call.api.header(after);
+            let header = call.api.header(through);
             let envelope = WatchResponse { header, watch_id, fragment, ..Default::default() };
             put_prefix(envelope.encoded_len() + bytes, out);
             envelope.encode_raw(out);
             for _ in 0..count {
                 let event = events.find(|event| watch.selects(event)).expect("it was counted");
-                Change::of(event, &batch, watch).send(responses, retained.as_ref(), out).await?;
+                Change::of(event, batch, watch).send(responses, retained.as_ref(), out).await?;
             }
-            has_sent = true;
+            watch.is_quiet = false;
         }
-        watch.is_quiet &= !has_sent;
         consume_budget().await;
+        Ok(())
     }
-    Ok(Ok(()))
 }
 
 /// The number and the size of the events of the next response, and whether more follow. `None` if
