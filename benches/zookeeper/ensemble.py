@@ -51,12 +51,16 @@ class Ensemble:
         with (self.folder / f"server{n}.log").open("a") as log:
             return subprocess.Popen([*self.command, self.folder / f"zoo{n}.cfg"], stdout=log, stderr=log)
 
-    def mode(self, n: int) -> str:
-        """`leader` or `follower`; empty while the server does not serve."""
+    def summary(self, n: int) -> str:
+        """The reply to `srvr`; empty while the server does not listen."""
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.ports[n]), 2) as link:
             link.sendall(b"srvr")
-            return link.makefile().read().partition("Mode: ")[2].partition("\n")[0]
+            return link.makefile().read()
         return ""
+
+    def mode(self, n: int) -> str:
+        """`leader` or `follower`; empty while the server does not serve."""
+        return self.summary(n).partition("Mode: ")[2].partition("\n")[0]
 
     def wait(self) -> float:
         modes = ["follower", "follower", "leader"]

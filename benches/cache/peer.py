@@ -1,0 +1,117 @@
+"""Valkey's programs, and a comparison of two servers that each look like a single Redis."""
+
+import contextlib
+import csv
+import os
+import shutil
+import socket
+import statistics
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Sequence
+
+import results
+
+CLIENTS = 50
+KEYS = 100_000
+VALUE_BYTES = 64
+
+
+def tool(name: str) -> str:
+    found = shutil.which(name, path=os.environ.get("VALKEY"))
+    if not found:
+        raise SystemExit(f"{name} is neither in the folder VALKEY nor on the PATH")
+    return found
+
+
+def is_installed() -> bool:
+    return shutil.which("valkey-server", path=os.environ.get("VALKEY")) is not None
+
+
+def version() -> str:
+    text = subprocess.check_output([tool("valkey-server"), "--version"], text=True)
+    return "Valkey " + text.partition(" v=")[2].split()[0]
+
+
+def ask(port: int, *command: str) -> str:
+    ran = subprocess.run([tool("valkey-cli"), "-p", str(port), *command], capture_output=True, text=True, timeout=60, check=False)
+    return ran.stdout
+
+
+def until(what: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 120
+    while not condition():
+        if time.monotonic() > deadline:
+            raise SystemExit(f"timeout: {what}")
+        time.sleep(0.2)
+
+
+def free_ports(count: int) -> list[int]:
+    with contextlib.ExitStack() as stack:
+        probes = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        return [probe.getsockname()[1] for probe in probes]
+
+
+@contextlib.contextmanager
+def server(folder: str, *flags: str) -> Iterator[int]:
+    """Runs one Valkey without snapshots, and yields its port."""
+    port = free_ports(1)[0]
+    command = [tool("valkey-server"), "--bind", "127.0.0.1", "--port", str(port), "--save", "", *flags]
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.DEVNULL) as process:
+        try:
+            until("Valkey has started", lambda: "PONG" in ask(port, "ping"))
+            yield port
+        finally:
+            process.kill()
+
+
+def rate(port: int, *flags: object) -> float:
+    """Requests per second. valkey-benchmark fails at the first error reply."""
+    command = [tool("valkey-benchmark"), "-p", str(port), "--csv", *map(str, flags)]
+    lines = subprocess.run(command, capture_output=True, text=True, timeout=600, check=True).stdout.splitlines()
+    return float(next(csv.DictReader(line for line in lines if line.startswith('"')))["rps"])
+
+
+def fill(port: int) -> None:
+    """Stores every key that `-r KEYS` draws from."""
+    rate(port, "-t", "set", "-d", VALUE_BYTES, "-r", KEYS, "--sequential", "-P", 16, "-n", KEYS)
+    if int(ask(port, "dbsize")) != KEYS:
+        raise SystemExit(f"the server at port {port} does not have {KEYS:,} keys")
+
+
+def check_replies(port: int) -> None:
+    """Checks that concurrent clients each read their own writes. valkey-benchmark looks at no value."""
+    with contextlib.ExitStack() as stack:
+        sockets = [stack.enter_context(socket.create_connection(("127.0.0.1", port), 60)) for _ in range(CLIENTS)]
+        clients = [stack.enter_context(client.makefile("rwb")) for client in sockets]
+        for first in range(0, 20 * CLIENTS, CLIENTS):
+            for request, reply in (("SET key:{0:012} {0:064}", "+OK"), ("GET key:{0:012}", "$64\r\n{0:064}")):
+                for number, client in enumerate(clients, first):
+                    client.write(f"{request.format(number)}\r\n".encode())
+                    client.flush()
+                for number, client in enumerate(clients, first):
+                    expected = f"{reply.format(number)}\r\n".encode()
+                    if client.read(len(expected)) != expected:
+                        raise SystemExit(f"wrong reply at port {port} to {request.format(number)}")
+
+
+def alternate(ports: Sequence[int], test: str, pipeline: int, rounds: int, seconds: int) -> list[list[float]]:
+    """For each port, the rate in each round."""
+    flags = ["-t", test, "-P", pipeline, "-d", VALUE_BYTES, "-r", KEYS, "-c", CLIENTS, "--duration", seconds]
+    rates: dict[int, list[float]] = {port: [] for port in ports}
+    for number in range(rounds):
+        for port in ports[:: -1 if number % 2 else 1]:
+            rates[port].append(rate(port, *flags))
+    return list(rates.values())
+
+
+def ratio(ours: Sequence[float], theirs: Sequence[float]) -> str:
+    ratios = [own / other for own, other in zip(ours, theirs, strict=True)]
+    return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+
+
+def record(work: str, setup: str, ours: Sequence[float], theirs: Sequence[float]) -> None:
+    """Prints a headline figure, and passes it to `benches/all`. `setup` describes Valkey's side."""
+    peer = f"{version()}, {setup}"
+    print(f"{work}: {statistics.median(ours):,.0f} requests/s; {peer}: {statistics.median(theirs):,.0f}; {ratio(ours, theirs)}", flush=True)
+    results.record(results.Comparison(work, peer, "requests/s", ours, theirs))
