@@ -27,7 +27,7 @@ use crate::session::Waiters;
 use crate::shard::{Shard, ShardState};
 use crate::sharded::Sharded;
 
-/// Interval between rounds of expiry, eviction and freeing.
+/// Interval between rounds of expiry, eviction and freeing, while there are commands or keys that expire.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The settings and connections that a [`Host`] starts with.
@@ -340,16 +340,25 @@ impl Host {
 
     /// Expires, evicts and frees keys in short steps, between which connections run.
     async fn maintain(self: Arc<Self>) {
+        let mut reports = self.reports.subscribe();
+        let mut commands = 0;
         loop {
             self.tune_copies();
+            let earlier = mem::replace(&mut commands, self.stats.commands.load(Ordering::Relaxed));
+            let mut is_idle = commands == earlier;
             let mut is_unfinished = false;
             for shard in self.shards() {
                 let state = &mut *shard.lock();
                 is_unfinished |= state.keyspace.maintain(now(), &mut state.replication.effects);
+                is_idle &= state.keyspace.stats().expiring_keys == 0;
                 self.commit(state, now());
             }
+
             if is_unfinished {
                 tokio::task::yield_now().await;
+            } else if is_idle {
+                // The thread wakes for its reports anyway, several times a second.
+                reports.changed().await.expect("the host has the sender");
             } else {
                 tokio::time::sleep(MAINTENANCE_INTERVAL).await;
             }

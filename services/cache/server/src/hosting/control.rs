@@ -15,15 +15,19 @@ use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, FeatureLevel};
 use synod_runtime::{DutiesSender, EngineHandle, Outcome};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::history::History;
 use super::{Duties, Election, MapLog, Settings};
 use crate::clock;
 use crate::host::Host;
 
-/// Interval between the statuses of a host.
+/// Usual interval between the statuses of a host.
 pub(super) const STATUS_INTERVAL: Duration = Duration::from_millis(200);
+/// Age of the last status from which a report of the data threads causes the next.
+const MIN_STATUS_INTERVAL: Duration = Duration::from_millis(150);
+/// Interval between statuses while the data threads are too busy to report.
+const MAX_STATUS_INTERVAL: Duration = Duration::from_millis(300);
 /// Delay before a request that failed is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum time for which a stopping node waits until its primaries have handed over.
@@ -184,15 +188,20 @@ impl Control {
         addresses: &Addresses,
         mut statuses: mpsc::Receiver<Received>,
     ) {
-        let (mut ticks, mut reports) = (interval(STATUS_INTERVAL), self.reports.subscribe());
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut reports = self.reports.subscribe();
         let mut sent = HostStatus::default();
+        let mut sent_at = clock::now();
         loop {
-            let is_news =
-                |report: &Report| report.version != sent.version || report.imports != sent.imports;
             tokio::select! {
-                _ = ticks.tick() => {}
-                true = async { reports.wait_for(is_news).await.is_ok() } => {}
+                () = sleep(MAX_STATUS_INTERVAL.saturating_sub(clock::now().since(sent_at))) => {}
+                // Each report wakes this thread and the node's core anyway. A timer would wake both again.
+                Ok(()) = reports.changed() => {
+                    let report = reports.borrow_and_update();
+                    let is_news = report.version != sent.version || report.imports != sent.imports;
+                    if !is_news && clock::now().since(sent_at) < MIN_STATUS_INTERVAL {
+                        continue;
+                    }
+                }
                 Some(Received(node, status)) = statuses.recv() => {
                     let is_awaited = status.is_stopping || !self.picture().map.moves.is_empty();
                     self.observe(node, status);
@@ -203,6 +212,7 @@ impl Control {
                 }
             }
             sent = self.status(addresses);
+            sent_at = clock::now();
             self.exchange.request(Token(0), sent.clone()).ok();
             self.observe(self.me, sent.clone());
             self.plan();

@@ -7,7 +7,7 @@ use synod_cache_core::SLOTS;
 use synod_cache_core::replication::{Position, Primary, Start};
 use synod_engine::NodeId;
 use tokio::task::yield_now;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::info;
 
 use super::dump::Dump;
@@ -117,7 +117,8 @@ impl<'a> Feed<'a> {
             match next {
                 Next::Continue => yield_now().await,
                 Next::Pause => sleep(BATCH_PAUSE).await,
-                Next::WaitForWork => timeout(HEARTBEAT, woken).await.unwrap_or(()),
+                // Each round of the supervisor also ends this wait, in time for a heartbeat.
+                Next::WaitForWork => woken.await,
             }
         }
     }

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use crate::host::Host;
 
-/// Interval between messages on an idle link.
+/// Usual interval between messages on an idle link.
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
 /// Time without a byte after which the receiver of the data gives up a link.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -15,8 +15,11 @@ use super::state::ShardReplication;
 use super::{follow, import, roles};
 use crate::host::Host;
 
-/// Interval between reports while nothing changes.
+/// Interval between reports while writes wait for a replica, whose silence must be noticed in time.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum interval between reports otherwise. A renewed lease changes the picture every 200 ms, so
+/// this timer does not wake the idle host of a primary.
+const IDLE_REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The purpose of a task that receives data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,10 +47,15 @@ pub(super) async fn run(host: Arc<Host>) {
         let report;
         (report, tasks) = obey(&host, &picture, tasks);
         host.reports.send_replace(report);
+
+        let has_backlog = host.shards().iter().any(|shard| {
+            shard.lock().replication.primary().is_some_and(|primary| primary.backlog_bytes() > 0)
+        });
+        let interval = if has_backlog { REPORT_INTERVAL } else { IDLE_REPORT_INTERVAL };
         tokio::select! {
             Ok(()) = pictures.changed() => {}
             () = host.replication.report_now.notified() => {}
-            () = sleep(REPORT_INTERVAL) => {}
+            () = sleep(interval) => {}
         }
     }
 }
@@ -85,6 +93,8 @@ fn obey(
         let mut state = shard.lock();
         roles::obey(&mut state, picture, assignment);
         shard.changed.notify_waiters();
+        // The heartbeats to replicas leave in this round, which saves the thread a timer of their own.
+        state.replication.wake_senders();
         report.copies.push(roles::report(&state, id));
         let replication = &state.replication;
         if let Some(source) = replication.source {
