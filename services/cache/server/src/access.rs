@@ -220,7 +220,7 @@ pub(crate) fn is_word(argument: &[u8], word: &str) -> bool {
 }
 
 /// Whether a write also returns a stored value, or moves it to another key.
-fn reveals_value(command: &Command, args: &[&[u8]]) -> bool {
+pub(crate) fn reveals_value(command: &Command, args: &[&[u8]]) -> bool {
     let has = |word| args.iter().skip(2).any(|option| is_word(option, word));
     match command.id {
         Id::Set => args.iter().skip(3).any(|option| is_word(option, "get")),

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `split` | cuts a command into pieces of one slot, and merges their replies |
 //! | `dispatch` | delivers pieces to their primaries, and retries during failovers and moves |
+//! | `lane` | sends the single commands of many clients as one batch |
 //! | `link`, `pool` | the connections to other hosts, which clients take turns with |
 //! | `blocking` | the commands that wait for a key |
 //! | `gather` | the commands that concern all hosts |
@@ -21,6 +22,7 @@
 mod blocking;
 mod dispatch;
 mod gather;
+mod lane;
 mod link;
 mod pool;
 mod split;
@@ -30,16 +32,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use synod_cache_keyspace::Reply;
-use synod_cache_keyspace::command::Id;
+use synod_cache_keyspace::command::{Command, Id};
 use synod_engine::NodeId;
 use synod_io::sync::lock;
 use tokio::net::TcpStream;
 
-use crate::host::Host;
+use crate::host::{Host, View};
 use crate::limits::Charge;
-use crate::session::Session;
+use crate::session::{Refusal, Session};
 use dispatch::{Request, Target};
 pub(crate) use gather::layout;
+use lane::Route;
 pub(crate) use link::{Link, Settings};
 pub(crate) use pool::{Pool, serve_links};
 pub(crate) use split::borrow;
@@ -103,6 +106,8 @@ pub(crate) struct Proxy {
     host: Arc<Host>,
     /// The commands without a reply so far. `None` stands for one that did not fit into memory.
     pending: Vec<Option<Args>>,
+    /// The slot of the pending command, if there is only one and it may go through a [`lane`].
+    lane_slot: Option<u16>,
     /// The number of pending commands that run together.
     window: usize,
     memory: Memory,
@@ -118,6 +123,7 @@ impl Proxy {
         Self {
             host: host.clone(),
             pending: Vec::new(),
+            lane_slot: None,
             window: FIRST_WINDOW,
             memory: Memory::new(host),
             links: BTreeMap::new(),
@@ -127,18 +133,32 @@ impl Proxy {
     }
 
     /// Runs a command at once if this host can, and otherwise keeps it for [`finish`](Self::finish).
-    pub(crate) fn push(&mut self, session: &mut Session, args: &[&[u8]], out: &mut Vec<u8>) {
-        let command = command(args);
+    pub(crate) fn push(
+        &mut self,
+        session: &mut Session,
+        view: &View,
+        command: &'static Command,
+        args: &[&[u8]],
+        out: &mut Vec<u8>,
+    ) {
+        self.lane_slot = None;
         if !self.is_pending()
             && is_routed_by_keys(command.id)
             // A script without keys would run here even if this host leads no shard.
             && command.key_positions(args).next().is_some()
-            && session.run_local(args, out).is_ok()
         {
-            if command.is_write() || command.is_eval() {
-                self.written.insert(self.host.picture().me, 0);
+            match session.run_on_data(view, command, args, out) {
+                Ok(()) => {
+                    if command.is_write() || command.is_eval() {
+                        self.written.insert(view.picture.me, 0);
+                    }
+                    return;
+                }
+                Err(Refusal::Moved { slot }) if lane::admits(command, args) => {
+                    self.lane_slot = Some(slot);
+                }
+                Err(_) => {}
             }
-            return;
         }
         let copy = || args.iter().map(|arg| arg.to_vec()).collect();
         self.pending.push(self.memory.add(size_when_forwarded(args)).then(copy));
@@ -157,6 +177,20 @@ impl Proxy {
         socket: &TcpStream,
         out: &mut Vec<u8>,
     ) {
+        if let Some(slot) = self.lane_slot.take()
+            && let Some(route) = Route::to(slot, &self.host.picture(), Settings::of(session))
+            && let Some(args) = self.pending[0].take()
+        {
+            self.pending.clear();
+            self.deliver_in_lane(session, slot, route, args, socket, out).await;
+            self.memory.reduce_to(0);
+        } else {
+            // The box keeps this large future from being copied for each single command.
+            Box::pin(self.run_window(session, socket, out)).await;
+        }
+    }
+
+    async fn run_window(&mut self, session: &mut Session, socket: &TcpStream, out: &mut Vec<u8>) {
         let (count, start) = (self.window.min(self.pending.len()), out.len());
         let mut pipeline = Vec::new();
         for args in Vec::from_iter(self.pending.drain(..count)) {

@@ -44,7 +44,7 @@ impl Backend for Sharded {
         let on_shard = accepted.filter(|command| session.queue.is_none() && needs_shard(command));
         match (on_shard, proxy) {
             (Some(command), Some(proxy)) if !command.flags.contains(Flags::BLOCKING) => {
-                proxy.push(session, args, out);
+                proxy.push(session, view, command, args, out);
             }
             (_, Some(proxy)) if proxy.is_pending() => return Step::AfterPending,
             (Some(_), Some(_)) => return Step::Slow,

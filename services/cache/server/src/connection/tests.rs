@@ -4,6 +4,7 @@
 //! third. The keys `a` and `b` are in the two local shards, and `c` is in the third.
 
 mod commands;
+mod lanes;
 mod limits;
 
 use std::io::{BufRead, BufReader, Read, Write};
@@ -63,17 +64,26 @@ impl Rig {
     }
 
     fn with(limits: Limits, max_connections: usize) -> Self {
+        Self::with_ports(limits, max_connections, 2, Vec::new())
+    }
+
+    fn with_ports(
+        limits: Limits,
+        max_connections: usize,
+        threads: usize,
+        plain_listeners: Vec<TcpListener>,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let (picture, pictures) = watch::channel(Arc::new(picture(address)));
         let options = HostOptions {
             cluster_listeners: vec![listener],
-            plain_listeners: Vec::new(),
+            plain_listeners,
             front: FrontOptions {
                 service: "cache",
                 security: Arc::default(),
                 passwords: <_>::default(),
-                threads: 2,
+                threads,
                 max_connections,
                 limits,
             },
@@ -94,10 +104,7 @@ impl Rig {
     }
 
     fn connect(&self) -> Client {
-        let socket = TcpStream::connect(self.address).unwrap();
-        socket.set_read_timeout(Some(MINUTE)).unwrap();
-        socket.set_write_timeout(Some(MINUTE)).unwrap();
-        Client(BufReader::new(socket))
+        Client::new(TcpStream::connect(self.address).unwrap())
     }
 
     /// Changes the assignment of the shard of key `a`.
@@ -117,6 +124,12 @@ impl Drop for Rig {
 struct Client(BufReader<TcpStream>);
 
 impl Client {
+    fn new(socket: TcpStream) -> Self {
+        socket.set_read_timeout(Some(MINUTE)).unwrap();
+        socket.set_write_timeout(Some(MINUTE)).unwrap();
+        Self(BufReader::new(socket))
+    }
+
     /// Sends bytes. Returns `false` if the server has closed the connection.
     fn send(&mut self, bytes: impl AsRef<[u8]>) -> bool {
         self.0.get_mut().write_all(bytes.as_ref()).is_ok()

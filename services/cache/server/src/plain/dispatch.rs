@@ -9,8 +9,9 @@ use synod_engine::NodeId;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
+use super::lane::{self, Outcome, Route};
 use super::link::{Answers, Batch, Link, Settings};
-use super::split::{Args, Effect, borrow};
+use super::split::{Args, Effect, borrow, command};
 use super::{Proxy, gather};
 use crate::connection::has_left;
 use crate::session::Session;
@@ -97,7 +98,56 @@ impl Proxy {
         requests: &mut [Request],
         socket: &TcpStream,
     ) {
-        let (mut open, mut deadline) = (requests.len(), Instant::now() + WAIT_TIMEOUT);
+        self.deliver_until(Instant::now() + WAIT_TIMEOUT, session, requests, socket).await;
+    }
+
+    /// Delivers a single command with those of other clients, and appends its reply.
+    pub(super) async fn deliver_in_lane(
+        &mut self,
+        session: &mut Session,
+        slot: u16,
+        route: Route,
+        args: Args,
+        socket: &TcpStream,
+        out: &mut Vec<u8>,
+    ) {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let primary = route.primary;
+        let is_write = command(&args).is_write();
+        let mut request = match lane::submit(&self.host, route, args, is_write).await {
+            Ok(Outcome::Reply(reply)) => {
+                if is_write {
+                    self.note_write(primary);
+                }
+                let fits = self.memory.add(reply.len());
+                return out.extend_from_slice(if fits { &reply } else { NO_MEMORY });
+            }
+            Ok(Outcome::NotRun(args)) => Request::command(Target::Slot(slot), args),
+            Ok(Outcome::Unknown(args)) => {
+                let mut request = Request::command(Target::Slot(slot), args);
+                settle_unknown(&mut [&mut request], self.host.picture().map.safe);
+                request
+            }
+            Err(_) => return out.extend_from_slice(UNKNOWN),
+        };
+
+        // The lane's attempt counts as the first round, and the rules for later ones apply.
+        if !has_left(socket) {
+            let requests = std::slice::from_mut(&mut request);
+            Box::pin(self.deliver_until(deadline, session, requests, socket)).await;
+            self.give_back_links();
+        }
+        out.extend_from_slice(request.reply());
+    }
+
+    async fn deliver_until(
+        &mut self,
+        mut deadline: Instant,
+        session: &mut Session,
+        requests: &mut [Request],
+        socket: &TcpStream,
+    ) {
+        let mut open = requests.len();
         while open > 0 && Instant::now() < deadline {
             self.round(session, requests, None).await;
             let remaining = requests.iter().filter(|request| request.reply.is_none()).count();
@@ -195,8 +245,12 @@ impl Proxy {
     fn complete(&mut self, request: &mut Request, reply: Vec<u8>, node: NodeId, link: Option<u64>) {
         (request.reply, request.path) = (Some(reply), Some(Target::Path(node, link)));
         if request.effect != Effect::Read {
-            self.written.entry(node).or_insert_with(|| gather::epochs(&self.host.picture()));
+            self.note_write(node);
         }
+    }
+
+    fn note_write(&mut self, node: NodeId) {
+        self.written.entry(node).or_insert_with(|| gather::epochs(&self.host.picture()));
     }
 }
 

@@ -1,4 +1,4 @@
-//! A connection to another host, which carries the commands of one client at a time.
+//! A connection to another host, which carries one batch of commands at a time.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -20,6 +20,9 @@ const MAX_SILENT_CHECKS: u32 = 60;
 
 /// Number of checks without a reply after which a host that was replaced as primary is given up.
 const MAX_REPLACED_CHECKS: u32 = 4;
+
+/// Initial capacity of a batch, which holds some ten small commands.
+const BATCH_BYTES: usize = 1 << 10;
 
 /// The state of the client that the other host must share.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -53,7 +56,7 @@ pub(super) struct Batch {
 impl Batch {
     /// Starts a batch with the command that ends the refusals of the previous one.
     pub(super) fn new(layout: Option<u64>) -> Self {
-        let mut request = Vec::new();
+        let mut request = Vec::with_capacity(BATCH_BYTES);
         match layout {
             Some(layout) => encode(&mut request, &["CLIENT", "FORWARD", &layout.to_string()]),
             None => encode(&mut request, &["CLIENT", "FORWARD"]),

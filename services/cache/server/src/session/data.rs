@@ -104,8 +104,9 @@ impl Session {
         self.conclude(view, result, out)
     }
 
+    /// Like [`run_local`](Self::run_local), for a caller that has a view.
     #[inline]
-    fn run_on_data(
+    pub(crate) fn run_on_data(
         &mut self,
         view: &View,
         command: &'static Command,
