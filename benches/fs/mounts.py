@@ -17,9 +17,10 @@ from local import file_system, running
 
 # MooseFS refuses 127.0.0.1. The scripts run in their own network namespace, whose loopback also has this address.
 HOST = "192.0.2.1"
-# The master's first port for each MooseFS. `moosefs-fsync` syncs a chunk before it closes it, which is not the default.
+# The master's first port for each MooseFS. `moosefs-fsync` makes all syncs that MooseFS offers; by default it makes none.
 MOOSEFS_PORTS = {"moosefs": 9419, "moosefs-fsync": 9519}
 SYSTEMS = ["synod", *MOOSEFS_PORTS]
+MOOSEFS_PROGRAMS = ["mfsmaster", "mfschunkserver", "mfsmount"]
 
 
 def run(*command: object) -> str:
@@ -84,6 +85,7 @@ def moosefs_server(program: str, home: pathlib.Path, files: dict[str, str], **se
 def moosefs(name: str, data: pathlib.Path, copies: int) -> Iterator[System]:
     """One master and three chunk servers. Mounts have their default options, except for the priority."""
     logger_port, server_port, client_port, *chunk_ports = range(MOOSEFS_PORTS[name], MOOSEFS_PORTS[name] + 6)
+    syncs = name == "moosefs-fsync"
     with contextlib.ExitStack() as stack:
 
         def start(command: list[object]) -> None:
@@ -91,7 +93,9 @@ def moosefs(name: str, data: pathlib.Path, copies: int) -> Iterator[System]:
 
         files = {"metadata.mfs": "MFSM NEW", "exports": "* / rw,alldirs,admin,maproot=0:0\n"}
         ports = {"MATOML_LISTEN_PORT": logger_port, "MATOCS_LISTEN_PORT": server_port, "MATOCL_LISTEN_PORT": client_port}
-        start(moosefs_server("mfsmaster", data / "master", files, EXPORTS_FILENAME=data / "master/exports", **ports))
+        # In mode 2, the master syncs each line of its change log before it answers.
+        master = {"EXPORTS_FILENAME": data / "master/exports", "CHANGELOG_SAVE_MODE": 2 if syncs else 0}
+        start(moosefs_server("mfsmaster", data / "master", files, **master, **ports))
         until("the MooseFS master", lambda: f":{client_port}" in run("ss", "-ltn"))
         for port in chunk_ports:
             home = data / str(port)
@@ -100,7 +104,7 @@ def moosefs(name: str, data: pathlib.Path, copies: int) -> Iterator[System]:
                 "MASTER_HOST": HOST,
                 "MASTER_PORT": server_port,
                 "CSSERV_LISTEN_PORT": port,
-                "HDD_FSYNC_BEFORE_CLOSE": int(name == "moosefs-fsync"),
+                "HDD_FSYNC_BEFORE_CLOSE": int(syncs),
             }
             start(moosefs_server("mfschunkserver", home, {"disks": f"{home}/chunks\n"}, **settings))
         system = System(name, data, ["mfsmount", "-f", "-H", HOST, "-P", client_port, "-o", "mfsnice=0"])
@@ -119,7 +123,7 @@ def isolate(names: list[str]) -> None:
         return
     if os.geteuid() or not os.path.exists("/dev/fuse"):
         cluster.skip("it needs root and /dev/fuse")
-    if set(names) & set(MOOSEFS_PORTS) and not all(map(shutil.which, ["mfsmaster", "mfschunkserver", "mfsmount"])):
+    if set(names) & set(MOOSEFS_PORTS) and not all(map(shutil.which, MOOSEFS_PROGRAMS)):
         cluster.skip("it needs Debian's moosefs-master, moosefs-chunkserver and moosefs-client")
     environment = os.environ | {"FS_BENCH_IS_UNSHARED": "1"}
     if "synod" in names:
