@@ -28,12 +28,12 @@ import results
 
 PEER = "moosefs-fsync"
 COPIES = 2
-ROUNDS = 5
+ROUNDS = 3
 OPERATIONS = 400
 LARGE_MIB = 256
 RECORD = loads.BLOCK[:1024]
 # The longest wait for the background work of the previous load.
-SETTLE_S = 2
+SETTLE_S = 1
 # The title and the unit of each load.
 ROWS = {
     "create": ("files: create, one client", "operations/s"),
