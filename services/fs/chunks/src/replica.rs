@@ -30,6 +30,14 @@ pub trait Medium {
     fn read(&self, offset: usize, zeros: &mut [u8]) -> Result<(), Fault>;
     /// Writes `bytes`. A crash may lose any of them, but changes no others.
     fn write(&mut self, offset: usize, bytes: &[u8]) -> Result<(), Fault>;
+    /// Writes `parts` one after another, like [`write`](Self::write).
+    fn write_run(&mut self, mut offset: usize, parts: &[Bytes]) -> Result<(), Fault> {
+        for part in parts {
+            self.write(offset, part)?;
+            offset += part.len();
+        }
+        Ok(())
+    }
     /// Makes all writes durable.
     fn sync(&mut self) -> Result<(), Fault>;
 }
@@ -178,6 +186,9 @@ impl<M: Medium, R: Rules> Replica<M, R> {
         }
         let mut next = Header { stamp, length, blocks: base.blocks.clone() };
         next.blocks.resize(length.div_ceil(M::BLOCK_BYTES), Block::default());
+
+        // Adjacent blocks go to the medium together. Nothing below reads a place that is written.
+        let mut run = Run::default();
         for index in 0..next.blocks.len() {
             let (old, new) = (Self::span(&base, index), Self::span(&next, index));
             let overwrites = edits.iter().any(|edit| !overlap(&extent(edit), &old).is_empty());
@@ -188,23 +199,28 @@ impl<M: Medium, R: Rules> Replica<M, R> {
             let block = &mut next.blocks[index];
             *block = Block { checksum: checksum(&bytes), in_shadow: block.in_shadow != overwrites };
             let kept = if overwrites { 0 } else { old.len() };
-            self.write_sparsely(Self::offset_of(index, *block) + kept, &bytes[kept..])?;
+            let (offset, bytes) = (Self::offset_of(index, *block) + kept, bytes.slice(kept..));
+            if bytes.iter().all(|byte| *byte == 0) {
+                self.write_zeros(offset, &bytes)?;
+            } else {
+                run.add(offset, bytes, &mut self.medium)?;
+            }
         }
+        run.flush(&mut self.medium)?;
+
         self.medium.write((1 - side) * Self::HEADER_BYTES, &next.to_bytes())?;
         self.headers[1 - side] = next;
         if self.rules.mutation_is_synced() { self.medium.sync() } else { Ok(()) }
     }
 
-    /// Writes bytes, unless they are zeros that the medium has there already. A hole then stays a hole.
-    fn write_sparsely(&mut self, offset: usize, bytes: &[u8]) -> Result<(), Fault> {
-        if bytes.iter().all(|byte| *byte == 0) {
-            // A mutation that was never committed may have left its bytes in this place.
-            let mut present = vec![0; bytes.len()];
-            if self.medium.read(offset, &mut present).is_ok() && present == bytes {
-                return Ok(());
-            }
+    /// Writes zeros, unless the medium has them there already. A hole then stays a hole.
+    fn write_zeros(&mut self, offset: usize, zeros: &[u8]) -> Result<(), Fault> {
+        // A mutation that was never committed may have left its bytes in this place.
+        let mut present = vec![0; zeros.len()];
+        if self.medium.read(offset, &mut present).is_ok() && present == zeros {
+            return Ok(());
         }
-        self.medium.write(offset, bytes)
+        self.medium.write(offset, zeros)
     }
 
     /// The contents of a block after the edits, when it covers `span` of the chunk.
@@ -250,6 +266,31 @@ impl<M: Medium, R: Rules> Replica<M, R> {
 
     fn offset_of(index: usize, block: Block) -> usize {
         2 * Self::HEADER_BYTES + (index + usize::from(block.in_shadow) * M::BLOCKS) * M::BLOCK_BYTES
+    }
+}
+
+/// Adjacent parts of a file that are not written yet.
+#[derive(Default)]
+struct Run {
+    range: Range<usize>,
+    parts: Vec<Bytes>,
+}
+
+impl Run {
+    /// Adds a part. If it does not continue the run, the run is written first.
+    fn add(&mut self, offset: usize, part: Bytes, medium: &mut impl Medium) -> Result<(), Fault> {
+        if offset != self.range.end {
+            self.flush(medium)?;
+            self.range = offset..offset;
+        }
+        self.range.end += part.len();
+        self.parts.push(part);
+        Ok(())
+    }
+
+    fn flush(&mut self, medium: &mut impl Medium) -> Result<(), Fault> {
+        let Self { range, parts } = core::mem::take(self);
+        medium.write_run(range.start, &parts)
     }
 }
 

@@ -19,6 +19,7 @@ use synod_fs_namespace::{Command, Path, Query};
 use synod_net::http::{self, StatusCode, Timeouts};
 use synod_net::{Framed, Outcome};
 use synod_tls::{Connector, Stream};
+use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 #[expect(deprecated)]
@@ -316,6 +317,22 @@ impl Connection {
     pub async fn receive_some(&mut self, bytes: &mut Vec<u8>, length: usize) -> io::Result<()> {
         let missing = length - bytes.len();
         self.0.receive_raw(bytes, missing).await
+    }
+
+    /// Receives the next bytes that arrive into the front of `room`, and returns their number.
+    #[doc(hidden)]
+    pub async fn receive_into(&mut self, room: &mut [u8]) -> io::Result<usize> {
+        // The first bytes may have arrived with the message before them.
+        let take_buffered = |buffer: &mut BytesMut| {
+            let count = buffer.len().min(room.len());
+            buffer.copy_to_slice(&mut room[..count]);
+            io::Result::Ok(Some(count))
+        };
+        let mut count = self.0.receive(take_buffered).await?;
+        if count == 0 {
+            count = self.0.stream_mut().read(room).await?;
+        }
+        if count == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(count) }
     }
 }
 

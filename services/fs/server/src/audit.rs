@@ -10,6 +10,7 @@ use synod_fs_namespace::{Answer, Query, Response};
 use tokio::time::{sleep, timeout};
 
 use crate::heartbeat::Standing;
+use crate::pace::QUIET_PAUSE;
 use crate::server::Node;
 
 /// The pause between two pages, except in the first pass.
@@ -104,7 +105,10 @@ impl Node {
                 Input::Offered
             }
             Step::Pause => {
-                timeout(PAUSE, self.hurry_audit.notified()).await.ok();
+                tokio::select! {
+                    () = self.pause(PAUSE, QUIET_PAUSE) => {}
+                    () = self.hurry_audit.notified() => {}
+                }
                 Input::Ready
             }
         })

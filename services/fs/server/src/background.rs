@@ -2,7 +2,7 @@
 //! other read, and the next heartbeat reports it.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use synod_fs_chunks::Handle;
 use synod_fs_core::Sizes;
@@ -13,20 +13,31 @@ use tokio::time::sleep;
 
 use crate::heartbeat::HEARTBEAT;
 use crate::master::Master;
+use crate::pace::QUIET_HEARTBEAT;
 use crate::server::Node;
 
-impl Master {
-    /// While this node leads, reports to its duties which nodes are members, draining or
-    /// restarting.
-    pub(crate) async fn send_rosters(self: Arc<Self>) {
-        loop {
-            self.send_roster().await;
-            sleep(HEARTBEAT).await;
-        }
-    }
-}
+/// Interval at which a roster is repeated on an unchanged log, in case its commands were refused.
+const ROSTER_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Node {
+    /// While this node leads, reports to its duties which nodes are members, draining or
+    /// restarting.
+    pub(crate) async fn send_rosters(self: Arc<Self>, master: Arc<Master>) {
+        let (mut sent, mut sent_at) = (None, Instant::now());
+        loop {
+            // The duties compare the roster with the state, so a change of either needs another.
+            let log = master.group.status().log;
+            let current = master.roster().map(|roster| (roster, log.epoch, log.applied));
+            if let Some((roster, ..)) = &current
+                && (current != sent || sent_at.elapsed() >= ROSTER_INTERVAL)
+                && master.send_roster(roster.clone()).await
+            {
+                (sent, sent_at) = (current, Instant::now());
+            }
+            self.pause(HEARTBEAT, QUIET_HEARTBEAT).await;
+        }
+    }
+
     /// Reads all replicas slowly, to find damage in those that no client reads.
     pub(crate) async fn scrub(self: Arc<Self>) {
         let pause = Duration::from_millis(self.config.scrub_pause_ms).max(HEARTBEAT);

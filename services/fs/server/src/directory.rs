@@ -1,18 +1,27 @@
 //! The chunk files of one server, on its local file system.
 
 use std::fs::{self, File};
+use std::io::IoSlice;
 use std::ops::DerefMut;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-use rustix::io::Errno;
+use bytes::Bytes;
+use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+use rustix::io::{Errno, pwritev};
 use synod_engine::Sound;
-use synod_fs_chunks::{Fault, Handle, Medium};
+use synod_fs_chunks::{Fault, Handle, MAX_PIECE_BYTES, Medium};
 use synod_fs_client::wire::fault;
 use synod_fs_core::server::Inventory;
 use synod_fs_core::server::replicas::{Directory, Mode};
 use synod_io::sync::lock;
+
+/// The shortest run that bypasses the page cache: a full piece of a stream. Filling the cache takes
+/// more processor time than all the rest of such a write. Shorter writes stay cached for their readers.
+const MIN_DIRECT_BYTES: usize = MAX_PIECE_BYTES as usize;
+/// The alignment that direct I/O needs on common devices.
+const PAGE_BYTES: usize = 4_096;
 
 pub(crate) struct ChunkDirectory {
     pub(crate) path: PathBuf,
@@ -82,6 +91,28 @@ impl Directory for ChunkDirectory {
 
 pub(crate) struct ChunkFile(File);
 
+impl ChunkFile {
+    /// Writes past the page cache. Returns `false` if the bytes must be written the usual way.
+    fn write_direct(&self, offset: usize, parts: &[Bytes], length: usize) -> Result<bool, Errno> {
+        // Not every file system supports direct I/O.
+        let flags = fcntl_getfl(&self.0)?;
+        if fcntl_setfl(&self.0, flags | OFlags::DIRECT).is_err() {
+            return Ok(false);
+        }
+        let slices: Vec<_> = parts.iter().map(|part| IoSlice::new(part)).collect();
+        let written = pwritev(&self.0, &slices, offset as u64);
+        fcntl_setfl(&self.0, flags)?;
+
+        match written {
+            // After a short write, the usual way finds the error or completes the write.
+            Ok(count) => Ok(count == length),
+            // The device may need a larger alignment.
+            Err(Errno::INVAL | Errno::INTR) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}
+
 impl Medium for ChunkFile {
     fn read(&self, offset: usize, zeros: &mut [u8]) -> Result<(), Fault> {
         let mut done = 0;
@@ -100,7 +131,76 @@ impl Medium for ChunkFile {
         self.0.write_all_at(bytes, offset as u64).map_err(fault)
     }
 
+    fn write_run(&mut self, mut offset: usize, parts: &[Bytes]) -> Result<(), Fault> {
+        let length = parts.iter().map(Bytes::len).sum();
+        let is_aligned =
+            |part: &Bytes| (part.as_ptr().addr() | part.len()).is_multiple_of(PAGE_BYTES);
+        if length >= MIN_DIRECT_BYTES
+            && offset.is_multiple_of(PAGE_BYTES)
+            && parts.iter().all(is_aligned)
+            && self.write_direct(offset, parts, length).map_err(|error| fault(error.into()))?
+        {
+            return Ok(());
+        }
+        for part in parts {
+            self.write(offset, part)?;
+            offset += part.len();
+        }
+        Ok(())
+    }
+
     fn sync(&mut self) -> Result<(), Fault> {
         self.0.sync_data().map_err(fault)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_engine::Random;
+    use synod_fs_chunks::{BLOCK_BYTES, Chunk, Mutation, Replica, Stamp, Version};
+
+    use super::*;
+    use crate::buffer::BufferPool;
+
+    /// A full piece of random bytes, in aligned memory.
+    fn piece(rng: &mut Random) -> Bytes {
+        let pool = BufferPool::new(MIN_DIRECT_BYTES);
+        let mut buffer = pool.take(MAX_PIECE_BYTES).unwrap();
+        for word in buffer.bytes_mut().chunks_mut(8) {
+            word.copy_from_slice(&rng.bits().to_le_bytes());
+        }
+        pool.share(buffer)
+    }
+
+    #[test]
+    fn direct_and_cached_writes_to_one_chunk_leave_both_of_its_states_intact() {
+        let (file, mut rng) = (tempfile::tempfile().unwrap(), Random::new(1));
+        let open = || Replica::open(ChunkFile(file.try_clone().unwrap()), Sound).unwrap();
+        let edits = [
+            // The reads after this write leave pages in the cache that the third write replaces.
+            (0, piece(&mut rng)),
+            (0, piece(&mut rng)),
+            (0, piece(&mut rng)),
+            // An append, an unaligned piece, and a piece whose blocks lie in both places.
+            (MAX_PIECE_BYTES, Bytes::from_static(b"short")),
+            (MAX_PIECE_BYTES + 5, piece(&mut rng)),
+            (3 * BLOCK_BYTES, piece(&mut rng)),
+        ];
+
+        let (mut base, mut before) = (Chunk::default(), Vec::new());
+        for (serial, (offset, bytes)) in (1..).zip(edits) {
+            let (start, mut after) = (offset as usize, before.clone());
+            after.resize(before.len().max(start + bytes.len()), 0);
+            after[start..][..bytes.len()].copy_from_slice(&bytes);
+
+            let (handle, stamp) = (base.handle, Stamp { version: Version(1), serial, nonce: 0 });
+            let mutation = Mutation { handle, base, stamp, edits: Vec::new(), verify: false };
+            open().prepare(&mutation, &[(offset, bytes)]).unwrap();
+            for (stamp, expected) in [(mutation.base.stamp, &before), (stamp, &after)] {
+                let read = open().read(stamp, 0..expected.len() as u32).unwrap();
+                assert!(read == *expected, "a state differs after write {serial}");
+            }
+            (base, before) = (Chunk { stamp, ..mutation.base }, after);
+        }
     }
 }

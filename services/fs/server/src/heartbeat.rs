@@ -13,6 +13,7 @@ use synod_io::sync::lock;
 use synod_tls::{Connector, Tls};
 use tokio::time::sleep;
 
+use crate::pace::QUIET_HEARTBEAT;
 use crate::server::{MasterAccess, Node};
 
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
@@ -68,6 +69,7 @@ impl Node {
         };
         loop {
             lock(&self.buffers).expire(self.now());
+            self.buffering.expire(Instant::now());
             lock(&self.primaries).expire(self.now());
             // While a directory is unproven, the audit looks for the proof and `doctor` reports it.
             if !self.store.is_unproven()
@@ -80,7 +82,7 @@ impl Node {
                 self.standing.send_modify(|standing| standing.fault = Some(why));
                 sleep(TIMEOUT).await;
             }
-            sleep(HEARTBEAT).await;
+            self.pause(HEARTBEAT, QUIET_HEARTBEAT).await;
         }
     }
 
@@ -115,7 +117,9 @@ impl Node {
         } else {
             Query::Repairs(self.id, heartbeat)
         };
-        let answer = self.client.links().master(&Request::Query(query), TIMEOUT).await;
+        let request = Request::Query(query.clone());
+        let locally = async { self.local_master()?.query(query).await.ok() };
+        let answer = self.ask_master(&request, locally).await;
         let was_failing = std::mem::replace(&mut reporter.is_failing, answer.is_err());
         match answer {
             Ok(answer) => {

@@ -12,16 +12,18 @@
 //! | `permit`, `inquiry` | permission checks, for a member's callers and for those of storage nodes |
 //! | `storage` | storage nodes |
 //! | `indirect`, `packer` | reads of logged and composite chunks; the leader's packing of small files |
-//! | `push` | forwards data along a chain |
+//! | `push`, `buffer` | forwards data along a chain; the memory for it |
 //! | `rounds` | the primary's rounds, and a replica's part in them |
 //! | `store`, `directory`, `owner`, `space` | locks; chunk files; their ownership; the disk reserve |
 //! | `heartbeat`, `background`, `audit` | reports to the leader; the scrub; garbage collection and adoption |
+//! | `pace` | slows the periodic tasks down on an idle cluster |
 //! | `lifecycle`, `scan`, `stalls` | answers to operator commands |
 //! | `backup` | saves the files through a client, and restores them |
 
 mod audit;
 mod background;
 mod backup;
+mod buffer;
 mod config;
 mod connection;
 mod console;
@@ -33,6 +35,7 @@ mod levels;
 mod lifecycle;
 mod master;
 mod owner;
+mod pace;
 mod packer;
 mod permit;
 mod push;

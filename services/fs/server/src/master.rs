@@ -21,6 +21,7 @@ use tokio::time::sleep;
 
 use crate::inquiry::Callers;
 use crate::levels::{Enabled, Level};
+use crate::pace::Activity;
 use crate::scan::Scan;
 use crate::stalls::Stalls;
 
@@ -41,6 +42,7 @@ pub(crate) struct Master {
     current_at: Mutex<Option<Instant>>,
     /// The last time at which a write was waiting for space in the trash.
     reclaiming_at: Mutex<Option<Instant>>,
+    pub(crate) activity: Mutex<Activity>,
     pub(crate) enabled: Enabled,
     /// The cluster's state, once this node has received it.
     pub(crate) cluster_state: Mutex<Option<ClusterState>>,
@@ -60,6 +62,7 @@ impl Master {
             group,
             current_at: Mutex::default(),
             reclaiming_at: Mutex::default(),
+            activity: Mutex::new(Activity::new(Instant::now())),
             enabled: Enabled::default(),
             cluster_state: Mutex::default(),
             callers: Callers::new(Connector::current().tls().cloned()),
@@ -222,25 +225,29 @@ impl Master {
             || self.group.look(is_leaving).await == Some(true)
     }
 
-    pub(crate) async fn send_roster(&self) {
+    /// The roster of the members, if this node leads.
+    pub(crate) fn roster(&self) -> Option<Roster> {
         let cluster = lock(&self.cluster_state).clone().unwrap_or_default();
         let log = self.group.status().log;
         if log.role != Role::Leader {
-            return;
+            return None;
         }
         // An arbiter stores no chunks, even if its directory was once a voter's.
         let members = || {
             log.members.iter().map(|member| member.node).filter(|id| !log.members.is_arbiter(*id))
         };
-        let roster = Roster {
+        Some(Roster {
             is_upgraded: cluster.require(FeatureLevel::LIFECYCLE).is_ok(),
             is_extended: cluster.require(FeatureLevel::INODES).is_ok(),
             members: members().collect(),
             draining: cluster.draining.clone(),
             restarting: members().filter(|id| cluster.is_restarting(*id)).collect(),
-        };
-        // If this fails, the next roster takes its place.
-        drop(self.read(Query::Roster(roster)).await);
+        })
+    }
+
+    /// Returns whether the leader's duties have received the roster.
+    pub(crate) async fn send_roster(&self, roster: Roster) -> bool {
+        matches!(self.read(Query::Roster(roster)).await, Ok(Ok(Answer::Roster)))
     }
 
     /// The leader's state and reports, for a computation that would block the log for too long.

@@ -18,6 +18,7 @@ use tokio::time::sleep;
 
 use crate::levels::Level;
 use crate::master::Master;
+use crate::pace::QUIET_PAUSE;
 use crate::server::Node;
 
 /// Pause after a round without work.
@@ -50,7 +51,7 @@ impl Node {
                 }
             }
             if !has_worked {
-                sleep(PAUSE).await;
+                self.pause(PAUSE, QUIET_PAUSE).await;
             }
         }
     }

@@ -7,28 +7,16 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
+use synod_codec::Hash;
 use synod_engine::NodeId;
 use synod_fs_chunks::{Fault, WriteError};
 use synod_fs_client::wire::{Connection, Push, Request, TIMEOUT, fault, within};
 use synod_fs_core::Sizes;
 use synod_fs_core::server::Buffers;
 use synod_io::sync::lock;
-use tokio::sync::OwnedSemaphorePermit;
 
+use crate::buffer::Buffer;
 use crate::server::Node;
-
-/// Pushed bytes, which count against the server's bound until their last user is done.
-struct Buffer {
-    bytes: Vec<u8>,
-    _room: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Buffer {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
 
 /// The next server of the chain.
 struct Next {
@@ -45,39 +33,42 @@ impl Node {
     pub(crate) async fn receive_push(&self, push: Push, from: &mut Connection) -> io::Result<()> {
         let reserved = self.reserve(&push).await;
         from.send(&reserved.as_ref().map(|_| ())).await?;
-        let Ok((_room, mut next)) = reserved else { return Ok(()) };
-        let length = push.length as usize;
-        let (mut bytes, mut outcome) = (Vec::with_capacity(length), Ok(()));
+        let Ok((mut buffer, mut next)) = reserved else { return Ok(()) };
+
+        let bytes = buffer.bytes_mut();
+        let (mut received, mut hash, mut outcome) = (0, Hash::default(), Ok(()));
         // If the next server fails, the rest is still received, so that the sender learns which
         // server failed.
-        while bytes.len() < length {
-            let forwarded = bytes.len();
-            within(TIMEOUT, from.receive_some(&mut bytes, length)).await?;
+        while received < bytes.len() {
+            let count = within(TIMEOUT, from.receive_into(&mut bytes[received..])).await?;
+            let part = &bytes[received..][..count];
+            received += count;
+            // The part is still in the processor's cache now.
+            hash.update(part);
             if let (Some(Next { server, connection, timeout }), Ok(())) = (&mut next, &outcome) {
-                let sent = within(*timeout, connection.send_bytes(&bytes[forwarded..])).await;
+                let sent = within(*timeout, connection.send_bytes(part)).await;
                 outcome = sent.map_err(blame(*server));
             }
         }
-        let bytes = from.receive_bytes(bytes, length, push.checksum).await?;
+        if hash.finish() != push.checksum {
+            return Err(io::Error::other("pushed bytes were damaged on their way"));
+        }
+
         if let (Some(next), Ok(())) = (next, &outcome) {
             outcome = self.confirm(next).await;
         }
         if outcome.is_ok() {
-            let bytes = Bytes::from_owner(Buffer { bytes, _room });
+            let bytes = self.buffering.share(buffer);
             lock(&self.buffers).insert(push.buffer, bytes, self.now());
         }
         from.send(&outcome).await
     }
 
-    async fn reserve(
-        &self,
-        push: &Push,
-    ) -> Result<(OwnedSemaphorePermit, Option<Next>), WriteError> {
+    async fn reserve(&self, push: &Push) -> Result<(Buffer, Option<Next>), WriteError> {
         let own = |fault| WriteError::Server(self.id, fault);
         Buffers::check(push.length, &push.onward, Sizes::REAL).map_err(own)?;
-        let room = self.buffering.clone().try_acquire_many_owned(push.length);
-        let room = room.map_err(|_| own(Fault::Busy))?;
-        let Some((&server, onward)) = push.onward.split_first() else { return Ok((room, None)) };
+        let buffer = self.buffering.take(push.length).ok_or_else(|| own(Fault::Busy))?;
+        let Some((&server, onward)) = push.onward.split_first() else { return Ok((buffer, None)) };
         let push = Push { onward: onward.to_vec(), ..*push };
         let timeout = push.timeout();
         let announce = async {
@@ -86,7 +77,7 @@ impl Node {
             Ok(reply.map(|()| connection))
         };
         let connection = within(timeout, announce).await.map_err(blame(server))??;
-        Ok((room, Some(Next { server, connection, timeout })))
+        Ok((buffer, Some(Next { server, connection, timeout })))
     }
 
     async fn confirm(

@@ -61,8 +61,10 @@ impl Node {
                     Input::Prepared(replies.join_all().await)
                 }
                 Step::Commit(commit) => {
-                    let request = Request::Command(Command::Commit(commit));
-                    Input::Committed(self.client.links().master(&request, TIMEOUT).await)
+                    let command = Command::Commit(commit);
+                    let request = Request::Command(command.clone());
+                    let locally = async { self.local_master()?.command(command).await.ok() };
+                    Input::Committed(self.ask_master(&request, locally).await)
                 }
             };
             next = self.step_primary(&lease, input);

@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::routing::get;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 use synod_engine::{ClusterId, NodeId};
 use synod_fs_chunks::Fault;
 use synod_fs_client::wire::{ROUTE, Request, TIMEOUT};
-use synod_fs_client::{Client, LocalReplicas, Options};
+use synod_fs_client::{Client, Error, LocalReplicas, Options};
 use synod_fs_core::Sizes;
 use synod_fs_core::server::Buffers;
 use synod_fs_core::server::primaries::Primaries;
@@ -21,6 +22,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
+use crate::buffer::BufferPool;
 use crate::console::{self, Console};
 use crate::heartbeat::Standing;
 use crate::master::{Answered, Master};
@@ -36,6 +38,8 @@ const MAX_READING_BYTES: usize = 128 << 20;
 const MAX_FETCHING_BYTES: usize = 128 << 20;
 /// Time allowed for in-flight requests when the node stops.
 const DRAIN: Duration = Duration::from_secs(1);
+/// Time after which a member that believes that it leads asks the others.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The running file system of one member.
 pub struct FileServer {
@@ -65,7 +69,7 @@ pub(crate) struct Node {
     pub(crate) buffers: Mutex<Buffers>,
     pub(crate) primaries: Mutex<Primaries<Waiter>>,
     pub(crate) connections: Arc<Semaphore>,
-    pub(crate) buffering: Arc<Semaphore>,
+    pub(crate) buffering: Arc<BufferPool>,
     pub(crate) reading: Semaphore,
     /// Like `reading`, for logged and composite chunks.
     pub(crate) composing: Semaphore,
@@ -93,7 +97,7 @@ impl FileServer {
         node.store.offer((cluster.0, id));
         let mut background = JoinSet::new();
         node.spawn_tasks(&mut background);
-        background.spawn(master.clone().send_rosters());
+        background.spawn(node.clone().send_rosters(master.clone()));
         background.spawn(master.clone().watch_drains());
         background.spawn(node.clone().pack_small_files(master.clone()));
         Self { node, master, background }
@@ -160,7 +164,7 @@ impl Node {
             buffers: Mutex::default(),
             primaries: Mutex::new(Primaries::new(id, Sizes::REAL, random::u64())),
             connections: Arc::new(Semaphore::new(MAX_CONNECTIONS as usize)),
-            buffering: Arc::new(Semaphore::new(fit_memory(MAX_BUFFERED_BYTES))),
+            buffering: BufferPool::new(fit_memory(MAX_BUFFERED_BYTES)),
             reading: Semaphore::new(fit_memory(MAX_READING_BYTES)),
             composing: Semaphore::new(fit_memory(MAX_READING_BYTES)),
             fetching: Semaphore::new(MAX_FETCHING_BYTES),
@@ -206,6 +210,22 @@ impl Node {
             }
         };
         answer.ok()
+    }
+
+    /// Sends a request to the master. A member that leads tries `locally` first, which saves a
+    /// round trip. The request must be safe to repeat.
+    pub(crate) async fn ask_master<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+        locally: impl Future<Output = Option<T>>,
+    ) -> Result<T, Error> {
+        let started_at = Instant::now();
+        if self.local_master().is_some_and(Master::leads)
+            && let Ok(Some(reply)) = timeout(LOCAL_TIMEOUT, locally).await
+        {
+            return Ok(reply);
+        }
+        self.client.links().master(request, TIMEOUT.saturating_sub(started_at.elapsed())).await
     }
 
     /// The time that the state machines see.

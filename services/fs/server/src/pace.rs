@@ -1,0 +1,117 @@
+//! Slows a member's periodic tasks down while the master's log is quiet.
+//!
+//! Each heartbeat and each page of the audit is a linearizable read, which wakes every member.
+
+use std::time::{Duration, Instant};
+
+use synod_consensus::Role;
+use synod_io::sync::lock;
+use tokio::time::sleep;
+
+use crate::master::Master;
+use crate::server::Node;
+
+/// Interval between heartbeats on a quiet log. A leader doubts that a server runs after 1 s.
+pub(crate) const QUIET_HEARTBEAT: Duration = Duration::from_millis(750);
+/// Interval of the other tasks on a quiet log. A multiple, so that they wake with a heartbeat.
+pub(crate) const QUIET_PAUSE: Duration = QUIET_HEARTBEAT.saturating_mul(2);
+/// With a shorter `silence_ms`, the operator wants quick reactions, and no task slows down.
+const MIN_SILENCE_MS: u64 = 5_000;
+/// The log is quiet after a window with at most [`QUIET_ENTRIES`] entries.
+const WINDOW: Duration = Duration::from_secs(2);
+/// Enough for the leader's ticks, which go on while the trash holds a file.
+const QUIET_ENTRIES: u64 = 2;
+
+/// The recent growth of the log.
+pub(crate) struct Activity {
+    /// The quiet intervals are counted from here.
+    origin: Instant,
+    window_start: Instant,
+    /// The index that was applied at the start of the window.
+    window_index: u64,
+    was_quiet: bool,
+}
+
+impl Activity {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self { origin: now, window_start: now, window_index: 0, was_quiet: false }
+    }
+
+    /// Records the `applied` index. Returns whether the log is quiet.
+    fn observe(&mut self, applied: u64, now: Instant) -> bool {
+        let is_busy = applied.abs_diff(self.window_index) > QUIET_ENTRIES;
+        if is_busy || now - self.window_start >= WINDOW {
+            (self.window_start, self.window_index, self.was_quiet) = (now, applied, !is_busy);
+        }
+        self.was_quiet
+    }
+
+    /// The time until the next multiple of `interval`.
+    fn until_next(&self, interval: Duration, now: Instant) -> Duration {
+        let passed_ns = (now - self.origin).as_nanos() % interval.as_nanos();
+        interval - Duration::from_nanos(passed_ns as u64)
+    }
+}
+
+impl Node {
+    /// Sleeps for `busy`. On a member with a quiet log, sleeps until the next multiple of `quiet`.
+    pub(crate) async fn pause(&self, busy: Duration, quiet: Duration) {
+        let master = self.local_master();
+        let Some(master) = master.filter(|_| self.config.policy().silence_ms >= MIN_SILENCE_MS)
+        else {
+            return sleep(busy).await;
+        };
+        let mut leaders = master.group.leader_changes();
+        leaders.mark_unchanged();
+        let Some(pause) = master.quiet_pause(quiet) else { return sleep(busy).await };
+
+        // A new leader knows nothing about the servers until they report.
+        tokio::select! {
+            () = sleep(pause) => {}
+            Ok(()) = leaders.changed() => {}
+        }
+    }
+}
+
+impl Master {
+    pub(crate) fn leads(&self) -> bool {
+        self.group.status().log.role == Role::Leader
+    }
+
+    fn quiet_pause(&self, interval: Duration) -> Option<Duration> {
+        let log = self.group.status().log;
+        let mut activity = lock(&self.activity);
+        let now = Instant::now();
+        let is_quiet = activity.observe(log.applied.0, now) && log.leader.is_some();
+        is_quiet.then(|| activity.until_next(interval, now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ticks_leave_the_log_quiet_and_a_burst_ends_that_at_once() {
+        let start = Instant::now();
+        let mut activity = Activity::new(start);
+        let mut is_quiet =
+            |applied, ms| activity.observe(applied, start + Duration::from_millis(ms));
+        assert!(!is_quiet(50, 0));
+        assert!(!is_quiet(50, 1_900));
+        assert!(is_quiet(51, 2_000));
+        assert!(is_quiet(52, 4_250));
+        assert!(!is_quiet(55, 4_300));
+        assert!(!is_quiet(55, 6_200));
+        assert!(is_quiet(55, 6_300));
+    }
+
+    #[test]
+    fn quiet_tasks_wake_together() {
+        let start = Instant::now();
+        let (activity, now) = (Activity::new(start), start + Duration::from_millis(2_400));
+        for interval in [QUIET_HEARTBEAT, QUIET_PAUSE] {
+            assert_eq!(activity.until_next(interval, now), Duration::from_millis(600));
+        }
+    }
+}
