@@ -127,7 +127,9 @@ fn print_objects(cluster: &Cluster) {
     let report = &objects(cluster, "bench fs --files 2 --file-size 300K --operations 10", 0)[0];
     assert_eq!([&report["write"]["bytes"], &report["read"]["bytes"]], [600 << 10; 2]);
     assert!(
-        ["create", "stat", "rename", "delete"].iter().all(|phase| report[phase]["requests"] == 10)
+        ["create", "stat", "rename", "delete", "append"]
+            .iter()
+            .all(|phase| report[phase]["requests"] == 10)
     );
     assert_eq!((paths(cluster, "/"), expect(cluster, "fs trash", 0).out), (before, String::new()));
 }

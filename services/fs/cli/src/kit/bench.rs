@@ -29,11 +29,11 @@ pub(crate) struct FsArgs {
     /// Number of copies of each file
     #[arg(long, default_value_t = Layout::default().copies, value_parser = value_parser!(u8).range(1..=16))]
     copies: u8,
-    /// Number of empty files that are created, looked up, renamed and deleted. The trash holds 100,000
-    /// deletions, and drops its oldest beyond that
+    /// Number of empty files that are created, looked up, renamed and deleted, and of records of 1 KiB
+    /// that are appended. The trash holds 100,000 deletions, and drops its oldest beyond that
     #[arg(long, default_value_t = 5_000, value_parser = value_parser!(u64).range(1..=50_000))]
     operations: u64,
-    /// Metadata operations in flight
+    /// Metadata operations or appends in flight
     #[arg(long, default_value_t = 32, value_parser = value_parser!(u16).range(1..=256))]
     in_flight: u16,
     /// The directory in which the benchmark makes its own, and removes it at the end

@@ -1,5 +1,5 @@
 //! The benchmark of the file system, in phases: large files are written and read back, then empty
-//! files are created, looked up, renamed and deleted.
+//! files are created, looked up, renamed and deleted, and records are appended to one file.
 
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
@@ -14,6 +14,8 @@ use synod_sim::Rng;
 
 /// The piece size that a writer sends without copying. Every piece of a file has the same random bytes.
 const PIECE_BYTES: usize = 8 << 20;
+/// The record that is appended.
+const RECORD: [u8; 1_024] = [7; 1_024];
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
@@ -26,7 +28,7 @@ pub struct Files {
     pub files: u64,
     /// Size of each large file.
     pub file_bytes: u64,
-    /// Number of empty files, and so of operations in each metadata phase.
+    /// Number of empty files, and so of operations in each metadata phase and of appended records.
     pub operations: u64,
     /// Number of metadata operations in flight.
     pub in_flight: usize,
@@ -35,7 +37,7 @@ pub struct Files {
 /// The results of one phase.
 #[derive(Debug)]
 pub struct Phase {
-    /// `write`, `read`, `create`, `stat`, `rename` or `delete`.
+    /// `write`, `read`, `create`, `stat`, `rename`, `delete` or `append`.
     pub name: &'static str,
     /// The latency of each operation, or of each whole file, in nanoseconds.
     pub latencies: Histogram<u64>,
@@ -85,7 +87,23 @@ impl Files {
                 .map_err(failed)
         };
         report(measure("delete", operations, in_flight, delete).await?);
+        report(self.append(client, &path("records", 0)).await?);
         Ok(())
+    }
+
+    async fn append(&self, client: &Client, path: &Path) -> Result<Phase> {
+        let file = client.create(path, self.layout).await.map_err(failed)?;
+        let append = async |_| file.append(&[RECORD]).await.map(drop).map_err(failed);
+        let phase = measure("append", self.operations, self.in_flight, append).await?;
+
+        let (mut records, mut intact) = (client.open(path).await.map_err(failed)?.records(), 0);
+        while let Some(record) = records.next().await.map_err(failed)? {
+            intact += u64::from(record[..] == RECORD);
+        }
+        if intact == self.operations {
+            return Ok(phase);
+        }
+        Err(Error::NotDone(format!("{path} does not contain what was appended")))
     }
 
     /// Removes the benchmark's directory, also from the trash.
