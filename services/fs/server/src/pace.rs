@@ -12,9 +12,9 @@ use crate::master::Master;
 use crate::server::Node;
 
 /// Interval between heartbeats on a quiet log. A leader doubts that a server runs after 1 s.
-pub(crate) const QUIET_HEARTBEAT: Duration = Duration::from_millis(750);
+pub(crate) const QUIET_HEARTBEAT: Duration = Duration::from_millis(500);
 /// Interval of the other tasks on a quiet log. A multiple, so that they wake with a heartbeat.
-pub(crate) const QUIET_PAUSE: Duration = QUIET_HEARTBEAT.saturating_mul(2);
+pub(crate) const QUIET_PAUSE: Duration = QUIET_HEARTBEAT.saturating_mul(3);
 /// With a shorter `silence_ms`, the operator wants quick reactions, and no task slows down.
 const MIN_SILENCE_MS: u64 = 5_000;
 /// The log is quiet after a window with at most [`QUIET_ENTRIES`] entries.
@@ -109,9 +109,9 @@ mod tests {
     #[test]
     fn quiet_tasks_wake_together() {
         let start = Instant::now();
-        let (activity, now) = (Activity::new(start), start + Duration::from_millis(2_400));
+        let (activity, now) = (Activity::new(start), start + Duration::from_millis(2_600));
         for interval in [QUIET_HEARTBEAT, QUIET_PAUSE] {
-            assert_eq!(activity.until_next(interval, now), Duration::from_millis(600));
+            assert_eq!(activity.until_next(interval, now), Duration::from_millis(400));
         }
     }
 }
