@@ -33,7 +33,7 @@ fn step(leader: &mut Replica<Queue, Watch>, now: Instant, commands: &[Command]) 
     loop {
         for command in commands.drain(..) {
             let batch = Batch::new(leader.applied().next(), Epoch(1), [Payload::Command(command)]);
-            leader.commit(&batch, Vec::<(Index, ())>::new(), |(), _| ()).unwrap();
+            leader.commit(&batch, Vec::<(Index, ())>::new(), |(), _| ()).expect("the next index");
         }
         let next = leader.attend(now, |command| commands.push(command));
         if commands.is_empty() && next != Some(now) {
