@@ -78,7 +78,7 @@ mod tests {
         assert_eq!(shared(0, 0, 1), None);
         assert_eq!(shared(3, 0, 1_000), None);
         assert_eq!(shared(1_000, 1, 1), None);
-        // One revision can have an event for each watch, as after the deletion of a range.
+        // The deletion of a range puts an event for each watch into one revision.
         assert_eq!(shared(1_000, 0, 1), Some((1, 1)));
         assert_eq!(shared(1_000, 1, 5_000), Some((1, 5_999)));
     }
