@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use synod_consensus::Role;
 use synod_io::sync::lock;
+use synod_io::task::next_tick;
 use tokio::time::sleep;
 
 use crate::master::Master;
@@ -24,8 +25,6 @@ const QUIET_ENTRIES: u64 = 2;
 
 /// The recent growth of the log.
 pub(crate) struct Activity {
-    /// The quiet intervals are counted from here.
-    origin: Instant,
     window_start: Instant,
     /// The index that was applied at the start of the window.
     window_index: u64,
@@ -34,7 +33,7 @@ pub(crate) struct Activity {
 
 impl Activity {
     pub(crate) fn new(now: Instant) -> Self {
-        Self { origin: now, window_start: now, window_index: 0, was_quiet: false }
+        Self { window_start: now, window_index: 0, was_quiet: false }
     }
 
     /// Records the `applied` index. Returns whether the log is quiet.
@@ -44,12 +43,6 @@ impl Activity {
             (self.window_start, self.window_index, self.was_quiet) = (now, applied, !is_busy);
         }
         self.was_quiet
-    }
-
-    /// The time until the next multiple of `interval`.
-    fn until_next(&self, interval: Duration, now: Instant) -> Duration {
-        let passed_ns = (now - self.origin).as_nanos() % interval.as_nanos();
-        interval - Duration::from_nanos(passed_ns as u64)
     }
 }
 
@@ -63,11 +56,13 @@ impl Node {
         };
         let mut leaders = master.group.leader_changes();
         leaders.mark_unchanged();
-        let Some(pause) = master.quiet_pause(quiet) else { return sleep(busy).await };
+        if !master.is_quiet() {
+            return sleep(busy).await;
+        }
 
         // A new leader knows nothing about the servers until they report.
         tokio::select! {
-            () = sleep(pause) => {}
+            () = next_tick(quiet) => {}
             Ok(()) = leaders.changed() => {}
         }
     }
@@ -78,12 +73,9 @@ impl Master {
         self.group.status().log.role == Role::Leader
     }
 
-    fn quiet_pause(&self, interval: Duration) -> Option<Duration> {
+    fn is_quiet(&self) -> bool {
         let log = self.group.status().log;
-        let mut activity = lock(&self.activity);
-        let now = Instant::now();
-        let is_quiet = activity.observe(log.applied.0, now) && log.leader.is_some();
-        is_quiet.then(|| activity.until_next(interval, now))
+        lock(&self.activity).observe(log.applied.0, Instant::now()) && log.leader.is_some()
     }
 }
 
@@ -104,14 +96,5 @@ mod tests {
         assert!(!is_quiet(55, 4_300));
         assert!(!is_quiet(55, 6_200));
         assert!(is_quiet(55, 6_300));
-    }
-
-    #[test]
-    fn quiet_tasks_wake_together() {
-        let start = Instant::now();
-        let (activity, now) = (Activity::new(start), start + Duration::from_millis(2_600));
-        for interval in [QUIET_HEARTBEAT, QUIET_PAUSE] {
-            assert_eq!(activity.until_next(interval, now), Duration::from_millis(400));
-        }
     }
 }
