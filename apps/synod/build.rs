@@ -1,4 +1,4 @@
-//! Embeds the version in the program and, for a release built from a repository, the commit. A
+//! Embeds the version and the features in the program and, for an optimised build, the commit. A
 //! failure must be reproduced with the program that found it.
 //!
 //! Other builds omit the commit, because every commit would then cause a rebuild.
@@ -22,12 +22,25 @@ const SOURCES: [&str; 9] = [
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let mut version = env("CARGO_PKG_VERSION");
+    let package = PathBuf::from(env("CARGO_MANIFEST_DIR"));
     if env("PROFILE") == "release"
-        && let Some(commit) = commit(Path::new(&env("CARGO_MANIFEST_DIR")))
+        && let Some(commit) = packaged_commit(&package).or_else(|| commit(&package))
     {
         version += &format!(" ({commit})");
     }
     println!("cargo::rustc-env=SYNOD_VERSION={version}");
+
+    let features = env("CARGO_CFG_FEATURE");
+    let features: Vec<_> = features.split(',').filter(|name| *name != "default").collect();
+    println!("cargo::rustc-env=BUILT_FEATURES={}", features.join(" "));
+}
+
+/// The commit that `cargo package` recorded, if `package` is one that it made.
+fn packaged_commit(package: &Path) -> Option<String> {
+    let info = std::fs::read_to_string(package.join(".cargo_vcs_info.json")).ok()?;
+    let (_, rest) = info.split_once("\"sha1\": \"")?;
+    let dirty = if info.contains("\"dirty\": true") { "-dirty" } else { "" };
+    Some(format!("{}{dirty}", rest.get(..10)?))
 }
 
 /// The commit that `package` is at, and whether anything was changed since; none if it lies in no repository, or

@@ -15,9 +15,11 @@
 //! | [`published`] | published crates can be packaged, and describe themselves |
 //! | [`links`] | links between documents resolve |
 //!
-//! [`lines`] counts lines of code. It is a report, not a check.
+//! [`lines`] counts lines of code. It is a report, not a check. [`site`] and [`dist`] build what is
+//! published.
 
 pub mod assertions;
+pub mod dist;
 pub mod layers;
 pub mod lines;
 pub mod links;

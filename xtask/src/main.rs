@@ -1,6 +1,7 @@
 //! - `cargo xtask tidy` prints the repository's problems, one per line, and fails if there are any.
 //! - `cargo xtask lines` prints the lines of code of each replicated log.
 //! - `cargo xtask lab-site DIR` builds the lab as a static site.
+//! - `cargo xtask dist [PROGRAM]` makes the files of a release, from a new build or from `PROGRAM`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -11,9 +12,24 @@ fn main() -> ExitCode {
         Some("tidy") => tidy(&root),
         Some("lines") => lines(&root),
         Some("lab-site") if std::env::args().len() == 3 => lab_site(&root),
+        Some("dist") if std::env::args().len() <= 3 => dist(&root),
         Some(_) | None => {
-            eprintln!("usage: cargo xtask tidy | lines | lab-site DIR");
+            eprintln!("usage: cargo xtask tidy | lines | lab-site DIR | dist [PROGRAM]");
             ExitCode::from(2)
+        }
+    }
+}
+
+fn dist(root: &Path) -> ExitCode {
+    let program = std::env::args_os().nth(2).map(PathBuf::from);
+    match xtask::dist::build(root, program.as_deref()) {
+        Ok(folder) => {
+            println!("The release is in {}.", folder.display());
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
         }
     }
 }

@@ -48,7 +48,7 @@ fn has_target(root: &Path) -> io::Result<bool> {
 }
 
 /// Copies a directory. Links become files.
-fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;

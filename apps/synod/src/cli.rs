@@ -8,17 +8,17 @@ use synod_cli::LogFormat;
 use synod_cli::target::ClusterArgs;
 use synod_engine::ClusterId;
 
-use crate::VERSION;
 use crate::commands::declared::ServiceCommand;
 use crate::commands::log::LogArgs;
 use crate::commands::node::NodeArgs;
 use crate::commands::up::UpArgs;
 use crate::commands::up::down::DownArgs;
+use crate::{LONG_VERSION, VERSION};
 
 /// synod runs a replicated key-value store, a file system, a task scheduler and MapReduce from one
 /// binary, on one machine or many. `synod up all` starts a cluster to try
 #[derive(Parser, Debug)]
-#[command(name = "synod", version = VERSION, max_term_width = 100)]
+#[command(name = "synod", version = VERSION, long_version = LONG_VERSION, max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -64,6 +64,12 @@ pub(crate) enum Command {
     /// Print the page `docs/reference/cli.md`
     #[command(hide = true)]
     Reference,
+    /// Write a manual page for each command
+    #[command(hide = true)]
+    ManualPages {
+        /// The folder for the pages of section 1
+        dir: PathBuf,
+    },
     /// Print a completion script for a shell
     Completions {
         /// The shell that will load the script

@@ -30,6 +30,8 @@ use synod_cli::{exit, output};
 
 /// The program's version, with the commit if the build knew it.
 const VERSION: &str = env!("SYNOD_VERSION");
+/// The text of `--version`. Scripts read its first line, so the features have a line of their own.
+const LONG_VERSION: &str = concat!(env!("SYNOD_VERSION"), "\nfeatures: ", env!("BUILT_FEATURES"));
 
 /// Runs the command line of this process.
 #[must_use]

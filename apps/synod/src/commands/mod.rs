@@ -21,7 +21,7 @@ use synod_cli::output::write_raw;
 use synod_cli::{block_on, outln};
 use synod_service::commands::Commands;
 
-use crate::VERSION;
+use crate::LONG_VERSION;
 use crate::cli::{Cli, Command};
 
 /// The commands of the services in this build.
@@ -50,11 +50,19 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         #[cfg(feature = "tools")]
         Command::Tool(tool) => crate::tools::run(tool, cli.log_format),
         Command::Version => {
-            outln!("synod {VERSION}");
+            outln!("synod {LONG_VERSION}");
             Ok(Exit::Done)
         }
         Command::Reference => {
             write_raw(crate::reference::page().as_bytes());
+            Ok(Exit::Done)
+        }
+        Command::ManualPages { dir } => {
+            std::fs::create_dir_all(&dir)
+                .and_then(|()| clap_mangen::generate_to(crate::help::command(), &dir))
+                .map_err(|error| {
+                    synod_cli::exit::Failure::usage(format!("{}: {error}", dir.display()))
+                })?;
             Ok(Exit::Done)
         }
         Command::Completions { shell } => {

@@ -244,6 +244,25 @@ async fn a_benchmark_at_a_rate_accounts_for_every_request_that_was_due() {
 }
 
 #[test]
+fn the_version_has_the_number_on_its_first_line_and_then_the_features() {
+    let dir = tempfile::tempdir().unwrap();
+    let printed = run(synod(dir.path()).arg("--version")).out;
+    let (first, features) = printed.split_once("\nfeatures: ").unwrap();
+    assert_eq!(first.split(' ').nth(1), Some(env!("CARGO_PKG_VERSION")));
+    assert!(features.split(' ').any(|feature| feature == "etcd"), "{features}");
+    assert_eq!(run(synod(dir.path()).arg("version")).out, printed);
+}
+
+#[test]
+fn each_visible_command_has_a_manual_page() {
+    let dir = tempfile::tempdir().unwrap();
+    assert_eq!(run(synod(dir.path()).args(["manual-pages", "man"])).code, Some(0));
+    let page = std::fs::read_to_string(dir.path().join("man/synod-kv-put.1")).unwrap();
+    assert!(page.contains(r"\-\-ttl"), "{page}");
+    assert!(!dir.path().join("man/synod-manual-pages.1").exists());
+}
+
+#[test]
 fn wrong_usage_and_missing_clusters_have_their_own_codes() {
     let dir = tempfile::tempdir().unwrap();
     let code = |arguments: &[&str]| run(synod(dir.path()).args(arguments)).code;
