@@ -1,11 +1,8 @@
-//! Reorders command-line arguments for the parser, and adds hints for unknown commands.
+//! Reorders command-line arguments for the parser.
 
 use std::ffi::OsString;
 
-use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use clap::{Arg, Command};
-
-use crate::features;
 
 /// Flags that may also precede the command's name, as with etcdctl and kubectl. The second field
 /// says whether a value follows.
@@ -16,13 +13,6 @@ const MOVABLE_FLAGS: [(&str, bool); 5] = [
     ("--json", false),
     ("--json-objects", false),
 ];
-
-/// Makes `--json-objects` another name for `--json` in `command` and all commands below it.
-pub(crate) fn add_json_objects(command: Command) -> Command {
-    let add =
-        |flag: Arg| if flag.get_long() == Some("json") { flag.alias("json-objects") } else { flag };
-    command.mut_args(add).mut_subcommands(add_json_objects)
-}
 
 /// Whether `flag` is among the words before `--`.
 pub(crate) fn has_flag(words: &[OsString], flag: &str) -> bool {
@@ -74,56 +64,6 @@ fn is(word: &str, flag: &str) -> bool {
     word.strip_prefix(flag).is_some_and(|rest| rest.is_empty() || rest.starts_with('='))
 }
 
-/// Improves the error for an unknown word in `words`, the whole command line. Explains that this
-/// build lacks a feature, suggests `synod kv get` for `synod get`, or lists a service's commands.
-pub(crate) fn add_hint(error: &mut Error, cli: &Command, words: &[OsString]) {
-    let words: Vec<_> = words.iter().skip(1).map(|word| word.to_string_lossy()).collect();
-    let words: Vec<&str> = words.iter().map(AsRef::as_ref).collect();
-    let context = match error.kind() {
-        ErrorKind::InvalidSubcommand => ContextKind::InvalidSubcommand,
-        ErrorKind::InvalidValue => ContextKind::InvalidValue,
-        ErrorKind::UnknownArgument => ContextKind::InvalidArg,
-        _ => return,
-    };
-    let Some(ContextValue::String(typed)) = error.get(context).cloned() else { return };
-    let before = words.iter().take_while(|word| **word != typed);
-    let parent = before.fold(cli, |command, word| command.find_subcommand(word).unwrap_or(command));
-    if let Some(what) = features::explain(parent.get_name(), &typed, &words) {
-        *error = Error::raw(error.kind(), what + "\n");
-    } else if error.kind() == ErrorKind::InvalidSubcommand {
-        match std::ptr::eq(parent, cli) {
-            true => suggest_services(error, cli, &typed),
-            false => list_commands(error, parent),
-        }
-    }
-}
-
-/// Adds the services that have a command `typed` to the parser's own suggestions.
-fn suggest_services(error: &mut Error, cli: &Command, typed: &str) {
-    let mut suggestions = match error.get(ContextKind::SuggestedSubcommand) {
-        Some(ContextValue::Strings(similar)) => similar.clone(),
-        _ => Vec::new(),
-    };
-    suggestions.extend(cli.get_subcommands().filter_map(|outer| {
-        let inner = outer.find_subcommand(typed)?;
-        Some(format!("{} {}", outer.get_name(), inner.get_name()))
-    }));
-    // etcdctl's word for a backup.
-    if typed == "snapshot" && cli.find_subcommand("backup").is_some() {
-        suggestions.insert(0, "backup".into());
-    }
-    if !suggestions.is_empty() {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(suggestions));
-    }
-}
-
-fn list_commands(error: &mut Error, parent: &Command) {
-    let visible = parent.get_subcommands().filter(|command| !command.is_hide_set());
-    let names: Vec<_> = visible.map(Command::get_name).collect();
-    let tip = format!("the commands of '{}' are: {}", parent.get_name(), names.join(", "));
-    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-}
-
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
@@ -157,18 +97,5 @@ mod tests {
         ] {
             assert_eq!(ordered(typed), expected);
         }
-    }
-
-    #[test]
-    fn a_subcommand_without_its_command_is_recognised() {
-        let message = |typed: &str| {
-            let mut error = Cli::command().try_get_matches_from(["synod", typed]).unwrap_err();
-            add_hint(&mut error, &Cli::command(), &["synod".into(), typed.into()]);
-            error.to_string()
-        };
-        assert!(message("get").contains("'kv get'"), "{}", message("get"));
-        assert!(message("add").contains("'members add'"), "{}", message("add"));
-        assert!(message("snapshot").contains("'backup'"), "{}", message("snapshot"));
-        assert!(!message("frobnicate").contains("frobnicate'\n\n  tip"));
     }
 }

@@ -78,7 +78,8 @@ fn explain_with<'a>(
     Some(message)
 }
 
-fn quote(word: &str) -> String {
+/// Quotes a word for a shell, if it needs that.
+pub(crate) fn quote(word: &str) -> String {
     let is_plain =
         |character: char| character.is_alphanumeric() || "/._-+:,@%=".contains(character);
     match !word.is_empty() && word.chars().all(is_plain) {

@@ -9,7 +9,7 @@ use synod_service::commands::Heading;
 
 use crate::cli::Cli;
 use crate::commands::DECLARED;
-use crate::{arguments, features, timeout};
+use crate::{aliases, features, timeout};
 
 mod notes;
 
@@ -51,10 +51,14 @@ const COMPLETION_ORDER: &str = "up down ui node kv queue store cache members cer
 
 const MORE: &str = "`synod COMMAND --help` describes a command.";
 
+const CONVENTIONS: &str = "\
+Durations and sizes take units everywhere: 500ms, 2m, 64K. A program to run follows `--`.
+`ls` and `list` are the same, and so are `rm`, `del`, `delete` and `remove`.";
+
 /// The definition of the whole command line.
 pub(crate) fn command() -> Command {
     let cli = in_completion_order(Cli::command());
-    let cli = notes::add_notes(timeout::add_flag(arguments::add_json_objects(cli)));
+    let cli = notes::add_notes(timeout::add_flag(aliases::add(cli)));
     let (heading, name) = (Style::new().bold().underline(), Style::new().bold());
     let mut list = String::new();
     for (title, commands) in groups(&cli) {
@@ -72,7 +76,7 @@ pub(crate) fn command() -> Command {
     );
     cli.help_template(template)
         .after_help(format!("{missing}{MORE} `synod --help` lists the exit codes."))
-        .after_long_help(format!("{missing}{MORE}\n\n{CODES}"))
+        .after_long_help(format!("{missing}{MORE}\n{CONVENTIONS}\n\n{CODES}"))
 }
 
 /// The visible commands of `cli` by group. Empty groups are left out.

@@ -1,20 +1,25 @@
 //! The `synod` binary: parses the command line and runs the command.
 //!
 //! `cli` defines the arguments. `commands` has a module for each subcommand that runs or contacts
-//! nodes, and `tools` has simulators, checkers and benchmarks. `arguments` reorders flags and
-//! adds hints to errors, `help` and `reference` describe the commands. Shared
-//! helpers are in [`synod_cli`]. Services declare their own commands, and the table in
+//! nodes, and `tools` has simulators, checkers and benchmarks. `arguments` reorders flags, `aliases`,
+//! `timeout` and `units` make all commands take the same words, and `hints` answers wrong guesses.
+//! `help` and `reference` describe the commands. Shared helpers are in [`synod_cli`]. Services declare their own commands, and the table in
 //! [`synod_host`] registers them, each behind a feature of this crate.
 
+mod aliases;
 mod arguments;
 mod cli;
 mod commands;
+#[cfg(all(test, feature = "default"))]
+mod conventions;
 mod features;
 mod help;
+mod hints;
 mod reference;
 mod timeout;
 #[cfg(feature = "tools")]
 mod tools;
+mod units;
 
 pub use synod_engines as engines;
 #[cfg(feature = "tools")]
@@ -55,10 +60,7 @@ fn run() -> ExitCode {
     let args = arguments::reorder(args, &command);
     let cli = match parse(command, &args) {
         Ok(cli) => cli,
-        Err(mut error) => {
-            arguments::add_hint(&mut error, &help::command(), &args);
-            return wrong_usage(&error, &args);
-        }
+        Err(error) => return wrong_usage(&hints::improve(error, &args), &args),
     };
     if arguments::has_flag(&args, "--json-objects") {
         output::use_json_objects();
@@ -85,10 +87,16 @@ fn run() -> ExitCode {
 
 /// As `Cli::try_parse_from`, which would describe all commands a second time.
 fn parse(mut command: clap::Command, args: &[OsString]) -> Result<cli::Cli, clap::Error> {
-    let mut matches = command.try_get_matches_from_mut(args)?;
+    let mut args = args.to_vec();
+    let mut matches = loop {
+        match command.try_get_matches_from_mut(&args) {
+            Err(error) if units::convert(&error, &mut args) => {}
+            parsed => break parsed?,
+        }
+    };
     if let Some(timeout_ms) = timeout::given_ms(&matches) {
         command = timeout::apply(help::command(), timeout_ms);
-        matches = command.try_get_matches_from_mut(args)?;
+        matches = command.try_get_matches_from_mut(&args)?;
     }
     cli::Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use clap::builder::PossibleValue;
+use clap::builder::{PossibleValue, StyledStr};
 use clap::{Arg, Command};
 use synod_cli::exit::CODES;
 
@@ -13,6 +13,28 @@ const HEAD: &str = include_str!("reference_head.txt");
 
 /// Maximum number of flags of neighbouring commands that a command names again.
 const MAX_REPEATED: usize = 8;
+
+/// Maximum number of flags of a subcommand that is a list item, if flags are described or only named.
+const MAX_ITEM_FLAGS: usize = 6;
+const MAX_BRIEF_ITEM_FLAGS: usize = 20;
+
+/// The beginnings of the descriptions of flags that the head of the page explains.
+const EXPLAINED: [&str; 5] = [
+    "Exit with code 0 if it does not exist",
+    "Exit with code 1 if it does not exist",
+    "Succeed if there is no such",
+    "Exit with 1 if there is no such",
+    "Escape newlines",
+];
+
+/// Phrases that only repeat the head of the page or the name of a flag.
+const REDUNDANT: [&str; 5] = [
+    "; exit code 1 if there is none",
+    ". Exit code 1 if there is none",
+    ", in milliseconds",
+    "; `-` reads it from standard input",
+    "; `-` is standard input",
+];
 
 /// The text of the page.
 pub(crate) fn page() -> String {
@@ -35,7 +57,7 @@ struct Page {
     text: String,
     /// The flags that the current top-level command has described, and the subcommand of each.
     described: BTreeMap<String, String>,
-    /// Whether flags are only named. The guides of the test tools explain theirs.
+    /// Whether arguments are only named, and notes left out. The guides of the test tools explain them.
     is_brief: bool,
 }
 
@@ -53,35 +75,43 @@ impl Page {
             Some(_) => format!("`{}`: ", usage(command)),
             None => String::new(),
         };
-        self.paragraph(&format!("{usage}{}", about(command)));
-        let arguments = self.arguments(command, "");
-        self.paragraph(&arguments);
+        let (named, described) = self.arguments(command, "");
+        self.paragraph(&format!("{usage}{}{named}", about(command)));
+        self.paragraph(&described);
+
         let visible = command.get_subcommands().filter(|inner| !inner.is_hide_set());
         // `job run count` is another spelling of `job count`.
         let visible = visible.filter(|_| path != "job run");
-        let (large, small): (Vec<_>, Vec<_>) = visible.partition(|inner| needs_section(inner));
+        let (large, small): (Vec<_>, Vec<_>) = visible.partition(|inner| self.needs_section(inner));
         let mut list = String::new();
         for inner in small {
-            list += &format!("- `{}`: {}\n", self::usage(inner), about(inner));
-            list += &self.arguments(inner, "  ");
+            let (named, described) = self.arguments(inner, "  ");
+            list += &format!("- `{}`: {}{named}\n{described}", self::usage(inner), about(inner));
         }
         self.paragraph(&list);
-        self.paragraph(&notes(command));
+        self.paragraph(&self.notes(command));
         for inner in large {
             self.section("####", &format!("{path} {}", inner.get_name()), inner);
         }
     }
 
-    /// Lists the arguments. A flag that a neighbouring command has described is not described again.
-    fn arguments(&mut self, command: &Command, indent: &str) -> String {
+    /// Returns a sentence with the arguments that need no new description, and a list of the others.
+    fn arguments(&mut self, command: &Command, indent: &str) -> (String, String) {
         let (mut list, mut named, mut sources) = (String::new(), Vec::new(), Vec::new());
+        let mut explained = Vec::new();
         for argument in listed(command) {
-            if self.is_brief && !argument.is_positional() {
-                named.push(format!("`{}`", name(argument)));
-                continue;
-            }
             let item = format!("- `{}`: {}", name(argument), description(argument));
+            let is_explained = EXPLAINED.iter().any(|start| help_of(argument).starts_with(start));
             match (self.described.get(&item), argument.get_long()) {
+                _ if self.is_brief && argument.is_positional() => {
+                    let values = values(argument);
+                    list.extend(
+                        values.map(|all| format!("{indent}- `{}`: {all}\n", name(argument))),
+                    );
+                }
+                _ if self.is_brief || is_explained => {
+                    explained.push(format!("`{}`", name(argument)))
+                }
                 (Some(source), Some(long)) => {
                     named.push(format!("`--{long}`"));
                     sources.extend(Some(source.clone()).filter(|new| !sources.contains(new)));
@@ -93,49 +123,56 @@ impl Page {
                 }
             }
         }
-        match named.len() {
-            0 => list,
-            _ if self.is_brief => format!("{list}{indent}- {}\n", named.join(", ")),
-            1..=MAX_REPEATED => format!("{list}{indent}- also {}\n", named.join(", ")),
-            count => format!("{list}{indent}- also {count} flags of {}\n", sources.join(" and ")),
+
+        if named.len() > MAX_REPEATED {
+            named = vec![format!("{} flags of {}", named.len(), sources.join(" and "))];
         }
+        named.extend(explained);
+        let opening = if self.is_brief { "Flags:" } else { "Also" };
+        let sentence = format!(". {opening} {}", named.join(", "));
+        (if named.is_empty() { String::new() } else { sentence }, list)
     }
-}
 
-/// The text below a command's flags, without example commands: the guides have those.
-fn notes(command: &Command) -> String {
-    let text = command.get_after_long_help().or(command.get_after_help());
-    let text = text.map(ToString::to_string).unwrap_or_default();
-    let is_example = |line: &str| {
-        line.starts_with("Example") || line.starts_with("  ") && line.contains("synod ")
-    };
-    let paragraphs = text.split("\n\n").filter(|part| !part.lines().any(is_example));
-    let paragraphs =
-        paragraphs.map(|part| match part.contains("\n  ") && part.lines().count() > 2 {
-            true => format!("```text\n{}\n```", part.trim_end()),
-            false => prose(part),
-        });
-    paragraphs.collect::<Vec<_>>().join("\n\n")
-}
+    /// The text below a command's flags. Examples and titled essays are left to the guides.
+    fn notes(&self, command: &Command) -> String {
+        let text = command.get_after_long_help().or(command.get_after_help());
+        let text = text.filter(|_| !self.is_brief).map(ToString::to_string).unwrap_or_default();
+        let is_example = |line: &str| {
+            line.starts_with("Example") || line.starts_with("  ") && line.contains("synod ")
+        };
+        let parts = text.split("\n\n").filter(|part| !part.lines().any(is_example));
+        let paragraphs =
+            parts.filter_map(|part| match (part.contains("\n  "), part.lines().count()) {
+                (true, 2) => None,
+                (true, _) => Some(format!("```text\n{}\n```", part.trim_end())),
+                (false, _) => Some(prose(part)),
+            });
+        paragraphs.collect::<Vec<_>>().join("\n\n")
+    }
 
-fn needs_section(command: &Command) -> bool {
-    command.has_subcommands()
-        || !notes(command).is_empty()
-        || listed(command).filter(|argument| !argument.is_positional()).count() > 6
+    fn needs_section(&self, command: &Command) -> bool {
+        let max_flags = if self.is_brief { MAX_BRIEF_ITEM_FLAGS } else { MAX_ITEM_FLAGS };
+        command.has_subcommands()
+            || !self.notes(command).is_empty()
+            || listed(command).filter(|argument| !argument.is_positional()).count() > max_flags
+    }
 }
 
 /// The arguments that need more than the head of the page and the usage line.
 fn listed(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(|argument| {
-        let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+        let help = help_of(argument);
         let is_shared = match argument.get_long() {
-            Some("timeout") => true,
+            Some("timeout" | "help") => true,
             Some("json") => help.starts_with("Print") && help.contains("JSON"),
             Some("cluster") => help.starts_with("A cluster.toml"),
             Some("timeout-ms") => help.starts_with("Maximum time to wait for the cluster"),
             Some(_) => false,
             // A short description adds nothing to the usage line.
-            None => help.split(' ').count() <= 8 && argument.get_possible_values().is_empty(),
+            None if argument.is_positional() => {
+                help.split(' ').count() <= 8 && values(argument).is_none()
+            }
+            None => false,
         };
         !argument.is_hide_set() && !is_shared
     })
@@ -183,23 +220,42 @@ fn name(argument: &Arg) -> String {
 }
 
 fn about(command: &Command) -> String {
-    prose(&command.get_about().map(ToString::to_string).unwrap_or_default())
+    prose(&shortened(command.get_about()))
 }
 
-fn description(argument: &Arg) -> String {
-    let mut text = argument.get_help().map(ToString::to_string).unwrap_or_default();
-    // Later sentences are details, unless they give the default.
-    if let Some((first, _)) = text.split_once(". ").filter(|(_, rest)| !rest.contains("default")) {
-        text.truncate(first.len());
-    }
-    if !argument.get_action().takes_values() {
-        return prose(&text);
-    }
+fn shortened(text: Option<&StyledStr>) -> String {
+    let text = text.map(ToString::to_string).unwrap_or_default();
+    REDUNDANT.iter().fold(text, |text, phrase| text.replace(phrase, ""))
+}
+
+/// An argument's help without its later sentences and clauses, unless they give the default.
+fn help_of(argument: &Arg) -> String {
+    let text = shortened(argument.get_help());
+    let ends = [". ", "; "].into_iter().flat_map(|end| text.match_indices(end)).map(|(at, _)| at);
+    let is_detail = |at: &usize| {
+        let (first, rest) = text.split_at(*at);
+        !rest.contains("default") && first.matches('[').count() == first.matches(']').count()
+    };
+    let end = ends.filter(is_detail).min().unwrap_or(text.len());
+    text[..end].to_owned()
+}
+
+/// The values that an argument may have, if it has a list of them.
+fn values(argument: &Arg) -> Option<String> {
     let values = argument.get_possible_values();
     let values = values.iter().filter(|value| !value.is_hide_set()).map(PossibleValue::get_name);
     let values: Vec<_> = values.collect();
-    if !values.is_empty() && !argument.is_hide_possible_values_set() {
-        text += &format!(" (`{}`)", values.join("|"));
+    let is_shown = !values.is_empty() && !argument.is_hide_possible_values_set();
+    is_shown.then(|| format!("`{}`", values.join("|")))
+}
+
+fn description(argument: &Arg) -> String {
+    let mut text = help_of(argument);
+    if !argument.get_action().takes_values() {
+        return prose(&text);
+    }
+    if let Some(values) = values(argument) {
+        text += &format!(" ({values})");
     }
     if let Some(default) =
         argument.get_default_values().first().filter(|_| argument.is_positional())

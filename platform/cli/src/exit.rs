@@ -114,7 +114,12 @@ impl Failure {
     pub fn report_usage(rendered: &str) {
         let first = rendered.split("\n\n").next().unwrap_or_default();
         let what = first.trim_start_matches("error: ").trim();
-        print_json(&json!({ "error": format!("{what}; nothing was changed"), "kind": "usage" }));
+        let mut error = json!({ "error": format!("{what}; nothing was changed"), "kind": "usage" });
+        let tips = Vec::from_iter(rendered.lines().filter_map(|line| line.strip_prefix("  tip: ")));
+        if !tips.is_empty() {
+            error["tips"] = tips.into();
+        }
+        print_json(&error);
     }
 
     /// Prints the failure: as JSON on standard output, or as text on standard error.

@@ -7,6 +7,7 @@ use std::path::Path;
 use rustix::fs::{OFlags, fcntl_getfl, fstat, stat};
 
 use crate::exit::{Failure, Result};
+use crate::note;
 
 /// Maximum size of a text that a command reads whole, such as a configuration, scenario or
 /// transaction.
@@ -41,6 +42,15 @@ pub fn stdin(max_bytes: usize) -> io::Result<Vec<u8>> {
         return Err(io::Error::new(io::ErrorKind::NotConnected, what));
     }
     read_bounded(io::stdin().lock(), max_bytes)
+}
+
+/// Warns that a value such as `@notes.txt` is taken as text, if that file exists. Consul and curl
+/// would read the file.
+pub fn warn_of_file_reference(value: &[u8]) {
+    let name = str::from_utf8(value).ok().and_then(|value| value.strip_prefix('@'));
+    if let Some(name) = name.filter(|name| Path::new(name).is_file()) {
+        note!("the value is the text @{name}; `- < {name}` in its place reads the file");
+    }
 }
 
 /// Reads `from` to its end. Fails beyond `max_bytes`.

@@ -9,7 +9,7 @@
 //! | [`interrupt`] | Ctrl-C and other stop signals |
 //! | [`footprint`] | unmapping the code that only the start needed |
 //! | [`oom`] | the kernel's choice of a process to kill for memory |
-//! | [`target`] | selection of the cluster |
+//! | [`target`], [`hosting`] | selection of the cluster, and the message for a service that it lacks |
 //! | [`program`] | printing commands that can be pasted into a shell |
 //!
 //! A service's commands are a crate on top of this one, which declares them with the types of
@@ -19,6 +19,7 @@ pub mod absent;
 mod deprecated;
 pub mod exit;
 pub mod footprint;
+pub mod hosting;
 pub mod input;
 pub mod interrupt;
 pub mod listing;

@@ -62,6 +62,19 @@ macro_rules! note {
     ($($arguments:tt)*) => { $crate::output::write_note(format_args!($($arguments)*)) };
 }
 
+/// Confirms a change that prints no result. Only a terminal gets the line, so scripts stay silent.
+pub fn confirm(line: std::fmt::Arguments<'_>) {
+    if std::io::stderr().is_terminal() {
+        write_note(line);
+    }
+}
+
+/// A number with a noun whose plural ends in s: `1 file`, `2 files`.
+pub fn counted(count: impl std::fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
 /// Prints one JSON value.
 pub fn print_json(value: &Value) {
     write_line(format_args!("{}", as_text(value)));
@@ -232,6 +245,14 @@ mod tests {
     fn invalid_utf8_is_printed_in_hexadecimal() {
         assert_eq!(bytes_as_json(b"plain"), json!("plain"));
         assert_eq!(bytes_as_json(&[0xff, 0x01]), json!({ "hex": "ff01" }));
+    }
+
+    #[test]
+    fn only_one_is_singular() {
+        assert_eq!(
+            [0, 1, 11].map(|count| counted(count, "file")),
+            ["0 files", "1 file", "11 files"]
+        );
     }
 
     #[test]

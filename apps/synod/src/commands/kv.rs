@@ -10,20 +10,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::listing::EscapeArgs;
 use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
 use synod_cli::{input, note, outln};
 use synod_kv_client::mvcc::{self, KeyValue, LeaseId, NO_LEASE, Output, Put, Write};
 use synod_kv_client::{
     Clerk, Deleted, Entry, Expect, Reason, RequestError, Span, Swap, WriteError,
 };
-use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_PAIR_BYTES, MAX_RANGE_ENTRIES, MAX_VALUE_BYTES};
+use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_PAIR_BYTES, MAX_VALUE_BYTES};
 use synod_kv_core::message::Rejected;
 
 use crate::cli::StatusArgs;
 
 use args::{ExpectArgs, Keys, KvArgs, Operation};
 pub(crate) use declaration::COMMANDS;
+use listing::Format;
 
 mod args;
 mod declaration;
@@ -31,6 +31,7 @@ mod history;
 #[cfg(feature = "etcd")]
 mod import;
 mod lease;
+mod listing;
 mod lock;
 mod txn;
 mod watch;
@@ -78,6 +79,7 @@ impl Operation {
             Self::Get { .. }
             | Self::Delete { .. }
             | Self::Range { .. }
+            | Self::Keys { .. }
             | Self::Watch(_)
             | Self::Lease(_)
             | Self::Lock(_)
@@ -94,6 +96,7 @@ impl Operation {
 /// Replaces the value `-` with standard input, of at most `max_bytes`.
 fn read_value(value: &mut Bytes, max_bytes: usize, too_large: impl Into<Failure>) -> Result<()> {
     if value != "-" {
+        input::warn_of_file_reference(value);
         return Ok(());
     }
     match input::stdin(max_bytes) {
@@ -116,9 +119,8 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
                 Keys::One(key) => key,
                 Keys::Prefix(prefix) => {
                     let format = Format { keys_only, escape, json };
-                    let limit = limit.unwrap_or(u64::MAX);
-                    let bounds = bounds(prefix.into());
-                    let count = show_range(&clerk, bounds, reads.revision, limit, format).await?;
+                    let count =
+                        listing::prefix(&clerk, prefix, reads.revision, limit, format).await?;
                     return Ok(if count > 0 { Exit::Done } else { Exit::No });
                 }
             };
@@ -161,14 +163,15 @@ async fn operate(clerk: &Clerk, operation: Operation, json: bool) -> Result<Exit
         Operation::Compact { revision } => compact(clerk, revision, json).await,
         Operation::History { limit } => history::run(clerk, limit, json).await,
         Operation::Range { start, end, prefix, limit, keys_only, reads, escape } => {
-            let bounds = match prefix.keys(start) {
-                Keys::One(start) => (start.into(), end.map(Bytes::from)),
-                Keys::Prefix(prefix) => bounds(prefix.into()),
-            };
-            let format = Format { keys_only, escape, json };
-            let clerk = clerk.with_reads(reads.into());
-            show_range(&clerk, bounds, reads.revision, limit, format).await?;
-            Ok(Exit::Done)
+            let (clerk, format) =
+                (clerk.with_reads(reads.into()), Format { keys_only, escape, json });
+            listing::range(&clerk, prefix.keys(start), end, reads.revision, limit, format).await
+        }
+        Operation::Keys { start, prefix, limit, reads, escape } => {
+            let (Keys::One(prefix) | Keys::Prefix(prefix)) = prefix.keys(start);
+            let format = Format { keys_only: true, escape, json };
+            listing::keys(&clerk.with_reads(reads.into()), prefix, reads.revision, limit, format)
+                .await
         }
         #[cfg(feature = "etcd")]
         Operation::Import(_) => unreachable!("`run` imports with a clerk of its own"),
@@ -245,14 +248,6 @@ async fn compact(clerk: &Clerk, revision: u64, json: bool) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// The inclusive start and exclusive end of the keys with this prefix.
-fn bounds(prefix: Bytes) -> (Bytes, Option<Bytes>) {
-    match Span::prefix(prefix) {
-        Span::Range { start, end } => (start, end),
-        Span::One(key) => (key, None),
-    }
-}
-
 /// Deletes all keys with this prefix.
 async fn delete_all(clerk: &Clerk, prefix: String, if_exists: bool, json: bool) -> Result<Exit> {
     if prefix.is_empty() {
@@ -268,66 +263,6 @@ async fn delete_all(clerk: &Clerk, prefix: String, if_exists: bool, json: bool) 
         None => note!("no key begins with {prefix:?}"),
     }
     Ok(if count > 0 || if_exists { Exit::Done } else { Exit::No })
-}
-
-/// The output format of the entries of a range.
-#[derive(Clone, Copy)]
-struct Format {
-    keys_only: bool,
-    escape: EscapeArgs,
-    json: bool,
-}
-
-impl Format {
-    fn print(self, key: &[u8], entry: &Entry) {
-        match (self.json, self.keys_only) {
-            (true, true) => print_json(&json!({ "key": bytes_as_json(key) })),
-            (true, false) => print_json(&entry_as_json(key, entry)),
-            (false, true) => self.escape.print(&[key]),
-            (false, false) => self.escape.print(&[key, &entry.value]),
-        }
-    }
-}
-
-/// Prints up to `limit` keys within `bounds`, page by page. Returns their number.
-async fn show_range(
-    clerk: &Clerk,
-    bounds: (Bytes, Option<Bytes>),
-    revision: Option<u64>,
-    limit: u64,
-    format: Format,
-) -> Result<u64> {
-    let ((mut start, end), mut count) = (bounds, 0);
-    loop {
-        let page_limit = (limit - count).min(MAX_RANGE_ENTRIES as u64);
-        let page = match revision {
-            None if start.len() <= MAX_KEY_BYTES => {
-                clerk.range(start, end.clone(), page_limit).await?
-            }
-            _ => {
-                let range = mvcc::Range {
-                    revision: revision.unwrap_or(0),
-                    limit: page_limit,
-                    keys_only: format.keys_only,
-                    ..mvcc::Range::new(Span::Range { start, end: end.clone() })
-                };
-                let (page, revision) = clerk.page(range).await?;
-                synod_kv_client::Range { revision, entries: entries(&page.keys), more: page.more }
-            }
-        };
-        page.entries.iter().for_each(|(key, entry)| format.print(key, entry));
-        count += page.entries.len() as u64;
-        let Some((last, _)) = page.entries.last().filter(|_| page.more) else { return Ok(count) };
-        if count >= limit {
-            note!("there are more keys than these {count}; raise --limit to see them");
-            return Ok(count);
-        }
-        start = [last, &b"\0"[..]].concat().into();
-    }
-}
-
-fn entries(keys: &[KeyValue]) -> Vec<(Bytes, Entry)> {
-    keys.iter().map(|found| (found.key().clone(), found.entry())).collect()
 }
 
 fn expected(args: ExpectArgs) -> Expect {

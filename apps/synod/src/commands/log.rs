@@ -1,7 +1,7 @@
 //! `synod log`: the logs of a cluster's nodes, or the trace of a simulated run, side by side.
 
 use std::io::{self, IsTerminal, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
@@ -121,6 +121,12 @@ fn files(from: &[PathBuf]) -> Result<Vec<PathBuf>> {
             )));
         } else if path.is_dir() {
             files.extend(logs_in(path).map_err(Failure::usage)?);
+        } else if !path.exists() && path != Path::new("-") {
+            return Err(Failure::usage(format!(
+                "{} cannot be read: there is no such file; `synod log --nodes 1` shows one node, and \
+                 `synod tasks logs NAME` an app",
+                path.display()
+            )));
         } else {
             files.push(path.clone());
         }

@@ -22,7 +22,7 @@ directory is in use, or is no node's.",
     (
         "elect",
         "JSON events: led (leader, epoch), leaderless, started (epoch, watchdog), stopped (asked, how),
-each with node and at_us. With --exec they go to standard error. Peers use TCP with raft, paxos
+each with node and at_us. With a program they go to standard error. Peers use TCP with raft, paxos
 and zab, and UDP otherwise.",
     ),
     ("sim script", "Exit code 9: an expectation or invariant failed; 1: --check found a difference."),

@@ -164,6 +164,9 @@ fn failure(error: Error) -> Failure {
         Error::Peers(error) => error.into(),
         Error::Start(error) => error.into(),
         Error::Config(error) => Failure::usage(error),
-        Error::Listen { .. } => Failure::new(Exit::Address, error),
+        Error::Listen { .. } => {
+            let remedy = "`synod paxos up --port PORT` or --peers selects other ports";
+            Failure::new(Exit::Address, format!("{error}; {remedy}"))
+        }
     }
 }

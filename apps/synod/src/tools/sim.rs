@@ -140,7 +140,10 @@ fn print_run(args: &SimArgs, run: &Run, file: &Path) -> Result<Exit> {
         print_json(&as_json(report));
     } else {
         outln!("{report}");
-        outln!("{}", rows(&points(report)));
+        let points = points(report);
+        if !points.rows.is_empty() {
+            outln!("{}", rows(&points));
+        }
     }
     if args.shrink && !report.verdict.is_sound() {
         shrunk(args, run, file)?;

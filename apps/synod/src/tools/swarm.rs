@@ -1,5 +1,6 @@
 //! `synod swarm`: many runs of a protocol in the simulator, each under faults of its own.
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,7 +10,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
-use synod_cli::{interrupt, outln};
+use synod_cli::{interrupt, note, outln};
 use synod_harness::report::{Batch, Small};
 use synod_harness::sim::Runs;
 use synod_kit::command::{exit, rows};
@@ -50,6 +51,12 @@ pub(crate) struct SwarmArgs {
     /// The directory for the decisions of the shrunk runs
     #[arg(long, value_name = "DIR", default_value = ".")]
     keep: PathBuf,
+    /// Print only the failures and the verdict; the default on a terminal
+    #[arg(long, conflicts_with = "json")]
+    brief: bool,
+    /// Also print which faults and rare situations the runs reached; the default in a pipe or file
+    #[arg(long, conflicts_with_all = ["brief", "json"])]
+    coverage: bool,
     /// Print JSON, for programs
     #[arg(long)]
     json: bool,
@@ -82,16 +89,25 @@ pub(crate) fn run(args: &SwarmArgs) -> Result<Exit> {
     let seconds = begin.elapsed().as_secs_f64();
     let small = shrink_failures(args, &runs, &summary.failures)?;
     let batch = Batch { runs: &runs, summary: &summary, small: &small, seconds };
-    if args.json {
-        print_json(&batch.as_json(this_program()));
-    } else {
-        batch.tables().iter().for_each(|table| outln!("{}\n", rows(table)));
-        outln!("{}", batch.as_text(this_program()));
-    }
-    Ok(match exit(summary.worst()) {
+    let exit = match exit(summary.worst()) {
         Exit::Done if !batch.missed().is_empty() && summary.runs >= ENOUGH => Exit::Missed,
         exit => exit,
-    })
+    };
+
+    if args.json {
+        print_json(&batch.as_json(this_program()));
+        return Ok(exit);
+    }
+    // The tables are longer than a screen. A log keeps them, and they explain a missed point.
+    let is_brief = args.brief || !args.coverage && std::io::stdout().is_terminal();
+    if !is_brief || exit == Exit::Missed {
+        batch.tables().iter().for_each(|table| outln!("{}\n", rows(table)));
+    }
+    outln!("{}", batch.as_text(this_program()));
+    if !is_brief && !args.coverage {
+        note!("the tables show what the runs reached; --brief prints only the verdict");
+    }
+    Ok(exit)
 }
 
 fn swarm(args: &SwarmArgs, begin: Instant) -> Result<Swarm> {

@@ -319,8 +319,7 @@ fn one_alone_talks_to_itself_and_wrong_arguments_get_the_usage() {
     let typed = |words: &[&str]| run(synod(talk.dir.path()).arg("chat").args(words));
     for wrong in [
         &[][..],
-        &["0"],
-        &["0", "0"],
+        &["0", "2h"],
         &["zero", "0", "0"],
         &["-1", "0", "0"],
         &["6", "0", "0"],

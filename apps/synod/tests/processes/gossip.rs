@@ -190,8 +190,8 @@ fn a_seed_that_does_not_resolve_stops_a_member_only_if_there_is_no_other() {
 fn mistakes_in_joining_are_named() {
     let a = Running::first();
     for (words, code, expected) in [
-        ("join", 7, "cannot listen"),
-        ("join no-port", 2, "HOST:PORT"),
+        ("join", 7, "its own --port"),
+        ("join host:port", 2, "HOST:PORT"),
         ("join --port 0 --period-ms 0", 2, "period"),
         ("join --port 0 --set =v", 2, "a key must have"),
         (&format!("join --port 0 --name a {}", a.address()), 2, "has this name already"),

@@ -279,7 +279,7 @@ async fn gossip_takes_the_verbs_of_the_stores() {
     let _member =
         member.stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
     until("the member answers", async || {
-        (run(&mut command("put role db")).code == Some(0)).then_some(())
+        (run(&mut command("put role=db")).code == Some(0)).then_some(())
     })
     .await;
     for words in ["list", "ls", "status"] {

@@ -71,6 +71,8 @@ fn a_sound_swarm_reports_its_coverage() {
     for part in ["stepping", "±", "crashes", "12 runs", "0 failures"] {
         assert!(printed.contains(part), "{part}: {printed}");
     }
+    let (_, brief) = synod(dir.path(), "swarm zab --seeds 2 --events 500 --brief");
+    assert!(brief.starts_with("2 runs") && brief.lines().count() == 1, "{brief}");
     assert_eq!(dir.path().read_dir().unwrap().count(), 0, "what is sound leaves nothing");
 }
 

@@ -40,7 +40,7 @@ struct Right {
     /// read, write, watch or admin; several with commas between them
     #[arg(value_parser = kinds)]
     kinds: Kinds,
-    /// A service such as kv, fs or redis; cluster (members, metrics, doctor), auth (users and roles), backup; '*' for all
+    /// kv, queue, store, fs, cache, redis, zookeeper, tasks, jobs, cluster (members, metrics, doctor), auth (users and roles), backup, or '*' for all
     service: String,
     /// Limit the permission to names with this prefix: keys of kv, KEYSPACE/KEY of the store, a directory of fs,
     /// apps of tasks, and `builtin`, `programs` or `users/NAME/` of jobs

@@ -7,13 +7,16 @@ use serde_json::json;
 use synod_cache_client::{Client, reply};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::listing::EscapeArgs;
-use synod_cli::outln;
 use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
+use synod_cli::{note, outln};
 
 use crate::{read_failure, write_failure};
 
 /// The server's limit on a value.
 const MAX_VALUE_BYTES: usize = 64 << 20;
+
+/// The characters that have a meaning in a Redis pattern.
+const WILDCARDS: &[u8] = br"*?[\";
 
 pub(crate) async fn set(
     cache: &Client,
@@ -25,6 +28,7 @@ pub(crate) async fn set(
     if ttl.is_some_and(|ttl| ttl.as_millis() == 0) {
         return Err(Failure::usage("--ttl must be at least 1ms; nothing was changed"));
     }
+    synod_cli::input::warn_of_file_reference(value.as_encoded_bytes());
     let value = match value == "-" {
         true => synod_cli::input::stdin(MAX_VALUE_BYTES).map_err(|why| {
             Failure::usage(format!("cannot read the value: {why}; nothing was changed"))
@@ -38,7 +42,13 @@ pub(crate) async fn set(
     Ok(report("written", key, json))
 }
 
-pub(crate) async fn get(cache: &Client, key: &OsStr, raw: bool, json: bool) -> Result<Exit> {
+pub(crate) async fn get(
+    cache: &Client,
+    key: &OsStr,
+    raw: bool,
+    escape: EscapeArgs,
+    json: bool,
+) -> Result<Exit> {
     let found = cache.call(&[b"GET", key.as_encoded_bytes()]).await.map_err(read_failure)?;
     let value = reply::bulk(&found).ok_or_else(|| not_found(key))?;
     if json {
@@ -46,6 +56,8 @@ pub(crate) async fn get(cache: &Client, key: &OsStr, raw: bool, json: bool) -> R
         print_json(&json!({ "key": key, "value": bytes_as_json(value) }));
     } else if raw {
         write_raw(value);
+    } else if escape.escape {
+        escape.print(&[value]);
     } else {
         write_bytes(value);
     }
@@ -60,29 +72,96 @@ pub(crate) async fn delete(cache: &Client, key: &OsStr, json: bool) -> Result<Ex
     }
 }
 
+/// Prints the strings whose keys have this prefix. Keys of other types have no single value.
+pub(crate) async fn get_all(
+    cache: &Client,
+    prefix: &OsStr,
+    escape: EscapeArgs,
+    json: bool,
+) -> Result<Exit> {
+    let mut exit = Exit::No;
+    let mut scan = Scan::new(cache, pattern_of(prefix));
+    while let Some(keys) = scan.next_page().await? {
+        // Unlike GET, MGET answers with nil for a key of another type. Each key gets its own command,
+        // because the keys lie in different shards.
+        let reads = Vec::from_iter(keys.iter().map(|key| vec![&b"MGET"[..], &key[..]]));
+        let replies = cache.pipeline(&reads).await.map_err(read_failure)?;
+        for (key, found) in keys.iter().zip(replies) {
+            let found = found.map_err(read_failure)?;
+            let Some(value) = reply::elements(&found).find_map(reply::bulk) else { continue };
+            exit = Exit::Done;
+            if json {
+                print_json(&json!({ "key": bytes_as_json(key), "value": bytes_as_json(value) }));
+            } else {
+                escape.print(&[key, value]);
+            }
+        }
+    }
+    Ok(exit)
+}
+
 pub(crate) async fn list(
     cache: &Client,
-    pattern: &OsStr,
+    pattern: &[u8],
     mut limit: usize,
     escape: EscapeArgs,
     json: bool,
 ) -> Result<Exit> {
-    let mut cursor = b"0".to_vec();
-    loop {
-        let args = [b"SCAN", &cursor[..], b"MATCH", pattern.as_encoded_bytes(), b"COUNT", b"1000"];
-        let page = cache.call(&args).await.map_err(read_failure)?;
-        let mut fields = reply::elements(&page);
-        cursor = fields.next().and_then(reply::bulk).unwrap_or(b"0").to_vec();
-        for key in fields.flat_map(reply::elements).filter_map(reply::bulk).take(limit) {
+    let mut is_empty = true;
+    let mut scan = Scan::new(cache, pattern.to_vec());
+    while let Some(keys) = scan.next_page().await? {
+        is_empty &= keys.is_empty();
+        for key in keys.iter().take(limit) {
             limit -= 1;
             match json {
                 true => print_json(&json!({ "key": bytes_as_json(key) })),
                 false => escape.print(&[key]),
             }
         }
-        if cursor == b"0" || limit == 0 {
+        if limit == 0 {
             return Ok(Exit::Done);
         }
+    }
+    if is_empty && !json && !pattern.iter().any(|byte| WILDCARDS.contains(byte)) {
+        note!("no key has exactly this name; --prefix lists the keys that begin with it");
+    }
+    Ok(Exit::Done)
+}
+
+/// The Redis pattern for all keys with this prefix.
+pub(crate) fn pattern_of(prefix: &OsStr) -> Vec<u8> {
+    let mut pattern = Vec::new();
+    for byte in prefix.as_encoded_bytes() {
+        pattern.extend(WILDCARDS.contains(byte).then_some(b'\\'));
+        pattern.push(*byte);
+    }
+    pattern.push(b'*');
+    pattern
+}
+
+/// A walk over the keys that match a pattern.
+struct Scan<'a> {
+    cache: &'a Client,
+    pattern: Vec<u8>,
+    /// `None` after the last page.
+    cursor: Option<Vec<u8>>,
+}
+
+impl<'a> Scan<'a> {
+    fn new(cache: &'a Client, pattern: Vec<u8>) -> Self {
+        Self { cache, pattern, cursor: Some(b"0".to_vec()) }
+    }
+
+    async fn next_page(&mut self) -> Result<Option<Vec<Vec<u8>>>> {
+        let Some(cursor) = self.cursor.take() else { return Ok(None) };
+        let args = [b"SCAN", &cursor[..], b"MATCH", &self.pattern[..], b"COUNT", b"1000"];
+        let page = self.cache.call(&args).await.map_err(read_failure)?;
+
+        let mut fields = reply::elements(&page);
+        let next = fields.next().and_then(reply::bulk);
+        self.cursor = next.filter(|next| *next != b"0").map(<[u8]>::to_vec);
+        let keys = fields.flat_map(reply::elements).filter_map(reply::bulk);
+        Ok(Some(keys.map(<[u8]>::to_vec).collect()))
     }
 }
 

@@ -16,6 +16,7 @@ use clap::{Args, Subcommand};
 use synod_cache_client::{Client, Error, Outcome};
 use synod_cli::absent::AbsentArgs;
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::hosting;
 use synod_cli::listing::EscapeArgs;
 use synod_cli::target::ClusterArgs;
 use synod_io::duration;
@@ -30,7 +31,7 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(86_400);
 pub struct CacheArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Use the durable mode instead of the sharded cache
+    /// Use the durable mode, which is the service `redis`, instead of the sharded cache
     #[arg(long, global = true)]
     durable: bool,
     #[command(subcommand)]
@@ -59,14 +60,19 @@ enum Command {
         #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
         ttl: Option<Duration>,
     },
-    /// Print the value of a key; exit code 1 if there is none
+    /// Print the value of a key, or all strings with a prefix; exit code 1 if there is none
     Get {
         /// The key
         #[arg(allow_negative_numbers = true)]
         key: OsString,
+        /// Take KEY as a prefix
+        #[arg(long)]
+        prefix: bool,
         /// Print the value's bytes and nothing else
-        #[arg(long, conflicts_with = "json")]
+        #[arg(long, conflicts_with_all = ["json", "prefix", "escape"])]
         raw: bool,
+        #[command(flatten)]
+        escape: EscapeArgs,
     },
     /// Delete a key; exit code 1 if there is none
     #[command(visible_aliases = ["del", "rm"])]
@@ -78,11 +84,14 @@ enum Command {
         absent: AbsentArgs,
     },
     /// Print keys, in no useful order
-    #[command(visible_aliases = ["list", "ls"])]
+    #[command(visible_aliases = ["list", "ls"], alias = "scan")]
     Keys {
         /// Only keys that match this Redis pattern, such as 'session:*'
         #[arg(default_value = "*")]
         pattern: OsString,
+        /// Only keys with this prefix
+        #[arg(long, conflicts_with = "pattern")]
+        prefix: Option<OsString>,
         /// Maximum number of keys
         #[arg(long)]
         limit: Option<usize>,
@@ -119,16 +128,23 @@ pub async fn run(CacheArgs { cluster, durable, command }: CacheArgs) -> Result<E
             }
         }
         Command::Set { key, value, ttl } => keys::set(&cache, &key, value, ttl, json).await,
-        Command::Get { key, raw } => keys::get(&cache, &key, raw, json).await,
+        Command::Get { key, prefix: true, escape, .. } => {
+            keys::get_all(&cache, &key, escape, json).await
+        }
+        Command::Get { key, raw, escape, .. } => keys::get(&cache, &key, raw, escape, json).await,
         Command::Delete { key, absent } => {
             absent.apply(keys::delete(&cache, &key, json).await, json)
         }
-        Command::Keys { pattern, limit, escape } => {
+        Command::Keys { pattern, prefix, limit, escape } => {
+            let pattern = prefix.as_deref().map_or(pattern.into_encoded_bytes(), keys::pattern_of);
             keys::list(&cache, &pattern, limit.unwrap_or(usize::MAX), escape, json).await
         }
         Command::Import(args) => import::run(&cache, &args, json).await,
     };
-    result.map_err(|failure| failure.in_json(json))
+    let service = if is_durable { "redis" } else { "cache" };
+    result.map_err(|failure| {
+        hosting::explain(failure, service, cluster.cluster.as_deref()).in_json(json)
+    })
 }
 
 /// Converts the error of a command that changes nothing, whatever became of it.

@@ -23,7 +23,7 @@ failed; 7: the address or number is in use; 9: the order was broken or lines wer
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Chat in a terminal over ordered multicast: all members see the lines in the same order
+    /// Chat in a terminal over ordered multicast: in causal order, or as --config says
     Chat(crate::chat::ChatArgs),
     /// Send files to many receivers at once, or receive them
     Cast {

@@ -24,9 +24,9 @@ Stopping the command:
   and this node exits too unless it has --stay.
 
 Example (run each line on its own machine or in its own terminal):
-  synod elect --id 1 --peers 1=127.0.0.1:7051,2=127.0.0.1:7052,3=127.0.0.1:7053 --exec ./scheduler
-  synod elect --id 2 --peers 1=127.0.0.1:7051,2=127.0.0.1:7052,3=127.0.0.1:7053 --exec ./scheduler
-  synod elect --id 3 --peers 1=127.0.0.1:7051,2=127.0.0.1:7052,3=127.0.0.1:7053 --exec ./scheduler";
+  synod elect --id 1 --peers 1=127.0.0.1:7051,2=127.0.0.1:7052,3=127.0.0.1:7053 -- ./scheduler
+  synod elect --id 2 --peers 1=127.0.0.1:7051,2=127.0.0.1:7052,3=127.0.0.1:7053 -- ./scheduler
+  synod elect --id 3 --peers 1=127.0.0.1:7051,2=127.0.0.1:7052,3=127.0.0.1:7053 -- ./scheduler";
 
 /// The arguments of `synod elect`.
 #[derive(Args, Clone, Debug)]
@@ -109,11 +109,21 @@ pub struct ElectArgs {
     /// Print one JSON object per event, for programs
     #[arg(long)]
     pub(crate) json: bool,
-    /// The command to run while this node leads; all following arguments belong to it
+    /// The same as `-- PROGRAM`; all following arguments belong to the program
+    #[arg(long, value_name = "PROGRAM", num_args = 1.., allow_hyphen_values = true)]
+    exec: Vec<OsString>,
+    /// The program to run while this node leads
     ///
-    /// The command keeps standard output, and this node then prints its events to standard error.
-    #[arg(long, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
-    pub(crate) exec: Vec<OsString>,
+    /// The program keeps standard output, and this node then prints its events to standard error.
+    #[arg(last = true, value_name = "PROGRAM", conflicts_with = "exec")]
+    program: Vec<OsString>,
+}
+
+impl ElectArgs {
+    /// The program and its arguments, in either spelling. Empty if there is none.
+    pub(crate) fn program(&self) -> &[OsString] {
+        if self.exec.is_empty() { &self.program } else { &self.exec }
+    }
 }
 
 /// A request to a node that runs on this machine.

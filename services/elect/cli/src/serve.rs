@@ -4,7 +4,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
 use synod_cli::output::{make_nonblocking, start_logging};
 use synod_cli::{LogFormat, block_on, note, outln};
-use synod_elect_server::{Config, Event, FloatingAddress, KeyFile, Options, watchdog};
+use synod_elect_server::{Config, Error, Event, FloatingAddress, KeyFile, Options, watchdog};
 use synod_io::clock::now_us;
 
 use crate::args::ElectArgs;
@@ -25,6 +25,9 @@ async fn serve(args: &ElectArgs) -> Result<Exit> {
     let since_us = now_us();
     let report = |event| print_event(args, id, since_us, event);
     let ended = synod_elect_server::run_with(&config, &options, stop, report).await;
+    if matches!(ended, Ok(None) | Err(Error::Ended(_))) {
+        note!("this node leaves the election with its program; --stay keeps its vote");
+    }
     ended.map_err(failure)?.transpose().map(|_| Exit::Done)
 }
 
@@ -36,10 +39,11 @@ fn config(args: &ElectArgs, id: u64) -> Result<Config> {
     config.timeout_ms = args.timeout_ms;
     config.epochs_above = args.epochs_above;
     config.stop_ms = args.stop_ms.unwrap_or(args.timeout_ms / 4);
-    if !args.exec.is_empty() {
+    if !args.program().is_empty() {
         synod_elect_server::adopt_orphans().map_err(cannot_run)?;
         let synod = watchdog::this_program().map_err(cannot_run)?;
-        config.command = Some(synod_elect_server::Command { words: args.exec.clone(), synod });
+        config.command =
+            Some(synod_elect_server::Command { words: args.program().to_vec(), synod });
     }
     Ok(config)
 }
@@ -76,6 +80,6 @@ fn print_event(args: &ElectArgs, id: u64, since_us: u64, event: Event) {
     (object["at_us"], object["node"]) = (at_us.into(), id.into());
     let at_ms = at_us.saturating_sub(since_us) as f64 / 1_000.0;
     let line = if args.json { object.to_string() } else { format!("{at_ms:>9.1} ms  {text}") };
-    // With `--exec`, standard output belongs to the command.
-    if args.exec.is_empty() { outln!("{line}") } else { note!("{line}") }
+    // Standard output belongs to the program, if there is one.
+    if args.program().is_empty() { outln!("{line}") } else { note!("{line}") }
 }

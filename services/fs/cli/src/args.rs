@@ -68,10 +68,10 @@ pub(crate) enum Command {
         #[command(flatten)]
         source: ReadArgs,
         /// Begin at this byte
-        #[arg(long, default_value_t = 0)]
+        #[arg(long, value_name = "BYTES", default_value_t = 0)]
         offset: u64,
         /// Maximum number of bytes to print
-        #[arg(long)]
+        #[arg(long, value_name = "BYTES")]
         length: Option<u64>,
         /// Print the records that `append` has written, one per line
         #[arg(long, conflicts_with_all = ["offset", "length"])]
@@ -83,7 +83,7 @@ pub(crate) enum Command {
         #[arg(value_parser = parse_path)]
         path: Path,
         /// The offset of the first byte; a gap before it reads as zeros
-        #[arg(long)]
+        #[arg(long, value_name = "BYTES")]
         offset: u64,
     },
     /// Cut a file to a size, or pad it with zeros; the bytes that are cut do not go to the trash
@@ -92,7 +92,7 @@ pub(crate) enum Command {
         #[arg(value_parser = parse_path)]
         path: Path,
         /// The new size in bytes
-        #[arg(long, value_name = "N")]
+        #[arg(long, value_name = "BYTES")]
         size: u64,
     },
     /// Append records, each whole and once, while others append too
@@ -202,8 +202,21 @@ pub(crate) enum Command {
 }
 
 /// Parses a path, also as `synod job` writes it: `synod:///PATH`.
-pub(crate) fn parse_path(text: &str) -> Result<Path, Refusal> {
-    text.strip_prefix("synod://").unwrap_or(text).parse()
+pub(crate) fn parse_path(text: &str) -> Result<Path, String> {
+    let text = text.strip_prefix("synod://").unwrap_or(text);
+    text.parse().map_err(|refusal: Refusal| {
+        let meant = match text.split_once("://") {
+            Some(("s3", object)) => format!("/buckets/{object}"),
+            Some((_, rest)) => format!("/{}", rest.split_once('/').map_or("", |(_, path)| path)),
+            None => format!("/{}", text.trim_start_matches("./")),
+        };
+        // The rules for names are long, so they are shown only if no simple change helps.
+        match meant.parse::<Path>() {
+            Ok(_) => format!("paths in the cluster start with /; did you mean {meant}?"),
+            Err(_) if text == "." => "paths in the cluster start with /".to_owned(),
+            Err(_) => refusal.to_string(),
+        }
+    })
 }
 
 impl Command {

@@ -17,7 +17,7 @@ pub(crate) struct Destination {
 }
 
 impl FromStr for Destination {
-    type Err = <Path as FromStr>::Err;
+    type Err = String;
 
     fn from_str(text: &str) -> std::result::Result<Self, Self::Err> {
         Ok(Self { path: parse_path(text)?, names_directory: text.ends_with('/') })

@@ -40,8 +40,9 @@ use std::io;
 
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::output::confirm;
 use synod_cli::target::ClusterArgs;
-use synod_cli::{LogFormat, block_on, note};
+use synod_cli::{LogFormat, block_on, hosting, note};
 use synod_fs_client::{Attribute, Change, Client, Error, Options, Path, Refusal};
 
 use args::Command;
@@ -78,7 +79,7 @@ pub fn run_with_log(args: FsArgs, log_format: LogFormat) -> Result<Exit> {
     (options.timeout_ms, options.stale_reads) = (timeout_ms, command.is_stale());
     let is_stale = options.stale_reads;
     let done = block_on(async {
-        let client = connect(cluster, options)?;
+        let client = connect(cluster.clone(), options)?;
         let done = dispatch(&client, command, json).await;
         match client.staleness() {
             _ if !is_stale => {}
@@ -89,7 +90,7 @@ pub fn run_with_log(args: FsArgs, log_format: LogFormat) -> Result<Exit> {
         }
         done
     });
-    done.map_err(|failure| failure.in_json(json))
+    done.map_err(|failure| hosting::explain(failure, "fs", cluster.as_deref()).in_json(json))
 }
 
 fn connect(cluster: Option<String>, mut options: Options) -> Result<Client> {
@@ -111,7 +112,11 @@ async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit>
             if !local.iter().all(|source| source.is_dir()) {
                 path.check_for_file(client).await?;
             }
-            done(json, &put::put(client, local, path.path, flags, layout.into()).await?);
+            let summary = put::put(client, local, path.path, flags, layout.into()).await?;
+            match summary["path"].as_str() {
+                Some(path) if !json => confirm(format_args!("written to {}", show::one_line(path))),
+                _ => done(json, &summary),
+            }
         }
         Command::Get { path, local, flags } => get::get(client, path, local, flags, json).await?,
         Command::Cat { source, offset, length, records } => {

@@ -8,7 +8,8 @@ use clap::{Args, Subcommand};
 use synod_cli::absent::AbsentArgs;
 use synod_io::duration;
 
-const PORT: u16 = 7460;
+/// The default port of members.
+pub(crate) const PORT: u16 = 7460;
 
 /// The command line of `synod gossip`.
 #[derive(Args, Debug)]
@@ -37,11 +38,11 @@ pub(crate) enum Command {
     /// Publish a fact about the local member
     #[command(visible_alias = "put")]
     Set {
-        /// At most 64 bytes, without spaces or '='
+        /// At most 64 bytes without spaces; or KEY=VALUE
         key: String,
         /// Text of at most 768 bytes
         #[arg(allow_negative_numbers = true)]
-        value: String,
+        value: Option<String>,
         #[command(flatten)]
         at: Local,
     },
@@ -89,7 +90,7 @@ pub(crate) struct Local {
 
 #[derive(Args, Debug)]
 pub(crate) struct JoinArgs {
-    /// Other members, as HOST:PORT. One is enough, and it need not run yet
+    /// Other members, as HOST or HOST:PORT. One is enough, and it need not run yet
     pub(crate) seeds: Vec<String>,
     /// Unique in the group [default: its address]
     #[arg(long)]

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
-use synod_cli::output::{print_json, write_bytes};
+use synod_cli::output::{confirm, print_json, write_bytes};
 use synod_gossip_server::{KeyFile, Member, check_fact};
 
 use crate::control::{Reply, Request, TIMEOUT, line, tokens};
@@ -51,12 +51,15 @@ impl Client {
     pub(crate) fn publish(&self, key: &str, value: Option<String>, must_exist: bool) -> Result<()> {
         check_fact(key, value.as_deref().unwrap_or_default()).map_err(failure)?;
         let done = json!({ "key": key, "value": value });
+        let change = if value.is_some() { "written" } else { "deleted" };
         let before = self.ask(&Request::Publish { key: key.into(), value })?.next().transpose()?;
         if must_exist && before.is_some_and(|member| !member.facts.contains_key(key)) {
             return Err(Failure::new(Exit::No, format!("there is no fact {key:?}")));
         }
         if self.json {
             print_json(&done);
+        } else {
+            confirm(format_args!("{change}"));
         }
         Ok(())
     }
@@ -86,6 +89,8 @@ impl Client {
         self.ask(&Request::Forget { name: name.into() })?.next().transpose()?;
         if self.json {
             print_json(&json!({ "forgotten": name }));
+        } else {
+            confirm(format_args!("forgotten"));
         }
         Ok(())
     }

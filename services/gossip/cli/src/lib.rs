@@ -35,7 +35,13 @@ pub fn run(Gossip { command, json, key_file }: Gossip, log_format: LogFormat) ->
     let done = match command {
         Command::Join(args) => block_on(join::run(*args, key_file.zip(key), json, log_format)),
         Command::Members { at } => client(at).members(),
-        Command::Set { key, value, at } => client(at).publish(&key, Some(value), false),
+        Command::Set { key, value: Some(value), at } => {
+            client(at).publish(&key, Some(value), false)
+        }
+        Command::Set { key, value: None, at } => match key.split_once('=') {
+            Some((key, value)) => client(at).publish(key, Some(value.into()), false),
+            None => Err(Failure::usage("give KEY VALUE or KEY=VALUE; nothing was changed")),
+        },
         Command::Unset { key, absent, at } => client(at).publish(&key, None, absent.must_exist),
         Command::Get { key, of, at } => client(at).get(&key, of.as_deref()),
         Command::Forget { name, at } => client(at).forget(&name),
@@ -47,7 +53,13 @@ pub fn run(Gossip { command, json, key_file }: Gossip, log_format: LogFormat) ->
 fn failure(error: Error) -> Failure {
     let exit = match error {
         Error::Invalid(_) | Error::NameTaken(_) => Exit::Usage,
-        Error::Listen(..) => Exit::Address,
+        Error::Listen(address, why) => {
+            let what = format!(
+                "cannot listen on {address}: {why}; nothing was started; each member on a machine \
+                 needs its own --port, and --bind must be an address of the machine"
+            );
+            return Failure::new(Exit::Address, what);
+        }
         _ => Exit::NotDone,
     };
     Failure::new(exit, error)

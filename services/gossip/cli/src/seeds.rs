@@ -8,6 +8,7 @@ use synod_cli::exit::{Failure, Result};
 use synod_gossip_server::Mesh;
 use tokio::net::lookup_host;
 
+use crate::args::PORT;
 use crate::peers::PeersFile;
 
 /// Interval at which the peers file is updated.
@@ -50,8 +51,9 @@ impl Seeds {
         };
         let mut named = Vec::new();
         for name in typed {
+            let name = &with_port(name);
             if name.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
-                return Err(refuse(name, "is not of the form HOST:PORT"));
+                return Err(refuse(name, "is not of the form HOST or HOST:PORT"));
             }
             let mut seed = Seed { name: name.clone(), addresses: Vec::new(), fault: None };
             seed.update(lookup(name, bind).await);
@@ -125,6 +127,15 @@ impl Seed {
     }
 }
 
+/// Adds the default port to a seed that names none.
+fn with_port(seed: &str) -> String {
+    match seed.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(ip) => SocketAddr::new(ip, PORT).to_string(),
+        Err(_) if seed.contains(':') => seed.to_owned(),
+        Err(_) => format!("{seed}:{PORT}"),
+    }
+}
+
 async fn exchange(mesh: &Mesh, before: &BTreeSet<SocketAddr>, after: &BTreeSet<SocketAddr>) {
     for address in before.difference(after) {
         // This fails only if the member has ended, which the main loop reports.
@@ -169,6 +180,14 @@ mod tests {
         let mut watch = member.watch().await.unwrap();
         let found = async { while watch.next().await.unwrap().name != "seed" {} };
         tokio::time::timeout(Duration::from_secs(60), found).await.unwrap();
+    }
+
+    #[test]
+    fn a_seed_without_a_port_gets_the_default_one() {
+        let seeds = ["db1", "db1:1", "10.0.0.1", "::1", "[::1]", "[::1]:1"].map(with_port);
+        let expected =
+            ["db1:7460", "db1:1", "10.0.0.1:7460", "[::1]:7460", "[::1]:7460", "[::1]:1"];
+        assert_eq!(seeds, expected);
     }
 
     #[test]

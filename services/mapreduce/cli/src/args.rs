@@ -342,8 +342,21 @@ impl BuiltIn {
                 })
             }
         };
-        job.map_err(|failure| failure.in_json(json))
+        job.and_then(|(spec, prints_json)| check_reduces(&spec).map(|()| (spec, prints_json)))
+            .map_err(|failure| failure.in_json(json))
     }
+}
+
+/// Refuses a built-in job whose result would be the unmerged, internal records of its maps.
+fn check_reduces(spec: &Spec) -> Result<()> {
+    // A count that is printed always gets one reduce task.
+    let needs_reduce = matches!(spec.code, Code::Sort(_))
+        || matches!(spec.code, Code::Count(_)) && spec.output.is_some();
+    if needs_reduce && spec.reduces == Some(0) {
+        let what = "this job needs a reduce task: leave out --reduces 0; nothing was changed";
+        return Err(Failure::usage(what));
+    }
+    Ok(())
 }
 
 pub(super) fn byte(text: &str) -> std::result::Result<u8, String> {

@@ -18,10 +18,17 @@ use crate::{Job, show, stdin};
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn run(place: &PlaceArgs, job: Job) -> Result<Exit> {
-    let connect = |json: bool| connect(place, None).map_err(|failure| failure.in_json(json));
     match job {
         Job::Run(args) => args.spec().and_then(|(spec, json)| start(place, spec, json)),
         Job::BuiltIn(job) => job.spec().and_then(|(spec, json)| start(place, spec, json)),
+        job => manage(place, job).map_err(|failure| place.explain(failure, None)),
+    }
+}
+
+/// Runs a command about jobs that exist.
+fn manage(place: &PlaceArgs, job: Job) -> Result<Exit> {
+    let connect = |json: bool| connect(place, None).map_err(|failure| failure.in_json(json));
+    match job {
         Job::List { json } => {
             Ok(show::statuses(&connect(json)?.list().map_err(failure(json))?, json))
         }
@@ -66,13 +73,14 @@ pub(crate) fn run(place: &PlaceArgs, job: Job) -> Result<Exit> {
 /// Runs a job to its end.
 pub(crate) fn start(place: &PlaceArgs, spec: Spec, json: bool) -> Result<Exit> {
     let (mut progress, prints_status) = (Progress::new(json), json && !spec.json_results);
-    let ended = connect(place, hosts_in(&spec)).and_then(|cluster| {
+    let hosts = hosts_in(&spec).map(str::to_owned);
+    let ended = connect(place, hosts.as_deref()).and_then(|cluster| {
         stdin::with_copy(spec, |spec| {
             let status = cluster.run(spec, &mut |status| progress.show(status));
             progress.end(Ok(status.map_err(failure(json))?), prints_status)
         })
     });
-    ended.map_err(|failure| failure.in_json(json))
+    ended.map_err(|failure| place.explain(failure, hosts.as_deref()).in_json(json))
 }
 
 /// The hosts of the job's output or first input that has the form `synod://HOSTS/PATH`.

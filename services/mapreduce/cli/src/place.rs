@@ -1,6 +1,8 @@
 //! The flag `--run-on`, which selects the machines that run a job.
 
 use clap::Args;
+use synod_cli::exit::Failure;
+use synod_cli::hosting;
 use synod_cli::target::{ClusterArgs, addresses_in_url};
 
 /// The flags that all job commands share.
@@ -24,8 +26,7 @@ impl PlaceArgs {
     /// Finds the addresses of the cluster's nodes, and installs its connector. `hosts` are those of
     /// a `synod://` path of the job.
     pub(crate) fn nodes(&self, hosts: Option<&str>) -> synod_cli::exit::Result<Vec<String>> {
-        let from_environment = std::env::var("SYNOD_CLUSTER").ok().filter(|name| !name.is_empty());
-        let cluster = self.cluster.clone().or(from_environment);
+        let cluster = self.named_cluster();
         if let Some(hosts) = hosts.filter(|_| cluster.is_none()) {
             return addresses_in_url(hosts);
         }
@@ -33,6 +34,16 @@ impl PlaceArgs {
         let nodes = target.cluster.iter().flat_map(|cluster| &cluster.nodes);
         let http: Vec<_> = nodes.filter_map(|node| node.http.clone()).collect();
         Ok(if http.is_empty() { target.addresses } else { http })
+    }
+
+    /// Rewords a failure if the cluster does not host jobs. `hosts` are as for [`Self::nodes`].
+    pub(crate) fn explain(&self, failure: Failure, hosts: Option<&str>) -> Failure {
+        hosting::explain(failure, "jobs", self.named_cluster().as_deref().or(hosts))
+    }
+
+    fn named_cluster(&self) -> Option<String> {
+        let from_environment = std::env::var("SYNOD_CLUSTER").ok().filter(|name| !name.is_empty());
+        self.cluster.clone().or(from_environment)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The commands that print the list, status and logs of jobs.
 
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::outln;
 use synod_cli::output::{table, write_raw};
+use synod_cli::{note, outln};
 use synod_mapreduce_runner::status::{duration, size};
 use synod_mapreduce_runner::{Job, Jobs, Kind, State, Status};
 
@@ -10,6 +10,9 @@ use super::{failure, print_status};
 
 pub(super) fn list(jobs: &Jobs, json: bool) -> Result<Exit> {
     let jobs = jobs.list().map_err(failure)?;
+    if jobs.is_empty() && !json {
+        note!("this machine has no jobs; `synod job list --run-on cluster` shows the cluster's");
+    }
     // A job that starts meanwhile may remove an old one.
     let statuses = jobs.iter().map(Job::status);
     let statuses =

@@ -80,6 +80,19 @@ pub(crate) enum Command {
         #[command(flatten)]
         read: ReadArgs,
     },
+    /// Print keys without their values, in no useful order
+    Keys {
+        /// Only keys with this prefix
+        prefix: Option<OsString>,
+        /// Only keys with this prefix; all others are still read
+        #[arg(long = "prefix", value_name = "PREFIX", conflicts_with = "prefix")]
+        prefix_flag: Option<OsString>,
+        /// Maximum number of keys
+        #[arg(long)]
+        limit: Option<usize>,
+        #[command(flatten)]
+        read: ReadArgs,
+    },
     /// Print which nodes hold a key
     Where {
         /// The key

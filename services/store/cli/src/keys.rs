@@ -1,8 +1,7 @@
-//! `put`, `get`, `ttl`, `delete` and `scan`. Values go to standard output, and consistency caveats to
-//! standard error.
+//! `put`, `get`, `ttl`, `delete`, `scan` and `keys`. Values go to standard output, and consistency
+//! caveats to standard error.
 
 use std::ffi::OsString;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
@@ -127,7 +126,7 @@ pub(crate) async fn get(
     let key = match keys {
         Keys::One(key) => key,
         Keys::Prefix(prefix) => {
-            let count = scan(store, prefix, args, None, json).await?;
+            let count = scan(store, prefix, args, None, Show::Entries, json).await?;
             return Ok(if count > 0 { Exit::Done } else { Exit::No });
         }
     };
@@ -176,19 +175,36 @@ pub(crate) async fn ttl(
     }
     for deadline in deadlines {
         // Rounded up, so that a value that is still there never shows 0s.
-        let left = deadline.map(|at| Duration::from_secs(at.remaining_ms.div_ceil(1_000)));
-        outln!("{}", left.map_or_else(|| "never".into(), synod_io::duration::format));
+        let left_s = deadline.map(|at| at.remaining_ms.div_ceil(1_000));
+        outln!("{}", left_s.map_or_else(|| "never".into(), as_ttl));
     }
     warn(timed.answer.guarantee, json);
     Ok(Exit::Done)
 }
 
-/// Prints up to `limit` keys with their values. Returns their number.
+/// Formats seconds as one would type them after `--ttl`: `30m`, `6d23h5s`.
+pub(crate) fn as_ttl(seconds: u64) -> String {
+    let (minutes, hours) = (seconds / 60, seconds / 3_600);
+    let parts = [(hours / 24, 'd'), (hours % 24, 'h'), (minutes % 60, 'm'), (seconds % 60, 's')];
+    let parts = parts.iter().filter(|(count, unit)| *count > 0 || seconds == 0 && *unit == 's');
+    parts.map(|(count, unit)| format!("{count}{unit}")).collect()
+}
+
+/// The output of a scan.
+#[derive(Clone, Copy)]
+pub(crate) enum Show {
+    /// Keys with their values.
+    Entries,
+    Keys,
+}
+
+/// Prints up to `limit` keys. Returns their number.
 pub(crate) async fn scan(
     store: &Client,
     prefix: OsString,
     args: &ReadArgs,
     limit: Option<usize>,
+    show: Show,
     json: bool,
 ) -> Result<usize, Error> {
     let (store, prefix) = (tuned(store, &args.tuning()), bytes(prefix));
@@ -198,9 +214,11 @@ pub(crate) async fn scan(
         let timed = store.perform_timed(Operation::Scan { prefix: prefix.clone(), cursor }).await?;
         let page = &timed.answer;
         for (entry, deadlines) in timed.entries().take(left) {
-            match json {
-                true => print_json(&as_json(entry, deadlines, page.guarantee)),
-                false => {
+            match (show, json) {
+                (Show::Keys, true) => print_json(&json!({ "key": bytes_as_json(&entry.key) })),
+                (Show::Keys, false) => args.escape.print(&[&entry.key]),
+                (Show::Entries, true) => print_json(&as_json(entry, deadlines, page.guarantee)),
+                (Show::Entries, false) => {
                     entry.values.iter().for_each(|value| args.escape.print(&[&entry.key, value]));
                 }
             }

@@ -13,6 +13,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
 
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::hosting;
 use synod_cli::target::Target;
 use synod_store_client::Client;
 use synod_store_core::{Error, MAX_VALUE_BYTES};
@@ -20,11 +21,15 @@ use synod_store_core::{Error, MAX_VALUE_BYTES};
 use args::Command;
 pub use args::{StoreArgs, TuningArgs};
 pub use declaration::COMMANDS;
+use keys::Show;
 pub use ring::drain;
 
 /// Runs the command.
 pub async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> {
     let json = cluster.json;
+    if let Command::Put { value, .. } = &command {
+        synod_cli::input::warn_of_file_reference(value.as_encoded_bytes());
+    }
     if let Command::Put { value, .. } = &mut command
         && value == "-"
     {
@@ -50,7 +55,11 @@ pub async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> 
         Command::Ttl { key, tuning } => keys::ttl(&store, key, &tuning, json).await,
         Command::Scan { prefix, limit, read } => {
             let prefix = prefix.unwrap_or_default();
-            keys::scan(&store, prefix, &read, limit, json).await.map(|_| Exit::Done)
+            keys::scan(&store, prefix, &read, limit, Show::Entries, json).await.map(|_| Exit::Done)
+        }
+        Command::Keys { prefix, prefix_flag, limit, read } => {
+            let prefix = prefix.or(prefix_flag).unwrap_or_default();
+            keys::scan(&store, prefix, &read, limit, Show::Keys, json).await.map(|_| Exit::Done)
         }
         Command::Where { key, keyspace } => ring::locate(&store, &keyspace, key, json).await,
         Command::Status { wait } => {
@@ -60,7 +69,8 @@ pub async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> 
         }
         Command::Keyspace(command) => ring::keyspaces(&store, command, json).await,
     };
-    done.map_err(|error| failure(&store, error).in_json(json))
+    let explain = |failure| hosting::explain(failure, "store", cluster.cluster.as_deref());
+    done.map_err(|error| explain(failure(&store, error)).in_json(json))
 }
 
 /// The HTTP addresses of a cluster's nodes.

@@ -173,7 +173,7 @@ async fn list_keyspaces(store: &Client, json: bool) -> Result<Exit, Error> {
         };
         let ttl = match ttls.get(name) {
             Some(ttl) if ttl.subsec_millis() > 0 => format!("{}ms", ttl.as_millis()),
-            Some(ttl) => synod_io::duration::format(*ttl),
+            Some(ttl) => crate::keys::as_ttl(ttl.as_secs()),
             None => "never".into(),
         };
         table.add_row(&[name, &*n, json!(conflicts).as_str().unwrap_or_default(), &ttl][..columns]);

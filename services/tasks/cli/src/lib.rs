@@ -30,7 +30,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::start_logging;
 use synod_cli::target::ClusterArgs;
-use synod_cli::{LogFormat, block_on, note};
+use synod_cli::{LogFormat, block_on, hosting, note};
 use synod_io::process::die_with_parent;
 use synod_tasks_agent::{Config, Placement, Supervisor};
 
@@ -44,7 +44,9 @@ pub use synod_tasks_agent::end_tasks;
 /// Runs the command.
 pub fn run(args: TasksArgs, log_format: LogFormat) -> Result<Exit> {
     let json = args.json;
-    block_on(dispatch(args, log_format)).map_err(|failure| failure.in_json(json))
+    let cluster = args.cluster.clone();
+    let explain = |failure| hosting::explain(failure, "tasks", cluster.as_deref());
+    block_on(dispatch(args, log_format)).map_err(|failure| explain(failure).in_json(json))
 }
 
 /// Runs the first process of a container. Every task starts here, so this is called before the

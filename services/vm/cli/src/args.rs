@@ -180,10 +180,10 @@ pub(crate) struct GuestArgs {
     /// Maximum lag of the backup before the primary waits for it
     #[arg(long, default_value_t = Config::default().max_lag_ms)]
     pub(crate) max_lag_ms: u64,
-    /// The arbiter that selects the live replica: a shared directory, or `store` for the key-value store
+    /// The arbiter that selects the live replica: a shared directory, or `store` for the service `kv` (not the tunable store)
     #[arg(long, value_name = "DIR|store")]
     pub(crate) arbiter: Option<PathBuf>,
-    /// The key-value store's cluster; by default that of the running `synod up`
+    /// The cluster of `--arbiter store`; by default that of the running `synod up`
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER")]
     pub(crate) cluster: Option<String>,
     /// Give the guest its own IPv4 address, which moves to the backup with all open connections; needs Linux and root

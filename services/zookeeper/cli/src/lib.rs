@@ -14,7 +14,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use synod_cli::exit::{Exit, Result};
-use synod_cli::{LogFormat, block_on};
+use synod_cli::{LogFormat, block_on, hosting};
 use synod_service::commands::{Commands, Heading, Run};
 
 use target::TargetArgs;
@@ -72,6 +72,7 @@ enum Command {
 impl Run for Root {
     fn run(self: Box<Self>, log_format: LogFormat) -> Result<Exit> {
         let Self::Zookeeper(ZookeeperArgs { target, command }) = *self;
+        let calls_cluster = target.server.is_none() && !matches!(command, Command::Serve { .. });
         let result = match command {
             Command::Nodes(command) => block_on(nodes::run(command, &target)),
             Command::Status => block_on(target.show_status()),
@@ -81,6 +82,10 @@ impl Run for Root {
             }
             Command::Export { data_dir } => block_on(transfer::export(&target, &data_dir)),
         };
-        result.map_err(|failure| failure.in_json(target.cluster.json))
+        let explain = |failure| match calls_cluster {
+            true => hosting::explain(failure, "zookeeper", target.cluster.cluster.as_deref()),
+            false => failure,
+        };
+        result.map_err(|failure| explain(failure).in_json(target.cluster.json))
     }
 }

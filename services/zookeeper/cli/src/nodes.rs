@@ -171,9 +171,10 @@ pub(crate) async fn run(command: Command, target: &TargetArgs) -> Result<Exit> {
     | Command::Watch { path, .. }) = &command;
     let is_sequential = matches!(command, Command::Create { sequential: true, .. });
     if !path.starts_with('/') || path.len() > 1 && path.ends_with('/') && !is_sequential {
-        return Err(Failure::usage(
-            "a path starts with a slash, and does not end with one; nothing was changed",
-        ));
+        return Err(Failure::usage(format!(
+            "a path starts with a slash, and does not end with one: /{}; nothing was changed",
+            path.trim_matches('/')
+        )));
     }
 
     let (servers, options) = target.servers().await?;

@@ -23,7 +23,7 @@ pub(crate) struct TargetArgs {
     pub(crate) cluster: ClusterArgs,
     /// The ports for ZooKeeper's clients, of synod or of ZooKeeper, in place of --cluster
     #[arg(long, value_name = "HOST:PORT,...", global = true)]
-    server: Option<String>,
+    pub(crate) server: Option<String>,
     /// A digest for the ACLs, as `addauth digest` takes it
     #[arg(
         long,

@@ -87,7 +87,7 @@ pub(crate) enum Operation {
         #[command(flatten)]
         expect: ExpectArgs,
     },
-    /// Print keys and values in order
+    /// Print keys and values in order, from START on
     #[command(visible_aliases = ["list", "ls"], alias = "scan")]
     Range {
         /// The first key
@@ -105,6 +105,21 @@ pub(crate) enum Operation {
         /// Print only the keys, without their values
         #[arg(long)]
         keys_only: bool,
+        #[command(flatten)]
+        reads: ReadArgs,
+        #[command(flatten)]
+        escape: EscapeArgs,
+    },
+    /// Print keys in order, without their values
+    Keys {
+        /// Only keys with this prefix
+        #[arg(default_value = "", value_name = "PREFIX", allow_negative_numbers = true)]
+        start: String,
+        #[command(flatten)]
+        prefix: PrefixArgs,
+        /// Maximum number of keys [default: all]
+        #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+        limit: Option<u64>,
         #[command(flatten)]
         reads: ReadArgs,
         #[command(flatten)]

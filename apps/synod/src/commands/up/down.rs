@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
-use synod_cli::output::print_json;
+use synod_cli::output::{counted, print_json};
 use synod_cluster::config::Cluster;
 use synod_cluster::discovery::local_dir;
 use synod_cluster::layout::{CLUSTER_FILE, node_dir};
@@ -68,12 +68,13 @@ async fn stop_and_report(args: &DownArgs) -> Result<Exit> {
     }
     let location =
         dir.as_deref().map_or_else(|| "here".into(), |dir| format!("in {}", dir.display()));
+    let count = counted(nodes, "node");
     match stopped {
         Some(pid) => outln!(
-            "stopped cluster {} {location}: {nodes} nodes, and the `synod up` that ran them, pid {pid}",
+            "stopped cluster {} {location}: {count}, and the `synod up` that ran them, pid {pid}",
             id.unwrap_or_default()
         ),
-        None if nodes > 0 => outln!("stopped {nodes} nodes {location}, which were started by hand"),
+        None if nodes > 0 => outln!("stopped {count} {location}, which were started by hand"),
         None if ended_tasks > 0 => {
             outln!(
                 "no `synod up` runs a cluster {location}; ended {ended_tasks} tasks that it had left"

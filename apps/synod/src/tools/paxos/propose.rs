@@ -4,15 +4,18 @@ use std::time::Duration;
 
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::outln;
 use synod_cli::output::print_json;
+use synod_cli::{note, outln};
 use synod_engine::NodeId;
 use synod_paxos_server::Value;
 use synod_paxos_server::console::{Answer, Conversation, Question, ask_any};
 use synod_paxos_server::seen::value_json;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{ProposeArgs, unreachable};
+
+/// Time without any answer after which the user is told how to start nodes.
+const HINT_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(args: ProposeArgs) -> Result<Exit> {
     let peers = args.peers.find()?;
@@ -30,7 +33,8 @@ pub(super) async fn run(args: ProposeArgs) -> Result<Exit> {
         Err(_) => {
             let what = format!(
                 "node {} did not learn the outcome within {} ms: the value may or may not be chosen \
-                 later; ask again, and see with `synod paxos status` whether a majority of the nodes runs",
+                 later; ask again, and see with `synod paxos status` whether a majority of the nodes runs; \
+                 `synod paxos up` starts three",
                 node.0, args.timeout_ms
             );
             return Err(Failure::new(Exit::Unknown, what));
@@ -50,9 +54,19 @@ pub(super) async fn run(args: ProposeArgs) -> Result<Exit> {
 
 /// Prints the node's events until it knows the chosen value.
 async fn follow(mut conversation: Conversation, json: bool) -> Result<Value> {
+    // The cache of `synod up` has the same default ports. It accepts the request, and never answers.
+    let hint = tokio::spawn(async {
+        sleep(HINT_DELAY).await;
+        note!(
+            "no answer yet; if another service has this port, start nodes with `synod paxos up \
+             --port PORT`"
+        );
+    });
+
     let mut since = None;
     loop {
         let answer = conversation.receive().await.map_err(lost)?;
+        hint.abort();
         match answer.ok_or_else(|| lost("it closed the connection"))? {
             Answer::Seen(seen) => {
                 let since = *since.get_or_insert(seen.at_us);

@@ -40,7 +40,7 @@ async fn expiry_waits_for_the_upgrade_and_is_undone_by_no_absent_node_and_no_res
     std::fs::write(cluster.config(3), config).unwrap();
     cluster.run(3);
     let create = "store keyspace create sessions --ttl 1d --timeout-ms 60000";
-    expect_output(&cluster, create, 0, "24h00m00s").await;
+    expect_output(&cluster, create, 0, " 1d ").await;
     let sessions = store.keyspace("sessions");
     surely(async || sessions.put("usual", "v").await).await;
     let deadline = sessions.get_timed("usual").await.unwrap().1[0].unwrap();

@@ -12,7 +12,7 @@ use serde_json::json;
 use synod_cast_server::files::{self, Arrival, Network, ReceiveOptions, Receiving};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_cli::output::{cannot_start, print_json};
+use synod_cli::output::{cannot_start, counted, print_json};
 use synod_cli::{note, outln};
 use synod_io::size;
 
@@ -136,7 +136,7 @@ fn show_arrival(arrival: &Arrival, bar: &ProgressBar) {
         Arrival::Begun { files, bytes, from } => {
             bar.reset();
             bar.set_length(*bytes);
-            bar.set_message(format!("{files} files from {from}"));
+            bar.set_message(format!("{} from {from}", counted(files, "file")));
         }
         Arrival::Progress(part) => bar.set_position(bar.length().unwrap_or(0) * part / 1_000),
         Arrival::Whole { name, bytes } => {
@@ -148,7 +148,10 @@ fn show_arrival(arrival: &Arrival, bar: &ProgressBar) {
         Arrival::Ended { whole, failed } => {
             let seconds = bar.elapsed().as_secs_f64();
             bar.finish_and_clear();
-            note!("{whole} files are whole, {failed} failed; it took {seconds:.2} s");
+            note!(
+                "{} arrived whole, {failed} failed; it took {seconds:.2} s",
+                counted(whole, "file")
+            );
         }
         Arrival::Broken => {
             bar.finish_and_clear();

@@ -1,7 +1,9 @@
 //! `synod cast send`.
 
+use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::num::NonZeroU8;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,9 +16,9 @@ use synod_cast_server::files::{
 };
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_cli::outln;
-use synod_cli::output::{print_json, table};
-use synod_io::size;
+use synod_cli::output::{counted, print_json, table};
+use synod_cli::{note, outln};
+use synod_io::{duration, size};
 
 use super::{
     FILES_BAR, NetworkArgs, STREAM_BAR, bar, failure, is_stream, rate, shown, stream_failure,
@@ -36,11 +38,11 @@ pub struct SendArgs {
     #[arg(long, value_name = "N")]
     receivers: Option<usize>,
     /// Maximum time to wait for receivers to join
-    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
-    wait: u64,
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration)]
+    wait: Duration,
     /// Timeout after which a silent receiver is given up
-    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
-    patience: u64,
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration)]
+    patience: Duration,
     /// Send the permissions and modification times of files; always done if there is a folder
     #[arg(long)]
     preserve: bool,
@@ -66,6 +68,11 @@ pub struct SendArgs {
     pub(super) place: NetworkArgs,
 }
 
+/// Parses a duration. A bare number is in seconds, as in earlier releases.
+fn parse_duration(text: &str) -> std::result::Result<Duration, String> {
+    text.parse().map(Duration::from_secs).or_else(|_| duration::parse(text))
+}
+
 pub(super) async fn run(args: &SendArgs) -> Result<Exit> {
     let is_stream = matches!(&args.files[..], [only] if is_stream(only));
     if !is_stream && args.files.iter().any(|path| super::is_stream(path)) {
@@ -76,10 +83,13 @@ pub(super) async fn run(args: &SendArgs) -> Result<Exit> {
         place: args.place.place()?,
         to: args.to.clone(),
         receivers: args.receivers.unwrap_or(0),
-        wait: Duration::from_secs(args.wait),
-        patience: Duration::from_secs(args.patience),
+        wait: args.wait,
+        patience: args.patience,
     };
     let (options, json) = (args.options()?, args.place.json);
+    if !json && args.drops_executable_bit() {
+        note!("the copies will not be executable; --preserve keeps the permissions");
+    }
 
     let bar = bar(if is_stream { STREAM_BAR } else { FILES_BAR }, json);
     let summary = match is_stream {
@@ -99,6 +109,13 @@ pub(super) async fn run(args: &SendArgs) -> Result<Exit> {
 }
 
 impl SendArgs {
+    fn drops_executable_bit(&self) -> bool {
+        let found = || self.files.iter().filter_map(|path| path.metadata().ok());
+        // With a folder, permissions are always sent.
+        let preserves = self.preserve || found().any(|file| file.is_dir());
+        !preserves && found().any(|file| file.permissions().mode() & 0o100 != 0)
+    }
+
     fn options(&self) -> Result<SendOptions> {
         let mut one_way = OneWay::default();
         one_way.parity_percent = self.parity.unwrap_or(one_way.parity_percent);
@@ -128,7 +145,7 @@ async fn send_files(
     let summary = files::send_with(config, options, stop.requested(), |progress| match progress {
         Progress::Calls { files, bytes } => {
             bar.set_length(bytes);
-            bar.set_message(format!("{files} files, looking for receivers"));
+            bar.set_message(format!("{}, looking for receivers", counted(files, "file")));
         }
         Progress::Joined { name, address } => joined(&name, address, json),
         Progress::Sent { least, receivers } => {
@@ -137,7 +154,7 @@ async fn send_files(
             bar.set_message(if is_one_way {
                 "one way".into()
             } else {
-                format!("{receivers} receivers")
+                counted(receivers, "receiver")
             });
         }
     });
@@ -166,7 +183,7 @@ async fn send_stream(
         StreamProgress::Joined { name, address } => joined(&name, address, json),
         StreamProgress::Sent { bytes, receivers } => {
             bar.set_position(bytes);
-            bar.set_message(format!("{receivers} receivers"));
+            bar.set_message(counted(receivers, "receiver"));
         }
         _ => {}
     };
@@ -212,7 +229,7 @@ fn per_second(bytes: u64, elapsed: Duration) -> u64 {
 
 fn show(summary: &Summary, is_stream: bool) {
     let Summary { files, bytes, sent_bytes, elapsed, receivers } = summary;
-    let what = if is_stream { "a stream".to_owned() } else { format!("{files} files") };
+    let what = if is_stream { "a stream".to_owned() } else { counted(files, "file") };
     let (seconds, rate) = (elapsed.as_secs_f64(), size::format(per_second(*bytes, *elapsed)));
     let (bytes, sent) = (size::format(*bytes), size::format(*sent_bytes));
     if receivers.is_empty() {
@@ -220,7 +237,11 @@ fn show(summary: &Summary, is_stream: bool) {
         return outln!("a one-way transfer is not confirmed: see each receiver's result");
     }
 
-    let mut rows = table(&["RECEIVER", "ADDRESS", "TIME", "LOST ON THE WAY", "RESULT"]);
+    // Scripts may look for the capitals of earlier releases.
+    let mut rows = table(&match std::io::stdout().is_terminal() {
+        true => ["receiver", "address", "time", "lost on the way", "result"],
+        false => ["RECEIVER", "ADDRESS", "TIME", "LOST ON THE WAY", "RESULT"],
+    });
     for receiver in receivers {
         let result = receiver.outcome.as_ref().map_or_else(String::clone, |()| "whole".to_owned());
         rows.add_row([

@@ -20,22 +20,22 @@ use synod_cli::{LogFormat, block_on, note, outln};
 use self::lines::Lines;
 
 const USAGE: &str = "\
-synod chat PROCESS_ID DELAY DROP_RATE [--config FILE] [--key-file FILE]
+synod chat PROCESS_ID [DELAY [DROP_RATE]] [--config FILE] [--key-file FILE]
        synod chat --demo N [DELAY DROP_RATE]";
 
 const EXAMPLES: &str = "\
 Example (run each line in its own terminal, then type):
-  synod chat 0 0.2 0.3
-  synod chat 1 0.2 0.3
-  synod chat 2 0.2 0.3
+  synod chat 0
+  synod chat 1
+  synod chat 2 200ms 0.3    # with delay and loss
 
 Commands while chatting:
   /who    list the members
   /quit   leave, as at the end of input
   Any other line is sent to all members, including you. `//who` sends `/who`.
 
-The configuration file lists the processes and the delivery order. It is TOML, or the config.py of
-an older chat, which is parsed but never run:
+The configuration file lists the processes and the delivery order. It is TOML, or a Python file that
+assigns the same keys to a dictionary `config`, which is parsed but never run:
   ordering = \"total\"        # causal, total, fifo, none
   hosts = [\"127.0.0.1:16400\", \"127.0.0.1:16401\"]
   multicast = \"239.255.77.72:7472\"    # optional
@@ -49,10 +49,10 @@ pub struct ChatArgs {
     /// This process's index in the list of hosts, from 0
     #[arg(allow_hyphen_values = true)]
     process_id: Option<String>,
-    /// Mean delay of each datagram in seconds; delays are random, from 0 to twice this
+    /// Mean of a random delay of each datagram, such as 200ms or 0.2 [default: 0]
     #[arg(allow_hyphen_values = true)]
     delay: Option<String>,
-    /// Share of datagrams to drop on purpose: from 0 to less than 1
+    /// Share of datagrams to drop on purpose: from 0 to less than 1 [default: 0]
     #[arg(allow_hyphen_values = true)]
     drop_rate: Option<String>,
     /// The file with the hosts and the delivery order [default: six processes, 127.0.0.1:16400 to
@@ -93,10 +93,12 @@ impl ChatArgs {
 }
 
 async fn talk(args: &ChatArgs) -> Result<Exit> {
-    let (Some(id), Some(delay), Some(drop_rate)) = (&args.process_id, &args.delay, &args.drop_rate)
-    else {
-        return Err(usage_error("PROCESS_ID, DELAY and DROP_RATE are needed"));
+    let Some(id) = &args.process_id else {
+        let what = "PROCESS_ID is missing: run `synod chat 0` here, and `synod chat 1` in another terminal";
+        return Err(usage_error(what));
     };
+    let [delay, drop_rate] =
+        [&args.delay, &args.drop_rate].map(|word| word.as_deref().unwrap_or("0"));
     let member = id.parse::<usize>();
     let member = member
         .map_err(|_| usage_error(format!("PROCESS_ID must be a number from 0 on, not {id:?}")))?;
@@ -260,10 +262,11 @@ fn plan(path: Option<&Path>) -> Result<Plan> {
 
 fn faults(delay: &str, drop_rate: &str) -> Result<Faults> {
     let number = |text: &str| text.parse::<f64>().ok().filter(|number| *number >= 0.0);
-    let seconds = number(delay).filter(|seconds| *seconds <= 3_600.0);
+    let with_unit = || synod_io::duration::parse(delay).ok().map(|delay| delay.as_secs_f64());
+    let seconds = number(delay).or_else(with_unit).filter(|seconds| *seconds <= 3_600.0);
     let Some(seconds) = seconds else {
         return Err(usage_error(format!(
-            "DELAY must be in seconds, from 0 to 3600, not {delay:?}"
+            "DELAY must be at most an hour, such as 200ms or 0.2, not {delay:?}"
         )));
     };
     let Some(rate) = number(drop_rate).filter(|rate| *rate < 1.0) else {
