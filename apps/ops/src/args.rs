@@ -57,16 +57,16 @@ pub struct BackupArgs {
     /// The destination; - is standard output. An older backup there is replaced only by a complete
     /// one
     pub(crate) file: PathBuf,
-    /// Take no backup: read FILE as a restore would, and print its contents
+    /// Only read FILE as a restore would, and print its contents
     #[arg(long)]
     pub(crate) verify: bool,
     /// FILE is a folder: add a backup that stores only what has changed, and keep this many
     #[arg(long, value_name = "COUNT", conflicts_with = "verify")]
     pub(crate) keep: Option<NonZeroUsize>,
-    /// Use no cluster: read a stopped node, named by its configuration file or its data directory
+    /// Read a stopped node, named by its configuration file or data directory
     #[arg(long, value_name = "FILE|DIR", conflicts_with_all = ["verify", "keep", "node"])]
     pub(crate) from: Option<PathBuf>,
-    /// Leave out the data that this service keeps outside the log, such as rows or files
+    /// Leave out this service's rows or files
     #[arg(long, value_name = "SERVICE", value_parser = PossibleValuesParser::new(ServiceCopy::names()), value_delimiter = ',', conflicts_with = "verify")]
     pub(crate) without: Vec<String>,
     /// Take the backup from this node [default: a follower, else the leader]
@@ -89,10 +89,10 @@ pub struct RestoreArgs {
     /// With --dir: give the nodes the default settings instead of the saved ones
     #[arg(long, conflicts_with_all = ["into", "abandon"])]
     pub(crate) default_settings: bool,
-    /// Create no cluster: write the rows and files to a running cluster, named by its cluster.toml or addresses
+    /// Only write the rows and files, to this running cluster
     #[arg(long, value_name = "FILE|ADDRESSES", conflicts_with_all = ["dir", "nodes", "engine", "port"])]
     pub(crate) into: Option<String>,
-    /// With --into: write even if the cluster has rows or files, replacing those with the same names
+    /// With --into: accept a cluster that has data, and replace equal names
     #[arg(long, conflicts_with = "dir")]
     pub(crate) overwrite: bool,
     /// With --into: write only this file or folder
@@ -101,19 +101,20 @@ pub struct RestoreArgs {
     /// With --only: the path that the file or folder gets [default: its saved path]
     #[arg(long, value_name = "PATH", requires = "only", conflicts_with_all = ["dir", "abandon", "data_dir"])]
     pub(crate) to: Option<String>,
-    /// Give up the unfinished restore of this running cluster: it keeps the data that it has, and allows backups again
+    /// Give up this running cluster's unfinished restore. It keeps the data that it has, and allows
+    /// backups again
     #[arg(long, value_name = "FILE|ADDRESSES", conflicts_with_all = ["file", "dir", "into", "overwrite", "nodes", "engine", "port"])]
     pub(crate) abandon: Option<String>,
     /// With --into or --abandon: how long the cluster may be silent, in milliseconds
     #[arg(long, default_value_t = 30_000, value_parser = value_parser!(u32).range(1..))]
     timeout_ms: u32,
-    /// Number of nodes [default: the number of voters in the old cluster]
+    /// Number of nodes [default: the old number of voters]
     #[arg(long, value_parser = value_parser!(u64).range(1..=crate::restore::MAX_NODES))]
     pub(crate) nodes: Option<u64>,
     /// The replicated log [default: that of the old cluster]
     #[arg(long, value_enum)]
     pub(crate) engine: Option<EngineName>,
-    /// The first port [default: 7101]: clients from here on, peers 100 higher, HTTP 200 higher; 0 takes free ports
+    /// The first port, as for `synod up` [default: 7101]
     #[arg(long)]
     pub(crate) port: Option<u16>,
     #[command(flatten)]
@@ -127,7 +128,8 @@ pub struct RestoreArgs {
 #[derive(Args, Debug)]
 #[non_exhaustive]
 pub struct MemberArgs {
-    /// Create one member for the `etcd` command line in this missing or empty directory; run the command for each member
+    /// Create one member for the `etcd` command line in this missing or empty directory. Run the
+    /// command for each member
     #[arg(long, value_name = "DIR", conflicts_with_all = ["dir", "into", "abandon", "overwrite", "default_settings", "nodes", "engine", "port"])]
     pub data_dir: Option<PathBuf>,
     /// With --data-dir: the member's name [default: default]
@@ -136,13 +138,13 @@ pub struct MemberArgs {
     /// With --data-dir: all members of the new cluster [default: this one alone]
     #[arg(long, value_name = "NAME=URL,...", requires = "data_dir", conflicts_with_all = CLUSTER_MODES)]
     pub initial_cluster: Option<String>,
-    /// With --data-dir: a text that tells the new cluster from others with the same members and data
+    /// With --data-dir: a text that tells the new cluster from similar ones
     #[arg(long, value_name = "TEXT", requires = "data_dir", conflicts_with_all = CLUSTER_MODES)]
     pub initial_cluster_token: Option<String>,
     /// With --data-dir: the member's peer URL [default: that in --initial-cluster, else http://localhost:2380]
     #[arg(long, value_name = "URL", requires = "data_dir", conflicts_with_all = CLUSTER_MODES)]
     pub initial_advertise_peer_urls: Option<String>,
-    /// With --data-dir: the number of revisions to skip, so that none is used twice [default: 1000000000]
+    /// With --data-dir: revisions to skip, so that none is used twice [default: 1000000000]
     #[arg(long, value_name = "COUNT", requires = "data_dir", conflicts_with_all = CLUSTER_MODES, value_parser = value_parser!(u64).range(1..1 << 60))]
     pub bump_revision: Option<u64>,
 }

@@ -84,11 +84,10 @@ pub(crate) struct RepairArgs {
     /// Report the damage and change nothing; exit code 1 if there is none
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Discard the log and the snapshots even if no damage is found, or it cannot be determined
+    /// Discard the log and the snapshots even if no damage is found
     #[arg(long)]
     pub(crate) force: bool,
-    /// Move the node to this cluster (16 hexadecimal digits, as printed by `synod recover`); needs
-    /// --force
+    /// With --force: move the node to the cluster that `synod recover` printed
     #[arg(long, value_name = "ID", requires = "force", value_parser = cluster_id)]
     pub(crate) cluster: Option<ClusterId>,
     /// Print JSON, for programs
@@ -98,10 +97,10 @@ pub(crate) struct RepairArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RecoverArgs {
-    /// The data directory of the survivor that starts the new cluster; the node must be stopped
+    /// The directory of the stopped survivor that starts the new cluster
     pub(crate) dir: PathBuf,
-    /// Directories of the other survivors, or copies of their `identity.toml`, `groups.toml`, `log`
-    /// and `blobs`; each service continues with its most up-to-date log
+    /// Directories of the other survivors. Copies of their `identity.toml`, `groups.toml`, `log`
+    /// and `blobs` are enough. Each service continues with its most up-to-date log
     pub(crate) others: Vec<PathBuf>,
     /// Confirm that writes known only to the lost nodes may be lost
     #[arg(long)]
@@ -139,7 +138,7 @@ pub(crate) struct MembersArgs {
 pub(crate) enum MembersCommand {
     /// Print the members and their replication progress
     List,
-    /// Add the node at this address: as a learner and, once it has caught up, as a voter
+    /// Add a node as a learner and, once it has caught up, as a voter
     Add {
         /// Any address of the node, `host:port`
         address: String,
@@ -149,7 +148,7 @@ pub(crate) enum MembersCommand {
         /// Make the node an arbiter, which votes but stores no log; Raft only
         #[arg(long, conflicts_with = "learner")]
         arbiter: bool,
-        /// Hide the node from clients, and never let it lead; arbiters are always hidden
+        /// Hide the node from clients, and never let it lead. Arbiters are always hidden
         #[arg(long)]
         hidden: bool,
     },
@@ -175,15 +174,14 @@ pub(crate) enum MembersCommand {
     Remove {
         /// The member's id
         node: u64,
-        /// Exit with code 1 if the node is no member; by default that counts as done
+        /// Exit with code 1 if the node is no member (by default 0)
         #[arg(long)]
         must_exist: bool,
         /// Continue even if the member is down and holds the last copies of data
         #[arg(long)]
         accept_data_loss: bool,
     },
-    /// Drain a member, and replace it with the node at an address: another node, or the same one
-    /// after `synod repair`
+    /// Drain a member, and replace it with another node, or with itself after `synod repair`
     Replace {
         /// The member to replace
         node: u64,

@@ -28,13 +28,17 @@ const EXPLAINED: [&str; 5] = [
 ];
 
 /// Phrases that only repeat the head of the page or the name of a flag.
-const REDUNDANT: [&str; 5] = [
+const REDUNDANT: [&str; 6] = [
+    "; - is standard input",
     "; exit code 1 if there is none",
     ". Exit code 1 if there is none",
     ", in milliseconds",
     "; `-` reads it from standard input",
     "; `-` is standard input",
 ];
+
+/// The commands whose notes define a syntax that no guide has.
+const WITH_SYNTAX: [&str; 2] = ["txn", "node"];
 
 /// The text of the page.
 pub(crate) fn page() -> String {
@@ -46,7 +50,6 @@ pub(crate) fn page() -> String {
         page.paragraph(&format!("## {title}"));
         page.is_brief = title == help::TEST_TOOLS;
         for command in commands {
-            page.described.clear();
             page.section("###", command.get_name(), command);
         }
     }
@@ -55,7 +58,7 @@ pub(crate) fn page() -> String {
 
 struct Page {
     text: String,
-    /// The flags that the current top-level command has described, and the subcommand of each.
+    /// The flags that the page has described, and the command of each.
     described: BTreeMap<String, String>,
     /// Whether arguments are only named, and notes left out. The guides of the test tools explain them.
     is_brief: bool,
@@ -133,7 +136,7 @@ impl Page {
         (if named.is_empty() { String::new() } else { sentence }, list)
     }
 
-    /// The text below a command's flags. Examples and titled essays are left to the guides.
+    /// The text below a command's flags. Examples and other indented blocks are left to the guides.
     fn notes(&self, command: &Command) -> String {
         let text = command.get_after_long_help().or(command.get_after_help());
         let text = text.filter(|_| !self.is_brief).map(ToString::to_string).unwrap_or_default();
@@ -141,12 +144,11 @@ impl Page {
             line.starts_with("Example") || line.starts_with("  ") && line.contains("synod ")
         };
         let parts = text.split("\n\n").filter(|part| !part.lines().any(is_example));
-        let paragraphs =
-            parts.filter_map(|part| match (part.contains("\n  "), part.lines().count()) {
-                (true, 2) => None,
-                (true, _) => Some(format!("```text\n{}\n```", part.trim_end())),
-                (false, _) => Some(prose(part)),
-            });
+        let paragraphs = parts.filter_map(|part| match part.contains("\n  ") {
+            true if !WITH_SYNTAX.contains(&command.get_name()) => None,
+            true => Some(format!("```text\n{}\n```", part.trim_end())),
+            false => Some(prose(part)),
+        });
         paragraphs.collect::<Vec<_>>().join("\n\n")
     }
 
@@ -228,16 +230,13 @@ fn shortened(text: Option<&StyledStr>) -> String {
     REDUNDANT.iter().fold(text, |text, phrase| text.replace(phrase, ""))
 }
 
-/// An argument's help without its later sentences and clauses, unless they give the default.
 fn help_of(argument: &Arg) -> String {
-    let text = shortened(argument.get_help());
-    let ends = [". ", "; "].into_iter().flat_map(|end| text.match_indices(end)).map(|(at, _)| at);
-    let is_detail = |at: &usize| {
-        let (first, rest) = text.split_at(*at);
-        !rest.contains("default") && first.matches('[').count() == first.matches(']').count()
-    };
-    let end = ends.filter(is_detail).min().unwrap_or(text.len());
-    text[..end].to_owned()
+    let mut text = shortened(argument.get_help());
+    // Later sentences are details, unless they give the default.
+    if let Some((first, _)) = text.split_once(". ").filter(|(_, rest)| !rest.contains("default")) {
+        text.truncate(first.len());
+    }
+    text
 }
 
 /// The values that an argument may have, if it has a list of them.

@@ -70,7 +70,7 @@ pub(crate) struct LogArgs {
     /// Keep printing new entries until Ctrl-C
     #[arg(long, short, conflicts_with = "until")]
     follow: bool,
-    /// Print the time of day (UTC), not the seconds since the beginning
+    /// Print the time of day (UTC)
     #[arg(long)]
     absolute: bool,
     /// Width in characters [default: that of the terminal]

@@ -20,7 +20,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]
 pub(crate) struct UiArgs {
-    /// Only print the address. Otherwise it is opened with $BROWSER or the default browser
+    /// Only print the address. Otherwise $BROWSER or the system's browser opens it
     #[arg(long)]
     no_open: bool,
     #[command(flatten)]

@@ -34,14 +34,13 @@ const ALL: &str = "all";
 
 #[derive(Args, Debug)]
 pub(crate) struct UpArgs {
-    /// Services to host in addition to the current ones: `store fs`, `store,fs` or `all`. A running
-    /// cluster must be stopped first [default: kv]
+    /// Services to add to a new or stopped cluster [default: kv]
     #[arg(value_name = "SERVICE", value_parser = service(), value_delimiter = ',')]
     services: Vec<String>,
-    /// Number of nodes [default: 3]; an existing cluster keeps its own
+    /// Number of nodes of a new cluster [default: 3]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
     nodes: Option<u64>,
-    /// The replicated log of a new cluster [default: raft]; an existing cluster keeps its own
+    /// The replicated log of a new cluster [default: raft]
     #[arg(long, value_enum)]
     engine: Option<EngineName>,
     /// The cluster's data directory
@@ -57,7 +56,7 @@ pub(crate) struct UpArgs {
     /// Restart nodes that were killed
     #[arg(long)]
     restart: bool,
-    /// Return once the cluster is ready, and let it run until `synod down`
+    /// Run in the background until `synod down`
     #[arg(long, short)]
     detach: bool,
     /// Print one JSON object per event, for programs

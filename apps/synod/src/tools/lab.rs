@@ -49,7 +49,7 @@ struct PageArgs {
     /// The port on 127.0.0.1; 0 selects a free one [default: 7600, or a free one if that is taken]
     #[arg(long, value_name = "P")]
     port: Option<u16>,
-    /// Only print the address. Otherwise it is opened with $BROWSER or the default browser
+    /// Only print the address. Otherwise $BROWSER or the system's browser opens it
     #[arg(long)]
     no_open: bool,
 }

@@ -66,7 +66,7 @@ pub(crate) struct NodeArgs {
     pub(crate) id: u64,
     #[command(flatten)]
     pub(crate) peers: PeersArgs,
-    /// The directory for durable state; created if missing
+    /// The directory for durable state
     #[arg(long)]
     pub(crate) dir: PathBuf,
     #[command(flatten)]

@@ -53,7 +53,7 @@ enum Action {
     },
     /// Add certificates to revoked.pem, which every node must then get
     Revoke {
-        /// A name, to revoke all certificates issued under it so far; or a serial number
+        /// A serial number, or a name for all its certificates so far
         which: String,
     },
     /// List the issued certificates and their expiry dates

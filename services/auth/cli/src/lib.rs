@@ -20,7 +20,7 @@ pub use local::secure;
 /// The commands for certificates, users and roles.
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    /// Make an authority for a cluster, and issue and revoke certificates of nodes and clients
+    /// Make a certificate authority, and issue and revoke certificates
     Certs(certs::CertsArgs),
     /// Show and change the users of a secure cluster, their passwords, tokens and roles
     Users(users::UsersArgs),

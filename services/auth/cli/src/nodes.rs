@@ -32,7 +32,7 @@ const MIN_ATTEMPT_TIME: Duration = Duration::from_millis(400);
 pub(crate) struct AccessArgs {
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
-    /// Act as the node of this configuration, which may do everything; needs read access to its key
+    /// Act as the node of this configuration, which may do everything. Needs read access to its key
     #[arg(long, global = true, value_name = "FILE")]
     as_node: Option<PathBuf>,
 }

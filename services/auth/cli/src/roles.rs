@@ -37,7 +37,7 @@ enum Action {
 struct Right {
     /// The role's name
     role: String,
-    /// read, write, watch or admin; several with commas between them
+    /// read, write, watch or admin; several with commas
     #[arg(value_parser = kinds)]
     kinds: Kinds,
     /// kv, queue, store, fs, cache, redis, zookeeper, tasks, jobs, cluster (members, metrics, doctor), auth (users and roles), backup, or '*' for all

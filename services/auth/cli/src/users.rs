@@ -38,7 +38,7 @@ enum Action {
     Add {
         /// Letters, digits and - _ . @
         user: String,
-        /// With this role; may be given several times
+        /// With this role; repeatable
         #[arg(long = "role", value_name = "ROLE")]
         roles: Vec<String>,
         /// With a password, from the terminal or standard input
@@ -47,8 +47,8 @@ enum Action {
     },
     /// Remove a user, with password and tokens
     Remove { user: String },
-    /// Set a user's password, from the terminal or standard input; connections that use the old one are denied. Users
-    /// who log in with their password may change it themselves
+    /// Set your own or another user's password, from the terminal or standard input; connections
+    /// with the old one are denied
     Password {
         user: String,
         /// Remove the password instead
@@ -62,18 +62,18 @@ enum Action {
     /// Create a token for a user; it is printed only once
     Token {
         user: String,
-        /// The token's name, such as where it is used
+        /// The token's name, such as its use
         name: String,
-        /// The period of validity, such as 90days [default: until it is revoked]
+        /// The period of validity [default: until revoked]
         #[arg(long, value_parser = parse_duration)]
         valid: Option<Duration>,
     },
     /// Create an access key for S3, with the user's rights on fs; its secret is printed only once
     Key {
         user: String,
-        /// The key's name, such as where it is used; it is listed among the tokens
+        /// The key's name, such as its use. It is listed among the tokens
         name: String,
-        /// The period of validity, such as 90days [default: until it is revoked]
+        /// The period of validity [default: until revoked]
         #[arg(long, value_parser = parse_duration)]
         valid: Option<Duration>,
     },

@@ -30,7 +30,7 @@ pub(crate) struct ImportArgs {
     /// Read the source's password from this file
     #[arg(long, value_name = "FILE")]
     source_password_file: Option<PathBuf>,
-    /// The authority that has signed the source's certificate, for `rediss://`
+    /// The source's certificate authority, for `rediss://`
     #[arg(long, value_name = "FILE")]
     source_ca: Option<PathBuf>,
     /// A client certificate for the source
@@ -45,7 +45,7 @@ pub(crate) struct ImportArgs {
     /// Succeed even if the source is written meanwhile. The copy then mixes older and newer keys
     #[arg(long)]
     live: bool,
-    /// Import into the sharded cache instead of the durable mode
+    /// Import into the sharded cache
     #[arg(long)]
     pub(crate) sharded: bool,
 }

@@ -42,8 +42,8 @@ pub struct CacheArgs {
 enum Command {
     /// Show the addresses for Redis clients, the shards, and the slots that move
     Status {
-        /// Wait until all nodes are up, all replicas are in sync and no slots move: for a day, or
-        /// --timeout-ms
+        /// Wait until all replicas are up and in sync, and no slots move. The limit is a day, or
+        /// --timeout
         #[arg(long)]
         wait: bool,
     },
@@ -56,7 +56,7 @@ enum Command {
         /// The value; `-` reads it from standard input
         #[arg(allow_negative_numbers = true)]
         value: OsString,
-        /// Delete the key after this time: 500ms, 10s, 2m
+        /// Delete the key after this time
         #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
         ttl: Option<Duration>,
     },

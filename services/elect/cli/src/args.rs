@@ -44,17 +44,17 @@ pub struct ElectArgs {
     /// The election algorithm; the same everywhere
     #[arg(long, value_enum, default_value_t = Algorithm::Raft)]
     pub(crate) algorithm: Algorithm,
-    /// The group's name, which keeps its nodes apart from other groups; the same everywhere
+    /// The group's name; the same everywhere. It keeps the nodes apart from other groups
     #[arg(long, default_value = "")]
     pub(crate) name: String,
-    /// The directory for durable state; created if missing [default: synod-elect/node<ID>]
+    /// The directory for durable state [default: synod-elect/node<ID>]
     #[arg(long)]
     pub(crate) dir: Option<PathBuf>,
     /// Timeout after which a silent leader is replaced, in milliseconds; the same everywhere
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(200..=3_600_000))]
     pub(crate) timeout_ms: u64,
-    /// Time that the command may take to stop, in milliseconds; at most half of --timeout-ms
-    /// [default: a quarter of it]
+    /// Time for the command to stop, in milliseconds; at most half of --timeout-ms [default: a
+    /// quarter]
     #[arg(long)]
     pub(crate) stop_ms: Option<u64>,
     /// Count epochs from here on. For a group that restarts with empty directories, since the
@@ -70,8 +70,8 @@ pub struct ElectArgs {
     /// `synod elect replace` command that admits it
     #[arg(long)]
     pub(crate) join: bool,
-    /// The healthy node with the highest priority leads, from 0 to 255. With 0, this node only
-    /// votes [default: 100]
+    /// The healthy node with the highest priority leads; 0 only votes, 255 is the highest [default:
+    /// 100]
     #[arg(long)]
     pub(crate) priority: Option<u8>,
     /// Do not take over from a working leader of lower priority
@@ -80,14 +80,14 @@ pub struct ElectArgs {
     /// Stay in the election when the command exits
     #[arg(long)]
     pub(crate) stay: bool,
-    /// Time that the command may take to stop when this node is asked to stop or hands over by
-    /// plan, in milliseconds. The node keeps its lease meanwhile [default: --stop-ms]
+    /// The same for a planned stop or handover, in milliseconds [default: --stop-ms]. The node
+    /// keeps its lease meanwhile
     #[arg(long)]
     pub(crate) planned_stop_ms: Option<u64>,
-    /// A floating IPv4 address that the leader holds and announces by gratuitous ARP
+    /// A floating IPv4 address that the leader holds. It is announced by gratuitous ARP
     #[arg(long, value_name = "IP", value_parser = read_address)]
     pub(crate) address: Option<Ipv4Addr>,
-    /// The interface on which --address is announced [default: the one in its subnet]
+    /// The interface for --address [default: the one in its subnet]
     #[arg(long, value_name = "NAME", requires = "address")]
     pub(crate) interface: Option<String>,
     /// A health check that runs all the time. While it fails, this node does not work as the leader
@@ -100,7 +100,7 @@ pub struct ElectArgs {
     /// Interval and timeout of the health checks, in milliseconds [default: 1000]
     #[arg(long, requires = "checks")]
     pub(crate) check_ms: Option<u64>,
-    /// Number of consecutive results that change the verdict of a health check [default: 3]
+    /// Results in a row that change a check's verdict [default: 3]
     #[arg(long, requires = "checks")]
     pub(crate) check_count: Option<u32>,
     /// Time in which a new command must first pass --check-command, in milliseconds [default: 30000]
@@ -142,7 +142,7 @@ pub(crate) enum Request {
         #[command(flatten)]
         at: LocalNode,
     },
-    /// Admit a node that was started with --join, in place of the old node with its id
+    /// Admit a node that was started with --join, in place of the old one
     Replace {
         /// The id and address of the new node
         #[arg(value_name = "ID=HOST:PORT", value_parser = Config::parse_peer)]
@@ -158,10 +158,10 @@ pub(crate) enum Request {
 /// The node that receives a request, and the form of the answer.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct LocalNode {
-    /// The directory of a node that runs on this machine
+    /// The directory of a node on this machine
     #[arg(long, required_unless_present = "id")]
     pub(crate) dir: Option<PathBuf>,
-    /// The id of a node that runs in its default directory, synod-elect/node<ID>
+    /// The id of a node in its default directory
     #[arg(long, conflicts_with = "dir")]
     pub(crate) id: Option<u64>,
     /// Print the node's status as JSON, for programs

@@ -26,7 +26,7 @@ pub struct FsArgs {
     /// A cluster.toml, or any addresses of nodes: `host:port,host:port` [default: the running `synod up`]
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER", global = true)]
     pub(crate) cluster: Option<String>,
-    /// Timeout of each request or piece of a file, including retries, in milliseconds [default: 30000]
+    /// Timeout of each request or piece of a file, in milliseconds [default: 30000]
     #[arg(long, global = true, value_parser = value_parser!(u32).range(1..))]
     pub(crate) timeout_ms: Option<u32>,
     /// Print JSON, for programs
@@ -38,8 +38,8 @@ pub struct FsArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Upload local files or folders; each file appears when it is complete. A repeated `put -r`
-    /// skips the files that have the same size and time
+    /// Upload files or folders; each file appears when complete, and a repeated `put -r` skips
+    /// unchanged ones
     #[command(visible_alias = "set")]
     Put {
         /// The files or folders to copy; - is standard input
@@ -57,7 +57,7 @@ pub(crate) enum Command {
         /// The file or directory to copy, or a pattern
         #[arg(value_parser = parse_path)]
         path: Path,
-        /// The local name, or a folder to copy into; - is standard output
+        /// A local name or folder; - is standard output
         #[arg(default_value = ".")]
         local: PathBuf,
         #[command(flatten)]
@@ -82,11 +82,11 @@ pub(crate) enum Command {
         /// The file; it is created if it is missing
         #[arg(value_parser = parse_path)]
         path: Path,
-        /// The offset of the first byte; a gap before it reads as zeros
+        /// The offset of the first byte. A gap before it reads as zeros
         #[arg(long, value_name = "BYTES")]
         offset: u64,
     },
-    /// Cut a file to a size, or pad it with zeros; the bytes that are cut do not go to the trash
+    /// Cut or pad a file to a size, without using the trash
     Truncate {
         /// The file, which must exist
         #[arg(value_parser = parse_path)]
@@ -110,7 +110,7 @@ pub(crate) enum Command {
     Stat(ReadArgs),
     /// Count the files and bytes of a tree, and of what was deleted from it
     Du(UsageArgs),
-    /// Show each chunk server's capacity, the bytes of chunks on it, and the room for more
+    /// Show each chunk server's capacity, and its used and free space
     Df(SizeArgs),
     /// List, drain or remove the disks of storage nodes
     Disks(crate::disks::DisksArgs),
@@ -119,28 +119,27 @@ pub(crate) enum Command {
         /// The file or directory to check
         #[arg(default_value = "/", value_parser = parse_path)]
         path: Path,
-        /// Also read every copy, to find damage that the chunk servers have not noticed yet
+        /// Also read every copy, to find unnoticed damage
         #[arg(long)]
         verify: bool,
     },
-    /// Create directories and their missing parents; a directory that exists is no error
+    /// Create directories and their parents, unless they exist
     Mkdir {
         /// The directories
         #[arg(required = true, value_parser = parse_path)]
         paths: Vec<Path>,
-        /// Create missing parents, and accept a directory that exists; this is the default
+        /// Create missing parents (the default)
         #[arg(long, short)]
         parents: bool,
     },
-    /// Copy files or trees. A copy shares its chunks with the original until either is written, and
-    /// keeps its owner and times
+    /// Copy files or trees with their owners and times; chunks are shared until written
     Cp(CpArgs),
     /// Move or rename, each source atomically
     Mv {
         /// Files or directories
         #[arg(required = true, value_parser = parse_path)]
         from: Vec<Path>,
-        /// The new path, or a directory to move into
+        /// The new path, or a directory for it
         to: Destination,
         /// Replace an existing file, which goes to the trash
         #[arg(long, short)]
@@ -155,7 +154,7 @@ pub(crate) enum Command {
         #[arg(value_parser = parse_path)]
         to: Path,
     },
-    /// Change how many copies a file has, like HDFS's `setrep`
+    /// Change how many copies a file has
     Copies {
         /// The file
         #[arg(value_parser = parse_path)]
@@ -172,7 +171,7 @@ pub(crate) enum Command {
         /// The files or directories to delete
         #[arg(required = true, value_parser = parse_path)]
         paths: Vec<Path>,
-        /// Delete a directory with all its contents
+        /// Delete a directory's contents too
         #[arg(long, short, short_alias = 'R')]
         recursive: bool,
         /// The same as --if-exists
@@ -181,7 +180,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         absent: AbsentArgs,
     },
-    /// Restore a file or directory from the trash, also after `rm -rf` in a mount
+    /// Restore a file or directory from the trash
     Undelete(UndeleteArgs),
     /// List the deletions that can be restored, or free their space
     Trash {
@@ -239,7 +238,7 @@ pub(crate) struct ReadArgs {
 #[derive(Args, Debug)]
 #[command(disable_help_flag = true)]
 pub(crate) struct SizeArgs {
-    /// Print sizes with units, such as 1.50 GiB
+    /// Print sizes with units
     #[arg(long, short = 'h', conflicts_with = "json")]
     pub(crate) human_readable: bool,
     /// Print help
@@ -277,7 +276,7 @@ pub(crate) struct UsageArgs {
     /// Also print the sums of subdirectories, down to this depth
     #[arg(long, short = 'd', default_value_t = 0, value_name = "N")]
     pub(crate) max_depth: usize,
-    /// Print only the sum of each path; this is the default
+    /// Print one sum per path (the default)
     #[arg(long, short, conflicts_with = "max_depth")]
     summarize: bool,
     /// Print sizes in bytes; the default is -h
@@ -292,15 +291,15 @@ pub(crate) struct CpArgs {
     /// Files or directories
     #[arg(required = true, value_parser = parse_path)]
     pub(crate) from: Vec<Path>,
-    /// The path of the copy, or a directory to copy into
+    /// The copy's path, or a directory for it
     pub(crate) to: Destination,
-    /// Copy a directory with all its contents, also into a copy that exists
+    /// Copy a directory, also into an existing copy
     #[arg(long, short, short_alias = 'R')]
     pub(crate) recursive: bool,
     /// Keep existing files
     #[arg(long, short)]
     pub(crate) no_clobber: bool,
-    /// Replace existing files, which go to the trash; this is the default
+    /// Move existing files to the trash (the default)
     #[arg(long, short, conflicts_with = "no_clobber")]
     force: bool,
 }
@@ -310,7 +309,7 @@ pub(crate) struct UndeleteArgs {
     /// The path that was deleted or replaced
     #[arg(value_parser = parse_path)]
     pub(crate) path: Path,
-    /// The deletion to restore, by the number that `fs trash` shows [default: the most recent]
+    /// A number that `fs trash` shows [default: the latest]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) deletion: Option<u64>,
     /// Restore to this path, or into this directory
@@ -320,7 +319,7 @@ pub(crate) struct UndeleteArgs {
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct CopyArgs {
-    /// Copy a folder with all its contents, and keep modes, times and symbolic links
+    /// Copy a folder, with modes, times and symbolic links
     #[arg(long, short, short_alias = 'R')]
     pub(crate) recursive: bool,
     /// Replace existing files

@@ -37,8 +37,7 @@ enum DisksCommand {
     /// List the disks; this is the default
     #[command(visible_alias = "ls")]
     List,
-    /// Move all chunks off disks, and give them no new ones. Waits while there is progress, or for
-    /// --timeout-ms
+    /// Empty disks, and give them no new chunks; waits while there is progress, or for --timeout
     Drain(Selection),
     /// Let drained disks take chunks again
     Resume(Selection),
@@ -46,7 +45,7 @@ enum DisksCommand {
     Remove {
         #[command(flatten)]
         selection: Selection,
-        /// Exit with code 1 if a disk does not exist; by default that counts as done
+        /// Exit with code 1 if a disk does not exist (by default 0)
         #[arg(long)]
         must_exist: bool,
         /// Continue even if a disk is down and holds the last copies of data

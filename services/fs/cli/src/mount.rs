@@ -26,13 +26,13 @@ pub(crate) struct MountArgs {
     /// Time for which attributes and the names of directories are cached
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = synod_io::duration::parse)]
     cache_time: Duration,
-    /// Time without contact to the cluster after which this mount's locks are lost: 1s to 1h
+    /// Time without contact after which this mount's locks are lost: 1s to 1h
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_session_timeout)]
     session_timeout: Duration,
-    /// Wait through an outage of any length, also at the start, instead of failing with EIO
+    /// Wait through any outage instead of failing with EIO. This also holds at the start
     #[arg(long)]
     pub(crate) hard: bool,
-    /// The number of servers that keep each chunk of a new file
+    /// The number of servers that keep each chunk
     #[arg(long, default_value_t = Layout::default().copies, value_parser = value_parser!(u8).range(1..=16))]
     copies: u8,
     #[arg(skip = LogFormat::Text)]

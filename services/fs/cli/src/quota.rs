@@ -18,13 +18,13 @@ const NONE: u64 = u64::MAX;
 
 #[derive(Args, Debug)]
 pub(crate) struct QuotaArgs {
-    /// The directory; without a limit to set, the quotas at and below it are shown
+    /// The directory. Without a limit to set, the quotas at and below it are shown
     #[arg(default_value = "/", value_parser = parse_path)]
     path: Path,
-    /// Limit the sum of the files' lengths, such as 10GiB; `none` removes the limit
+    /// Limit the sum of the files' lengths, or `none`
     #[arg(long, value_name = "SIZE", value_parser = |text: &str| limit(text, synod_io::size::parse))]
     bytes: Option<u64>,
-    /// Limit the number of files and directories; `none` removes the limit
+    /// Limit the number of files and directories, or `none`
     #[arg(long, value_name = "COUNT", value_parser = |text: &str| limit(text, str::parse))]
     files: Option<u64>,
 }

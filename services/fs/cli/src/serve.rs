@@ -31,8 +31,7 @@ pub(crate) struct ServeArgs {
     /// An existing directory on each disk
     #[arg(long, required = true, num_args = 1.., value_name = "DIR")]
     disk: Vec<PathBuf>,
-    /// The space to offer, such as 4T: one size for each disk, or one that applies to each [default:
-    /// the size of the disk's file system without the reserve]
+    /// The space to offer: a size per disk, or one for each [default: all but the reserve]
     #[arg(long, num_args = 1.., value_name = "SIZE", value_parser = size::parse)]
     capacity: Vec<u64>,
     /// The address of the first disk; the others take the following ports [default: free ports at
@@ -42,13 +41,13 @@ pub(crate) struct ServeArgs {
     /// The host at which clients and nodes reach the disks [default: that of --listen]
     #[arg(long, value_name = "HOST", value_parser = parse_host)]
     advertise: Option<String>,
-    /// The name of this machine; copies go to different machines [default: the advertised host]
+    /// This machine's name; copies go to different machines [default: the advertised host]
     #[arg(long, value_name = "NAME")]
     host: Option<String>,
-    /// The name of this machine's rack; copies go to different racks [default: the host]
+    /// This machine's rack; copies go to different racks [default: the host]
     #[arg(long, value_name = "NAME")]
     rack: Option<String>,
-    /// The space to leave free on each disk's file system [default: 512M]
+    /// The space to leave free on each disk [default: 512M]
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     reserve: Option<u64>,
     /// The authority's revocation list [default: that of the cluster.toml]
@@ -57,7 +56,7 @@ pub(crate) struct ServeArgs {
     /// With TLS, also serve plain connections as long as the members do
     #[arg(long)]
     accept_plain: bool,
-    /// Check the flags, the certificate and the directories, and exit; contacts nobody
+    /// Only check the flags, the certificate and the directories. Contacts nobody
     #[arg(long)]
     check: bool,
     /// Die with this process, the parent

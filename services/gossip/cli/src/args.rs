@@ -83,7 +83,7 @@ pub(crate) enum Command {
 
 #[derive(Args, Debug)]
 pub(crate) struct Local {
-    /// The port of the member on this machine to ask
+    /// The local member's port
     #[arg(long, env = "SYNOD_GOSSIP_PORT", default_value_t = PORT)]
     pub(crate) port: u16,
 }
@@ -95,16 +95,16 @@ pub(crate) struct JoinArgs {
     /// Unique in the group [default: its address]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// For gossip (UDP) and for the other commands (TCP, loopback only); 0 takes a free one
+    /// For gossip (UDP) and commands (TCP, loopback only). 0 takes a free one
     #[arg(long, env = "SYNOD_GOSSIP_PORT", default_value_t = PORT)]
     pub(crate) port: u16,
     /// The address to gossip on. Without --key-file, any process that can reach it can join
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     pub(crate) bind: IpAddr,
-    /// The address at which other members reach this one, if not --bind and --port
+    /// This member's address for others, if not --bind and --port
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) advertise: Option<SocketAddr>,
-    /// A fact to start with; may be repeated
+    /// A fact to start with; repeatable
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = fact)]
     pub(crate) facts: Vec<(String, String)>,
     /// Members of different groups ignore each other
@@ -113,7 +113,7 @@ pub(crate) struct JoinArgs {
     /// Time between probes: at least three round trips, and the same in the whole group
     #[arg(long, value_name = "MS", default_value_t = 200)]
     pub(crate) period_ms: u64,
-    /// A file in which to remember other members, so that a restart needs no seed
+    /// Remember other members here, so that a restart needs no seed
     #[arg(long, value_name = "FILE")]
     pub(crate) peers_file: Option<PathBuf>,
     /// A program to run when a member has joined, changed, died or left. It gets the event as JSON on

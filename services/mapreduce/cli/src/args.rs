@@ -15,16 +15,16 @@ pub struct Common {
     /// Files, folders, patterns or `synod://HOST:PORT/PATH`: plain, gzip, zstd, bzip2, xz or lz4. May be given more than once. `-` or no input reads standard input
     #[arg(long, short, value_name = "FILE|FOLDER|PATTERN", num_args = 1..)]
     input: Vec<PathBuf>,
-    /// A new folder for the result. By default the result is printed
+    /// A new folder for the result [default: standard output]
     #[arg(long, short)]
     output: Option<PathBuf>,
-    /// Number of reduce tasks, and so of output files; by default one per worker
+    /// Number of reduce tasks and output files [default: one per worker]
     #[arg(long, alias = "reducers", value_name = "N")]
     reduces: Option<u32>,
     /// Number of worker processes; by default one per core
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_024))]
     workers: Option<u32>,
-    /// Total memory for sorting, such as `512M`; by default 128M per worker
+    /// Total memory for sorting [default: 128M per worker]
     #[arg(long, value_name = "SIZE", value_parser = synod_io::size::parse)]
     memory: Option<u64>,
     /// Large files are cut into pieces of this size
@@ -48,10 +48,10 @@ pub struct RunArgs {
     /// The reduce program. It reads the map's lines sorted by key; without it, those lines are the result
     #[arg(long, alias = "reducer", value_name = "COMMAND")]
     reduce: Option<String>,
-    /// A program that combines a map task's sorted lines into fewer before they are written
+    /// A program that combines a map task's sorted lines into fewer
     #[arg(long, alias = "combiner", value_name = "COMMAND")]
     combine: Option<String>,
-    /// Give each file to one map task: decompressed, and otherwise unchanged
+    /// Give each file, decompressed, to one map task
     #[arg(long)]
     whole_files: bool,
     /// The job fails when one task has failed this often
@@ -69,7 +69,7 @@ pub struct RunArgs {
     /// Set an environment variable for the programs
     #[arg(long, alias = "cmdenv", value_name = "NAME=VALUE")]
     env: Vec<String>,
-    /// Number of leading fields in a map's output line that form its key
+    /// Number of leading fields that form a map output's key
     #[arg(long, value_name = "N")]
     key_fields: Option<u32>,
     /// Number of key fields that select the reduce task
@@ -113,7 +113,8 @@ pub enum BuiltIn {
         /// Print the lines that do not match
         #[arg(long, short = 'v')]
         invert: bool,
-        /// Search only this column of CSV or JSON Lines: a name, a number from 1, or a path such as `user.name`. May be given more than once
+        /// Search only this column. It is a name, a number from 1, or a path such as `user.name`.
+        /// May be given more than once
         #[arg(long, short, value_name = "COLUMN", alias = "field", short_alias = 'f')]
         column: Vec<String>,
         #[command(flatten)]
@@ -156,10 +157,10 @@ pub struct ItemArgs {
 pub struct SumArgs {
     /// The input, as with --input
     inputs: Vec<PathBuf>,
-    /// The column of numbers: a name, a number from 1, or a path in JSON such as `order.total`
+    /// The column of numbers. It is a name, a number from 1, or a path such as `order.total`
     #[arg(long, visible_alias = "column", alias = "field", short_aliases = ['c', 'f'], value_name = "COLUMN")]
     value: String,
-    /// Group by this column. May be given more than once; by default there is one total
+    /// Group by this column; repeatable
     #[arg(long, alias = "key", value_name = "COLUMN")]
     by: Vec<String>,
     #[command(flatten)]
@@ -174,10 +175,11 @@ pub struct SumArgs {
 pub struct SortArgs {
     /// The input, as with --input
     inputs: Vec<PathBuf>,
-    /// Sort by this field (the first is 1), then by the whole line
+    /// Sort by this field, then by the whole line. The first field is 1
     #[arg(long, short, value_name = "N")]
     field: Option<String>,
-    /// Sort by this column of CSV or JSON Lines: a name, a number from 1, or a path such as `user.name`. May be given more than once. Each output file starts with the header
+    /// Sort by this column. It is a name, a number from 1, or a path such as `user.name`. May be
+    /// given more than once. Each output file starts with the header
     #[arg(
         long,
         short,

@@ -101,7 +101,7 @@ pub enum Job {
         /// The task, such as `map-3`
         task: String,
     },
-    /// Add this machine to the workers of a cluster, until it is stopped
+    /// Run a worker of a cluster on this machine
     Worker(worker::WorkerArgs),
     /// Show the workers of a cluster
     Workers {

@@ -8,7 +8,7 @@ use synod_cli::target::{ClusterArgs, addresses_in_url};
 /// The flags that all job commands share.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PlaceArgs {
-    /// Where the job runs: on this machine, on a cluster of synod, or on Spark
+    /// Where the job runs: `local`, `cluster` or `spark://HOST:PORT`
     #[arg(long, global = true, env = "SYNOD_RUN_ON", value_parser = parse)]
     #[arg(value_name = "local|cluster|spark://HOST:PORT", default_value = "local")]
     pub(crate) run_on: RunOn,
@@ -16,8 +16,8 @@ pub(crate) struct PlaceArgs {
     /// hosts of a `synod://` path, or the running `synod up`]
     #[arg(long, global = true, value_name = "FILE|ADDRESSES")]
     pub(crate) cluster: Option<String>,
-    /// With `--run-on cluster`: the directory of the file system through which a local output
-    /// travels [default: /.jobs]
+    /// With `--run-on cluster`: the directory through which a local output travels [default:
+    /// /.jobs]
     #[arg(long, global = true, value_name = "DIRECTORY")]
     pub(crate) staging: Option<String>,
 }

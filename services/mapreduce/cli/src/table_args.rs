@@ -15,8 +15,8 @@ enum Format {
 
 #[derive(Args, Debug)]
 pub struct TableArgs {
-    /// The format of the table; by default it is recognized. `text` has no quotes, and a header
-    /// only with --header or names of columns
+    /// The table's format [default: recognized]. `text` has no quotes, and a header only with
+    /// --header or names of columns
     #[arg(long, value_enum, group = "table_format", help_heading = HEADING)]
     format: Option<Format>,
     /// Short for --format csv
@@ -37,10 +37,10 @@ pub struct TableArgs {
     /// The first record is data; columns are numbered from 1
     #[arg(long, conflicts_with = "header", help_heading = HEADING)]
     no_header: bool,
-    /// Ignore this many lines at the start of each file
+    /// Ignore this many first lines of each file
     #[arg(long, value_name = "N", help_heading = HEADING)]
     skip_lines: Option<u32>,
-    /// Leave out up to this many bad records per task, instead of failing
+    /// Skip up to this many bad records per task
     #[arg(long, value_name = "N", help_heading = HEADING)]
     pub(super) skip_bad_records: Option<u64>,
 }
@@ -48,7 +48,7 @@ pub struct TableArgs {
 /// How the numbers in a table are written.
 #[derive(Args, Debug)]
 pub(super) struct NumberArgs {
-    /// The decimal mark, `.` or `,`; with this option, numbers may have thousands separators
+    /// The decimal mark, `.` or `,`. With this option, numbers may have thousands separators
     #[arg(long, value_name = "CHARACTER", value_parser = super::args::byte, help_heading = HEADING)]
     decimal_mark: Option<u8>,
     /// A text that stands for a missing number, such as NA. May be given more than once

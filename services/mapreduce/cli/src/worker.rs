@@ -26,12 +26,11 @@ pub struct WorkerArgs {
     /// Number of tasks at a time; by default one per core
     #[arg(long, value_name = "N")]
     slots: Option<NonZeroU16>,
-    /// The directory for programs and map output; several workers may share it [default:
-    /// $MESOS_SANDBOX, or ~/.local/state/synod]
+    /// The directory for programs and map output, which workers may share [default: $MESOS_SANDBOX,
+    /// or ~/.local/state/synod]
     #[arg(long)]
     dir: Option<PathBuf>,
-    /// The name or address by which other workers reach this machine [default: the address from
-    /// which it reaches the cluster]
+    /// This machine's address for other workers [default: the one that reaches the cluster]
     #[arg(long)]
     host: Option<String>,
     /// The port at which other workers fetch map output; 0 takes any
@@ -40,17 +39,16 @@ pub struct WorkerArgs {
     /// The node on this machine. The worker prefers the maps whose chunks are there
     #[arg(long, value_name = "NODE")]
     near: Option<u64>,
-    /// With TLS: the list of revoked certificates, which may then fetch no map output
+    /// With TLS: the list of revoked certificates. These may then fetch no map output
     #[arg(long, value_name = "FILE")]
     revoked: Option<PathBuf>,
-    /// Maximum memory of a task with its programs, such as 2G [default: the machine's memory divided
-    /// by the slots]
+    /// Maximum memory of a task with its programs [default: a slot's share]
     #[arg(long, value_name = "SIZE", value_parser = synod_io::size::parse)]
     task_memory: Option<u64>,
     /// Let programs inherit this environment variable too. May be given more than once
     #[arg(long, value_name = "NAME")]
     pass_env: Vec<String>,
-    /// Run programs as this worker's user even if that is root, and do not isolate them
+    /// Run programs as this worker's user, even root, without isolation
     #[arg(long)]
     no_switch_user: bool,
 }

@@ -29,16 +29,14 @@ pub(crate) enum Command {
         key: OsString,
         #[command(flatten)]
         write: WriteArgs,
-        /// Let the value expire after this time, such as 90s or 7d; `never` keeps it [default: the
-        /// keyspace's]
+        /// Let the value expire after this time; `never` keeps it [default: the keyspace's]
         #[arg(long, value_name = "DURATION", value_parser = parse_ttl)]
         ttl: Option<Expiry>,
         /// The value; `-` reads it from standard input
         #[arg(allow_negative_numbers = true)]
         value: OsString,
     },
-    /// Print the value of a key or its siblings, a line each, or all keys with a prefix; exit code 1
-    /// if there is none
+    /// Print a key's value or siblings, or all keys with a prefix; exit code 1 if there is none
     Get {
         #[command(flatten)]
         keys: KeyArgs,
@@ -48,8 +46,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Print the time until a key expires, or `never`, a line for each sibling; exit code 1 if there
-    /// is no such key
+    /// Print the time until each value of a key expires, or `never`; exit code 1 if there is none
     Ttl {
         /// The key
         #[arg(allow_negative_numbers = true)]
@@ -57,8 +54,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         tuning: TuningArgs,
     },
-    /// Delete a key, or all keys with a prefix. Deleting one key is a write, which succeeds even if
-    /// the key is absent, unless --must-exist is given. Exit code 1 if no key has the prefix
+    /// Delete a key, or all keys with a prefix; one absent key is an error only with --must-exist
     #[command(visible_aliases = ["del", "rm"])]
     Delete {
         #[command(flatten)]
@@ -71,7 +67,7 @@ pub(crate) enum Command {
     /// Print keys with their values, in no useful order
     #[command(visible_aliases = ["list", "ls"])]
     Scan {
-        /// Only keys with this prefix; all others are still read
+        /// Only keys with this prefix. All others are still read
         #[arg(long)]
         prefix: Option<OsString>,
         /// Maximum number of keys
@@ -84,7 +80,7 @@ pub(crate) enum Command {
     Keys {
         /// Only keys with this prefix
         prefix: Option<OsString>,
-        /// Only keys with this prefix; all others are still read
+        /// Only keys with this prefix. All others are still read
         #[arg(long = "prefix", value_name = "PREFIX", conflicts_with = "prefix")]
         prefix_flag: Option<OsString>,
         /// Maximum number of keys
@@ -103,7 +99,8 @@ pub(crate) enum Command {
     },
     /// Show the nodes, what they hold, and whether data moves
     Status {
-        /// Wait until all are up and repaired, and no hint is left: for a day, or --timeout-ms
+        /// Wait until all are up and repaired, and no hint is left. The limit is a day, or
+        /// --timeout
         #[arg(long)]
         wait: bool,
     },
@@ -121,10 +118,10 @@ pub(crate) enum Keyspaces {
         /// Number of copies of each key
         #[arg(long, short, default_value_t = 3)]
         n: u8,
-        /// Of writes that did not know of each other, keep the latest by the clock instead of all
+        /// Of concurrent writes, keep only the latest by the clock
         #[arg(long, alias = "lww")]
         last_writer_wins: bool,
-        /// Let values expire this long after each write, such as 90s or 7d, unless the write has a --ttl
+        /// The --ttl of writes that have none
         #[arg(long, value_name = "DURATION", value_parser = parse_default_ttl)]
         ttl: Option<Duration>,
     },
@@ -153,7 +150,8 @@ pub(crate) struct KeyArgs {
     /// The key
     #[arg(required_unless_present = "prefix", allow_negative_numbers = true)]
     key: Option<OsString>,
-    /// All keys with this prefix, as `--prefix KEY` or `KEY --prefix`; all others are still read
+    /// All keys with this prefix. Write `--prefix KEY` or `KEY --prefix`. All other keys are still
+    /// read
     #[arg(long, value_name = "KEY", require_equals = true)]
     prefix: Option<Option<OsString>>,
 }
@@ -179,7 +177,7 @@ impl KeyArgs {
 pub(crate) struct ReadArgs {
     #[command(flatten)]
     tuning: TuningArgs,
-    /// Accept one node's answer, which may be old; the same as `--r one`
+    /// Accept one node's answer, as `--r one` does
     #[arg(long, conflicts_with = "r")]
     stale: bool,
     #[command(flatten)]
@@ -213,7 +211,7 @@ pub struct TuningArgs {
     /// Copies that are read, also by a write without a context [default: quorum; one if W is]
     #[arg(long, short)]
     r: Option<Level>,
-    /// Let other nodes stand in for owners that are down; reads may then miss the write for a while
+    /// Let other nodes stand in for owners that are down. Reads may then miss the write for a while
     #[arg(long)]
     sloppy: bool,
 }

@@ -10,7 +10,7 @@ pub static COMMANDS: Commands = Commands::of::<Command>(&[Heading::Use.at(20, "s
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Read and write the tunable store, which has no leader: each request chooses its consistency
+    /// Read and write the tunable store; each request chooses its consistency
     Store(crate::StoreArgs),
 }
 

@@ -50,17 +50,17 @@ pub(crate) enum Command {
         #[command(flatten)]
         follow: Follow,
     },
-    /// Replace an app's tasks one by one, which reads its secrets again; run a periodic or finished app now
+    /// Replace an app's tasks one by one, with fresh secrets; run a periodic or finished app now
     Restart {
         /// The app
         name: String,
-        /// Let instances whose volume is on a dead or drained machine start elsewhere, without its data
+        /// Start instances elsewhere, without their volumes on dead or drained machines
         #[arg(long)]
         abandon_volumes: bool,
         #[command(flatten)]
         follow: Follow,
     },
-    /// Show an app's definition, its versions, and the processor time and memory that its tasks use
+    /// Show an app's definition, versions and use of resources
     #[command(visible_aliases = ["inspect", "describe"])]
     Show {
         /// The app
@@ -82,13 +82,13 @@ pub(crate) enum Command {
     /// Show tasks and updates
     #[command(visible_aliases = ["list", "ls"])]
     Ps {
-        /// Show only the tasks of this app, framework or task
+        /// Only this app, framework or task
         name: Option<String>,
         /// Also show tasks that have ended
         #[arg(long, short)]
         all: bool,
     },
-    /// Show the agents or, with a name, the tasks of an app, including those that have ended
+    /// Show the agents, or an app's running and ended tasks
     Status {
         /// An app, a framework or a task; exit code 1 if there is none
         name: Option<String>,
@@ -105,8 +105,8 @@ pub(crate) enum Command {
         #[arg(long, short = 'n', value_name = "LINES")]
         tail: Option<u32>,
     },
-    /// End all instances of an app: TERM, and KILL after the grace period. Exit code 1 if there is
-    /// no such app
+    /// End an app's instances with TERM, and KILL after the grace period; exit code 1 if there is
+    /// none
     #[command(visible_aliases = ["kill", "cancel"])]
     Stop {
         /// The app
@@ -133,13 +133,13 @@ pub(crate) enum Command {
     Address {
         /// The app
         name: String,
-        /// Keep running, and print the whole list as one line whenever it changes
+        /// Print the list as one line whenever it changes
         #[arg(long, short)]
         watch: bool,
     },
     /// Show the machines that run tasks, and their free resources
     Agents,
-    /// Move all tasks off an agent, starting each replacement first, and give it no new ones
+    /// Replace an agent's tasks elsewhere, and give it no new ones
     Drain {
         /// The agent's name, host name, id or node number
         agent: String,
@@ -156,7 +156,7 @@ pub(crate) enum Command {
         /// An app, a framework or a task
         name: String,
     },
-    /// Run tasks on this machine, which need not be a node of the cluster
+    /// Run tasks on this machine, which need not be a node
     Agent {
         /// The agent's directory, with its tasks and tasks.toml
         #[arg(long, default_value = "synod-agent")]
@@ -180,7 +180,7 @@ pub(crate) struct Run {
     /// Print the program's output until it has ended; exit code 1 if it failed
     #[arg(long, conflicts_with = "schedule")]
     wait: bool,
-    /// Like --wait, and exit with the program's own code, or with 128 plus the signal that killed it
+    /// Like --wait, and exit with the program's code. After a signal, that is 128 plus its number
     #[arg(long, conflicts_with = "schedule")]
     pub(crate) exit_code: bool,
     /// The program and its arguments. No shell reads them, and only --file copies files
@@ -235,7 +235,7 @@ pub(crate) struct Follow {
     /// Return at once. The cluster goes on
     #[arg(long, short)]
     pub(crate) detach: bool,
-    /// Stop waiting, with exit code 4, after this time without progress. The cluster goes on
+    /// Exit with code 4 after this time without progress. The cluster goes on
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration::parse_nonzero, conflicts_with = "detach")]
     pub(crate) progress_timeout: Duration,
 }

@@ -25,13 +25,14 @@ pub(crate) struct Definition {
     /// Memory for each instance: 512M, 2G
     #[arg(long, default_value = "256M", value_parser = mebibytes)]
     pub(crate) mem: u64,
-    /// Disk space for the sandbox of each instance, with its logs [default: the agent's limit, 1G]
+    /// Disk space for each instance, with its logs [default: the agent's limit, 1G]
     #[arg(long, value_parser = mebibytes)]
     pub(crate) disk: Option<u64>,
     /// Number of ports per instance, passed as $PORT or $PORT0, $PORT1 and so on
     #[arg(long, default_value_t = 0)]
     pub(crate) ports: u32,
-    /// A fixed port that every agent forwards to the first port of the ready instances
+    /// A fixed port that every agent forwards to the ready instances. They listen on their first
+    /// port
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
     /// Number of instances
@@ -47,47 +48,47 @@ pub(crate) struct Definition {
     /// Run at the times of this cron expression, such as "30 2 * * *" or @hourly
     #[arg(long, value_name = "CRON")]
     pub(crate) schedule: Option<String>,
-    /// The time zone of the schedule, such as Europe/Berlin [default: UTC]
+    /// The schedule's time zone, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "NAME", requires = "schedule")]
     pub(crate) time_zone: Option<String>,
     /// The role whose share and quota the app counts against
     #[arg(long, default_value = "*")]
     pub(crate) role: String,
-    /// Only on agents with this attribute; may be repeated
+    /// Only on agents with this attribute; repeatable
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     pub(crate) on: Vec<(String, String)>,
-    /// An environment variable for the program; may be repeated
+    /// An environment variable; repeatable
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     pub(crate) env: Vec<(String, String)>,
-    /// A variable with the value of a key of `kv`, which is read at each start; may be repeated
+    /// A variable with the value of a key of `kv`; repeatable. The key is read at each start
     #[arg(long = "secret", value_name = "VARIABLE=KEY", value_parser = secret)]
     pub(crate) secrets: Vec<(String, String)>,
-    /// Like --secret, but the variable has the path of a file with the value
+    /// Like --secret, but the variable names a file with the value
     #[arg(long = "secret-file", value_name = "VARIABLE=KEY", value_parser = secret)]
     pub(crate) secret_files: Vec<(String, String)>,
-    /// A folder in the sandbox that outlives the tasks of an instance, and binds the instance to its machine
+    /// A folder that outlives an instance's tasks, and binds it to its machine
     #[arg(long, value_name = "NAME", value_parser = volume)]
     pub(crate) volume: Option<String>,
     /// The user who runs the program [default: the agent's user]
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) user: Option<String>,
-    /// A file or archive to put into the sandbox, where the program then runs; may be repeated
+    /// A file or archive for the sandbox, where the program then runs; repeatable
     #[arg(long = "file", value_name = "SOURCE", long_help = files::HELP)]
     pub(crate) files: Vec<FileSpec>,
     /// Time from TERM to KILL
     #[arg(long, default_value = "5s", value_parser = duration::parse)]
     pub(crate) grace: Duration,
-    /// A shell command that exits with 0 while the instance is healthy
+    /// A health check: a shell command that must exit with 0
     #[arg(long, value_name = "COMMAND")]
     pub(crate) health_command: Option<String>,
-    /// Like --health-command, with a path at the first port that must answer with 200 to 399
+    /// A health check: this path at the first port must answer 200 to 399
     #[arg(long, value_name = "PATH", conflicts_with = "health_command")]
     pub(crate) health_http: Option<String>,
-    /// Like --health-command: the first port must accept connections [default with --port]
+    /// A health check: the first port must accept connections [default with --port]
     #[arg(long, conflicts_with_all = ["health_command", "health_http"])]
     pub(crate) health_tcp: bool,
-    /// Failed checks in a row that replace the task. The first one takes it off the address list; with 0
-    /// that is all [default: 3]
+    /// Failed checks in a row that replace the task, or 0 for never [default: 3]. The first one
+    /// takes it off the address list
     #[arg(long, value_name = "COUNT")]
     pub(crate) health_failures: Option<u32>,
     /// Passed checks in a row that put the task on the address list [default: 1]

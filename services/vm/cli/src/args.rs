@@ -18,12 +18,12 @@ const MAX_LOG_MIB: u64 = 1 << 30;
 pub enum Vm {
     /// Run a WASI program on a primary and a backup; exits with its exit code, or with 134 if it traps
     Run(Box<RunArgs>),
-    /// Keep a guest running: join, restart or create it as needed. The same command on every machine, and safe at boot
+    /// Keep a guest running, also from boot on; the same command on every machine
     Up(Box<UpArgs>),
-    /// Start a guest again from its stored memory and files, after all its processes have stopped
+    /// Start a stopped guest again from its stored memory and files
     #[command(visible_alias = "start", alias = "resume")]
     Restart(RestartArgs),
-    /// Start a new relay for a running guest; it replaces the previous relay. Ctrl-C leaves the guest running
+    /// Replace a running guest's relay; Ctrl-C leaves the guest running
     Relay(RelayArgs),
     /// List the running and ended virtual machines that this host knows
     #[command(visible_aliases = ["list", "ls", "status"])]
@@ -52,7 +52,7 @@ pub enum Vm {
     Move {
         /// The machine's name
         name: String,
-        /// Move even if the stored log has stopped, so that the guest gets no new backup
+        /// Move even if the stored log has stopped. The guest then gets no new backup
         #[arg(long)]
         force: bool,
         /// Print JSON
@@ -80,15 +80,16 @@ pub enum Vm {
     },
     /// Run a guest again from its log, exactly as it ran, up to any call
     Replay(ReplayArgs),
-    /// Run a primary or backup on this host for a `run --listen` on another, until the guest ends
+    /// Run a replica here for a `run --listen` on another host
     Join {
         /// The ticket that `run --listen` printed
         #[arg(env = TICKET, hide_env_values = true)]
         ticket: Ticket,
-        /// Keep the stored log in this file. By default it is removed once the guest's folders are written back
+        /// Keep the stored log in this file. Otherwise it is removed once the guest's folders are
+        /// written back
         #[arg(long, value_name = "FILE")]
         log: Option<PathBuf>,
-        /// This host's interface for the guest's own address; by default the one that `run` named
+        /// The interface for the guest's address [default: that of `run`]
         #[arg(long, value_name = "NAME")]
         interface: Option<String>,
     },
@@ -124,10 +125,10 @@ pub struct RunArgs {
 #[derive(Args, Debug)]
 #[command(mut_arg("name", |name| name.required(true).help("The machine's name for other commands")))]
 pub struct UpArgs {
-    /// The addresses of all machines that run this command; without them, the guest runs on this host alone
+    /// All machines that run this command [default: only this one]
     #[arg(long, value_name = "IP:PORT,...", value_delimiter = ',', requires_all = ["arbiter", "key_file"])]
     pub(crate) hosts: Vec<SocketAddr>,
-    /// A file with the guest's secret, the same on all machines: 32 hexadecimal digits, or a ticket
+    /// The guest's secret, the same everywhere: 32 hexadecimal digits, or a ticket
     #[arg(long, value_name = "FILE", requires = "hosts")]
     pub(crate) key_file: Option<PathBuf>,
     #[command(flatten)]
@@ -140,22 +141,22 @@ pub(crate) struct GuestArgs {
     /// The module, then the guest's arguments
     #[arg(value_name = "MODULE [ARGS]", required = true, trailing_var_arg = true)]
     pub(crate) command: Vec<String>,
-    /// Give the guest a socket that listens here; its descriptors are in LISTEN_FD
+    /// Give the guest a socket that listens here. Its descriptors are in LISTEN_FD
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) tcplisten: Vec<String>,
     /// Like --tcplisten, in wasmtime's syntax
     #[arg(short = 'S', value_name = "tcplisten=HOST:PORT", value_parser = tcplisten)]
     pub(crate) wasi: Vec<String>,
-    /// Copy a folder onto the guest's disk; its changes are written back when it syncs or ends
+    /// Copy a folder onto the guest's disk, and back when it syncs or ends
     #[arg(long, value_name = "HOST[::GUEST]")]
     pub(crate) dir: Vec<String>,
-    /// Set a variable of the guest's environment; without a value, inherit it
+    /// Set a variable of the guest, or pass one on
     #[arg(long, value_name = "NAME[=VALUE]")]
     pub(crate) env: Vec<String>,
-    /// The machine's name for other commands; by default the module's name
+    /// The machine's name [default: the module's]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Remove the stored state of an earlier guest with this name from this machine
+    /// Remove the local state of an earlier guest with this name
     #[arg(long, requires = "name")]
     pub(crate) discard: bool,
     /// The guest's memory limit
@@ -164,16 +165,17 @@ pub(crate) struct GuestArgs {
     /// The size of the guest's disk, which each replica keeps in memory
     #[arg(long, default_value_t = 256, value_parser = value_parser!(u64).range(1..=4096))]
     pub(crate) disk_mib: u64,
-    /// Start new backups from a snapshot, and keep the stored log short; needs wasm-opt, and slows the guest
+    /// Keep the stored log short with snapshots; needs wasm-opt. This slows the guest
     #[arg(long)]
     pub(crate) snapshots: bool,
-    /// Size at which the stored log stops; the guest runs on, but gets no new backup. By default only the disk limits it
+    /// Size at which the stored log stops [default: no limit]. The guest runs on, but gets no new
+    /// backup
     #[arg(long, value_parser = value_parser!(u64).range(1..=MAX_LOG_MIB), conflicts_with = "snapshots")]
     pub(crate) log_mib: Option<u64>,
     /// Run the guest without a backup
     #[arg(long)]
     pub(crate) no_backup: bool,
-    /// Time for which a replica may be silent before its peer continues alone; 300 with --address
+    /// Silence after which a replica continues alone; 300 with --address
     #[arg(long, default_value_t = Config::default().timeout_ms)]
     #[arg(default_value_if("address", ArgPredicate::IsPresent, "300"))]
     pub(crate) timeout_ms: u64,
@@ -186,10 +188,10 @@ pub(crate) struct GuestArgs {
     /// The cluster of `--arbiter store`; by default that of the running `synod up`
     #[arg(long, value_name = "FILE|ADDRESSES", env = "SYNOD_CLUSTER")]
     pub(crate) cluster: Option<String>,
-    /// Give the guest its own IPv4 address, which moves to the backup with all open connections; needs Linux and root
+    /// Give the guest an IPv4 address that fails over with its connections; needs root
     #[arg(long, value_name = "IP/PREFIX", requires = "interface")]
     pub(crate) address: Option<Cidr>,
-    /// The Ethernet interface that leads to the network of --address
+    /// The Ethernet interface for --address
     #[arg(long, value_name = "NAME", requires = "address")]
     pub(crate) interface: Option<String>,
     /// The router for clients outside the network of --address
@@ -200,7 +202,7 @@ pub(crate) struct GuestArgs {
 /// The arguments of `synod vm restart`.
 #[derive(Args, Debug)]
 pub struct RestartArgs {
-    /// The machine's name, on any host that has run its relay or a replica
+    /// The machine's name. Any host that has run its relay or a replica knows it
     pub(crate) name: String,
     /// Run in the background, and print the name
     #[arg(long, short)]
@@ -216,10 +218,10 @@ pub struct RestartArgs {
 /// The arguments of `synod vm relay`.
 #[derive(Args, Debug)]
 pub struct RelayArgs {
-    /// The name of a machine that this host knows, or its ticket
+    /// A machine's name or ticket
     #[arg(value_name = "NAME|TICKET", env = TICKET, hide_env_values = true)]
     pub(crate) machine: String,
-    /// Listen here for clients, once for each of the guest's sockets; by default where the last relay of this host did
+    /// Listen here, once for each of the guest's sockets [default: as the last relay did]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) tcplisten: Vec<String>,
     /// Run in the background, and print the name
@@ -242,7 +244,7 @@ pub struct ReplayArgs {
     /// Stop after this many calls have returned
     #[arg(long, value_name = "N")]
     pub(crate) until: Option<u64>,
-    /// Write the guest's memory and folders, as they are then, into this new directory
+    /// Then write the guest's memory and folders into this new directory
     #[arg(long, value_name = "DIR")]
     pub(crate) save: Option<PathBuf>,
     /// Run this module instead, and report the first call that differs

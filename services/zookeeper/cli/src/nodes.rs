@@ -73,7 +73,7 @@ pub(crate) enum Command {
         /// Remove the node after its last child
         #[arg(long, conflicts_with_all = ["sequential", "ttl"])]
         container: bool,
-        /// Remove the node once it has no children, and is unchanged for this time: 30s, 2h
+        /// Remove the node once it has no children, and is unchanged for this time
         #[arg(long, value_name = "DURATION", value_parser = duration::parse_nonzero)]
         ttl: Option<Duration>,
         /// An entry of the ACL, with permissions from cdrwa; repeatable

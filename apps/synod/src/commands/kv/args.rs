@@ -34,10 +34,10 @@ pub(crate) enum Operation {
         /// Print only the value, without a trailing newline
         #[arg(long, conflicts_with_all = ["json", "prefix", "escape"])]
         raw: bool,
-        /// Maximum number of keys with the prefix [default: all]
+        /// Maximum number of keys [default: all]
         #[arg(long, requires = "prefix", value_parser = clap::value_parser!(u64).range(1..))]
         limit: Option<u64>,
-        /// Print only the keys with the prefix, without their values
+        /// Print only the keys, without their values
         #[arg(long, requires = "prefix")]
         keys_only: bool,
         #[command(flatten)]
@@ -53,7 +53,7 @@ pub(crate) enum Operation {
         /// The value; `-` reads it from standard input
         #[arg(allow_negative_numbers = true, value_parser = value)]
         value: Bytes,
-        /// Delete the key after this time, such as 30s or 1h; creates a lease
+        /// Delete the key after this time, through a new lease
         #[arg(long, value_name = "DURATION", value_parser = parse_ttl, conflicts_with = "lease")]
         ttl: Option<Duration>,
         /// Delete the key when this lease ends
@@ -68,8 +68,7 @@ pub(crate) enum Operation {
         #[arg(allow_negative_numbers = true, value_parser = value)]
         value: Bytes,
     },
-    /// Remove a key, or all keys with a prefix (in batches, so others may see a partial removal);
-    /// exit code 1 if there is none
+    /// Remove a key, or all keys with a prefix (not atomically); exit code 1 if there is none
     #[command(visible_aliases = ["del", "rm"])]
     Delete {
         #[command(flatten)]
@@ -151,7 +150,7 @@ pub(crate) enum Operation {
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         revision: u64,
     },
-    /// Show the size of the history, or set the limit beyond which it is compacted
+    /// Show the history's size, or set its limit
     History {
         /// The new limit for all nodes, from 1M to 64G
         #[arg(long, value_name = "SIZE", value_parser = super::history::parse_limit)]
@@ -160,7 +159,7 @@ pub(crate) enum Operation {
     /// Copy the keys and leases of an etcd, with their revisions, into an empty store, or follow it
     #[cfg(feature = "etcd")]
     Import(super::import::ImportArgs),
-    /// Show the status of the nodes, as `synod status` does
+    /// The same as `synod status`
     Status,
 }
 
@@ -246,7 +245,7 @@ pub(crate) struct ReadArgs {
     /// The same as `--reads stale`
     #[arg(long, conflicts_with = "reads")]
     stale: bool,
-    /// Read the keys as they were at this revision; exit code 1 if it is compacted or in the future
+    /// Read at this revision; exit code 1 if it is compacted or in the future
     #[arg(long, alias = "rev", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) revision: Option<u64>,
 }

@@ -30,7 +30,7 @@ const STEP_LEASES: usize = 4_096;
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("users").conflicts_with("follow")))]
 pub(crate) struct ImportArgs {
-    /// A client URL of the etcd to copy, such as http://127.0.0.1:2379
+    /// A client URL of the etcd to copy
     #[arg(long, value_name = "ENDPOINT")]
     etcd: String,
     /// The certificate of etcd's authority, for https
@@ -48,13 +48,14 @@ pub(crate) struct ImportArgs {
     /// Keep copying etcd's changes until --switch-over. The store serves no keys meanwhile
     #[arg(long)]
     follow: bool,
-    /// After etcd's clients have stopped: copy the last changes, check that both hold the same keys, and serve them
+    /// After etcd's clients have stopped: copy the last changes, compare the keys, and serve them
     #[arg(long, conflicts_with = "follow")]
     switch_over: bool,
     /// With --switch-over: etcd is lost, so serve what was copied without a check
     #[arg(long, requires = "switch_over", conflicts_with_all = ["follow", "users"])]
     force: bool,
-    /// Copy users, roles and password hashes too, through this client URL of synod and with the certificates for etcd
+    /// Copy users, roles and password hashes too, through this client URL of synod. The
+    /// certificates for etcd are used
     #[arg(long, value_name = "ENDPOINT", group = "users")]
     users_to: Option<String>,
     /// With --switch-over: leave etcd's users behind

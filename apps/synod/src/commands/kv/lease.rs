@@ -22,7 +22,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) enum LeaseCommand {
     /// Create a lease and print its id
     Grant {
-        /// The time to live, such as 30s or 1h; rounded up to whole seconds, and to at least 2s
+        /// The time to live, in whole seconds and at least 2s. Other values are rounded up
         #[arg(value_parser = parse_ttl)]
         ttl: Duration,
     },

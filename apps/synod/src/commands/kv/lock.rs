@@ -36,7 +36,7 @@ If the lock is lost, the command gets SIGTERM, and SIGKILL within a second. The 
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
 pub(crate) struct LockArgs {
-    /// The name of the lock; `etcdctl lock` uses the same names
+    /// The lock's name, as for `etcdctl lock`
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     name: String,
     /// Time after which the lock is released if this process dies

@@ -49,7 +49,7 @@ pub(crate) struct NodeArgs {
     /// Any setting of the file, such as tls.ca=ca.pem or listen.http=0.0.0.0:7301; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Check the configuration against this machine and report problems, without starting
+    /// Only check the configuration against this machine
     #[cfg(feature = "ops")]
     #[arg(long)]
     pub(super) check: bool,

@@ -62,14 +62,14 @@ struct NetworkArgs {
     /// This machine's address on the network to use; the default reaches only this machine
     #[arg(long, value_name = "ADDRESS", default_value_t = Network::default().via)]
     via: IpAddr,
-    /// The multicast address and port where senders and receivers meet
-    /// [default: 239.255.77.71:7471, or [ff02::7471]:7471 if --via is an IPv6 address]
+    /// The multicast address [default: 239.255.77.71:7471, or [ff02::7471]:7471 with IPv6]
     #[arg(long, value_name = "ADDRESS:PORT")]
     group: Option<SocketAddr>,
-    /// The group's key, from `synod key`: encrypts all traffic, and admits only those who have it
+    /// The group's key, from `synod key create`. It encrypts all traffic, and admits only those who
+    /// have it
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// The name of the stream (-); a receiver refuses a stream with another name [default: none]
+    /// The stream's name; a receiver refuses any other
     #[arg(long, value_name = "NAME")]
     stream_name: Option<String>,
     /// Print one JSON object per line, for programs

@@ -21,7 +21,7 @@ use super::{FILES_BAR, NetworkArgs, STREAM_BAR, bar, failure, is_stream, shown, 
 /// The arguments of `synod cast receive`.
 #[derive(Args, Debug)]
 pub struct ReceiveArgs {
-    /// The destination folder, created if missing; or - to write one stream to standard output
+    /// The destination folder, or - for one stream on standard output. A missing folder is created
     dir: PathBuf,
     /// Stop after one sender has sent everything
     #[arg(long)]
@@ -29,17 +29,16 @@ pub struct ReceiveArgs {
     /// The name that the sender shows for this receiver [default: host name and folder]
     #[arg(long)]
     name: Option<String>,
-    /// The address for senders whose multicast does not reach this receiver [default: any free
-    /// port]
+    /// The address for senders that use --to [default: any free port]
     #[arg(long, value_name = "ADDRESS:PORT")]
     listen: Option<SocketAddr>,
     /// Sync each file to disk before it gets its final name
     #[arg(long)]
     sync: bool,
-    /// Send nothing at all, and take only transfers that are sent with --one-way
+    /// Send nothing, and take only --one-way transfers
     #[arg(long)]
     silent: bool,
-    /// Drop this share of incoming datagrams, for testing: from 0 to less than 1
+    /// Drop this share of incoming datagrams, for testing. From 0 to less than 1
     #[arg(long, value_name = "RATE", default_value_t = 0.0)]
     drop_rate: f64,
     #[command(flatten)]

@@ -33,8 +33,8 @@ pub struct SendArgs {
     /// Receivers that multicast does not reach; each must answer within --wait
     #[arg(long, value_name = "ADDRESS:PORT,...", value_delimiter = ',')]
     to: Vec<SocketAddr>,
-    /// Start once this number of receivers has joined; more may join later
-    /// [default: begin with the first, and look for others for at least a second]
+    /// Start once this number of receivers has joined [default: one, after at least a second]. More
+    /// may join later
     #[arg(long, value_name = "N")]
     receivers: Option<usize>,
     /// Maximum time to wait for receivers to join
@@ -43,22 +43,22 @@ pub struct SendArgs {
     /// Timeout after which a silent receiver is given up
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration)]
     patience: Duration,
-    /// Send the permissions and modification times of files; always done if there is a folder
+    /// Send permissions and modification times; always done with a folder
     #[arg(long)]
     preserve: bool,
-    /// Maximum rate in bits per second, including headers, such as 500kbit, 10mbit or 1gbit
+    /// Maximum rate including headers, such as 500kbit or 1gbit
     #[arg(long, value_name = "RATE", value_parser = rate::parse)]
     rate: Option<u64>,
     /// The sender's UDP port, to which receivers reply [default: any free port]
     #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// The hop limit (TTL) of multicast datagrams, up to 255; with 1, no router forwards them
+    /// The hop limit (TTL) of multicast datagrams. With 1, no router forwards them
     #[arg(long, value_name = "N", default_value_t = NonZeroU8::MIN, value_parser = value_parser!(u8).range(1..=255).try_map(NonZeroU8::try_from))]
     hops: NonZeroU8,
     /// Send at --rate without waiting for replies, for receivers that cannot answer
     #[arg(long, requires = "rate", conflicts_with_all = ["receivers", "wait", "patience"])]
     one_way: bool,
-    /// The error correction that --one-way adds, from 0 to 100 per cent of the data [default: 20]
+    /// The error correction that --one-way adds, up to 100 per cent [default: 20]
     #[arg(long, value_name = "PERCENT", requires = "one_way", value_parser = value_parser!(u32).range(..=100))]
     parity: Option<u32>,
     /// The number of times that --one-way sends everything [default: 1]

@@ -59,11 +59,11 @@ pub struct ChatArgs {
     /// 16405, in causal order]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The group's key, from `synod key`: encrypts all traffic, and admits only those who have it
+    /// The group's key, from `synod key create`. It encrypts all traffic, and admits only those who
+    /// have it
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Run this number of processes side by side, with automatic messages; DELAY defaults to 0.2
-    /// and DROP_RATE to 0.3
+    /// Run N processes with automatic messages, by default with DELAY 0.2 and DROP_RATE 0.3
     #[arg(long, value_name = "N")]
     demo: Option<String>,
     /// Print one JSON object per line, for programs
