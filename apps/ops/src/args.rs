@@ -138,7 +138,7 @@ pub struct MemberArgs {
     /// With --data-dir: all members of the new cluster [default: this one alone]
     #[arg(long, value_name = "NAME=URL,...", requires = "data_dir", conflicts_with_all = CLUSTER_MODES)]
     pub initial_cluster: Option<String>,
-    /// With --data-dir: a text that tells the new cluster from similar ones
+    /// With --data-dir: a text that distinguishes the new cluster from similar ones
     #[arg(long, value_name = "TEXT", requires = "data_dir", conflicts_with_all = CLUSTER_MODES)]
     pub initial_cluster_token: Option<String>,
     /// With --data-dir: the member's peer URL [default: that in --initial-cluster, else http://localhost:2380]

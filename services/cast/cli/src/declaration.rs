@@ -23,7 +23,7 @@ failed; 7: the address or number is in use; 9: the order was broken or lines wer
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Chat in a terminal over ordered multicast: in causal order, or as --config says
+    /// Chat in a terminal over ordered multicast: in causal order, unless --config sets another
     Chat(crate::chat::ChatArgs),
     /// Send files to many receivers at once, or receive them
     Cast {

@@ -80,7 +80,7 @@ pub struct ElectArgs {
     /// Stay in the election when the command exits
     #[arg(long)]
     pub(crate) stay: bool,
-    /// The same for a planned stop or handover, in milliseconds [default: --stop-ms]. The node
+    /// Like --stop-ms, for a planned stop or handover, in milliseconds [default: --stop-ms]. The node
     /// keeps its lease meanwhile
     #[arg(long)]
     pub(crate) planned_stop_ms: Option<u64>,

@@ -25,7 +25,7 @@ async fn serve(args: &ElectArgs) -> Result<Exit> {
     let since_us = now_us();
     let report = |event| print_event(args, id, since_us, event);
     let ended = synod_elect_server::run_with(&config, &options, stop, report).await;
-    if matches!(ended, Ok(None) | Err(Error::Ended(_))) {
+    if !args.json && matches!(ended, Ok(None) | Err(Error::Ended(_))) {
         note!("this node leaves the election with its program; --stay keeps its vote");
     }
     ended.map_err(failure)?.transpose().map(|_| Exit::Done)

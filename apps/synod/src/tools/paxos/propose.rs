@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{ProposeArgs, unreachable};
 
-/// Time without any answer after which the user is told how to start nodes.
+/// Time without any answer after which a hint about `paxos up` is printed.
 const HINT_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(args: ProposeArgs) -> Result<Exit> {
