@@ -33,6 +33,12 @@ pub(crate) fn reorder(words: impl IntoIterator<Item = OsString>, cli: &Command) 
             early.extend((*takes_value && !text.contains('=')).then(|| words.next()).flatten());
             continue;
         }
+        // The remaining words belong to a program, which must not get synod's flags.
+        if text == "--" || text == "--exec" {
+            ordered.append(&mut early);
+            ordered.push(word);
+            break;
+        }
         if command.find_subcommand("run").is_some_and(|run| takes(run, &text)) {
             ordered.extend(["run".into(), word]);
             break;
@@ -90,6 +96,7 @@ mod tests {
             ("synod kv get k --json", "synod kv get k --json"),
             ("synod kv put --json k -- --json", "synod kv put --json k -- --json"),
             ("synod --json frobnicate x", "synod frobnicate --json x"),
+            ("synod elect --json --id=1 -- a --json", "synod elect --id=1 --json -- a --json"),
             ("synod --cluster", "synod --cluster"),
             ("synod sim raft --seed 7", "synod sim run raft --seed 7"),
             ("synod sim --json zab", "synod sim run zab --json"),

@@ -24,7 +24,7 @@ fn a_guess_is_answered_with_the_right_command() {
         ("lease grant 10", "`synod kv lease grant 10`?"),
         ("snapshot save b.db", "`synod backup b.db`?"),
         ("backup save b.db", "`synod backup b.db`?"),
-        ("--json node drain 1", "`synod members drain --json 1`?"),
+        ("node drain 1 --json", "`synod members drain 1 --json`?"),
         ("hdfs dfs -ls /", "`synod fs ls /`?"),
         ("redis GET k", "`synod cache get --durable k`?"),
         ("cache hset h a b", "redis-cli"),
