@@ -24,6 +24,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("platform/hosted-logs", &["protocols/paxos", "protocols/raft", "protocols/zab"]),
     ("services/*/core", &["core/*", "protocols/gossip"]),
     ("services/cache/core", &["protocols/election"]),
+    ("services/queue/core", &["examples/queue"]),
     ("services/cache/formats", &[]),
     ("services/cache/keyspace", &["services/cache/formats"]),
     ("services/cache/scripts", &["services/cache/keyspace"]),

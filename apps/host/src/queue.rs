@@ -1,22 +1,13 @@
-//! The work queue over HTTP, as JSON, at any node.
+//! The work queues over HTTP, as JSON, at any node. `docs/use/queue.md` lists the routes.
 //!
-//! | `POST` | body | answers |
-//! |---|---|---|
-//! | `/queue/push` | `{"work": "…"}` | `{"Pushed": 1}`, the task's number; `"Full"` |
-//! | `/queue/take` | `{"silence_ms": 30000}`: the worker's timeout; `wait_ms`: how long to wait for a task, by default 10,000 | `{"Offered": {"task", "attempt", "work", "silence_ms"}}`; `"Empty"` |
-//! | `/queue/working` | `{"attempt": …}` | `"GoOn"`: the worker keeps the task for another `silence_ms`; `"Stop"` |
-//! | `/queue/size` | | `{"Size": [2, 1]}`: waiting tasks, and tasks in progress |
-//! | `/queue/done` | `{"attempt": …}` | `"Done"`; `"Over"`: another worker may have the task |
-//!
-//! An unanswered request can be repeated, and is applied once, if it has `client` (a random number)
-//! and `number` (which grows with each request). The timeout counts from when the worker sent the
-//! request, plus the header `synod-waited-ms`.
+//! This file has the declaration, and the routes of the default queue that every release serves.
+//! [`named`] has the routes of all queues.
 
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::Value;
 use synod_auth_core::Kind;
 use synod_http::{Awaited, Calls, Hosted, JsonService, Needs, Page};
-use synod_queue::{Command, Done, Query, Queue, Response, Take, Watch};
+use synod_queue_core::{Command, Done, Name, Query, Queues, Response, State, Take, Watch};
 use synod_runtime::{Handle, Oneshot};
 use synod_service::backup::{Facts, StateBackup, load};
 use synod_service::{Profile, Service};
@@ -24,24 +15,22 @@ use synod_service::{Profile, Service};
 use attempts::Attempts;
 
 mod attempts;
+mod named;
 
 pub(crate) static DECLARATION: Service = Service {
     shown: |node, group| Some(Hosted::new(shown(node.group(group)?)).with_page(PAGE)),
-    tries: &[
-        ("queue/push", r#"{"work": "resize cat.jpg"}"#),
-        ("queue/take", r#"{"silence_ms": 30000}"#),
-    ],
+    hints: &["{synod} queue push 'resize cat.jpg'{cluster}", "{synod} queue take{cluster}"],
     backup: BACKUP,
-    ..Service::new::<Queue>(Profile::new("queue"), 1, |base, service| {
-        Ok(vec![base.seed::<_, Oneshot<_>, Watch>(service, Queue::default())])
+    ..Service::new::<Queues>(Profile::new("queue"), 1, |base, service| {
+        Ok(vec![base.seed::<_, Oneshot<_>, Watch>(service, Queues::default())])
     })
 };
 
 const BACKUP: StateBackup = StateBackup {
-    load: |chunks, at| load(chunks, at, Queue::resume_beyond),
+    load: |chunks, at| load(chunks, at, Queues::resume_beyond),
     facts: |frozen| {
-        let queue = frozen.state::<Queue>()?;
-        Some(Facts::from_iter([("tasks".to_owned(), (queue.waiting() + queue.taken()).into())]))
+        let queues = frozen.state::<Queues>()?;
+        Some(Facts::from_iter([("tasks".to_owned(), queues.total().into())]))
     },
     hint: None,
 };
@@ -64,11 +53,11 @@ struct Attempt {
 }
 
 /// The queue's HTTP routes.
-fn shown(handle: Handle<Queue, Oneshot<Queue>>) -> JsonService<Queue> {
+fn shown(handle: Handle<Queues, Oneshot<Queues>>) -> JsonService<Queues> {
     let calls = Calls::new(handle.clone());
-    let awaited = Awaited::<Queue> {
+    let awaited = Awaited::<Queues> {
         is_nothing: |response| *response == Response::Empty,
-        is_there: |queue| queue.waiting() > 0,
+        is_there: |queues| queues.has_waiting(&Name::default()),
     };
     let take = |Wait { wait_ms, take }| (Command::Take(take), wait_ms.unwrap_or(WAIT_MS));
 
@@ -79,16 +68,25 @@ fn shown(handle: Handle<Queue, Oneshot<Queue>>) -> JsonService<Queue> {
     };
     let working = {
         let attempts = attempts.clone();
-        move |Attempt { attempt }| attempts.clone().working(attempt)
+        move |Attempt { attempt }| attempts.clone().working(Name::default(), attempt)
     };
-    let done = move |done: Done| attempts.clone().done(done);
+    let done = {
+        let attempts = attempts.clone();
+        move |done: Done| attempts.clone().write(Command::Done(done))
+    };
 
-    JsonService::new("queue", handle, Query::Size)
-        .shows(|queue| json!({ "waiting": queue.waiting(), "taken": queue.taken() }))
+    let service = JsonService::new("queue", handle.clone(), Query::Size)
+        .shows(counts)
         .route("/push", calls.write(Command::Push))
         .route("/take", calls.write_when_then(awaited, take, present))
         .route("/working", calls.steps(working))
         .route("/size", calls.read(|(): ()| Query::Size))
         .route("/done", calls.steps(done))
-        .needs("/queue/size", Needs::Right(Kind::Read))
+        .needs("/queue/size", Needs::Right(Kind::Read));
+    named::add_routes(service, handle, attempts)
+}
+
+/// The number of tasks in each state, for `/status`.
+fn counts(queues: &Queues) -> Value {
+    State::ALL.into_iter().map(|state| (state.name(), queues.count(state))).collect()
 }

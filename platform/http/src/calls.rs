@@ -132,28 +132,47 @@ where
     {
         let calls = self.clone();
         post(async move |request: JsonRequest| {
-            let (command, deadline) = {
+            let (command, wait_ms) = {
                 let (command, wait_ms) = command(request.parse()?);
-                (encoded(&command), request.deadline(wait_ms))
+                (encoded(&command), wait_ms)
             };
-            let write = || calls.handle.write(command.clone());
-            let (begin, mut waited) = (Instant::now(), Duration::ZERO);
-            let mut response = request.execute(&calls.handle, write).await?;
-            while (awaited.is_nothing)(&response)
-                && let Some(turn) = calls.turn(&request.context, deadline, awaited.is_there).await
-            {
-                waited = begin.elapsed();
-                response = request.execute(&calls.handle, write).await?;
-                if (awaited.is_nothing)(&response) {
-                    // The available item does not suit this request.
-                    sleep(RETRY_PAUSE).await;
-                }
-                drop(turn);
-            }
-            let mut answer = json(&present(response).await);
-            answer.headers_mut().insert(WAITED, (waited.as_millis() as u64).into());
-            Ok::<_, Response>(answer)
+            let Awaited { is_nothing, is_there } = awaited;
+            calls.answer_when(&request, command, wait_ms, is_nothing, is_there, present).await
         })
+    }
+
+    /// Answers one request as the routes of `write_when_then` do. `is_nothing` and `is_there` are
+    /// those of [`Awaited`]. Requests that wait for different things need different `Calls`.
+    ///
+    /// # Errors
+    /// A finished response: the leader's, or a refusal.
+    pub async fn answer_when<F: Future<Output = S::Response>>(
+        &self,
+        request: &JsonRequest,
+        command: Bytes,
+        wait_ms: u64,
+        is_nothing: fn(&S::Response) -> bool,
+        is_there: impl Fn(&S) -> bool + Clone + Send + 'static,
+        present: impl FnOnce(S::Response) -> F,
+    ) -> Result<Response, Response> {
+        let deadline = request.deadline(wait_ms);
+        let write = || self.handle.write(command.clone());
+        let (begin, mut waited) = (Instant::now(), Duration::ZERO);
+        let mut response = request.execute(&self.handle, write).await?;
+        while is_nothing(&response)
+            && let Some(turn) = self.turn(&request.context, deadline, is_there.clone()).await
+        {
+            waited = begin.elapsed();
+            response = request.execute(&self.handle, write).await?;
+            if is_nothing(&response) {
+                // The available item does not suit this request.
+                sleep(RETRY_PAUSE).await;
+            }
+            drop(turn);
+        }
+        let mut answer = json(&present(response).await);
+        answer.headers_mut().insert(WAITED, (waited.as_millis() as u64).into());
+        Ok(answer)
     }
 
     /// `POST` a `Q`, of which `query` makes a query; the answer is linearizable.
@@ -206,9 +225,20 @@ where
         let calls = self.clone();
         post(async move |request: JsonRequest| {
             let body: Q = request.parse()?;
-            let answer = request.execute(&calls.handle, || call(body.clone())).await?;
-            Ok::<_, Response>(json(&answer))
+            calls.answer(&request, || call(body.clone())).await
         })
+    }
+
+    /// Answers one request as the routes of `steps` do.
+    ///
+    /// # Errors
+    /// A finished response: the leader's, or a refusal.
+    pub async fn answer<T: Serialize, F: Future<Output = Outcome<T>>>(
+        &self,
+        request: &JsonRequest,
+        call: impl Fn() -> F,
+    ) -> Result<Response, Response> {
+        Ok(json(&request.execute(&self.handle, call).await?))
     }
 
     /// Waits until this request is first in the queue and a result may be available. Returns `None`
@@ -217,12 +247,12 @@ where
         &self,
         context: &RequestContext,
         deadline: Instant,
-        is_there: fn(&S) -> bool,
+        is_there: impl Fn(&S) -> bool + Clone + Send + 'static,
     ) -> Option<OwnedMutexGuard<()>> {
-        let turn = async {
+        let turn = async move {
             let first = self.queue.clone().lock_owned().await;
             let mut changes = self.handle.changes();
-            while self.handle.look(is_there).await != Some(true) {
+            while self.handle.look(is_there.clone()).await != Some(true) {
                 changes.changed().await.ok()?;
             }
             Some(first)
@@ -234,8 +264,9 @@ where
     }
 }
 
-/// A request with its unparsed body.
-struct JsonRequest {
+/// A request with its unparsed body. A route that needs the request's path or caller extracts this, and
+/// passes it to [`Calls::answer`].
+pub struct JsonRequest {
     context: RequestContext,
     /// Whether another node forwarded the request.
     is_forwarded: bool,
@@ -258,6 +289,12 @@ impl<T: Send + Sync> FromRequest<T> for JsonRequest {
 }
 
 impl JsonRequest {
+    /// The body as the client sent it.
+    #[must_use]
+    pub fn body(&self) -> &[u8] {
+        &self.body
+    }
+
     /// Parses the JSON body. An empty body counts as `null`.
     #[allow(clippy::result_large_err, reason = "it is the answer, and moved once")]
     fn parse<Q: DeserializeOwned>(&self) -> Result<Q, Response> {

@@ -72,7 +72,7 @@ pub use accounts::{Accounts, Pending};
 pub use admission::Needs;
 pub use buffers::{BufferCharge, Buffers};
 pub use caller::{Caller, Denial, IdPermutation};
-pub use calls::{Awaited, Calls};
+pub use calls::{Awaited, Calls, JsonRequest};
 pub use connections::Unreachable;
 #[allow(deprecated)]
 pub use deprecated::{Located, Place, PlaceLimits, Places, Question, Small, Veil, Visit};

@@ -1,4 +1,4 @@
-// A task can be pushed, taken and finished, and the writes appear in the overview's charts.
+// A task can be pushed, taken, given back, retried, finished and purged, and the writes appear in the overview's charts.
 
 import assert from "node:assert/strict";
 import { press, until } from "../harness.js";
@@ -9,10 +9,34 @@ export default async function ({ page, cluster }) {
   await press(page, "Push");
   await page.getByText("Pushed task").waitFor();
   await press(page, "Take a task");
-  await page.getByRole("cell", { name: "<b>resize</b>" }).waitFor();
+  await page.getByRole("row", { name: "<b>resize</b> Taken" }).waitFor();
   await press(page, "Done");
   await page.getByText("is done").waitFor();
   assert.deepEqual(await (await fetch(`${cluster.url}/queue/size`, { method: "POST" })).json(), { Size: [0, 0] });
+
+  await page.getByRole("textbox", { name: "Queue" }).fill("mail");
+  await page.getByRole("textbox", { name: "Work" }).fill("greet");
+  await press(page, "Push");
+  await page.getByRole("heading", { name: "Tasks of mail" }).waitFor();
+  await press(page, "Limit attempts");
+  await page.getByRole("spinbutton", { name: "Attempts" }).fill("1");
+  await press(page, "Save");
+  await page.getByText("after 1 attempt").waitFor();
+  await press(page, "Take a task");
+  await press(page, "Give back");
+  await page.getByRole("row", { name: "greet Dead" }).waitFor();
+  await press(page, "Retry");
+  await page.getByRole("row", { name: "greet Waiting" }).waitFor();
+
+  await page.getByRole("combobox", { name: "State" }).selectOption("Dead");
+  await page.getByText("No task is in this state").waitFor();
+  await page.getByRole("link", { name: "mail" }).click();
+  await page.getByRole("row", { name: "greet Waiting" }).waitFor();
+  await press(page, "Purge");
+  await page.getByRole("dialog", { name: "Purge all tasks of mail?" }).waitFor();
+  await press(page, "Purge");
+  await page.getByText("This queue is empty").waitFor();
+  assert.equal(await cluster.run("queue", "status", "--queue", "mail"), "0 waiting, 0 taken\n");
 
   await page.getByRole("link", { name: "Overview" }).click();
   await until("the charts show writes and their latency", async () => {

@@ -18,7 +18,8 @@ use synod_consensus::{Index, Outcome, Refusal, Role};
 use synod_engine::NodeId;
 use synod_io::sync::lock;
 use synod_io::task::next_tick;
-use synod_queue::{Answer, Command, Done, MAX_CLIENTS, Query, Queue, Response};
+use synod_queue_core::{Action, Answer, Command, Done, Failed, MAX_CLIENTS, Name, Query};
+use synod_queue_core::{Question, Queues, Request, Response};
 use synod_runtime::{Handle, Oneshot, PeerVersion};
 
 /// The long numbers. A restored queue counts its attempts from a time in microseconds, far above.
@@ -38,7 +39,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Translates attempt numbers at one node.
 pub(super) struct Attempts {
-    handle: Handle<Queue, Oneshot<Queue>>,
+    handle: Handle<Queues, Oneshot<Queues>>,
     peers: Mutex<Peers>,
 }
 
@@ -60,7 +61,7 @@ struct Standing {
 }
 
 impl Attempts {
-    pub(super) fn start(handle: Handle<Queue, Oneshot<Queue>>) -> Arc<Self> {
+    pub(super) fn start(handle: Handle<Queues, Oneshot<Queues>>) -> Arc<Self> {
         let attempts = Arc::new(Self { handle, peers: Mutex::default() });
         synod_io::task::spawn(maintain(Arc::downgrade(&attempts)));
         attempts
@@ -77,9 +78,11 @@ impl Attempts {
         response
     }
 
-    pub(super) async fn working(self: Arc<Self>, number: u64) -> Outcome<Answer> {
+    pub(super) async fn working(self: Arc<Self>, queue: Name, number: u64) -> Outcome<Answer> {
         let outcome = match self.resolve(number).await {
-            Ok(attempt) => self.handle.query(Query::Working(attempt)).await,
+            Ok(attempt) => {
+                self.handle.query(Query::About(queue, Question::Working { attempt })).await
+            }
             Err(refusal) => Outcome::Refused(refusal),
         };
         match outcome {
@@ -90,13 +93,20 @@ impl Attempts {
         }
     }
 
-    pub(super) async fn done(self: Arc<Self>, done: Done) -> Outcome<Response> {
-        match self.resolve(done.attempt).await {
-            Ok(attempt) => {
-                self.handle.write(Command::Done(Done { attempt, ..done }).encode()).await
+    /// Proposes a client's command, with the state's number for the attempt that it names, if any.
+    pub(super) async fn write(self: Arc<Self>, mut command: Command) -> Outcome<Response> {
+        if let Command::Done(Done { attempt, .. })
+        | Command::Request(Request {
+            action: Action::Done { attempt } | Action::Fail(Failed { attempt, .. }),
+            ..
+        }) = &mut command
+        {
+            match self.resolve(*attempt).await {
+                Ok(resolved) => *attempt = resolved,
+                Err(refusal) => return Outcome::Refused(refusal),
             }
-            Err(refusal) => Outcome::Refused(refusal),
         }
+        self.handle.write(command.encode()).await
     }
 
     /// Returns whether `attempt` gets a long number. Records the boundary before the first one.
@@ -117,9 +127,8 @@ impl Attempts {
             return false;
         }
 
-        let newest_other = move |queue: &Queue| {
-            let running = queue.offers().map(|offer| offer.attempt);
-            running.filter(|other| *other != attempt && *other < LONG.start).max()
+        let newest_other = move |queues: &Queues| {
+            queues.attempts().filter(|other| *other != attempt && *other < LONG.start).max()
         };
         if let Some(newest) = self.handle.look(newest_other).await {
             // A new boundary must exceed the outdated one to replace it.
@@ -147,7 +156,7 @@ impl Attempts {
 
     /// Returns `None` if the node is overloaded or has stopped.
     async fn standing(&self) -> Option<Standing> {
-        let record = self.handle.look(|queue| queue.last_request(RECORDER)).await?;
+        let record = self.handle.look(|queues| queues.last_request(RECORDER)).await?;
         let boundary = record.map(|(number, _)| number >> RENEWAL_BITS);
         let status = self.handle.status();
         let Peers { versions, outdated } = &mut *lock(&self.peers);

@@ -1,79 +1,217 @@
-// The console's page for the work queue: its size, and the actions of a producer and a worker.
+// The console's page for the work queues: their sizes, the tasks of one, and the actions on them.
 
-import { button, card, empty, form, formatCount, formatDuration, h, header, hint, stats } from "/console/kit.js";
-import { submitButton, table, toast, visible } from "/console/kit.js";
+import { badge, button, card, dialog, empty, field, form, formatCount, formatDuration, h } from "/console/kit.js";
+import { header, hint, pager, plural, stack, stats, submitButton, table, toast, visible } from "/console/kit.js";
 
+/** @typedef {import("/console/kit.js").Page} Page */
+/** @typedef {"waiting" | "delayed" | "taken" | "dead"} State */
+/** @typedef {Record<State, number> & {name: string, max_attempts: number | null}} Summary */
+/** @typedef {{task: number, state: State, failures: number, reason: string | null, work: string}} Task */
 /** @typedef {{task: number, attempt: number, work: string}} Offer */
 
+const DEFAULT = "default";
 /** Time after which a task that was taken here is offered to another worker. */
 const SILENCE_MS = 60_000;
+const PAGE_TASKS = 25;
+const MAX_PREVIEW_CHARS = 200;
+/** @type {State[]} */
+const STATES = ["waiting", "delayed", "taken", "dead"];
+/** @type {Record<State, import("/console/kit.js").Tone>} */
+const TONES = { waiting: "idle", delayed: "warn", taken: "info", dead: "bad" };
+const TITLES = { waiting: "Waiting", delayed: "Delayed", taken: "Taken", dead: "Dead" };
 
-/** The tasks that this tab has taken. @type {(Offer & {deadline: number})[]} */
+/** The tasks that this tab has taken. @type {(Offer & {queue: string, deadline: number})[]} */
 let taken = [];
 
-/** @param {import("/console/kit.js").Page} page */
+/** @param {Page} page */
 export default async function (page) {
-  const push = async (/** @type {FormData} */ data, /** @type {HTMLFormElement} */ element) => {
-    /** @type {{Pushed: number} | string} */
-    const answer = await page.json("/queue/push", { json: { work: data.get("work") } });
-    if (typeof answer === "string") throw new Error("the queue is full; nothing was changed");
-    element.reset();
-    toast(`Pushed task ${answer.Pushed}`);
-    await refresh();
-  };
-  const take = async () => {
-    const deadline = Date.now() + SILENCE_MS;
-    /** @type {{Offered: Offer} | string} */
-    const answer = await page.json("/queue/take", { json: { silence_ms: SILENCE_MS, wait_ms: 0 } });
-    if (typeof answer === "string") toast("No task is waiting", "info");
-    else taken.push({ ...answer.Offered, deadline });
-    await refresh();
-  };
-  const finish = async (/** @type {Offer} */ { task, attempt }) => {
-    const isDone = (await page.json("/queue/done", { json: { attempt } })) === "Done";
-    taken = taken.filter((offer) => offer.attempt !== attempt);
-    toast(isDone ? `Task ${task} is done` : `Task ${task} had already returned to the queue`, isDone ? "good" : "warn");
-    await refresh();
-  };
+  /** @type {() => Promise<Summary[]>} */
+  const listQueues = async () => (await page.json("/queue/named", { method: "POST" })).Queues;
+  // The first queue is the default one, unless the user may read only some.
+  const name = page.params.get("name") ?? (await listQueues())[0]?.name ?? page.readable[0] ?? DEFAULT;
+
   const refresh = async () => {
-    /** @type {{Size: [number, number]}} */
-    const {
-      Size: [waiting, inProgress],
-    } = await page.json("/queue/size", { method: "POST" });
-    taken = taken.filter(({ deadline }) => deadline > Date.now());
-    const rows = taken.map((offer) => [
-      h("span", { class: "mono" }, visible(offer.work)),
-      offer.task,
-      formatDuration(offer.deadline - Date.now()),
-      h(
-        "div",
-        { class: "row end" },
-        button("Done", () => finish(offer)),
-      ),
+    const body = { state: page.params.get("state"), after: Number(page.params.get("after")), limit: PAGE_TASKS };
+    const [queues, status, listing] = await Promise.all([
+      listQueues(),
+      post(page, name, "status", {}),
+      post(page, name, "list", body),
     ]);
-    const columns = ["Work", { title: "Task", numeric: true, wide: true }, { title: "Returns in", numeric: true }, ""];
-    const none = empty(
-      "You have taken no task",
-      "A task that you take returns to the queue after a minute, unless you mark it done.",
-    );
-    const input = h("input", {
-      name: "work",
-      class: "grow",
-      required: true,
-      autocomplete: "off",
-      placeholder: "resize cat.jpg",
-      "aria-label": "Work",
-    });
+    /** @type {Summary} */
+    const queue = status.Status;
+    taken = taken.filter(({ deadline }) => deadline > Date.now());
     page.show(
-      header("Queue", button("Take a task", take)),
+      header(
+        "Queue",
+        button("Take a task", actions.take),
+        button("Limit attempts", () => actions.limit(queue)),
+        queue.dead > 0 && button("Retry dead tasks", () => actions.retry()),
+        button("Purge", () => actions.purge(), "danger"),
+      ),
       stats([
-        ["Waiting", formatCount(waiting), "for a worker"],
-        ["In progress", formatCount(inProgress), "taken by workers"],
+        ["Waiting", formatCount(queue.waiting), "for a worker"],
+        ["Delayed", formatCount(queue.delayed), "until later"],
+        ["Taken", formatCount(queue.taken), "by workers"],
+        ["Dead", formatCount(queue.dead), queue.max_attempts ? `after ${plural(queue.max_attempts, "attempt")}` : "no limit"],
       ]),
-      card("Push a task", form({ class: "row", submit: push }, input, submitButton("Push"))),
-      card("Taken by you", table(columns, rows, none)),
-      hint("synod queue push 'resize cat.jpg'"),
+      card("Push a task", pushForm(name, actions)),
+      h("div", { hidden: taken.length === 0 }, card("Taken by you", takenTable(actions))),
+      card(`Tasks of ${name}`, taskTable(page, name, listing.Page, actions)),
+      card("Queues", queueTable(page, queues)),
+      hint(`synod queue work${name === DEFAULT ? "" : ` --queue ${name}`} -- ./handle`),
     );
   };
+  const actions = actionsOn(page, name, refresh);
   await page.poll(1000, refresh);
+}
+
+/**
+ * @param {Page} page
+ * @param {string} queue
+ * @param {string} verb
+ * @param {object} json
+ */
+async function post(page, queue, verb, json) {
+  // The routes that older nodes serve work during an upgrade too.
+  const isPlain = queue === DEFAULT && ["push", "take", "done"].includes(verb);
+  const path = isPlain ? `/queue/${verb}` : `/queue/named/${encodeURIComponent(queue)}/${verb}`;
+  const answer = await page.json(path, { json });
+  if (answer === "Full") throw new Error("there are too many tasks or queues; nothing was changed");
+  return answer;
+}
+
+/** @typedef {ReturnType<typeof actionsOn>} Actions */
+
+/** @param {Page} page @param {string} name @param {() => Promise<void>} refresh */
+function actionsOn(page, name, refresh) {
+  return {
+    /** @param {FormData} data @param {HTMLFormElement} element */
+    async push(data, element) {
+      const queue = String(data.get("queue"));
+      const answer = await post(page, queue, "push", { work: data.get("work") });
+      element.reset();
+      toast(`Pushed task ${answer.Pushed}`);
+      if (queue === name) await refresh();
+      else page.go({ name: queue });
+    },
+
+    async take() {
+      const deadline = Date.now() + SILENCE_MS;
+      const answer = await post(page, name, "take", { silence_ms: SILENCE_MS, wait_ms: 0 });
+      if (answer === "Empty") toast("No task is waiting", "info");
+      else taken.push({ ...answer.Offered, queue: name, deadline });
+      await refresh();
+    },
+
+    /** @param {"done" | "fail"} verb @param {Offer & {queue: string}} offer */
+    async report(verb, { queue, task, attempt }) {
+      const answer = await post(page, queue, verb, { attempt });
+      taken = taken.filter((offer) => offer.attempt !== attempt);
+      if (answer === "Over") toast(`Your attempt at task ${task} had already ended`, "warn");
+      else toast(`Task ${task} is ${answer.Failed ?? "done"}`);
+      await refresh();
+    },
+
+    /** @param {number} [task] */
+    async retry(task) {
+      toast(`Retried ${plural((await post(page, name, "retry", { task })).Retried, "task")}`);
+      await refresh();
+    },
+
+    /** Removes one task, or all that the list's filter selects. @param {number} [task] */
+    async purge(task) {
+      const state = page.params.get("state");
+      const submit = async () => {
+        toast(`Purged ${plural((await post(page, name, "purge", { task, state })).Purged, "task")}`);
+      };
+      const title = task ? `Purge task ${task}?` : `Purge all ${state ? `${state} ` : ""}tasks of ${name}?`;
+      await dialog({ title, action: "Purge", kind: "danger", submit }, h("p", null, "This cannot be undone."));
+      await refresh();
+    },
+
+    /** @param {Summary} queue */
+    async limit({ max_attempts }) {
+      const input = h("input", { name: "attempts", type: "number", min: 1, value: max_attempts ?? "" });
+      const submit = (/** @type {FormData} */ data) =>
+        post(page, name, "limit", { max_attempts: Number(data.get("attempts")) || null });
+      const help = "A task that fails this often is kept as dead. Leave the field empty for no limit.";
+      await dialog({ title: `Limit the attempts in ${name}`, action: "Save", submit }, field("Attempts", input, help));
+      await refresh();
+    },
+  };
+}
+
+/** @param {string} name @param {Actions} actions */
+function pushForm(name, actions) {
+  const common = { required: true, autocomplete: "off" };
+  return form(
+    { class: "row", submit: actions.push },
+    h("input", { ...common, name: "queue", value: name, size: 12, "aria-label": "Queue" }),
+    h("input", { ...common, name: "work", class: "grow", placeholder: "resize cat.jpg", "aria-label": "Work" }),
+    submitButton("Push"),
+  );
+}
+
+/** @param {string} text */
+function preview(text) {
+  return h("span", { class: "mono clip" }, visible(text.slice(0, MAX_PREVIEW_CHARS)));
+}
+
+/** @param {Actions} actions */
+function takenTable(actions) {
+  const rows = taken.map((offer) => [
+    preview(offer.work),
+    formatDuration(offer.deadline - Date.now()),
+    h(
+      "div",
+      { class: "row end" },
+      button("Done", () => actions.report("done", offer)),
+      button("Give back", () => actions.report("fail", offer)),
+    ),
+  ]);
+  return table(["Work", { title: "Returns in", numeric: true, wide: true }, ""], rows);
+}
+
+/** @param {Page} page @param {string} name @param {{tasks: Task[], more: boolean}} listing @param {Actions} actions */
+function taskTable(page, name, { tasks, more }, actions) {
+  const state = page.params.get("state");
+  const onchange = (/** @type {Event} */ event) =>
+    page.go({ name, state: /** @type {HTMLSelectElement} */ (event.target).value || null });
+  const filter = h(
+    "select",
+    { "aria-label": "State", onchange },
+    h("option", { value: "" }, "All states"),
+    STATES.map((value) => h("option", { value, selected: value === state }, TITLES[value])),
+  );
+
+  const rows = tasks.map(({ task, state, failures, reason, work }) => [
+    task,
+    stack(preview(work), reason && preview(reason)),
+    badge(TITLES[state], TONES[state]),
+    failures,
+    h(
+      "div",
+      { class: "row end", "data-key": task },
+      state === "dead" && button("Retry", () => actions.retry(task)),
+      button("Purge", () => actions.purge(task), "quiet"),
+    ),
+  ]);
+  const columns = [{ title: "Task", wide: true }, "Work", "State", { title: "Failures", numeric: true, wide: true }, ""];
+  const first = page.params.has("after") ? page.link({ name, state }) : null;
+  const next = more ? page.link({ name, state, after: tasks.at(-1)?.task }) : null;
+  return [
+    h("div", { class: "row" }, filter),
+    table(columns, rows, empty(state ? "No task is in this state" : "This queue is empty")),
+    pager(plural(tasks.length, "task"), first, next),
+  ];
+}
+
+/** @param {Page} page @param {Summary[]} queues */
+function queueTable(page, queues) {
+  const rows = queues.map((queue) => [
+    h("a", { class: "clip", href: page.link({ name: queue.name }) }, queue.name),
+    ...STATES.map((state) => formatCount(queue[state])),
+  ]);
+  const counts = STATES.map((state) => ({ title: TITLES[state], numeric: true, wide: state === "delayed" }));
+  return table(["Name", ...counts], rows, empty("There is no queue that you may read"));
 }

@@ -3,6 +3,7 @@
 pub(crate) mod declared;
 #[cfg(feature = "etcd")]
 mod etcd;
+mod guarded;
 pub(crate) mod key;
 mod kinds;
 mod kv;

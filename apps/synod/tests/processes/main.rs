@@ -47,6 +47,7 @@ mod operators;
 mod partitions;
 mod paxos;
 mod ports;
+mod queue;
 mod recover;
 mod redis;
 mod reference;

@@ -9,6 +9,7 @@ mod jobs;
 mod matrix;
 mod mvcc;
 mod plain_port;
+mod queues;
 mod removed_user;
 mod setup;
 mod task_files;

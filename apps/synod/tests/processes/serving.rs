@@ -52,7 +52,7 @@ pub(crate) async fn queue(address: &str, call: &str, mut body: Value) -> Value {
 }
 
 /// The page that a node answers to this, with its head.
-fn posted(address: &str, path: &str, body: &Value) -> String {
+pub(crate) fn posted(address: &str, path: &str, body: &Value) -> String {
     let (body, mut stream) = (body.to_string(), TcpStream::connect(address).unwrap());
     let length = body.len();
     write!(

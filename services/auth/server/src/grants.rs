@@ -6,7 +6,7 @@
 use synod_auth_core::{AUTH, BACKUP, CLUSTER, Kind, Permission};
 
 /// Built-in services whose requests name no key or path, and so always need a right to the whole service.
-const WITHOUT_NAMES: [&str; 4] = ["queue", BACKUP, CLUSTER, AUTH];
+const WITHOUT_NAMES: [&str; 3] = [BACKUP, CLUSTER, AUTH];
 /// Built-in services whose names are paths.
 const WITH_PATHS: [&str; 2] = ["fs", "zookeeper"];
 
@@ -33,6 +33,11 @@ pub(crate) fn check(permissions: &[Permission], services: Option<&[&str]>) -> Re
         if WITH_PATHS.contains(&service) && !prefix.is_empty() && !prefix.starts_with('/') {
             return Err(format!("a prefix of {service} begins with /"));
         }
+        if service == "queue" && prefix == "default" {
+            return Err(
+                "the default queue needs a right to all queues; leave out the prefix".into()
+            );
+        }
         let is_part_of_jobs =
             ["", "builtin", "programs"].contains(&prefix.as_str()) || prefix.starts_with("users/");
         if service == "jobs" && !is_part_of_jobs {
@@ -54,7 +59,7 @@ fn applies(kind: Kind, service: &str) -> bool {
         Kind::Write => ![CLUSTER, AUTH].contains(&service),
         Kind::Watch => {
             !WITHOUT_NAMES.contains(&service)
-                && !["store", "fs", "cache", "redis", "zookeeper", "tasks", "jobs"]
+                && !["store", "fs", "cache", "redis", "zookeeper", "tasks", "jobs", "queue"]
                     .contains(&service)
         }
     }
@@ -81,7 +86,9 @@ mod tests {
         for (words, why) in [
             ("read kvv shop/", "no service \"kvv\", but kv, fs"),
             ("read KV", "no service \"KV\""),
-            ("write queue web", "leave out the prefix"),
+            ("read cluster web", "leave out the prefix"),
+            ("write queue default", "leave out the prefix"),
+            ("watch queue", "no request to queue needs watch"),
             ("write jobs count", "is builtin, programs, or users/NAME/"),
             ("watch tasks", "no request to tasks needs watch"),
             ("read fs data/", "begins with /"),
@@ -92,12 +99,13 @@ mod tests {
         ] {
             assert!(grant(words, services).unwrap_err().contains(why), "{words}");
         }
-        for words in ["watch kv a/", "read,write,watch fs /a/", "admin * a/", "read cluster"] {
+        for words in ["watch kv a/", "read,write,watch fs /a/", "admin * a/", "write queue web"] {
             assert_eq!(grant(words, services), Ok(()), "{words}");
         }
         for words in ["write tasks web", "read,write jobs builtin", "read jobs users/ann/"] {
             assert_eq!(grant(words, services), Ok(()), "{words}");
         }
+        assert_eq!(grant("read cluster", services), Ok(()));
         assert_eq!(grant("watch mail inbox/", None), Ok(()));
     }
 }

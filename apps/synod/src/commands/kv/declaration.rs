@@ -15,7 +15,7 @@ may contain \\n, \\t, \\\", \\\\ and \\x41.",
 "Prints the revision, put or delete, the key and the value, separated by tabs. In JSON, `event`
 is create, change or delete. The loss of a node causes no gap and no repeat.",
 )],
-intercept: super::lock::run_as_gate,
+intercept: crate::commands::guarded::run_as_gate,
 ..Commands::of::<Command>(&[Heading::Use.at(10, "kv")])
 };
 

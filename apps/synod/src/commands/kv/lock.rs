@@ -18,11 +18,7 @@ use synod_kv_client::{Clerk, Lock, LockError, Lost};
 use tokio::time::{sleep, timeout};
 
 use super::lease::{format_id, parse_ttl};
-
-mod command;
-
-pub(super) use command::run_as_gate;
-use command::{Running, cannot_start};
+use crate::commands::guarded::{Running, cannot_start};
 
 /// Maximum time between SIGTERM and SIGKILL after the lock is lost.
 const MAX_GRACE: Duration = Duration::from_secs(1);
@@ -70,10 +66,12 @@ pub(super) async fn run(clerk: &Clerk, args: LockArgs, json: bool) -> Result<Exi
             lost = lock.lost() => Err(Interrupted::Lost(lost)),
             () = stop.requested() => Ok(ExitStatus::default()),
         },
-        Some((program, arguments)) => match Running::start(program, arguments, environment, json) {
-            Ok(command) => supervise(command, &lock, &mut stop).await,
-            Err(error) => Err(Interrupted::Failed(cannot_start(program, &error))),
-        },
+        Some((program, arguments)) => {
+            match Running::start(program, arguments, environment, None, json) {
+                Ok(command) => supervise(command, &lock, &mut stop).await,
+                Err(error) => Err(Interrupted::Failed(cannot_start(program, &error))),
+            }
+        }
     };
     // Without a cluster or a permission, a release would only delay the exit.
     if !matches!(held, Err(Interrupted::Lost(Lost::Unconfirmed | Lost::Denied)))

@@ -9,7 +9,7 @@ pub(crate) static COMMANDS: Commands = Commands::of::<Command>(&[Heading::Use.at
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Push tasks into the work queue, and take them; `synod up queue` starts it
+    /// Push tasks into work queues, and work on them; `synod up queue` starts it
     Queue(super::QueueArgs),
 }
 

@@ -114,9 +114,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         requests: &[
             ("size", "", "POST /queue/size"),
             ("take", "", r#"POST /queue/take {"silence_ms":600000,"wait_ms":0}"#),
+            ("size", "mail", "POST /queue/named/mail/status"),
+            ("take", "mail", r#"POST /queue/named/mail/take {"silence_ms":600000,"wait_ms":0}"#),
         ],
         streams: &[(r#"POST /queue/take {"silence_ms":600000,"wait_ms":60000}"#, "")],
-        oversized: &[("POST /queue/push <long>", TOO_LONG)],
+        oversized: &[
+            ("POST /queue/push <long>", TOO_LONG),
+            ("POST /queue/named/mail/push <long>", TOO_LONG),
+        ],
         ..endpoint("queue", Wire::Http)
     },
     Endpoint {

@@ -1,4 +1,5 @@
-//! The command that runs under a lock. It must not outlive the process that holds the lock.
+//! The command that runs under a lock, or for a task of a queue. It must not outlive the process that
+//! holds the lock or the task.
 //!
 //! A watchdog kills the command if this process dies, and needs the command's pid for that. The child
 //! therefore begins as a *gate*: a copy of this program that turns into the command only once the
@@ -14,6 +15,7 @@ use std::process::{ExitCode, ExitStatus, Stdio};
 use rustix::io::{FdFlags, fcntl_setfd};
 use synod_cli::exit::{Exit, Failure};
 use synod_io::process::{self, Child, Signal};
+use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 /// Kills its argument once its input is closed, which happens when this process dies.
@@ -22,7 +24,7 @@ const WATCHDOG: &str = r#"read -r _; kill -s KILL -- "$1""#;
 /// format of errors, and the command.
 const GATE: &str = "synod-kv-lock-gate";
 
-/// If this process is a gate, waits for a byte from the lock's holder, and executes the command.
+/// If this process is a gate, waits for a byte from its parent, and executes the command.
 pub(crate) fn run_as_gate() -> Option<ExitCode> {
     let mut words = std::env::args_os();
     words.next().filter(|name| name == GATE)?;
@@ -54,13 +56,15 @@ pub(super) struct Running {
 }
 
 impl Running {
+    /// Starts the command. Without `input`, it shares this process's standard input.
     pub(super) fn start(
         program: &OsStr,
         arguments: &[OsString],
         environment: impl IntoIterator<Item = (&'static str, String)>,
+        input: Option<Vec<u8>>,
         json: bool,
     ) -> io::Result<Self> {
-        let has_group = !io::stdin().is_terminal();
+        let has_group = input.is_some() || !io::stdin().is_terminal();
         let (gate, mut opener) = io::pipe()?;
         fcntl_setfd(&gate, FdFlags::empty())?;
         // An upgrade may have replaced the program's file during the wait for the lock.
@@ -74,7 +78,10 @@ impl Running {
         if has_group {
             command.process_group(0);
         }
-        let process = command.spawn()?;
+        if input.is_some() {
+            command.stdin(Stdio::piped());
+        }
+        let mut process = command.spawn()?;
         drop(gate);
 
         let pid = process.id().expect("a new child has not been reaped");
@@ -85,6 +92,10 @@ impl Running {
         let watchdog = Child::spawn(&mut watchdog)?;
 
         opener.write_all(&[1])?;
+        if let Some((mut stdin, input)) = process.stdin.take().zip(input) {
+            // A command need not read its input.
+            synod_io::task::spawn(async move { drop(stdin.write_all(&input).await) });
+        }
         Ok(Self { process, group: has_group.then_some(pid), _watchdog: watchdog })
     }
 

@@ -1,0 +1,42 @@
+//! The work queues that a node hosts. The guide is `docs/use/queue.md`.
+//!
+//! ```text
+//!   push ──▶ waiting ── take ──▶ taken ── done ──▶ removed
+//!             ▲ ▲ ▲                │ fail, or silence
+//!             │ │ └────────────────┤
+//!             │ └──── delayed ◀────┤ with a delay
+//!             └ retry ── dead ◀────┘ at the queue's limit on attempts
+//! ```
+//!
+//! [`Queues`] is the state machine, and [`Watch`] the leader's duties, which end silent attempts and delays.
+//! `synod_queue` is a small version with one queue, which is easier to read first.
+//!
+//! Guarantees:
+//!
+//! 1. A task is offered until it is done, dead or purged, and only to workers of its queue.
+//! 2. A request that is repeated under its number is applied once.
+//! 3. After an offer or an extension, no other worker is offered the task for `silence_ms`, counted from
+//!    when the worker sent its request, unless that worker gives the task back.
+//! 4. A delayed task is not offered before its delay has passed. A new leader starts the delay again.
+//! 5. Releases up to 0.3.0 ran `synod_queue`. Until the first [`Request`] is applied, both crates give the
+//!    same responses and write the same snapshots, so their nodes can form one cluster.
+
+#![no_std]
+
+extern crate alloc;
+
+mod clients;
+mod duties;
+mod message;
+mod name;
+mod query;
+mod snapshot;
+mod state;
+mod tasks;
+
+pub use duties::{Timer, Watch};
+pub use message::{Action, Command, Failed, MAX_REASON_BYTES, Request, Response, State};
+pub use name::{InvalidName, Name};
+pub use query::{Answer, Listed, MAX_PAGE_TASKS, Query, Question, Summary};
+pub use state::{MAX_QUEUES, Queues};
+pub use synod_queue::{Done, MAX_CLIENTS, MAX_TASKS, Offer, Push, Take};

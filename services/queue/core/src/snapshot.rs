@@ -1,0 +1,107 @@
+//! The two formats of snapshots and backups.
+//!
+//! The *plain* format is that of `synod_queue`. It is written until the state is extended, so that nodes
+//! of older releases can install it. The *extended* format begins with a mark that those nodes refuse.
+
+use alloc::string::ToString;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::num::NonZeroU32;
+
+use synod_codec::Malformed;
+use synod_consensus::RestoreError;
+
+use crate::clients::{Client, Last};
+use crate::state::Counters;
+use crate::tasks::{Task, Timeout};
+use crate::{Name, Offer, Queues, Response, State};
+
+/// A plain snapshot begins with a number, and no number has ten bytes with the top bit set.
+const EXTENDED: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffqueues 1";
+/// Room for a client's last request in a snapshot.
+const CLIENT_BYTES: usize = 128;
+
+/// The waiting tasks by number, the offers by attempt, and the clients by id.
+type Plain = (Counters, Vec<(u64, Arc<str>)>, Vec<(u64, Offer)>, Vec<(u64, Last)>);
+/// The number of the newest delay, the queues, and the clients.
+type Extended = (Counters, u64, Vec<ExtendedQueue>, Vec<(Client, Last)>);
+type ExtendedQueue = (Name, Option<NonZeroU32>, Vec<((State, u64), Task)>);
+
+pub(crate) fn encode(state: &Queues) -> Vec<u8> {
+    // A buffer that grows by doubling would take up to three times its size.
+    let clients_bytes = CLIENT_BYTES * state.clients.requests().len();
+    let mut bytes = Vec::with_capacity(state.tasks.memory_bytes() / 2 + clients_bytes);
+    match state.is_extended {
+        true => encode_extended(state, &mut bytes),
+        false => encode_plain(state, &mut bytes),
+    }
+    bytes
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Result<Queues, RestoreError> {
+    let state = bytes.strip_prefix(EXTENDED).map_or_else(|| decode_plain(bytes), decode_extended);
+    state.map_err(|error| RestoreError(error.to_string()))
+}
+
+fn encode_extended(state: &Queues, bytes: &mut Vec<u8>) {
+    let queues = state.tasks.queues().iter();
+    let queues = Vec::from_iter(
+        queues.map(|(name, queue)| (name, queue.max_attempts, Vec::from_iter(&queue.tasks))),
+    );
+    let clients = Vec::from_iter(state.clients.requests());
+    bytes.extend(EXTENDED);
+    synod_codec::encode(&(state.counters, state.delays, queues, clients), bytes);
+}
+
+fn decode_extended(bytes: &[u8]) -> Result<Queues, Malformed> {
+    let (counters, delays, queues, clients): Extended = synod_codec::decode(bytes)?;
+    let mut restored = Queues { counters, delays, is_extended: true, ..Queues::default() };
+    for (name, max_attempts, tasks) in queues {
+        restored.tasks.set_limit(&name, max_attempts);
+        for ((state, number), task) in tasks {
+            restored.tasks.insert((name.clone(), number), state, task);
+        }
+    }
+    for (client, last) in clients {
+        restored.clients.record(client, last);
+    }
+    Ok(restored)
+}
+
+fn encode_plain(state: &Queues, bytes: &mut Vec<u8>) {
+    // Without a request to a named queue, only the default queue can exist.
+    let tasks = state.tasks.queues().values().flat_map(|queue| queue.range(State::Waiting, 0));
+    let waiting = Vec::from_iter(tasks.map(|(number, task)| (number, &task.work)));
+    let offers = state.attempts().filter_map(|attempt| Some((attempt, state.offer(attempt)?)));
+
+    // Release 0.2.0 repeats a stored offer as it is, so the offer needs its description.
+    let clients = state.clients.requests().iter().map(|((_, id), last)| {
+        let mut last = last.clone();
+        if let Response::Offered(stored) = &mut last.response
+            && let Some(running) = state.offer(stored.attempt)
+        {
+            *stored = running;
+        }
+        (*id, last)
+    });
+    let lists = (state.counters, waiting, Vec::from_iter(offers), Vec::from_iter(clients));
+    synod_codec::encode(&lists, bytes);
+}
+
+fn decode_plain(bytes: &[u8]) -> Result<Queues, Malformed> {
+    let (counters, waiting, offers, clients): Plain = synod_codec::decode(bytes)?;
+    let mut restored = Queues { counters, ..Queues::default() };
+    let name = Name::default();
+    for (number, work) in waiting {
+        restored.tasks.insert((name.clone(), number), State::Waiting, Task::new(work));
+    }
+    for (attempt, offer) in offers {
+        let timeout = Timeout { number: attempt, duration_ms: offer.silence_ms };
+        let task = Task { timeout, ..Task::new(offer.work) };
+        restored.tasks.insert((name.clone(), offer.task), State::Taken, task);
+    }
+    for (id, last) in clients {
+        restored.clients.record((name.clone(), id), last);
+    }
+    Ok(restored)
+}

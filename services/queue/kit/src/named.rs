@@ -1,0 +1,264 @@
+//! The workload for named queues. Each client pushes tasks, works on them, gives some back, and retries
+//! or purges those that it lists.
+
+use std::num::{NonZeroU32, NonZeroUsize};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::{Value, json};
+use synod_harness::workload::http::Posted;
+use synod_harness::workload::objects::Objects;
+use synod_harness::workload::{Calls, CheckedWorkload, History, Outcome, Workload};
+use synod_queue_core::{Action, Answer as QueryAnswer, Failed, Listed, Name, Offer};
+use synod_queue_core::{Question, Request, Response, State};
+use synod_sim::Rng;
+
+mod history;
+pub(crate) mod model;
+mod sim;
+#[cfg(test)]
+mod tests;
+
+pub(crate) const MODEL_NAME: &str = "named-tasks";
+
+/// The prefix of all test tasks. Other tasks are left alone, so the queue offers them again.
+const OURS: &str = "workbench/";
+/// The queue that has a limit. The other one is the default queue.
+const LIMITED: &str = "workbench";
+const MAX_ATTEMPTS: u32 = 2;
+/// Maximum time that a take waits for a task.
+const WAIT_MS: u64 = 200;
+const DELAY_MS: u64 = 1_000;
+
+/// The workload.
+pub(crate) struct NamedTasks {
+    round: u64,
+    silence: Duration,
+    /// The part of a silence or a delay that clients can rely on, although clocks drift.
+    relied_on_percent: u64,
+    /// The default queue, and the limited one.
+    queues: [Name; 2],
+}
+
+/// A request to a queue.
+#[derive(Clone, Debug)]
+pub(crate) struct Call {
+    queue: Name,
+    body: Body,
+    /// The description of the task that the request names, if it names one.
+    work: Option<Arc<str>>,
+}
+
+#[derive(Clone, Debug)]
+enum Body {
+    Change(Request),
+    Ask(Question),
+}
+
+/// A response of a queue.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Answer {
+    Written(Response),
+    Read(QueryAnswer),
+}
+
+/// The state of one client.
+#[derive(Default)]
+pub(crate) struct Worker {
+    id: u64,
+    /// The number of the last request that changes a queue.
+    number: u64,
+    /// Whether the limit is known to be set. The model assumes it for each task that is pushed.
+    has_set_limit: bool,
+    holds: Option<(Name, Offer)>,
+    listed: Option<(Name, Listed)>,
+    /// Whether the last take found no task.
+    is_idle: bool,
+    is_final: bool,
+    /// Number of queues that the final client has emptied.
+    emptied: usize,
+    has_removed_limit: bool,
+}
+
+impl Worker {
+    fn change(&mut self, queue: Name, action: Action, work: Option<Arc<str>>) -> Call {
+        self.number += 1;
+        let request =
+            Request { queue: queue.clone(), client: Some(self.id), number: self.number, action };
+        Call { queue, body: Body::Change(request), work }
+    }
+}
+
+impl NamedTasks {
+    /// `silence` is the queue's timeout for a worker. `round` must be unique per cluster.
+    pub(crate) fn new(round: u64, silence: Duration, relied_on_percent: u64) -> Self {
+        let queues = [Name::default(), LIMITED.parse().expect("the name is valid")];
+        Self { round, silence, relied_on_percent, queues }
+    }
+
+    /// The prefix of this round's tasks.
+    fn prefix(&self) -> String {
+        format!("{OURS}{:x}-", self.round)
+    }
+
+    fn take(&self, client: &mut Worker, queue: Name) -> Call {
+        client.change(queue, Action::Take { silence_ms: self.silence.as_millis() as u64 }, None)
+    }
+
+    fn limit(&self, client: &mut Worker, max_attempts: Option<NonZeroU32>) -> Call {
+        client.change(self.queues[1].clone(), Action::Limit { max_attempts }, None)
+    }
+}
+
+/// Asks for the oldest task.
+fn list(queue: Name, state: Option<State>) -> Call {
+    let question = Question::List { state, after: 0, limit: Some(NonZeroUsize::MIN) };
+    Call { queue, body: Body::Ask(question), work: None }
+}
+
+fn draw_delay_ms(rng: &mut Rng) -> u64 {
+    if rng.below(4) == 0 { DELAY_MS } else { 0 }
+}
+
+impl Workload for NamedTasks {
+    type Call = Call;
+    type Answer = Answer;
+    type Client = Worker;
+
+    fn client(&self, number: u64) -> Worker {
+        Worker { id: (self.round << 20).wrapping_add(number), ..Worker::default() }
+    }
+
+    fn draw(&self, client: &mut Worker, rng: &mut Rng) -> Call {
+        if !client.has_set_limit {
+            return self.limit(client, NonZeroU32::new(MAX_ATTEMPTS));
+        }
+        if let Some((queue, Listed { task, state, work, .. })) = client.listed.take() {
+            let action = match state {
+                State::Dead if rng.below(3) > 0 => Action::Retry { task: Some(task) },
+                _ => Action::Purge { state: None, task: Some(task) },
+            };
+            return client.change(queue, action, Some(work));
+        }
+
+        // A worker abandons its task one time in ten, and reports on it only once.
+        if let Some((queue, offer)) = client.holds.take().filter(|_| rng.below(10) > 0) {
+            let Offer { attempt, work, .. } = offer.clone();
+            let action = match rng.below(9) {
+                0..3 => {
+                    client.holds = Some((queue.clone(), offer));
+                    let body = Body::Ask(Question::Working { attempt });
+                    return Call { queue, body, work: Some(work) };
+                }
+                3..6 => Action::Done { attempt },
+                _ => Action::Fail(Failed {
+                    attempt,
+                    delay_ms: draw_delay_ms(rng),
+                    ..Failed::default()
+                }),
+            };
+            return client.change(queue, action, Some(work));
+        }
+
+        let queue = self.queues[rng.below(2) as usize].clone();
+        match rng.below(20) {
+            0 => list(queue, None),
+            1..3 => list(queue, Some(State::Dead)),
+            3..9 => {
+                let work = Arc::from(format!("{}{:x}-{}", self.prefix(), client.id, client.number));
+                let push = Action::Push { work: Arc::clone(&work), delay_ms: draw_delay_ms(rng) };
+                client.change(queue, push, Some(work))
+            }
+            _ => self.take(client, queue),
+        }
+    }
+
+    fn ended(&self, client: &mut Worker, call: &Call, outcome: &Outcome<Answer>) {
+        let Outcome::Done(answer) = outcome else { return };
+        client.is_idle = *answer == Answer::Written(Response::Empty);
+        match answer {
+            Answer::Written(Response::Offered(offer)) if offer.work.starts_with(OURS) => {
+                client.holds = Some((call.queue.clone(), offer.clone()));
+            }
+            Answer::Written(Response::Limited) => {
+                client.has_set_limit = true;
+                client.has_removed_limit = client.emptied == self.queues.len();
+            }
+            Answer::Read(QueryAnswer::Stop) => client.holds = None,
+            Answer::Read(QueryAnswer::Page { tasks, .. }) => {
+                let ours = tasks.first().filter(|listed| listed.work.starts_with(OURS));
+                client.listed = ours.map(|listed| (call.queue.clone(), listed.clone()));
+                client.emptied += usize::from(client.is_final && tasks.is_empty());
+            }
+            Answer::Written(_) | Answer::Read(_) => {}
+        }
+    }
+
+    fn is_read(&self, call: &Call) -> bool {
+        matches!(call.body, Body::Ask(_))
+    }
+
+    /// Requests are numbered, so the queue deduplicates them.
+    fn may_repeat(&self, _: &Call) -> bool {
+        true
+    }
+}
+
+impl CheckedWorkload for NamedTasks {
+    type Model = Objects<model::Task>;
+
+    fn name(&self) -> Option<&'static str> {
+        Some(MODEL_NAME)
+    }
+
+    /// Completes the tasks of each queue, also the dead ones, until it is empty.
+    fn last(&self, client: &mut Worker) -> Option<Call> {
+        client.is_final = true;
+        let Some(queue) = self.queues.get(client.emptied).cloned() else {
+            // The limit would keep the queue in an attached cluster.
+            return (!client.has_removed_limit).then(|| self.limit(client, None));
+        };
+        Some(match (client.holds.take(), client.listed.take()) {
+            (Some((_, Offer { attempt, work, .. })), _) => {
+                client.change(queue, Action::Done { attempt }, Some(work))
+            }
+            (_, Some((_, Listed { task, state: State::Dead, work, .. }))) => {
+                client.change(queue, Action::Retry { task: Some(task) }, Some(work))
+            }
+            _ if client.is_idle => list(queue, None),
+            _ => self.take(client, queue),
+        })
+    }
+
+    fn history(&self, calls: Calls<Self>) -> History<Self> {
+        history::of(self, &calls)
+    }
+}
+
+impl Posted for NamedTasks {
+    const SERVICE: &'static str = "queue";
+}
+
+/// A map from the route to the body, as [`Posted`] expects it.
+impl Serialize for Call {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let tagged = match &self.body {
+            Body::Change(request) => json!(request.action),
+            Body::Ask(question) => json!(question),
+        };
+        let variant = tagged.as_object().and_then(|variant| variant.iter().next());
+        let (verb, body) = variant.expect("each variant is an object with one field");
+
+        let mut body: Value = body.clone();
+        if let Body::Change(Request { client, number, action, .. }) = &self.body {
+            body["client"] = json!(client);
+            body["number"] = json!(number);
+            if let Action::Take { .. } = action {
+                body["wait_ms"] = json!(WAIT_MS);
+            }
+        }
+        serializer.collect_map([(format!("named/{}/{verb}", self.queue), body)])
+    }
+}

@@ -1,0 +1,91 @@
+//! The named queues as the simulator calls them.
+
+use std::time::Duration;
+
+use synod_harness::sim::Simulated;
+use synod_queue_core::{Action, Answer as QueryAnswer, Command, Done, Push, Query, Queues};
+use synod_queue_core::{Request, Response, State, Take, Watch};
+use synod_sim::Plan;
+use synod_sim::replicated::Call as ReplicaCall;
+
+use super::{Answer, Body, Call, NamedTasks};
+
+/// Worker timeout. Longer than a leader takes to step down and be replaced.
+const SILENCE: Duration = Duration::from_secs(4);
+
+impl Simulated for NamedTasks {
+    type State = Queues;
+    type Duties = Watch;
+
+    const POINTS: &'static [&'static str] = &[
+        "task taken",
+        "task done",
+        "task given back",
+        "task delayed",
+        "task dead",
+        "task retried",
+        "task purged",
+        "attempt over",
+        "worker goes on",
+        "leader elected",
+        "snapshot installed",
+        "crash between write and sync",
+        "partition of the leader",
+        "pause of the leader",
+        "write of unknown fate",
+        "members changed",
+        "leadership moved",
+        "a core works alone",
+    ];
+
+    fn under(plan: &Plan) -> Self {
+        // Clocks run up to a tenth too fast. Clients cannot rely on timeouts if clocks jump.
+        Self::new(0, SILENCE, if plan.mix.step.runs_ppm == 0 { 90 } else { 0 })
+    }
+
+    fn state(&self) -> Queues {
+        Queues::default()
+    }
+
+    fn request(&self, call: &Call) -> ReplicaCall<Query> {
+        match call.body.clone() {
+            Body::Change(request) => ReplicaCall::Write(command_of(request).encode()),
+            Body::Ask(question) => ReplicaCall::Read(Query::About(call.queue.clone(), question)),
+        }
+    }
+
+    fn written(&self, response: Response) -> Answer {
+        Answer::Written(response)
+    }
+
+    fn read(&self, answer: QueryAnswer) -> Option<Answer> {
+        (answer != QueryAnswer::AskLeader).then_some(Answer::Read(answer))
+    }
+
+    fn point(&self, answer: &Answer) -> Option<&'static str> {
+        Some(match answer {
+            Answer::Written(Response::Offered(_)) => "task taken",
+            Answer::Written(Response::Done) => "task done",
+            Answer::Written(Response::Failed(State::Waiting)) => "task given back",
+            Answer::Written(Response::Failed(State::Delayed)) => "task delayed",
+            Answer::Written(Response::Failed(State::Dead)) => "task dead",
+            Answer::Written(Response::Retried(1)) => "task retried",
+            Answer::Written(Response::Purged(1)) => "task purged",
+            Answer::Written(Response::Over) | Answer::Read(QueryAnswer::Stop) => "attempt over",
+            Answer::Read(QueryAnswer::GoOn) => "worker goes on",
+            Answer::Written(_) | Answer::Read(_) => return None,
+        })
+    }
+}
+
+/// Uses the commands of older releases where they suffice, as `synod queue` does.
+fn command_of(request: Request) -> Command {
+    let Request { client, number, .. } = request;
+    match request.action.clone() {
+        _ if !request.queue.is_default() => Command::Request(request),
+        Action::Push { work, delay_ms: 0 } => Command::Push(Push { client, number, work }),
+        Action::Take { silence_ms } => Command::Take(Take { client, number, silence_ms }),
+        Action::Done { attempt } => Command::Done(Done { client, number, attempt }),
+        _ => Command::Request(request),
+    }
+}

@@ -1,0 +1,102 @@
+//! Tests that the checker accepts the responses of a correct queue, and rejects those of faulty ones.
+
+use synod_check::{DEFAULT_MAX_STEPS, Operation, Verdict, check};
+
+use super::*;
+
+const MILLISECOND: u64 = 1_000_000;
+
+/// The time in milliseconds, a request about the only task, and its response.
+type Row = (u64, Action, Response);
+
+fn workload() -> NamedTasks {
+    NamedTasks::new(7, Duration::from_secs(3), 100)
+}
+
+fn work() -> Arc<str> {
+    format!("{}1", workload().prefix()).into()
+}
+
+fn push(at_ms: u64, delay_ms: u64) -> Row {
+    (at_ms, Action::Push { work: work(), delay_ms }, Response::Pushed(1))
+}
+
+fn take(at_ms: u64, attempt: u64) -> Row {
+    let offer = Offer { task: 1, attempt, work: work(), silence_ms: 3_000 };
+    (at_ms, Action::Take { silence_ms: 3_000 }, Response::Offered(offer))
+}
+
+fn fail(at_ms: u64, attempt: u64, state: State) -> Row {
+    let delay_ms = if state == State::Delayed { DELAY_MS } else { 0 };
+    let failed = Failed { attempt, delay_ms, ..Failed::default() };
+    (at_ms, Action::Fail(failed), Response::Failed(state))
+}
+
+fn retry(at_ms: u64, tasks: u64) -> Row {
+    (at_ms, Action::Retry { task: Some(1) }, Response::Retried(tasks))
+}
+
+fn purge(at_ms: u64, tasks: u64) -> Row {
+    (at_ms, Action::Purge { state: None, task: Some(1) }, Response::Purged(tasks))
+}
+
+fn recorded(queue: &str, rows: Vec<Row>) -> Calls<NamedTasks> {
+    let record = |(at_ms, action, response): Row| {
+        let call = workload().client(1).change(queue.parse().unwrap(), action, Some(work()));
+        let at = at_ms * MILLISECOND;
+        Operation::returned(1, at..=at + 1, call, Answer::Written(response))
+    };
+    rows.into_iter().map(record).collect()
+}
+
+fn is_legal(calls: Calls<NamedTasks>) -> bool {
+    let history = workload().history(calls);
+    check(&Objects::<model::Task>::default(), &history, DEFAULT_MAX_STEPS) == Verdict::Ok
+}
+
+#[test]
+fn a_task_is_dead_at_its_limit_until_it_is_retried() {
+    for (is_sound, rows) in [
+        (true, vec![fail(5, 2, State::Dead), retry(6, 1), take(7, 3)]),
+        (true, vec![retry(4_000, 1), take(4_001, 3)]),
+        (false, vec![fail(5, 2, State::Waiting)]),
+        (false, vec![fail(5, 2, State::Dead), take(7, 3)]),
+        (false, vec![fail(5, 2, State::Dead), retry(6, 0)]),
+        (false, vec![take(4_000, 3)]),
+    ] {
+        let start = vec![push(1, 0), take(2, 1), fail(3, 1, State::Waiting), take(4, 2)];
+        let rows = [start, rows].concat();
+        assert_eq!(is_legal(recorded(LIMITED, rows.clone())), is_sound, "{rows:?}");
+    }
+    let without_limit = vec![push(1, 0), take(2, 1), fail(3, 1, State::Dead)];
+    assert!(!is_legal(recorded("default", without_limit)));
+}
+
+#[test]
+fn an_early_offer_and_the_offer_of_a_purged_task_are_found() {
+    for (is_sound, rows) in [
+        (true, vec![push(0, DELAY_MS), take(1_001, 1), take(4_002, 2)]),
+        (false, vec![push(0, DELAY_MS), take(999, 1)]),
+        (false, vec![push(0, 0), take(1, 1), take(3_000, 2)]),
+        (true, vec![push(0, 0), take(1, 1), fail(2, 1, State::Delayed), take(1_003, 2)]),
+        (false, vec![push(0, 0), take(1, 1), fail(2, 1, State::Delayed), take(1_001, 2)]),
+        (true, vec![push(0, 0), take(1, 1), purge(2, 1), purge(3, 0)]),
+        (false, vec![push(0, 0), purge(1, 1), take(2, 1)]),
+        (false, vec![push(0, 0), purge(1, 0)]),
+    ] {
+        assert_eq!(is_legal(recorded("default", rows.clone())), is_sound, "{rows:?}");
+    }
+}
+
+#[test]
+fn a_task_that_is_lost_or_changes_its_queue_is_found() {
+    let pushed = || recorded("default", vec![push(1, 0)]);
+    assert!(!is_legal([pushed(), recorded(LIMITED, vec![take(2, 1)])].concat()));
+
+    for (queue, is_sound) in [("default", false), (LIMITED, true)] {
+        let empty = Answer::Read(QueryAnswer::Page { tasks: Vec::new(), more: false });
+        let call = list(queue.parse().unwrap(), None);
+        let listed = Operation::returned(1, 5 * MILLISECOND..=6 * MILLISECOND, call, empty);
+        assert_eq!(is_legal([pushed(), vec![listed]].concat()), is_sound, "{queue}");
+    }
+}
