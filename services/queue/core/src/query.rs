@@ -63,7 +63,7 @@ pub enum Answer {
     Size(u64, u64),
     /// The default queue, and the others by name.
     Queues(Vec<Summary>),
-    /// One queue.
+    /// The summary of one queue.
     Status(Summary),
     /// A page of tasks.
     Page {

@@ -44,7 +44,7 @@ impl Task {
     }
 }
 
-/// One queue. It exists while it has tasks or a limit.
+/// A queue, which exists while it has tasks or a limit.
 #[derive(Clone, Default)]
 pub(crate) struct Queue {
     pub(crate) max_attempts: Option<NonZeroU32>,

@@ -206,7 +206,7 @@ impl Worker {
         deadline: Instant,
     ) -> std::result::Result<Instant, &'static str> {
         let working = self.client.question("working", json!({ "attempt": attempt }));
-        // One node that hangs must not use up the period.
+        // A node that hangs must not use up the period.
         let call_timeout = self.client.timeout.min(self.args.silence / 3);
         let extend = async {
             loop {

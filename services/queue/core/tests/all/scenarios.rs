@@ -134,7 +134,7 @@ fn a_request_to_one_queue_reaches_nothing_of_another() {
 }
 
 #[test]
-fn failures_and_silence_count_towards_the_limit_and_a_retry_starts_anew() {
+fn failures_and_silence_count_towards_the_limit_and_a_retry_resets_them() {
     let mut leader = Leader::new();
     leader.write("mail", limit(3));
     leader.write("mail", push("work", 0));
