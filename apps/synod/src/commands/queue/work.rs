@@ -235,8 +235,12 @@ impl Worker {
             Ending::Exited(status) => {
                 let reason = describe_exit(status);
                 let delay_ms = millis(self.args.delay);
-                let failed =
-                    Failed { attempt, delay_ms, reason: Some((*reason).into()), uncounted: false };
+                let failed = Failed {
+                    attempt,
+                    delay_ms,
+                    reason: Some(reason.as_str().into()),
+                    uncounted: false,
+                };
                 (self.client.change("fail", json!(failed)), Some(reason))
             }
             Ending::Aborted => {
